@@ -83,7 +83,7 @@
  * - The state records who should be a member. The leader changes the group's configuration to match, one
  *   server at a time (members/placement_membership.ts).
  * - A new member asks the others who it is (group/join_cluster.ts), and gets a snapshot. A removed one asks,
- *   too, and ends (members/removal_watch.ts).
+ *   too, and ends (members/removal_watch.ts). The leader tells both whom to ask (members/member_notices.ts).
  * - Stores and clients get the list of members with what they are sent anyway. A member is removed only when
  *   every store knows a voter that stays (members/member_removals.ts).
  *
@@ -120,8 +120,6 @@
  *   nothing while the target has no majority.
  * - A recovery that its store refuses for good stays listed until a person acts.
  * - A member's new address is recorded only when that member leads.
- * - A joining member that is started again before its first snapshot, while nobody answers at `join`, knows
- *   nobody and waits until its next start (simulator, seed 4271).
  * - A client without a stream of routes does not find placement if it starts after all members that it names
  *   were replaced.
  * - Between two additions the group has an even number of voters, which tolerates no more losses than one

@@ -177,6 +177,12 @@ export const memberCheckMs = 500;
 export const removalCheckMs = 2_000;
 /** How often unconnected members are told the present ones, and how long each may take, milliseconds. */
 export const memberNoticeMs = 2_000;
+/**
+ * The leader tells removed members, too, in case they missed it: this often and for this long, milliseconds.
+ * At most `membersMax` are remembered. After a week the address may well belong to somebody else.
+ */
+export const formerMemberNoticeMs = 20_000;
+export const formerMemberKeptMs = 7 * 24 * 3_600_000;
 /** How long a new directory waits for each member that it meets, and between rounds, milliseconds. */
 export const introductionMs = 2_000;
 export const introductionPauseMs = 200;

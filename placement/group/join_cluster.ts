@@ -1,5 +1,5 @@
-import { type GetClusterInfoResponse, PlacementService } from '../../src/gen/skerry/v1/placement.js';
-import { answerTo } from '../members/member_lines.js';
+import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
+import { callOnce } from '../members/member_lines.js';
 import type { Dial } from '../../src/rpc/channel.js';
 import { type Runtime, sleep } from '../../src/base/runtime.js';
 import { joinAttemptMs, joinAttemptsMax, joinPauseMs } from '../limits.js';
@@ -35,7 +35,7 @@ export async function findCluster(
 async function askAll(dial: Dial, addresses: readonly string[], ownAddress: string): Promise<ClusterToJoin | null> {
   let known: ClusterToJoin | null = null;
   for (const address of addresses) {
-    const info = await clusterInfo(dial, address);
+    const info = await callOnce(dial(address), PlacementService.getClusterInfo, {}, joinAttemptMs);
     const list = info?.memberList;
     if (info === null || list === undefined || info.clusterId === 0) continue;
     const { members } = list;
@@ -45,10 +45,4 @@ async function askAll(dial: Dial, addresses: readonly string[], ownAddress: stri
     if (memberId !== 0) return known;
   }
   return known;
-}
-
-async function clusterInfo(dial: Dial, address: string): Promise<GetClusterInfoResponse | null> {
-  const channel = dial(address);
-  const call = channel.unary(PlacementService.getClusterInfo, {}, { timeoutMs: joinAttemptMs });
-  return answerTo(call).finally(() => channel.close());
 }

@@ -109,7 +109,7 @@ export class PlacementMember {
   private newerList: MemberList | null = null;
 
   private constructor(options: PlacementMemberOptions, host: MultiRaft, group: Group, machine: PlacementStateMachine) {
-    const { runtime, memberId, joined } = options;
+    const { runtime, memberId } = options;
     this.options = options;
     this.firstMembers = options.members;
     this.multi = host;
@@ -132,7 +132,7 @@ export class PlacementMember {
     this.removalWatch = new RemovalWatch({
       ...options,
       ownId: memberId,
-      clusterId: () => (this.state.clusterId === 0 ? (joined?.clusterId ?? 0) : this.state.clusterId),
+      clusterId: () => this.clusterId,
       members: () => this.others(),
       isDoubtful: () => this.leaderId() === 0 || !this.isInGroup(),
       learned: (list) => this.learnMembers(list),
@@ -193,6 +193,7 @@ export class PlacementMember {
       ownId: memberId,
       clusterId: () => this.state.clusterId,
       list: () => this.memberList(),
+      former: () => (this.work === null ? [] : this.state.metaRecord.formerMembers),
       isConnected: (id) => transport.isConnected(id),
       unreachable: (id) => this.tryOtherAddress(id),
     });
@@ -251,6 +252,11 @@ export class PlacementMember {
 
   get state(): ClusterState {
     return this.machine.state;
+  }
+
+  /** A member that joined knows it before it has a state. 0: not known yet. */
+  get clusterId(): number {
+    return this.state.clusterId === 0 ? (this.options.joined?.clusterId ?? 0) : this.state.clusterId;
   }
 
   /** Who may do what, as of this member's state. */

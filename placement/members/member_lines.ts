@@ -11,7 +11,7 @@ const marked = { [forwardedKey]: '1' };
 
 /** This member's connections to the other members. Each one is opened at its first use. */
 export class MemberLines {
-  private readonly dial: Dial;
+  readonly dial: Dial;
   private readonly addresses: Map<number, string>;
   private readonly channels = new Map<number, RpcChannel>();
 
@@ -71,6 +71,16 @@ export class MemberLines {
     }
     return channel;
   }
+}
+
+/** Makes one call and closes the channel. null: there was no answer in time. */
+export function callOnce<Q, A>(
+  channel: RpcChannel,
+  method: RpcMethod<Q, A>,
+  request: Q,
+  timeoutMs: number,
+): Promise<A | null> {
+  return answerTo(channel.unary(method, request, { timeoutMs })).finally(() => channel.close());
 }
 
 /** The answer to a call; null: there was none in time. */

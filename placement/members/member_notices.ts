@@ -2,8 +2,9 @@ import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { type MemberList, MembersService } from '../../src/gen/skerry/v1/members.js';
 import { RpcError } from '../../src/rpc/channel.js';
-import { memberNoticeMs } from '../limits.js';
-import type { MemberLines } from './member_lines.js';
+import { formerMemberKeptMs, formerMemberNoticeMs, memberNoticeMs } from '../limits.js';
+import type { FormerMember } from '../state/state_records.js';
+import { callOnce, type MemberLines } from './member_lines.js';
 
 export interface MemberNoticesOptions {
   readonly runtime: Runtime;
@@ -12,6 +13,8 @@ export interface MemberNoticesOptions {
   readonly ownId: number;
   readonly clusterId: () => number;
   readonly list: () => MemberList;
+  /** Removed members that this one has to tell. */
+  readonly former: () => readonly FormerMember[];
   /** Whether another member's host is connected. */
   readonly isConnected: (memberId: number) => boolean;
   /** A member was told, and did not answer. */
@@ -22,20 +25,26 @@ export interface MemberNoticesOptions {
  * Tells members that are not connected with this one who the present members are. Of two hosts the one with
  * the lower id dials. So a member that was away while all members that it knew were replaced would not find
  * the new ones. They may need its vote to elect a leader.
+ *
+ * Removed members are told, too. One that missed its removal would otherwise ask for votes for ever, once all
+ * members that it knew are gone. With the list it finds out (removal_watch.ts).
  */
 export class MemberNotices {
   private readonly options: MemberNoticesOptions;
-  private readonly timer: TimerHandle;
+  private readonly timers: readonly TimerHandle[];
   /** Members that have not answered yet. */
   private readonly asked = new Set<number>();
 
   constructor(options: MemberNoticesOptions) {
     this.options = options;
-    this.timer = options.runtime.every(memberNoticeMs, () => this.look());
+    this.timers = [
+      options.runtime.every(memberNoticeMs, () => this.look()),
+      options.runtime.every(formerMemberNoticeMs, () => this.tellFormer()),
+    ];
   }
 
   close(): void {
-    this.timer.cancel();
+    for (const timer of this.timers) timer.cancel();
   }
 
   private look(): void {
@@ -46,6 +55,15 @@ export class MemberNotices {
       if (memberId === ownId || isConnected(memberId) || this.asked.has(memberId)) continue;
       this.asked.add(memberId);
       void this.tell(memberId, present).finally(() => this.asked.delete(memberId));
+    }
+  }
+
+  /** Most of them have ended long ago, so silence and refusals mean nothing. */
+  private tellFormer(): void {
+    const { runtime, lines, clusterId, list, former } = this.options;
+    for (const { address, removedAtMs } of former()) {
+      if (runtime.wallMs() - removedAtMs > formerMemberKeptMs) continue;
+      void callOnce(lines.dial(address), MembersService.tell, { clusterId: clusterId(), list: list() }, memberNoticeMs);
     }
   }
 

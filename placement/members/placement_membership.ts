@@ -99,7 +99,7 @@ export class Membership {
         group.transferLeader(memberId);
         return;
       case 'forget':
-        this.propose({ kind: 'forgetMember', memberId });
+        this.propose({ kind: 'forgetMember', memberId, wallMs: this.options.runtime.wallMs() });
         return;
       case 'addLearner':
       case 'promote':

@@ -4,8 +4,8 @@ import { answerIntroduction } from '../group/member_directories.js';
 import { addressBytesMax } from '../limits.js';
 import { lagOf } from '../members/member_changes.js';
 import type { PlacementMember } from '../group/placement_member.js';
-import { refuseArgument } from '../typed_failure.js';
-import { atLeader, type LeaderContext, local, notInTime } from './unary.js';
+import { refuseArgument, TypedFailure } from '../typed_failure.js';
+import { atLeader, clusterFault, type LeaderContext, local, notInTime, serve } from './unary.js';
 
 /** Requests about the members of the placement group. The leader's Membership carries them out. */
 export function membersService(member: PlacementMember): MembersServer {
@@ -27,9 +27,12 @@ export function membersService(member: PlacementMember): MembersServer {
       if (wait) await until(ctx, () => member.state.members.get(memberId) === undefined);
       return {};
     }),
-    tell: local(member, methods.tell, ({ list }) => {
+    // A joining member takes the list before it has a state: it may know nobody to get one from.
+    tell: serve(member, methods.tell, ({ clusterId, list }) => {
+      const fault = clusterFault(member.clusterId, clusterId);
+      if (fault !== null) return Promise.reject(new TypedFailure(fault));
       if (list !== undefined) member.learnMembers(list);
-      return {};
+      return Promise.resolve({});
     }),
     meet: local(member, methods.meet, (request) => {
       const { progress, commit } = member.groupStatus();

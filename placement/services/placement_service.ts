@@ -207,7 +207,7 @@ function watchRoutes(
   const denied = (): TypedError | null => refusalOf(member, path, call.request, callerOf(member, call));
   const fault =
     denied() ??
-    clusterFault(member, clusterId) ??
+    clusterFault(member.state.clusterId, clusterId) ??
     (mirror && member.leading === null ? placementUnavailable(member.leaderAddress()) : null) ??
     (keyspaceId !== 0 && visible(member.state.keyspaces.get(keyspaceId)) === undefined
       ? keyspaceNotFound('', keyspaceId)
@@ -254,7 +254,7 @@ function storeSession(
     if (session === null) {
       const fault =
         refusalOf(member, PlacementService.storeSession.path, frame, callerOf(member, call)) ??
-        clusterFault(member, frame.clusterId) ??
+        clusterFault(member.state.clusterId, frame.clusterId) ??
         storeFault(member, frame.storeId) ??
         timingFault(member, work, frame.storeId, frame.store?.raftTiming);
       if (fault !== null) {

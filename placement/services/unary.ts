@@ -129,17 +129,17 @@ async function checkCluster(request: object, ctx: UnaryContext): Promise<void> {
   const { member } = ctx;
   // A member that has just been added knows nothing yet.
   if (member.state.clusterId === 0) await catchUp(ctx);
-  const fault = clusterFault(member, request.clusterId);
+  const fault = clusterFault(member.state.clusterId, request.clusterId);
   if (fault !== null) throw new TypedFailure(fault);
 }
 
-export function clusterFault(member: PlacementMember, clusterId: number): TypedError | null {
-  const actual = member.state.clusterId;
+export function clusterFault(actual: number, clusterId: number): TypedError | null {
   if (actual === 0) return failedPrecondition('NOT_BOOTSTRAPPED', 'the cluster is not bootstrapped yet');
   return clusterId === actual ? null : clusterMismatch(clusterId, actual);
 }
 
-function serve<Q extends object, A extends UnaryReply>(
+/** A call that any member answers, with no look at the cluster's id. */
+export function serve<Q extends object, A extends UnaryReply>(
   member: PlacementMember,
   method: Method<Q, A>,
   handle: (request: Q, ctx: UnaryContext, forwarded: boolean) => Promise<Answer<A>>,

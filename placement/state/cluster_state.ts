@@ -1,5 +1,5 @@
 import { assert, must } from '../../src/base/assert.js';
-import { reportedIdMax, scrubFindingsMax } from '../limits.js';
+import { membersMax, reportedIdMax, scrubFindingsMax } from '../limits.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
 import { alreadyExists, serverIsBusy } from '../../src/base/wire_errors.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
@@ -112,7 +112,7 @@ export class ClusterState {
     changeAccess: (command) => this.changeAccess(command),
     putMember: (command) => this.changeMembers(command),
     removeMember: (command) => this.changeMembers(command),
-    forgetMember: (command) => this.changeMembers(command),
+    forgetMember: (command) => this.forgetMember(command),
   };
 
   private carryOut<K extends CommandKind>(command: StateCommand<K>): number {
@@ -371,6 +371,15 @@ export class ClusterState {
     return memberId;
   }
 
+  private forgetMember(command: StateCommand<'forgetMember'>): number {
+    const member = this.members.get(command.memberId);
+    if (member?.leaving === true) {
+      const former = { address: member.address, removedAtMs: command.wallMs };
+      this.setMeta({ formerMembers: [...this.meta.formerMembers, former].slice(-membersMax) });
+    }
+    return this.changeMembers(command);
+  }
+
   private nextMetadataVersion(): number {
     this.setMeta({ metadataVersion: this.meta.metadataVersion + 1 });
     return this.meta.metadataVersion;
@@ -412,7 +421,8 @@ export class ClusterState {
 
   /** Loads a row. As with all tables, that does not count as a change. */
   restoreMeta(meta: MetaRecord): void {
-    this.meta = meta;
+    // A record of an earlier version lacks what came since.
+    this.meta = { ...firstMeta, ...meta };
   }
 }
 
@@ -424,6 +434,7 @@ const firstMeta: MetaRecord = {
   metadataVersion: 0,
   nextMemberId: 1,
   membersVersion: 0,
+  formerMembers: [],
   hadDefaultKeyspace: false,
 };
 /** Operators end within minutes. */

@@ -88,7 +88,7 @@ export type PlacementCommand =
   /** Asks a placement member to leave. Result: its id. */
   | { readonly kind: 'removeMember'; readonly memberId: number }
   /** Deletes the record of a leaving member that is out of the group for good. Result: its id. */
-  | { readonly kind: 'forgetMember'; readonly memberId: number };
+  | { readonly kind: 'forgetMember'; readonly memberId: number; readonly wallMs: number };
 
 export interface ScrubFinding {
   readonly shardId: number;

@@ -70,6 +70,14 @@ export interface AccessAuthor {
   readonly isServer: boolean;
 }
 
+/** A placement member that was removed for good, and may not know it. */
+export interface FormerMember {
+  /** host:port */
+  readonly address: string;
+  /** Unix time in ms. */
+  readonly removedAtMs: number;
+}
+
 /** All replicated values that have no row of their own. */
 export interface MetaRecord {
   /** 0: the cluster is not bootstrapped yet. */
@@ -84,6 +92,8 @@ export interface MetaRecord {
   readonly nextMemberId: number;
   /** Number of changes of the members so far. */
   readonly membersVersion: number;
+  /** The members that were removed last, the latest at the end. */
+  readonly formerMembers: readonly FormerMember[];
   /** True when the keyspace `default` exists or existed. */
   readonly hadDefaultKeyspace: boolean;
 }

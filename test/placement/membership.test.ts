@@ -4,6 +4,7 @@ import { Prng } from '../../src/base/prng.js';
 import { AdminClient, MetaClient, SkerryError } from '../../src/client/index.js';
 import { MemberRole } from '../../src/gen/skerry/v1/members.js';
 import type { PlacementMachine } from '../../src/testing/machines/placement_machine.js';
+import { formerMemberNoticeMs, joinAttemptMs, joinAttemptsMax, joinPauseMs } from '../../placement/limits.js';
 import { PlacementGroup } from './support/placement_group.js';
 
 // A guard against hanging, not a measurement: the machine may be busy.
@@ -74,6 +75,42 @@ t.test('a leader that is removed hands over first, its process ends, and its id 
     [...others.map((m) => m.memberId), 4].sort((a, b) => a - b).map((id) => [id, MemberRole.VOTER, true]),
   );
 });
+
+t.test('a member that missed its removal hears of it, although all that it knew are gone', async (t) => {
+  const group = await PlacementGroup.start(3);
+  const { clock } = group;
+  const [away, ...known] = [...group.others, group.leader];
+  away.powerCut();
+  const admin = await group.admin(group.leader);
+  await clock.resolve(admin.removeMember(away.memberId, true));
+  const successor = await growByOne(group);
+  for (const machine of known) await clock.resolve(admin.removeMember(machine.memberId, true));
+  await clock.until(() => known.every((machine) => machine.wasRemoved), 'those that it knew have ended');
+  successor.powerCut();
+  successor.boot();
+  away.boot();
+  await clock.advance(2 * formerMemberNoticeMs);
+  t.ok(away.wasRemoved, 'also from a leader that was started again');
+});
+
+for (const fate of ['votes', 'is removed'] as const) {
+  t.test(`a joining member that is started again without a state, and finds nobody, ${fate} later`, async (t) => {
+    const group = await PlacementGroup.start(1);
+    const { clock } = group;
+    const admin = await group.admin();
+    const machine = group.newMachine();
+    const memberId = await clock.resolve(admin.addMember(machine.name));
+    machine.boot();
+    while (machine.memberId === 0) await clock.advance(0.1);
+    machine.powerCut();
+    if (fate === 'is removed') await clock.resolve(admin.removeMember(memberId, true));
+    machine.joinAddresses = () => ['nobody:1'];
+    machine.boot();
+    await clock.advance(joinAttemptsMax * (joinAttemptMs + joinPauseMs) + 2 * formerMemberNoticeMs);
+    t.equal(machine.wasRemoved, fate === 'is removed');
+    t.equal(group.memberOf(group.leader).groupStatus().confState.voters.includes(memberId), fate === 'votes');
+  });
+}
 
 t.test('a process that nobody has added does not join', async (t) => {
   const group = await PlacementGroup.start(1);

@@ -27,6 +27,8 @@ const bugSeeds = [
   { seed: 262, bug: 'a lock that is kept for twice its time since a clock was set back' },
   { seed: 831, bug: 'a store that ends in order and leaves locks of its Redis clients behind' },
   { seed: 929, bug: 'a store that asks only a removed placement member whether its replica is wanted' },
+  { seed: 1206, bug: 'a placement member that missed its removal, and knows only members that are gone' },
+  { seed: 4271, bug: 'a joining placement member that is removed while it knows nobody' },
   { seed: 770_248, bug: 'a store that starts again and knows only placement members that were removed' },
 ];
 

@@ -150,7 +150,8 @@ t.test('ids of members are given once, addresses belong to one member, and the l
   const put = (memberId: number, address: string): number | string =>
     idOf(state.apply({ kind: 'putMember', memberId, address }));
   const remove = (memberId: number): number | string => idOf(state.apply({ kind: 'removeMember', memberId }));
-  const forget = (memberId: number): number | string => idOf(state.apply({ kind: 'forgetMember', memberId }));
+  const forget = (memberId: number): number | string =>
+    idOf(state.apply({ kind: 'forgetMember', memberId, wallMs: 0 }));
   t.equal(put(3, 'c:1'), 3, 'a first member has the id of its configuration');
   t.equal(remove(3), 'LAST_MEMBER');
   t.equal(put(0, 'd:1'), 4);
@@ -169,6 +170,19 @@ t.test('ids of members are given once, addresses belong to one member, and the l
   t.equal(remove(4), 4, 'it is gone, as asked for');
   t.equal(put(4, 'd:1'), 'MEMBER_REMOVED');
   t.equal(put(0, 'd:1'), 5);
+  t.end();
+});
+
+t.test('of the removed members the last ones are remembered', (t) => {
+  const state = new ClusterState();
+  state.apply({ kind: 'putMember', memberId: 1, address: 'm:1' });
+  for (let memberId = 2; memberId <= membersMax + 2; memberId++) {
+    state.apply({ kind: 'putMember', memberId, address: `m:${memberId}` });
+    state.apply({ kind: 'removeMember', memberId });
+    for (const id of [1, memberId, memberId]) state.apply({ kind: 'forgetMember', memberId: id, wallMs: memberId });
+  }
+  const last = Array.from({ length: membersMax }, (_, i) => ({ address: `m:${i + 3}`, removedAtMs: i + 3 }));
+  t.same(state.metaRecord.formerMembers, last, 'each once, and none that stays');
   t.end();
 });
 
