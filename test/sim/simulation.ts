@@ -4,7 +4,6 @@ import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import { anonymous } from '../../src/base/identity.js';
 import { checkHistory } from '../linearizability/check_history.js';
-import { VirtualClock } from '../../src/testing/simulated/virtual_runtime.js';
 import type { Store } from '../../store/store.js';
 import { SimCluster } from './cluster.js';
 import { Faults } from './faults.js';
@@ -13,6 +12,7 @@ import type { FaultName, PlanChange } from './plan.js';
 import { planOf } from './plan.js';
 import { ExpiringKeys } from './expiring.js';
 import { RaftOracle } from './raft_oracle.js';
+import { SimClock } from './sim_clock.js';
 import { checkCover, ShardOracle } from './shard_oracle.js';
 import type { FailureKind } from './verdict.js';
 import { failureKindOf, LivenessError, SafetyError, UndecidedError } from './verdict.js';
@@ -110,7 +110,7 @@ export async function simulate(seed: number, options: SimulationOptions = {}): P
 class Simulation {
   private readonly seed: number;
   private readonly options: SimulationOptions;
-  private readonly clock = new VirtualClock();
+  private readonly clock = new SimClock();
   private readonly prng: Prng;
   private readonly cluster: SimCluster;
   private readonly workload: Workload;

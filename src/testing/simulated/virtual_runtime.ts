@@ -50,15 +50,20 @@ export class VirtualClock {
   /** Runs turns and promise callbacks until there are none. */
   async settle(): Promise<void> {
     for (;;) {
-      await drainMicrotasks();
+      await this.drainMicrotasks();
       if (this.turns.length === 0) return;
       const due = this.turns;
       this.turns = [];
       for (const fn of due) {
         fn();
-        await drainMicrotasks();
+        await this.drainMicrotasks();
       }
     }
+  }
+
+  /** Promise callbacks run before the next macrotask, however long their chain is. */
+  protected drainMicrotasks(): Promise<void> {
+    return new Promise((resolve) => setImmediate(resolve));
   }
 
   async advance(ms: number): Promise<void> {
@@ -208,9 +213,4 @@ export class VirtualRuntime implements Runtime {
     if (this.isPaused) this.backlog.push(fn);
     else fn();
   }
-}
-
-/** Promise callbacks run before the next macrotask, however long their chain is. */
-function drainMicrotasks(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
 }
