@@ -32,7 +32,7 @@ function fail(problem: string): never {
 
 const options = {
   seed: { type: 'string' },
-  seeds: { type: 'string', default: '1..20' },
+  seeds: { type: 'string' },
   minutes: { type: 'string' },
   steps: { type: 'string' },
   stores: { type: 'string' },
@@ -72,7 +72,9 @@ function runPlacement([name, ...rest]: readonly string[]): never {
 const [, , command, ...rest] = process.argv;
 if (command === 'placement') runPlacement(rest);
 const values = parse();
-const range = /^(\d+)\.\.(\d+)$/.exec(values.seed === undefined ? values.seeds : `${values.seed}..${values.seed}`);
+// The search for a planted bug ends at the first seed that shows it, so it can afford more.
+const seeds = values.seeds ?? (values.mutants ? '1..100' : '1..20');
+const range = /^(\d+)\.\.(\d+)$/.exec(values.seed === undefined ? seeds : `${values.seed}..${values.seed}`);
 if (range === null) fail('--seeds is A..B');
 const first = Number(range[1]);
 const minutes = values.minutes === undefined ? Infinity : numberOf(values.minutes, 'minutes', 1);

@@ -5,6 +5,7 @@ import { Prng } from '../../src/base/prng.js';
 import { anonymous } from '../../src/base/identity.js';
 import { checkHistory } from '../linearizability/check_history.js';
 import type { Store } from '../../store/store.js';
+import { playCloseCall } from './close_calls.js';
 import { SimCluster } from './cluster.js';
 import { Faults } from './faults.js';
 import { diskBytes, diskReserveBytes } from '../../src/testing/machines/machine.js';
@@ -43,6 +44,7 @@ import { keyspaceOf, Workload } from './workload.js';
  *   lockers.ts     clients that want a lock, and what its holders may do
  *   redis_fronts.ts
  *                  what stores do for Redis clients
+ *   close_calls.ts faults that chance seldom brings together, at the end of a run
  *   raft_oracle.ts, shard_oracle.ts
  *                  what must hold at every moment
  *
@@ -166,6 +168,8 @@ class Simulation {
     }
     await this.converge();
     await this.judge();
+    await playCloseCall(this.cluster, this.seed);
+    this.observe(true);
   }
 
   outcome(failure: Outcome['failure']): Outcome {

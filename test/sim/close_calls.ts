@@ -1,0 +1,112 @@
+import { must } from '../../src/base/assert.js';
+import { type AdminClient, connect, type Kv, SkerryError } from '../../src/client/index.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
+import type { SimCluster } from './cluster.js';
+import { LivenessError, SafetyError } from './verdict.js';
+import { SimClient } from './workload.js';
+
+/*
+ * Close calls: faults that have to meet within milliseconds, or to last for longer than a run. Chance arranges
+ * them too seldom, so every other seed ends with one. It is played on the cluster that the seed's faults have
+ * left, in a keyspace of its own.
+ */
+
+const keyspace = 'close-call';
+/** Beyond the numbers of the other clients. */
+const clientNumber = 9_000;
+/** Far longer than an election, or than it takes to find a store gone, in ms. */
+const patienceMs = 20_000;
+
+interface Stage {
+  readonly cluster: SimCluster;
+  readonly admin: AdminClient;
+  readonly client: SimClient;
+  readonly kv: Kv;
+  /** The keyspace's only shard, and the machine that leads it. */
+  readonly shard: Shard;
+  readonly leader: StoreMachine;
+}
+
+const closeCalls = [writesBehindSplit, expiryUnderFastClock, moveToHungStore];
+
+/** @throws SafetyError, LivenessError */
+export async function playCloseCall(cluster: SimCluster, seed: number): Promise<void> {
+  const play = closeCalls[seed % (2 * closeCalls.length)];
+  if (play === undefined) return;
+  const { clock, around } = cluster;
+  around.note(`close call: ${play.name}`);
+  await cluster.createKeyspace(keyspace, { splitKeys: [], replicas: 3 });
+  const admin = await clock.resolve(cluster.admin());
+  const client = new SimClient('close-caller', clientNumber, around, seed);
+  const kv = await clock.resolve(client.open((options) => connect({ ...options, keyspace, timeoutMs: patienceMs })));
+  await clock.resolve(kv.set('first', 0));
+  const shard = must(cluster.shards().at(-1), 'the shard of the latest keyspace');
+  const leading = () => cluster.running().find(({ store }) => store.multi.group(shard.shardId)?.isLeader() === true);
+  await clock.until(() => leading() !== undefined, 'the shard has a leader');
+  await play({ cluster, admin, client, kv, shard, leader: must(leading(), 'its leader').machine });
+}
+
+/**
+ * Writes follow a split into the log, and their answers are lost. They are repeated at the new shard, which
+ * knows nothing of what the old one did after the split (INV-45).
+ */
+async function writesBehindSplit({ cluster, admin, client, kv, shard, leader }: Stage): Promise<void> {
+  const { clock, net } = cluster;
+  net.cut(leader.name, client.name);
+  const split = orNull(admin.splitShard({ shardId: shard.shardId, splitKey: Buffer.from('m'), wait: false }));
+  const isSplit = (): boolean => leader.store?.replicas.machine(shard.shardId)?.shard.endKey.length !== 0;
+  const counts: Promise<bigint | null>[] = [];
+  while (!isSplit() && counts.length < 200) {
+    counts.push(orNull(kv.increment(`n-${counts.length}`)));
+    await clock.advance(1);
+  }
+  await clock.advance(50);
+  leader.kill();
+  net.healAll();
+  leader.boot();
+  await clock.resolve(split);
+  const doubled = (await clock.resolve(Promise.all(counts))).findIndex((count) => count !== null && count !== 1n);
+  if (doubled >= 0) throw new SafetyError(`n-${doubled} was incremented once, and counts more`);
+}
+
+/** A leader whose clock is ahead finds an entry expired, and dies before anybody writes (INV-48). */
+async function expiryUnderFastClock({ cluster, kv, leader }: Stage): Promise<void> {
+  const { clock } = cluster;
+  await clock.resolve(kv.set('brief', 1, { expireIn: patienceMs }));
+  leader.runtime?.stepWall(2 * patienceMs);
+  const before = await clock.resolve(kv.get('brief'));
+  leader.kill();
+  leader.boot();
+  const after = await clock.resolve(kv.get('brief'));
+  if (before.value === null && after.value !== null) throw new SafetyError('an entry that had expired came back');
+}
+
+/** A replica is to move to a store that has just hung for good. The move must not hold its shard. */
+async function moveToHungStore({ cluster, admin, shard, leader }: Stage): Promise<void> {
+  const { clock } = cluster;
+  const { shardId, replicas } = shard;
+  const target = cluster.stores.find(({ storeId }) => !replicas.some((r) => r.storeId === storeId));
+  if (target === undefined) return;
+  // Of a process that is killed placement hears at once.
+  target.pause();
+  const move = { shardId, fromStoreId: leader.storeId, toStoreId: target.storeId, wait: false };
+  const operator = await clock.resolve(orNull(admin.moveReplica(move)));
+  const runs = (): boolean => {
+    const running = cluster.placementLeader()?.leading?.planner.table.running() ?? [];
+    return [...running].some(({ operatorId }) => operatorId === operator?.operatorId);
+  };
+  const until = clock.nowMs + patienceMs;
+  while (runs()) {
+    if (clock.nowMs >= until) throw new LivenessError(`a move to ${target.name}, which hangs, does not end`);
+    await clock.advance(100);
+  }
+}
+
+/** null: it was refused or given up. */
+function orNull<T>(call: Promise<T>): Promise<T | null> {
+  return call.catch((error: unknown) => {
+    if (error instanceof SkerryError) return null;
+    throw error;
+  });
+}
