@@ -72,7 +72,7 @@ ${example.replace("'skerry'", `'${clientName}'`)}
 The package \`skerry\` has all pages, the servers, and clusters for tests. Where it is installed,
 \`npx skerry playground\` starts a cluster on this machine.
 
-${whole.license}.
+${whole.license}. \`${wireCopy}\` is a part of \`@bufbuild/protobuf\`: Apache-2.0 and BSD-3-Clause, as its files say.
 `;
 }
 
@@ -94,6 +94,7 @@ function makeClient(directory) {
   write(directory, 'README.md', clientReadme(description));
   return {
     description,
+    license: `${whole.license} AND BSD-3-Clause`,
     main: './dist/src/client/index.js',
     types: './dist/src/client/index.d.ts',
     sideEffects: false,

@@ -1,0 +1,28 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { packageRoot } from '../../src/config/package_root.js';
+
+/* What docs/licences.md says of the dependencies. */
+
+const read = (path: string): string => readFileSync(join(packageRoot, path), 'utf8');
+const allowed = new Set(['MIT', 'ISC', 'BSD-3-Clause', 'Apache-2.0']);
+
+/** An SPDX expression without inner brackets. */
+function isAllowed(expression: string): boolean {
+  const choices = expression.replace(/^\((.*)\)$/, '$1').split(' OR ');
+  return choices.some((choice) => choice.split(' AND ').every((licence) => allowed.has(licence)));
+}
+
+t.test('what is installed with the servers has a permissive licence', async (t) => {
+  const { packages } = JSON.parse(read('package-lock.json')) as {
+    packages: Record<string, { dev?: boolean; license?: string }>;
+  };
+  const others = Object.entries(packages).filter(([, { dev, license }]) => dev !== true && !isAllowed(license ?? ''));
+  t.same(
+    others.map(([path]) => path),
+    ['node_modules/simple-lru-cache'],
+    'but for one that does not name it',
+  );
+  t.match(read('node_modules/simple-lru-cache/LICENSE'), 'Permission is hereby granted, free of charge');
+});
