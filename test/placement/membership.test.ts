@@ -4,7 +4,13 @@ import { Prng } from '../../src/base/prng.js';
 import { AdminClient, MetaClient, SkerryError } from '../../src/client/index.js';
 import { MemberRole } from '../../src/gen/skerry/v1/members.js';
 import type { PlacementMachine } from '../../src/testing/machines/placement_machine.js';
-import { formerMemberNoticeMs, joinAttemptMs, joinAttemptsMax, joinPauseMs } from '../../placement/limits.js';
+import {
+  formerMemberKeptMs,
+  formerMemberNoticeMs,
+  joinAttemptMs,
+  joinAttemptsMax,
+  joinPauseMs,
+} from '../../placement/limits.js';
 import { PlacementGroup } from './support/placement_group.js';
 
 // A guard against hanging, not a measurement: the machine may be busy.
@@ -76,21 +82,35 @@ t.test('a leader that is removed hands over first, its process ends, and its id 
   );
 });
 
-t.test('a member that missed its removal hears of it, although all that it knew are gone', async (t) => {
+/** A member is removed while it is down, and so are all that it knew. Returns it, and the one that is left. */
+async function missRemoval(): Promise<{ group: PlacementGroup; away: PlacementMachine; left: PlacementMachine }> {
   const group = await PlacementGroup.start(3);
   const { clock } = group;
   const [away, ...known] = [...group.others, group.leader];
   away.powerCut();
   const admin = await group.admin(group.leader);
   await clock.resolve(admin.removeMember(away.memberId, true));
-  const successor = await growByOne(group);
+  const left = await growByOne(group);
   for (const machine of known) await clock.resolve(admin.removeMember(machine.memberId, true));
   await clock.until(() => known.every((machine) => machine.wasRemoved), 'those that it knew have ended');
-  successor.powerCut();
-  successor.boot();
+  return { group, away, left };
+}
+
+t.test('a member that missed its removal hears of it, although all that it knew are gone', async (t) => {
+  const { group, away, left } = await missRemoval();
+  left.powerCut();
+  left.boot();
   away.boot();
-  await clock.advance(2 * formerMemberNoticeMs);
+  await group.clock.advance(2 * formerMemberNoticeMs);
   t.ok(away.wasRemoved, 'also from a leader that was started again');
+});
+
+t.test('the address of a member that was removed long ago is left alone', async (t) => {
+  const { group, away, left } = await missRemoval();
+  must(left.runtime, 'its process').stepWall(formerMemberKeptMs);
+  away.boot();
+  await group.clock.advance(2 * formerMemberNoticeMs);
+  t.equal(away.state, 'running');
 });
 
 for (const fate of ['votes', 'is removed'] as const) {
