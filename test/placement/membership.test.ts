@@ -82,7 +82,7 @@ t.test('a leader that is removed hands over first, its process ends, and its id 
   );
 });
 
-/** A member is removed while it is down, and so are all that it knew. Returns it, and the one that is left. */
+/** A member is removed while it is down, and so are all that it knew. One that came later is left. */
 async function missRemoval(): Promise<{ group: PlacementGroup; away: PlacementMachine; left: PlacementMachine }> {
   const group = await PlacementGroup.start(3);
   const { clock } = group;

@@ -7,9 +7,9 @@ import { LivenessError, SafetyError } from './verdict.js';
 import { SimClient } from './workload.js';
 
 /*
- * Close calls: faults that have to meet within milliseconds, or to last for longer than a run. Chance arranges
- * them too seldom, so every other seed ends with one. It is played on the cluster that the seed's faults have
- * left, in a keyspace of its own.
+ * Close calls: faults that have to meet within milliseconds, or to last for longer than a run. Chance
+ * arranges them too seldom, so every other seed ends with one. It is played on the cluster that the seed's
+ * faults have left, in a keyspace of its own.
  */
 
 const keyspace = 'close-call';
