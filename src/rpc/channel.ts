@@ -75,7 +75,7 @@ export interface StreamChannel {
   /** Resolves to null once connected, or to why not: then nothing was sent, and another may be tried. */
   connected(timeoutMs: number): Promise<string | null>;
   duplex<Request, Reply>(method: RpcMethod<Request, Reply>, handlers: StreamHandlers<Reply>): RpcStream<Request>;
-  /** Fails all outstanding calls. */
+  /** Releases the connection in every state. Calls that do not finish within a short grace period fail. */
   close(): void;
 }
 

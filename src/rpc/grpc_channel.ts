@@ -1,18 +1,13 @@
 import { type ClientHttp2Session, connect as connectHttp2, constants, type IncomingHttpHeaders } from 'node:http2';
-import { connect } from 'node:net';
+import { connect, type Socket } from 'node:net';
 import { frameBytesMax } from '../base/limits.js';
 import type { Runtime, TimerHandle } from '../base/runtime.js';
+import { messageOf } from '../base/thrown.js';
 import { reasonOfError, type TlsDialler } from '../tls/tls_dialler.js';
 import type { Dial, Headers, RpcChannel, RpcMethod, RpcStream, StreamHandlers, UnaryOptions } from './channel.js';
 import { RpcError } from './channel.js';
 import { framed, MessageParser, statusOf, type GrpcStatus } from './grpc_format.js';
-
-/** For an attempt to connect. Lost packets would take minutes, a process that stands still for ever. */
-const attemptMs = 2_000;
-/** While calls are open, the other side must answer a ping in time. Else a stopped one is not noticed. */
-const pingMs = 1_000;
-/** Answers are bulk: room for many frames before the sender must wait for us. */
-const windowBytes = 4 * 1024 * 1024;
+import { closeGraceMs, connectAttemptMs, pingIntervalMs, pingTimeoutMs, receiveWindowBytes } from './limits.js';
 
 type ChannelRuntime = Pick<Runtime, 'nextTurn' | 'after'>;
 
@@ -51,6 +46,8 @@ class GrpcChannel implements RpcChannel {
   unary<Request, Reply>(method: RpcMethod<Request, Reply>, request: Request, options: UnaryOptions): Promise<Reply> {
     const { timeoutMs } = options;
     return new Promise((resolve, reject) => {
+      // Serialization can throw, so it happens before there is a stream to clean up.
+      const bytes = method.requestSerialize(request);
       let reply: Reply | null = null;
       const call = this.present().call(method, options.headers, {
         message: (message) => (reply = message),
@@ -65,7 +62,7 @@ class GrpcChannel implements RpcChannel {
         reject(new RpcError('deadline', `no answer from ${this.address} within ${Math.round(timeoutMs)} ms`));
         call.cancel();
       });
-      call.end(method.requestSerialize(request));
+      call.end(bytes);
     });
   }
 
@@ -75,8 +72,9 @@ class GrpcChannel implements RpcChannel {
     handlers: StreamHandlers<Reply>,
     headers?: Headers,
   ): RpcStream<never> {
+    const bytes = method.requestSerialize(request);
     const call = this.follow(method, handlers, headers);
-    call.end(method.requestSerialize(request));
+    call.end(bytes);
     return { write: () => true, cancel: () => call.cancel() };
   }
 
@@ -128,57 +126,65 @@ interface Call {
   cancel(): void;
 }
 
-/** One connection, from the first attempt on. */
+/**
+ * One HTTP/2 connection, from the first attempt on.
+ *
+ * Every path ends in destroy(), which destroys the socket itself. Node.js only ends the socket of a session
+ * and then waits: for a pending connect, for unsent bytes, or for the server to close its side. A faulty
+ * network can delay each of these indefinitely, and the session emits no 'close' event until then.
+ */
 class Line {
-  /** Null: it works; else why it does not. */
+  /** Resolves to null once the connection works, or to the reason why it failed. */
   readonly ready: Promise<string | null>;
+  private readonly address: string;
   private readonly runtime: ChannelRuntime;
+  private readonly socket: Socket;
   private readonly session: ClientHttp2Session;
-  private isReady = false;
+  private settleReady: (problem: string | null) => void = () => undefined;
+  private state: 'connecting' | 'open' | 'draining' | 'destroyed' = 'connecting';
   private reason: string | null = null;
-  private calls = 0;
-  private ping: TimerHandle | null = null;
+  /** For each open call, the function that reports its end. */
+  private readonly calls = new Set<() => void>();
+  /** The only timer: the connect timeout, the next ping, the ping timeout or the grace period. */
+  private timer: TimerHandle | null = null;
 
   constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null) {
+    this.address = address;
     this.runtime = runtime;
+    this.ready = new Promise((resolve) => (this.settleReady = resolve));
     const isAddress = URL.canParse(`http://${address}`);
     if (!isAddress) this.reason = 'its address is not host:port';
     // Nobody listens at port 0: a malformed address, perhaps from a list of members, fails like a refusal.
     const url = new URL(isAddress ? `http://${address}` : 'http://127.0.0.1:0');
     const host = url.hostname.replace(/^\[|\]$/g, '');
     const socket = connect({ host, port: Number(url.port === '' ? 80 : url.port), noDelay: true });
+    this.socket = tls === null ? socket : tls.secure(socket, host);
+    // The session reports a failure only after the socket has closed, and not at all once it is destroyed.
+    this.socket.on('error', (error) => this.destroy(reasonOfError(error)));
+    this.socket.once('close', () => this.destroy('the connection was closed'));
     this.session = connectHttp2(url, {
-      createConnection: () => (tls === null ? socket : tls.secure(socket, host)),
-      settings: { enablePush: false, initialWindowSize: windowBytes },
+      createConnection: () => this.socket,
+      settings: { enablePush: false, initialWindowSize: receiveWindowBytes },
     });
-    const attempt = runtime.after(attemptMs, () => this.fail(`${attemptMs} ms without an answer`));
-    this.session.once('connect', () => this.session.setLocalWindowSize(windowBytes));
-    this.session.on('error', (error: Error) => this.fail(reasonOfError(error)));
-    this.ready = new Promise((resolve) => {
-      this.session.once('remoteSettings', () => {
-        attempt.cancel();
-        this.isReady = true;
-        resolve(null);
-      });
-      this.session.once('close', () => {
-        attempt.cancel();
-        this.ping?.cancel();
-        this.fail('the connection was closed');
-        socket.destroy();
-        resolve(`no connection to ${address}: ${this.reason ?? ''}`);
-      });
+    this.schedule(connectAttemptMs, () => this.destroy(`${connectAttemptMs} ms without an answer`));
+    this.session.on('error', (error: Error) => this.destroy(reasonOfError(error)));
+    this.session.once('connect', () => {
+      // Node.js also emits this event on a destroyed session.
+      if (!this.session.destroyed) this.session.setLocalWindowSize(receiveWindowBytes);
     });
+    this.session.once('remoteSettings', () => this.handleOpen());
+    this.session.once('goaway', () => this.drain('the server is shutting down the connection'));
+    this.session.once('close', () => this.destroy('the connection was closed'));
   }
 
   /** New calls need another connection. */
   get isSpent(): boolean {
-    return this.session.closed || this.session.destroyed;
+    return this.state === 'draining' || this.session.closed || this.session.destroyed;
   }
 
-  /** Calls that were sent may still finish. */
+  /** Calls that were sent may still finish, within closeGraceMs. */
   close(): void {
-    if (this.isReady) this.session.close();
-    else this.fail('the channel was closed');
+    this.drain('the channel was closed');
   }
 
   call<Reply>(
@@ -205,23 +211,32 @@ class Line {
       te: 'trailers',
     });
     const parser = new MessageParser(frameBytesMax);
+    const deliver = (reply: Reply): void => {
+      if (!isOver) handlers.message(reply);
+    };
     const learn = (received: IncomingHttpHeaders): void => void (status ??= statusOf(received));
-    this.callBegins();
+    this.calls.add(end);
+    if (this.state === 'open' && this.timer === null) this.schedulePing();
     stream.on('response', learn);
     stream.on('trailers', learn);
-    stream.on('error', (error: Error) => (status ??= { code: unavailable, message: reasonOfError(error) }));
+    stream.on('error', (error: Error) => {
+      status ??= { code: unavailable, message: this.reason ?? reasonOfError(error) };
+    });
     stream.on('drain', () => {
       if (!isOver) handlers.drained?.();
     });
     stream.on('data', (chunk: Buffer) => {
+      if (isOver) return;
       let replies: Reply[] = [];
       try {
         replies = parser.push(chunk).map(responseDeserialize);
       } catch (error) {
         // The other side does not speak this protocol.
-        stream.destroy(error instanceof Error ? error : new Error(String(error)));
+        status = { code: unavailable, message: messageOf(error) };
+        stream.close(constants.NGHTTP2_CANCEL);
+        end();
       }
-      for (const reply of replies) if (!isOver) handlers.message(reply);
+      replies.forEach(deliver);
     });
     stream.once('end', () => {
       // The server has said all. It does not wait for what this side may still say.
@@ -229,11 +244,12 @@ class Line {
       end();
     });
     stream.once('close', () => {
-      this.callEnds();
       end();
+      this.calls.delete(end);
+      if (this.state === 'draining' && this.calls.size === 0) this.destroy('the connection was closed');
     });
     return {
-      write: (message) => isOver || stream.write(framed(message)),
+      write: (message) => isOver || stream.writableEnded || stream.write(framed(message)),
       end: (message) => stream.end(framed(message)),
       cancel: () => {
         isOver = true;
@@ -242,34 +258,63 @@ class Line {
     };
   }
 
-  private fail(reason: string): void {
+  private handleOpen(): void {
+    if (this.state !== 'connecting') return;
+    this.state = 'open';
+    this.cancelTimer();
+    if (this.calls.size > 0) this.schedulePing();
+    this.settleReady(null);
+  }
+
+  /** Accepts no more calls, and destroys the connection once the open ones have ended. */
+  private drain(reason: string): void {
+    if (this.state === 'draining') return;
+    if (this.state !== 'open' || this.calls.size === 0) {
+      this.destroy(reason);
+      return;
+    }
+    this.state = 'draining';
+    this.schedule(closeGraceMs, () => this.destroy(reason));
+  }
+
+  private destroy(reason: string): void {
+    if (this.state === 'destroyed') return;
+    this.state = 'destroyed';
     this.reason ??= reason;
+    this.cancelTimer();
     this.session.destroy();
+    this.settleReady(`no connection to ${this.address}: ${this.reason}`);
+    // This may be a callback of the session's native code, which still uses the socket.
+    this.runtime.nextTurn(() => {
+      this.socket.destroy();
+      for (const end of this.calls) end();
+    });
   }
 
-  private callBegins(): void {
-    if (this.calls++ === 0) this.sendPing();
-  }
-
-  private callEnds(): void {
-    if (--this.calls > 0) return;
-    this.ping?.cancel();
-    this.ping = null;
-  }
-
-  /** From the first call on until the last one ends. */
-  private sendPing(): void {
-    this.ping = this.runtime.after(pingMs, () => {
-      if (!this.isReady) {
-        this.sendPing();
-        return;
-      }
-      const late = this.runtime.after(pingMs, () => this.fail('no answer to a ping'));
-      this.ping = late;
+  /**
+   * Pings until no call is open. A ping also follows a call that has ended by then: otherwise calls with
+   * short timeouts would keep using a dead connection.
+   */
+  private schedulePing(): void {
+    this.schedule(pingIntervalMs, () => {
+      this.schedule(pingTimeoutMs, () => this.destroy('no answer to a ping'));
+      // Node.js may have destroyed the session without having reported it yet.
+      if (this.session.destroyed) return;
       this.session.ping((error) => {
-        late.cancel();
-        if (error === null && this.calls > 0) this.sendPing();
+        if (error !== null || this.state !== 'open') return;
+        if (this.calls.size > 0) this.schedulePing();
+        else this.cancelTimer();
       });
     });
+  }
+
+  private schedule(delayMs: number, fn: () => void): void {
+    this.timer?.cancel();
+    this.timer = this.runtime.after(delayMs, fn);
+  }
+
+  private cancelTimer(): void {
+    this.timer?.cancel();
+    this.timer = null;
   }
 }

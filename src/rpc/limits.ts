@@ -1,0 +1,13 @@
+/** One attempt to connect, up to the server's HTTP/2 settings. The kernel would retry for minutes. */
+export const connectAttemptMs = 2_000;
+/** The interval between pings while a connection is in use. Nothing else detects a paused server. */
+export const pingIntervalMs = 1_000;
+/** A connection is closed if a ping is not acknowledged within this time. */
+export const pingTimeoutMs = 1_000;
+/**
+ * How long open calls may continue after either side began to close the connection. Such a connection
+ * cannot be pinged, so a silent server would otherwise keep it open indefinitely.
+ */
+export const closeGraceMs = 2_000;
+/** The HTTP/2 receive window. It holds many responses, so that the server rarely waits for credit. */
+export const receiveWindowBytes = 4 * 1024 * 1024;
