@@ -120,6 +120,8 @@ export const leaseRenewalShare = 0.25;
 export const leaseHeldShare = 0.75;
 /** Entries of one lease. Each is a small write, three to four times in the lease's life. */
 export const leaseEntriesMax = 10_000;
+/** New entries between two early renewals of a lease that is filling up. It bounds the extra writes. */
+export const leaseEarlyRenewalEntriesMin = 1_000;
 /** How long the deletion of a released lease's entries is tried. Then they are left to expire. */
 export const releaseTimeoutMs = 2_000;
 /** Calls that may wait for one lock: each reads the whole line when it joins or moves up. */

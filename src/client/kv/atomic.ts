@@ -35,7 +35,7 @@ export type CommitResult =
 export class Atomic<V = unknown> {
   readonly #scope: Scope;
   readonly #checks: { key: Buffer; revision: number; named: Key }[] = [];
-  readonly #mutations: ClientMutation[] = [];
+  readonly #mutations: (ClientMutation & { readonly key: Buffer })[] = [];
   readonly #leased = new Map<Lease, Buffer[]>();
 
   constructor(scope: Scope) {
@@ -112,7 +112,7 @@ export class Atomic<V = unknown> {
     return { expireInMs: lease.ttl };
   }
 
-  #add(mutation: ClientMutation): this {
+  #add(mutation: ClientMutation & { readonly key: Buffer }): this {
     this.#mutations.push(mutation);
     return this;
   }
@@ -133,7 +133,9 @@ export class Atomic<V = unknown> {
     try {
       for (const [lease, keys] of this.#leased) begun.push(lease.begin(keys));
       const answer = await this.#scope.raw.write({ checks: this.#checks, mutations: this.#mutations, report }, options);
-      if (answer.ok) ({ revision } = answer);
+      if (!answer.ok) return answer;
+      ({ revision } = answer);
+      for (const { type, key } of this.#mutations) if (type !== 'touch') this.#scope.leases.replaced(key, revision);
       return answer;
     } finally {
       for (const end of begun) end(revision);

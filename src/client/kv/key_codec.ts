@@ -28,6 +28,11 @@ export interface EncodedRange {
   fullScan?: boolean | undefined;
 }
 
+export function isInRange(key: Buffer, { prefix, start, end }: EncodedRange): boolean {
+  const hasPrefix = key.subarray(0, prefix.length).equals(prefix);
+  return hasPrefix && (start === undefined || key.compare(start) >= 0) && (end === undefined || key.compare(end) < 0);
+}
+
 /**
  * Keys as bytes that sort as the keys do:
  *

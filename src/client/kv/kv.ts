@@ -27,7 +27,7 @@ import { connectOptionNames, SkerryClient, type ConnectOptions, type WriteAnswer
 import { Atomic, expiryNames, expiryOf, type Expiry } from './atomic.js';
 import { codecs, type Codec } from './codecs.js';
 import { maybeEntryOf, noEntry, revisionNumber, type MaybeEntry, type Revision, type Scope } from './entry.js';
-import { KeyCodec, type Key, type KeyPart, type KeyRange } from './key_codec.js';
+import { isInRange, KeyCodec, type Key, type KeyPart, type KeyRange } from './key_codec.js';
 import { List, type ListOptions } from './list.js';
 import { ValueCodec, type Schema } from './value_codec.js';
 import { watch, type Changes, type KeyList, type KvWatchOptions } from './watch.js';
@@ -108,7 +108,10 @@ export class Kv<V = unknown> implements AsyncDisposable {
       return revisionText(revision);
     }
     const { tag, value: bytes } = values.encode(value);
-    return revisionText(await raw.set(keys.encode(key), bytes, { ...call, tag, ...expiryOf(expireIn) }));
+    const encoded = keys.encode(key);
+    const revision = await raw.set(encoded, bytes, { ...call, tag, ...expiryOf(expireIn) });
+    this.#scope.leases.replaced(encoded, revision);
+    return revisionText(revision);
   }
 
   /** Sets the value if there is none; null: there is one. */
@@ -188,7 +191,11 @@ export class Kv<V = unknown> implements AsyncDisposable {
    * earlier writes first.
    */
   async deleteRange(range: KeyRange, options?: OperationOptions): Promise<void> {
-    await this.#scope.raw.deleteRange(this.#scope.keys.encodeRange(range), options);
+    const { raw, keys, leases } = this.#scope;
+    const encoded = keys.encodeRange(range);
+    const deleted = leases.beginDeletion((key) => isInRange(key, encoded));
+    await raw.deleteRange(encoded, options);
+    deleted();
   }
 
   /** The entries of a range in the order of their keys; `{}`: all. They are read while you take them. */

@@ -2,6 +2,7 @@ import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import { wholeNumberOf } from '../arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 import {
+  leaseEarlyRenewalEntriesMin,
   leaseEntriesMax,
   leaseHeldShare,
   leaseRenewalShare,
@@ -31,6 +32,22 @@ interface LeasedEntry {
 export class OpenLeases extends Set<Lease> {
   /** The client is closing: no lease begins any more. */
   isClosed = false;
+  /** The lease of each leased key. Locks are not listed, because deleting a lock must abort its holder. */
+  readonly byKey = new Map<string, Lease>();
+
+  /** This client has deleted or replaced a key at this revision, so an older entry leaves its lease. */
+  replaced(key: Buffer, revision: number): void {
+    if (this.byKey.size === 0) return;
+    const name = nameOf(key);
+    this.byKey.get(name)?.forget(name, revision);
+  }
+
+  /** Call the result when the deletion of the keys that `includes` selects has succeeded. */
+  beginDeletion(includes: (key: Buffer) => boolean): () => void {
+    const entries = [...new Set(this.byKey.values())].flatMap((lease) => lease.entries);
+    const deleted = entries.filter(({ key }) => includes(key));
+    return () => deleted.forEach(({ key, revision }) => this.replaced(key, revision + 1));
+  }
 }
 
 /** What leases work with. */
@@ -67,8 +84,11 @@ export class Lease implements AsyncDisposable {
   readonly #endsWithEntry: boolean;
   readonly #entries = new Map<string, LeasedEntry>();
   readonly #renewing = new Set<LeasedEntry>();
-  /** Entries whose writes are under way. */
-  #begun = 0;
+  /** The number of writes in flight for each key. */
+  readonly #writing = new Map<string, number>();
+  /** Keys that have an entry or a write in flight. */
+  #size = 0;
+  #addedSinceRenewal = 0;
   readonly #over = new AbortController();
   #isOver = false;
   /** No entry was renewed before it. */
@@ -115,18 +135,54 @@ export class Lease implements AsyncDisposable {
       const message = `${title} is over: make a new one, and write its entries again`;
       throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'LEASE_OVER' } });
     }
-    if (this.#entries.size + this.#begun + keys.length > leaseEntriesMax) {
+    const names = keys.map(nameOf);
+    if (this.#size + names.filter((name) => !this.#counts(name)).length > leaseEntriesMax) {
+      // Other clients may have deleted entries. A renewal finds that out, so that a retry can succeed.
+      if (this.#renewing.size === 0) this.#renewAll();
       throw invalidArgument('lease', 'LEASE_FULL', `${title} has ${leaseEntriesMax} entries: use several`);
     }
-    this.#begun += keys.length;
+    for (const name of names) this.#countWrite(name, 1);
     const sent = this.#moment();
     let end = (): void => undefined;
     void this.#host.raw.track(new Promise<void>((resolve) => (end = resolve)));
     return (revision) => {
-      this.#begun -= keys.length;
       if (revision !== null) for (const key of keys) this.#keep({ key, revision, sent });
+      for (const name of names) this.#countWrite(name, -1);
+      // A lease that fills up quickly is renewed early, to drop the entries that other clients have deleted.
+      if (this.#addedSinceRenewal >= Math.max(leaseEarlyRenewalEntriesMin, leaseEntriesMax - this.#size)) {
+        this.#renewAll();
+      }
       end();
     };
+  }
+
+  /** @internal */
+  get entries(): readonly { readonly key: Buffer; readonly revision: number }[] {
+    return [...this.#entries.values()];
+  }
+
+  /** @internal Drops the entry of a key if it is older than `revision`. */
+  forget(name: string, revision = Infinity): void {
+    if ((this.#entries.get(name)?.revision ?? Infinity) >= revision) return;
+    this.#entries.delete(name);
+    if (!this.#counts(name)) this.#size--;
+    const { byKey } = this.#host.leases;
+    if (byKey.get(name) === this) byKey.delete(name);
+  }
+
+  #counts(name: string): boolean {
+    return this.#entries.has(name) || this.#writing.has(name);
+  }
+
+  #countWrite(name: string, change: 1 | -1): void {
+    if (!this.#counts(name)) {
+      this.#size++;
+      this.#addedSinceRenewal++;
+    }
+    const writes = (this.#writing.get(name) ?? 0) + change;
+    if (writes > 0) this.#writing.set(name, writes);
+    else this.#writing.delete(name);
+    if (!this.#counts(name)) this.#size--;
   }
 
   /** Ends the lease. Resolves when its entries are gone, or are left to expire since no store answers. */
@@ -146,7 +202,9 @@ export class Lease implements AsyncDisposable {
 
   #keep(entry: LeasedEntry): void {
     if (this.#isOver) return void this.#delete(entry);
-    this.#entries.set(nameOf(entry.key), entry);
+    const name = nameOf(entry.key);
+    this.#entries.set(name, entry);
+    if (!this.#endsWithEntry) this.#host.leases.byKey.set(name, this);
     if (entry.sent.nowMs < this.#oldest.nowMs || entry.sent.wallMs < this.#oldest.wallMs) {
       this.#oldest = earliest([this.#oldest, entry.sent]);
       this.#armEnd();
@@ -156,6 +214,7 @@ export class Lease implements AsyncDisposable {
   }
 
   #renewAll(): void {
+    this.#addedSinceRenewal = 0;
     if (this.#look()) return;
     for (const entry of this.#entries.values()) void this.#renew(entry);
   }
@@ -172,7 +231,7 @@ export class Lease implements AsyncDisposable {
     if (this.#entries.get(nameOf(key)) !== entry || isThere === null) return;
     if (isThere) this.#keep({ ...entry, sent });
     else if (this.#endsWithEntry) this.#finish('was taken away: its entry was deleted or replaced');
-    else this.#entries.delete(nameOf(key));
+    else this.forget(nameOf(key));
   }
 
   /** Whether the entry was still there; null: not known, or not any more. */
@@ -201,7 +260,7 @@ export class Lease implements AsyncDisposable {
     this.#host.leases.delete(this);
     this.#renewals.cancel();
     this.#end?.cancel();
-    this.#entries.clear();
+    for (const name of this.#entries.keys()) this.forget(name);
     this.#over.abort(new SkerryError('ABORTED', `${this.#title} ${how}`));
   }
 
