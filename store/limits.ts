@@ -29,12 +29,6 @@ export const sessionSequencesMax = 4_096;
 export const sessionFindingsMax = 64 * commandOpsMax;
 
 /**
- * How long a transaction over several shards may take from its first prepare step to its commit, milliseconds
- * by the shards' clocks. So long the locks of a coordinator that is gone may stay. An election fits in. Every
- * store of a cluster needs the same value.
- */
-export const transactionMsMax: number = 5_000;
-/**
  * How far a write may move the clock of its shard ahead, microseconds. A clock that is far ahead ends entries
  * too early. Every store of a cluster needs the same value.
  */
@@ -58,6 +52,8 @@ export const lockOverheadBytes = 64;
 export const lockWaitMs = 100;
 /** Transactions whose clients are gone that a store ends at a time. */
 export const leftOversMax = 16;
+/** How often a store checks its shards that have locks for orphaned ones, in milliseconds. */
+export const lockSweepMs = 500;
 /** Locks that seem to come from the future, of which a store remembers since when it knows them. */
 export const lockSightingsMax = 4_096;
 /** How far ahead of a store's clock the revisions of a transaction may be, milliseconds. More is a fault. */

@@ -14,6 +14,7 @@ import { DiskWatch } from './disk_watch.js';
 import { ExpirySweeper } from './expiry/expiry_sweeper.js';
 import { KvService } from './kv/kv_service.js';
 import { LeftOvers } from './transactions/left_overs.js';
+import { LockSweeper } from './transactions/lock_sweeper.js';
 import {
   leaveTimeoutMs,
   mergeLookMs,
@@ -48,6 +49,7 @@ export class Store {
   private readonly unwanted: UnwantedReplicas;
   private readonly merges: MergeDriver;
   readonly expiry: ExpirySweeper;
+  readonly lockSweeper: LockSweeper;
   readonly diskWatch: DiskWatch;
   private timers: readonly TimerHandle[] = [];
   private sizeCursor: IterableIterator<ShardStateMachine> | null = null;
@@ -79,7 +81,9 @@ export class Store {
       changed: (shardId) => {
         this.session.shardChanged(shardId);
         this.kv.watches.shardChanged(shardId);
+        this.lockSweeper.track(shardId);
       },
+      locksChanged: (shardId) => this.lockSweeper.track(shardId),
       checksumWanted: (request) => this.checksums.take(request),
       fatal,
     });
@@ -88,6 +92,7 @@ export class Store {
     const execute = (payload: Buffer): Promise<Buffer> => this.kv.forwarded(payload);
     const { replicas, multi, access } = this;
     const leftOvers = new LeftOvers({ ...parts, replicas, execute, forward });
+    this.lockSweeper = new LockSweeper(runtime, replicas, leftOvers);
     const lockMet = leftOvers.met.bind(leftOvers);
     this.kv = new KvService({ ...parts, replicas, access, lockMet, forward, fatal });
     this.reports = new ShardReports(replicas, runtime);
@@ -150,6 +155,7 @@ export class Store {
     this.session.stop();
     this.access.stop();
     this.diskWatch.stop();
+    this.lockSweeper.stop();
     // Its writes settle when the host closes.
     const swept = this.expiry.stop();
     await this.multi.close();

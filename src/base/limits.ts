@@ -14,6 +14,11 @@ export const commandOpsMax = 4096;
 export const wholeEntriesMax = 16;
 /** So much each of them counts at least towards commandBytesMax. */
 export const wholeEntryBytes: number = commandBytesMax / wholeEntriesMax;
+/**
+ * How long a cross-shard transaction may take from its first prepare step to its commit, in milliseconds by
+ * the shards' clocks. It allows for an election. All stores and clients of a cluster need the same value.
+ */
+export const transactionMsMax: number = 5_000;
 /** One gRPC frame, either way. Holds the largest command with its framing. */
 export const frameBytesMax = 64 * 1024 * 1024;
 /** Rows that one Scan page may hold. */

@@ -332,9 +332,6 @@ export class KvService {
       const finish = (): void => call.settle(ResultKind.write, encodeWriteResult({ ...nothingWritten, ...result }));
       this.gatherer.answer({ call, engineKeys: [], finish });
     } else if (result.kind !== 'locked') {
-      // What nobody meets would stay for ever.
-      const oldest = write.step === null ? null : machine.locks.oldest();
-      if (oldest !== null) this.lockMet(machine, oldest);
       // A short write can ask for much: what an earlier attempt found, or the keys of a transaction.
       const items = result.kind === 'fate' ? result.keys : result.kind === 'written' ? result.findings : [];
       if (items.length <= findingsAtOnceMax) this.answerWrite(call, result);

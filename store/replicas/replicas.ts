@@ -70,6 +70,7 @@ interface ReplicasOptions extends Pick<StoreParts, 'storeId' | 'engine' | 'runti
   readonly multi: MultiRaft;
   /** The shard's descriptor or leader changed, or its replica is new or gone. */
   readonly changed: (shardId: number) => void;
+  readonly locksChanged: (shardId: number) => void;
   /** A replica applied a checksum command. */
   readonly checksumWanted: (request: ChecksumRequest) => void;
   /** The engine failed, or a peer could not be started. */
@@ -105,6 +106,7 @@ export class Replicas implements ShardHost {
   readonly merges = new Merges(this);
   readonly fail: (error: unknown) => void;
   readonly takeChecksum: (request: ChecksumRequest) => void;
+  readonly locksChanged: (shardId: number) => void;
   private readonly multi: MultiRaft;
   private readonly options: ReplicasOptions;
   private readonly entries = new ReplicaEntries();
@@ -124,6 +126,7 @@ export class Replicas implements ShardHost {
     this.engine = options.engine;
     this.fail = options.fatal;
     this.takeChecksum = options.checksumWanted;
+    this.locksChanged = options.locksChanged;
     this.multi = options.multi;
   }
 

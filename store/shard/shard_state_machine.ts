@@ -74,6 +74,8 @@ export interface ShardHost extends SnapshotHost {
   /** The shard has a new descriptor, and perhaps a new range. */
   descriptorChanged(replica: ShardStateMachine): void;
   leaderChanged(replica: ShardStateMachine, leaderId: number): void;
+  /** The shard's lock table has changed. */
+  locksChanged(shardId: number): void;
   /** A checksum as of this entry is wanted. Called before the batch in progress is handed to the engine. */
   takeChecksum(request: ChecksumRequest): void;
 }
@@ -398,7 +400,10 @@ export class ShardStateMachine implements StateMachine {
     return {
       locks: this.lockTable,
       rowsAt: (revision) => this.rowWriter(revision, ctx),
-      writeLocks: (key, row) => this.writeRow(lockKey(key), row, ctx),
+      writeLocks: (key, row) => {
+        this.writeRow(lockKey(key), row, ctx);
+        this.host.locksChanged(this.shardId);
+      },
     };
   }
 

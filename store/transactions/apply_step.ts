@@ -1,4 +1,5 @@
 import { must } from '../../src/base/assert.js';
+import { transactionMsMax } from '../../src/base/limits.js';
 import type {
   CommitStep,
   Lock,
@@ -11,7 +12,7 @@ import type { RowRange } from '../../src/engine/keys.js';
 import type { ApplyContext } from '../../src/multiraft/host.js';
 import type { Finding } from '../../src/wire/kv_codec.js';
 import { decodeRow, isExpired, rowHead } from '../../src/wire/row_codec.js';
-import { lockOverheadBytes, transactionMsMax } from '../limits.js';
+import { lockOverheadBytes } from '../limits.js';
 import {
   applyToRow,
   expiryOf,

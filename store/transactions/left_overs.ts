@@ -1,7 +1,7 @@
 import { must } from '../../src/base/assert.js';
 import { encodeKey } from '../../src/base/encoded_key.js';
-import { placementCallTimeoutMs } from '../../src/base/limits.js';
-import { TransactionStep, type TransactionId } from '../../src/gen/skerry/v1/kv.js';
+import { placementCallTimeoutMs, transactionMsMax } from '../../src/base/limits.js';
+import { type Lock, type Settlement, TransactionStep, type TransactionId } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import {
   decodeErrorResult,
@@ -13,7 +13,7 @@ import {
   ResultKind,
   type WriteResult,
 } from '../../src/wire/kv_codec.js';
-import { leftOversMax, lockSightingsMax, transactionMsMax } from '../limits.js';
+import { leftOversMax, lockSightingsMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
@@ -33,9 +33,9 @@ interface LeftOversOptions extends Pick<
 }
 
 /**
- * Ends transactions whose clients are gone, when somebody meets a lock of theirs, or another transaction
- * comes by. It asks the primary shard and settles what that says, in the order of docs/protocol.md. What
- * fails here is tried again for whoever comes next.
+ * Resolves the locks and commit records that a crashed coordinator left behind. It gets the transaction's
+ * status from the primary shard, then commits or rolls back the locks in the order of docs/protocol.md. It
+ * runs when a request meets an old lock, and in the background (lock_sweeper.ts), which also retries failures.
  */
 export class LeftOvers {
   private readonly options: LeftOversOptions;
@@ -47,24 +47,28 @@ export class LeftOvers {
     this.options = options;
   }
 
-  /** Somebody has met a lock. */
-  met(machine: ShardStateMachine, { key, lock }: LockMet): void {
-    const { id, revision } = lock;
+  /** A request has met a lock. Resolves it if it is older than a transaction may take. */
+  met(machine: ShardStateMachine, met: LockMet): void {
+    const { id, revision } = met.lock;
     if (id === undefined) return;
-    const name = `${id.sessionId}/${id.number}`;
+    const name = transactionName(id);
     if (!this.isLeftBehind(name, revision) || this.underWay.has(name) || this.underWay.size >= leftOversMax) return;
     this.underWay.add(name);
-    const userKey = machine.shardKeys.userKey(key);
-    // A record is at the primary key itself.
-    const primaryKey = lock.primaryKey.length === 0 ? userKey : Buffer.from(lock.primaryKey);
-    this.end(machine.shard, id, { key: userKey, primaryKey, revision })
-      .catch((error: unknown) => {
-        this.options.logger.debug(
-          { shardId: machine.shardId, err: error },
-          'a transaction that was left behind is still there',
-        );
-      })
-      .finally(() => this.underWay.delete(name));
+    void this.resolve(machine, [met]).finally(() => this.underWay.delete(name));
+  }
+
+  /**
+   * Resolves locks of one transaction in one shard. A failure is logged, and the locks stay for the next
+   * sweep. `unavailable` collects the shards that failed, so that a sweep waits for each of them only once.
+   */
+  async resolve(machine: ShardStateMachine, locks: readonly LockMet[], unavailable = new Set<number>()): Promise<void> {
+    const { shard, shardKeys } = machine;
+    const held = locks.map(({ key, lock }) => ({ key: shardKeys.userKey(key), lock }));
+    try {
+      await this.end(held, (key, step) => this.take(shard, key, step, unavailable));
+    } catch (error) {
+      this.options.logger.debug({ shardId: shard.shardId, err: error }, 'cannot resolve an orphaned lock yet');
+    }
   }
 
   /** False: its client may be at work. */
@@ -82,32 +86,48 @@ export class LeftOvers {
     return false;
   }
 
-  private async end(
-    shard: Shard,
-    id: TransactionId,
-    { key, primaryKey, revision }: { readonly key: Buffer; readonly primaryKey: Buffer; readonly revision: number },
-  ): Promise<void> {
-    // At that clock it can no longer be committed.
+  /** `held` has user keys. */
+  private async end(held: readonly LockMet[], take: (key: Buffer, step: Step) => Promise<WriteResult>): Promise<void> {
+    const first = must(held[0], 'a lock');
+    const { id, revision } = first.lock;
+    // A record is at the primary key itself.
+    const primaryKey = isRecord(first) ? first.key : Buffer.from(first.lock.primaryKey);
+    // After this revision the transaction can no longer commit.
     const clock = revision + transactionMsMax * 1000;
-    const fate = await this.take(shard, primaryKey, { $case: 'ask', value: { id, primaryKey, revision, clock } });
+    const fate = await take(primaryKey, { $case: 'ask', value: { id, primaryKey, revision, clock } });
     if (!fate.applied) return;
-    const settle = (one: Buffer): Promise<WriteResult> => {
-      const settlements = [{ id, key: one, revision: fate.revision }];
-      return this.take(shard, one, { $case: 'settle', value: { settlements } });
-    };
     const isCommitted = fate.revision > 0;
-    const named = (fate.lockedKeys ?? []).map((one) => Buffer.from(one));
-    // The record does not name keys that were only checked.
-    const isNamed = named.some((other) => other.equals(key)) || (isCommitted && key.equals(primaryKey));
-    for (const one of isNamed ? named : [key, ...named]) await settle(one);
-    // The record goes last, also if it was what somebody met: without it the others would count as undone.
-    if (isCommitted) await settle(primaryKey);
+    const settle = async (settlements: Settlement[]): Promise<void> => {
+      const [one] = settlements;
+      if (one !== undefined) await take(Buffer.from(one.key), { $case: 'settle', value: { settlements } });
+    };
+    const locks = held.filter((one) => !isRecord(one));
+    // A read lock may belong to a commit that needed no record, or whose record is gone. Its shard then passes
+    // the commit deadline, so that the next write of the key gets a higher revision than that commit.
+    const revisionOf = ({ write }: Lock): number => (isCommitted || write !== undefined ? fate.revision : clock);
+    await settle(locks.map(({ key, lock }) => ({ id, key, revision: revisionOf(lock) })));
+    const settled = new Set(locks.map(({ key }) => key.toString('latin1')));
+    for (const key of (fate.lockedKeys ?? []).map((one) => Buffer.from(one))) {
+      if (!settled.has(key.toString('latin1'))) await settle([{ id, key, revision: fate.revision }]);
+    }
+    // The record goes last: without it the remaining locks would be rolled back.
+    if (isCommitted) await settle([{ id, key: primaryKey, revision: fate.revision }]);
   }
 
   /** Takes a step in whichever shard of the keyspace has the key. */
-  private async take({ keyspaceId, partitioning }: Shard, key: Buffer, step: Step): Promise<WriteResult> {
+  private async take(shard: Shard, key: Buffer, step: Step, unavailable: Set<number>): Promise<WriteResult> {
+    const { shardId, leaderStoreId } = await this.routeOf(shard.keyspaceId, encodeKey(shard.partitioning, key));
+    if (unavailable.has(shardId)) throw new Error(`shard ${shardId} is unavailable`);
+    try {
+      return await this.send(shardId, leaderStoreId, step);
+    } catch (error) {
+      unavailable.add(shardId);
+      throw error;
+    }
+  }
+
+  private async send(shardId: number, leaderStoreId: number, step: Step): Promise<WriteResult> {
     const { storeId, execute, forward } = this.options;
-    const { shardId, leaderStoreId } = await this.routeOf(keyspaceId, encodeKey(partitioning, key));
     const transaction = Buffer.from(TransactionStep.encode({ step }).finish());
     const head = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations: [] };
     const payload = encodeOp({
@@ -139,4 +159,12 @@ export class LeftOvers {
     const { route } = await members.findShard(connector, request);
     return { shardId: route?.shard?.shardId ?? 0, leaderStoreId: must(route, 'a route').leaderStoreId };
   }
+}
+
+export function transactionName({ sessionId, number }: TransactionId): string {
+  return `${sessionId}/${number}`;
+}
+
+function isRecord({ lock }: LockMet): boolean {
+  return lock.primaryKey.length === 0;
 }

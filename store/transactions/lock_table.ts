@@ -121,15 +121,20 @@ export class LockTable {
     for (const goOn of waiters ?? noWaiters) goOn();
   }
 
-  /** What has been there longest. A record comes as a lock without a primary key: its own key is that. */
-  oldest(): LockMet | null {
+  /** All locks and records, the oldest change first. A record comes as a lock without a primary key. */
+  *all(): Generator<LockMet, void> {
     for (const { key, locks, records } of this.held.values()) {
-      const [one] = [...locks, ...records];
-      if (one === undefined) continue;
-      const { id, revision } = one;
-      return { key, lock: 'keys' in one ? { id, revision, primaryKey: Buffer.alloc(0), write: undefined } : one };
+      for (const lock of locks) yield { key, lock };
+      for (const { id, revision } of records) {
+        yield { key, lock: { id, revision, primaryKey: Buffer.alloc(0), write: undefined } };
+      }
     }
-    return null;
+  }
+
+  /** The lock or record that has been there longest. */
+  oldest(): LockMet | null {
+    const [first = null] = this.all();
+    return first;
   }
 
   recordOf(key: Buffer, id: TransactionId): CommitRecord | null {

@@ -1,5 +1,5 @@
+import { transactionMsMax } from '../../src/base/limits.js';
 import { Prng } from '../../src/base/prng.js';
-import { transactionMsMax } from '../../store/limits.js';
 import type { SkerryClient } from '../../src/client/index.js';
 import { SkerryError } from '../../src/client/index.js';
 import { findAnomaly, type Transaction } from '../linearizability/list_append.js';

@@ -1,4 +1,5 @@
 import { backoffMs } from '../../base/backoff.js';
+import { transactionMsMax } from '../../base/limits.js';
 import { sleep } from '../../base/runtime.js';
 import type { TransactionId } from '../../gen/skerry/v1/kv.js';
 import type { Check, Finding, Mutation, WriteResult } from '../../wire/kv_codec.js';
@@ -196,7 +197,7 @@ class Attempt {
   #committed(results: readonly WriteResult[], revision: number): Outcome {
     const keys = this.#writtenKeys;
     if (keys.length > 0) void this.#locks.finish(this.#id, this.#primaryKey, keys, revision);
-    void this.#settleChecked();
+    void this.#settleChecked(revision);
     const findings: Finding[] = [];
     for (const [index, { mutationPlaces }] of [...this.#others, this.#primary].entries()) {
       for (const [at, place] of mutationPlaces.entries()) {
@@ -226,8 +227,9 @@ class Attempt {
           // What the primary shard found is lost.
           return this.#primary.report && this.#primary.mutations.length > 0 ? unknown : outcome;
         }
-        // It says that there is no record. There may have been one: others who met a lock end it, too.
-        if (fate.kind === 'undone') return await this.#undone(unknown);
+        // There is no record, but there may have been one that a store has resolved. The read locks are
+        // therefore released at the commit deadline, which is the highest revision that a commit can have.
+        if (fate.kind === 'undone') return await this.#undone(unknown, earliest + transactionMsMax * 1000);
       } catch (failure) {
         if (failure instanceof SkerryError && failure.code === 'CLIENT_CLOSED') return unknown;
       }
@@ -254,19 +256,23 @@ class Attempt {
   }
 
   /** Gives the locks back. The next attempt must not meet them; a caller need not wait for that. */
-  async #undone(outcome: Outcome): Promise<Outcome> {
-    const settled = this.#settleOthers();
+  async #undone(outcome: Outcome, checkedRevision = 0): Promise<Outcome> {
+    const settled = this.#settleOthers(checkedRevision);
     if (outcome.kind === 'again') await settled;
     return outcome;
   }
 
-  async #settleOthers(): Promise<void> {
-    await Promise.all([this.#locks.settle(this.#id, this.#writtenKeys, 0), this.#settleChecked()]);
+  async #settleOthers(checkedRevision: number): Promise<void> {
+    await Promise.all([this.#locks.settle(this.#id, this.#writtenKeys, 0), this.#settleChecked(checkedRevision)]);
   }
 
-  #settleChecked(): Promise<boolean> {
+  /**
+   * Releases the read locks. Their shards pass `revision`, so a later write of a checked key gets a higher
+   * revision than the transaction that read it.
+   */
+  #settleChecked(revision: number): Promise<boolean> {
     const keys = this.#others.flatMap(({ checkedKeys }) => checkedKeys);
-    return this.#locks.settle(this.#id, keys, 0);
+    return this.#locks.settle(this.#id, keys, revision);
   }
 }
 

@@ -196,11 +196,8 @@ t.test('a client that ends at any moment leaves all of its write or nothing, and
     await world.resolve(reader.write({ mutations: ['a', 'h', 'n'].map((key) => set(key, '-')) }));
   }
   t.same(seen, new Set(['written', 'not written']));
-  // What nobody has met since then is found by the next transactions that come by.
-  await world.clock.advance(6_000);
-  const keys = ['a', 'h', 'n', 'z'];
-  for (let i = 0; i < 14; i++) await world.resolve(reader.write({ mutations: keys.map((key) => set(key, '-')) }));
-  await world.clock.advance(1_000);
+  // The stores resolve the remaining locks in the background.
+  await world.clock.advance(12_000);
   t.equal(leftIn(world), 0);
   reader.close();
 });

@@ -67,6 +67,10 @@ export class TestShardHost implements ShardHost {
     this.onChecksum(request);
   }
 
+  locksChanged(): void {
+    // Nothing here depends on it.
+  }
+
   leaderChanged(): void {
     // Nothing here depends on it.
   }

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { transactionMsMax } from '../../../src/base/limits.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { dataKey } from '../../../src/engine/keys.js';
 import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
@@ -10,7 +11,6 @@ import {
   encodeWriteResult,
   ResultKind,
 } from '../../../src/wire/kv_codec.js';
-import { transactionMsMax } from '../../../store/limits.js';
 import { PlacementCalls } from '../../../store/placement/placement_calls.js';
 import { LeftOvers } from '../../../store/transactions/left_overs.js';
 import { StoreWorld } from '../support/store_world.js';
