@@ -140,6 +140,7 @@ function makeServers(directory) {
     if (/\.(html|css|svg)$/.test(name)) cpSync(`src/dashboard/${name}`, join(directory, 'src/dashboard', name));
   }
   const { [wire.slice(0, wire.lastIndexOf('/'))]: _, ...dependencies } = whole.dependencies;
+  const { rocksdb, ...bindings } = whole.optionalDependencies;
   return {
     description: whole.description,
     main: './dist/index.js',
@@ -147,8 +148,10 @@ function makeServers(directory) {
     exports: { ...exports, './package.json': './package.json' },
     bin: whole.bin,
     dependencies: { [clientName]: whole.version, ...dependencies },
+    // Each production binding installs only on some platforms and versions of Node.js.
+    optionalDependencies: bindings,
     // The development engine is 43 MB, and few want it.
-    peerDependencies: { ...whole.peerDependencies, ...whole.optionalDependencies },
+    peerDependencies: { ...whole.peerDependencies, rocksdb },
     peerDependenciesMeta: { ...whole.peerDependenciesMeta, rocksdb: { optional: true } },
   };
 }
