@@ -22,6 +22,7 @@ import type {
 } from '../../src/gen/skerry/v1/placement.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { isWildcard, wildcardProblem } from '../../src/transport/port/host_port.js';
+import { isVersion1Alias, version1Alias } from '../../src/wire/wire_version.js';
 import {
   addressBytesMax,
   idsPerCallMax,
@@ -55,8 +56,8 @@ export function placementService(member: PlacementMember): PlacementServer {
     keyspace: keyspaceToWire(await makeDefaultKeyspace(ctx)),
   }));
   return {
-    getClusterInfo: local(member, methods.getClusterInfo, () => ({
-      clusterId: member.state.clusterId,
+    getClusterInfo: local(member, methods.getClusterInfo, (_request, ctx) => ({
+      clusterId: clusterIdFor(ctx),
       members: [...member.members()],
       leaderId: member.leaderId(),
       memberId: member.options.memberId,
@@ -85,7 +86,10 @@ export function placementService(member: PlacementMember): PlacementServer {
       });
       return { storeId: id, clusterId: member.state.clusterId };
     }),
-    allocateIds: atLeader(member, methods.allocateIds, async ({ count, session }, { caller }) => {
+    allocateIds: atLeader(member, methods.allocateIds, async (request, { caller }) => {
+      const { clusterId, count } = request;
+      // A version 1 client does not set the flag. A plain id could equal the session id of another client.
+      const session = request.session || (isVersion1Alias(clusterId) && count === 1);
       if (count < 1 || count > (session ? 1 : idsPerCallMax)) refuseArgument('count', 'COUNT_OUT_OF_RANGE');
       const firstId = await member.proposer.propose({ kind: 'allocateIds', count });
       return { firstId: session ? sessionIdFor(firstId, caller.userNumber) : firstId, count };
@@ -119,9 +123,18 @@ export function placementService(member: PlacementMember): PlacementServer {
       }
       return { route: routeOf(shard, member.leaders) };
     }),
+    listStoreAddresses: local(member, methods.listStoreAddresses, () => ({
+      stores: [...member.state.stores.all()].map((store) => storeToWire(store, member.state, null)),
+    })),
     watchRoutes: (call) => watchRoutes(member, call),
     storeSession: (call) => storeSession(member, call),
   };
+}
+
+/** A version 1 client gets an alias, by which the stores recognize it (src/wire/wire_version.ts). */
+function clusterIdFor({ member, isVersion1Client }: UnaryContext): number {
+  const { clusterId } = member.state;
+  return isVersion1Client && clusterId !== 0 ? version1Alias(clusterId) : clusterId;
 }
 
 /** Hides a keyspace that is still being planned. */

@@ -10,6 +10,8 @@ import {
 import { toError } from '../../src/base/thrown.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { type Headers, RpcError } from '../../src/rpc/channel.js';
+import { isVersion1Call } from '../../src/transport/port/version1_client.js';
+import { resolveClusterId } from '../../src/wire/wire_version.js';
 import { leaderWaitMs, requestTimeoutMsDefault, requestTimeoutMsMax } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { TypedFailure } from '../typed_failure.js';
@@ -19,6 +21,8 @@ import { auditCall, callerOf, headersFor, isForwarded, type KnownCaller, refusal
 export interface UnaryContext {
   readonly member: PlacementMember;
   readonly caller: KnownCaller;
+  /** True if the caller is a client of wire version 1. */
+  readonly isVersion1Client: boolean;
   /** For whom the leader gets a forwarded call. */
   readonly headers: () => Headers;
   /** Milliseconds until the caller's deadline; never negative. */
@@ -135,7 +139,7 @@ async function checkCluster(request: object, ctx: UnaryContext): Promise<void> {
 
 export function clusterFault(actual: number, clusterId: number): TypedError | null {
   if (actual === 0) return failedPrecondition('NOT_BOOTSTRAPPED', 'the cluster is not bootstrapped yet');
-  return clusterId === actual ? null : clusterMismatch(clusterId, actual);
+  return resolveClusterId(clusterId) === actual ? null : clusterMismatch(clusterId, actual);
 }
 
 /** A call that any member answers, with no look at the cluster's id. */
@@ -180,6 +184,7 @@ function contextOf(member: PlacementMember, call: UnaryCall<unknown>): UnaryCont
   return {
     member,
     caller: callerOf(member, call),
+    isVersion1Client: isVersion1Call(call),
     headers: () => headersFor(call),
     remainingMs: () => Math.max(0, untilMs - runtime.nowMs()),
   };

@@ -49,6 +49,7 @@ const services: Readonly<Record<string, Readonly<Partial<Record<Need, string>>>>
     serverOrUser: 'GetClusterInfo',
     server: 'Bootstrap RegisterStore StoreSession GetShardById',
     user: 'AllocateIds',
+    'cluster-read': 'ListStoreAddresses',
     keyspace: 'GetKeyspace LookupRoute ListRoutes WatchRoutes',
   },
   RaftTransport: { server: 'Exchange Snapshot' },

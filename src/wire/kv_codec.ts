@@ -3,6 +3,7 @@ import { frameOpsMax } from './limits.js';
 import { emptyBytes, Reader } from './reader.js';
 import { bytesFieldSize, numberFieldSize, optionalBytesFieldSize, Writer } from './writer.js';
 import { WireError } from './wire_error.js';
+import { currentWireVersion } from './wire_version.js';
 
 /**
  * Frames of the batch stream: many operations in one direction, many results in the other. The content of an
@@ -67,14 +68,17 @@ interface WireBatchRequest {
   readonly ops: WireOp[];
   /** By which the client identifies itself; undefined: it has done so, or has none. */
   readonly token: string | undefined;
+  /** The highest wire version that the client reads, or 0 if it announces none. */
+  readonly wireVersion: number;
 }
 
 const clusterIdTag = (1 << 3) | 0;
 const storeIdTag = (2 << 3) | 0;
 const opsTag = (3 << 3) | 2;
 const tokenTag = (4 << 3) | 2;
+const requestVersionTag = (5 << 3) | 0;
 
-/** One BatchRequest frame. */
+/** One BatchRequest frame. It announces the current wire version. */
 export function encodeBatchRequest(
   clusterId: number,
   storeId: number,
@@ -83,6 +87,7 @@ export function encodeBatchRequest(
 ): Buffer {
   const tokenBytes = token === null ? null : Buffer.from(token, 'utf8');
   let size = numberFieldSize(clusterId) + numberFieldSize(storeId) + optionalBytesFieldSize(tokenBytes);
+  size += numberFieldSize(currentWireVersion);
   for (const op of ops) size += bytesFieldSize(opSize(op));
   const writer = new Writer(size);
   writer.numberField(clusterIdTag, clusterId);
@@ -92,6 +97,7 @@ export function encodeBatchRequest(
     writeOp(writer, op);
   }
   writer.optionalBytesField(tokenTag, tokenBytes);
+  writer.numberField(requestVersionTag, currentWireVersion);
   return writer.finish();
 }
 
@@ -102,17 +108,19 @@ export function decodeBatchRequest(frame: Buffer): WireBatchRequest {
   let clusterId = 0;
   let storeId = 0;
   let token: string | undefined;
+  let wireVersion = 0;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === clusterIdTag) clusterId = reader.varint();
     else if (tag === storeIdTag) storeId = reader.varint();
     else if (tag === tokenTag) token = tokenOf(reader.bytes());
+    else if (tag === requestVersionTag) wireVersion = reader.uint32();
     else if (tag === opsTag) {
       if (ops.length === frameOpsMax) throw new WireError(`a frame holds more than ${frameOpsMax} operations`);
       ops.push(reader.nested(readOp));
     } else reader.skip(tag);
   }
-  return { clusterId, storeId, ops, token };
+  return { clusterId, storeId, ops, token, wireVersion };
 }
 
 /** It is hashed before anything is known of its client, so a long one would cost much. */
@@ -205,13 +213,16 @@ function readOp(reader: Reader): WireOp {
 }
 
 const resultsTag = (1 << 3) | 2;
+const responseVersionTag = (2 << 3) | 0;
 
 /** One frame. `tailBytes` more of the last result's body follow behind what this returns. */
-export function encodeBatchResponse(results: readonly WireResult[], tailBytes = 0): Buffer {
+export function encodeBatchResponse(results: readonly WireResult[], tailBytes = 0, wireVersion = 0): Buffer {
   const last = results.at(-1);
-  let size = -tailBytes;
+  let size = numberFieldSize(wireVersion) - tailBytes;
   for (const result of results) size += bytesFieldSize(resultSize(result, result === last ? tailBytes : 0));
   const writer = new Writer(size);
+  // The version precedes the results, because the last result may continue in the tail.
+  writer.numberField(responseVersionTag, wireVersion);
   for (const result of results) {
     const more = result === last ? tailBytes : 0;
     writer.messageHead(resultsTag, resultSize(result, more));
@@ -220,16 +231,23 @@ export function encodeBatchResponse(results: readonly WireResult[], tailBytes = 
   return writer.finish();
 }
 
-/** @throws WireError */
+/** @throws WireError, also if the results are of a wire version that this release does not read */
 export function decodeBatchResponse(frame: Buffer): WireResult[] {
   const reader = new Reader(frame);
   const results: WireResult[] = [];
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === resultsTag) results.push(reader.nested(readResult));
+    else if (tag === responseVersionTag) checkResponseVersion(reader.uint32());
     else reader.skip(tag);
   }
   return results;
+}
+
+function checkResponseVersion(version: number): void {
+  if (version === 0 || version === currentWireVersion) return;
+  const remedy = version > currentWireVersion ? 'upgrade the client' : 'upgrade the store';
+  throw new WireError(`the store uses wire version ${version}, this client version ${currentWireVersion}: ${remedy}`);
 }
 
 /** One BatchResult by itself, as the answer to a forwarded operation. */

@@ -12,11 +12,13 @@ import {
   ResultKind,
   WireError,
 } from '../../src/wire/kv_codec.js';
+import { negotiateWireVersion, resolveClusterId, valuesWireVersion } from '../../src/wire/wire_version.js';
 import { invalidArgument } from '../../src/base/wire_errors.js';
 import type { Visitor } from '../access/store_access.js';
 import { Load } from './store_admission.js';
 import { type Caller, type Due, notInWheel, type OpenWatch } from './kv_call.js';
 import type { KvService } from './kv_service.js';
+import { checkVersion1Op, toVersion1Result } from './version1_results.js';
 import {
   clientStreamsMax,
   opTimeoutMaxMs,
@@ -80,6 +82,10 @@ export class BatchStream implements Caller {
   private paused = false;
   private closed = false;
   private ending = false;
+  /** The wire version of the results. It is 0 until the first frame arrives. */
+  private wireVersion = 0;
+  /** The version that response frames name. It stays 0 for a client that announced none. */
+  private confirmedVersion = 0;
 
   constructor(service: BatchTarget, stream: ClientLink) {
     this.service = service;
@@ -103,7 +109,11 @@ export class BatchStream implements Caller {
       this.tokenHash = hashOfToken(request.token);
       this.admitted = null;
     }
-    const refusal = this.service.checkTarget(request.clusterId, request.storeId, this);
+    if (this.wireVersion === 0) {
+      this.wireVersion = negotiateWireVersion(request.wireVersion, request.clusterId);
+      if (request.wireVersion !== 0) this.confirmedVersion = this.wireVersion;
+    }
+    const refusal = this.service.checkTarget(resolveClusterId(request.clusterId), request.storeId, this);
     if (refusal === null) {
       this.isStranger = false;
       this.stream.trust?.();
@@ -112,10 +122,16 @@ export class BatchStream implements Caller {
     for (const op of request.ops) {
       if (op.kind === OpKind.watchMore) this.allow(op);
       else if (refused !== null) this.answer(op, ResultKind.error, refused);
-      else if (op.shardId !== 0) this.service.execute(op, this);
-      else this.answer(op, ResultKind.error, encodeErrorResult(invalidArgument('shard_id', 'MISSING')));
+      else this.execute(op);
     }
     this.service.flush();
+  }
+
+  private execute(op: WireOp): void {
+    const unsupported = this.wireVersion === valuesWireVersion ? checkVersion1Op(op.kind) : null;
+    const error = op.shardId === 0 ? invalidArgument('shard_id', 'MISSING') : unsupported;
+    if (error === null) this.service.execute(op, this);
+    else this.answer(op, ResultKind.error, encodeErrorResult(error));
   }
 
   /** The connection takes frames again. */
@@ -142,9 +158,13 @@ export class BatchStream implements Caller {
     this.releaseSent();
   }
 
-  answer({ id }: Pick<WireOp, 'id'>, kind: ResultKind, body: Buffer, tail = noTail): void {
+  answer(op: Pick<WireOp, 'id'> & Partial<WireOp>, kind: ResultKind, body: Buffer, tail = noTail): void {
     if (this.closed) return;
-    const result = { id, kind, body, tail };
+    const { id } = op;
+    const result =
+      this.wireVersion === valuesWireVersion
+        ? { id, ...toVersion1Result(op.kind, kind, body), tail }
+        : { id, kind, body, tail };
     this.results.push(result);
     const bytes = sizeOf(result);
     this.resultBytes += bytes;
@@ -190,7 +210,7 @@ export class BatchStream implements Caller {
     while (this.results.length > 0 && !this.blocked) {
       const results = this.takeFrame();
       const { tail } = must(results.at(-1), 'a result');
-      this.blocked = !this.stream.write(encodeBatchResponse(results, bytesOf(tail)), tail);
+      this.blocked = !this.stream.write(encodeBatchResponse(results, bytesOf(tail), this.confirmedVersion), tail);
     }
     if (!this.blocked) this.releaseSent();
     else if (this.isStranger) this.patience.expire();

@@ -147,7 +147,7 @@ function unaryHandlers(service: KvService): UnaryHandlers {
     batchWrite: unary(service, async (kv, { mutations, checks, report }) => {
       const { error, value } = await kv.write(mutations, checks, report);
       const { applied = false, revision = 0, failedChecks = [], findings = [] } = value ?? {};
-      return { error, applied, revision, failedChecks: [...failedChecks], findings: [...findings] };
+      return { error, applied, swapped: applied, revision, failedChecks: [...failedChecks], findings: [...findings] };
     }),
     compareAndSwap: unary(service, async (kv, { key, expected, value: wanted }) => {
       const swap = { $case: 'compareAndSwap', value: { expected, value: wanted } } as const;

@@ -4,6 +4,7 @@ import { must } from '../../src/base/assert.js';
 import * as gen from '../../src/gen/skerry/v1/kv.js';
 import type { Error as ErrorMessage } from '../../src/gen/skerry/v1/error.js';
 import * as wire from '../../src/wire/index.js';
+import { currentWireVersion } from '../../src/wire/wire_version.js';
 import { alike, bytes, flag, id, record, same, uint32 } from './arbitraries.js';
 
 const counter = fc.uint8Array({ minLength: 8, maxLength: 8 }).map((content) => Buffer.from(content));
@@ -170,10 +171,16 @@ t.test('batch requests are byte for byte those of the generated code, both ways'
         given,
       );
       const token = given ?? undefined;
-      const theirs = gen.BatchRequest.encode({ clusterId, storeId, ops: ops.map((o) => o.theirs), token }).finish();
+      const theirs = gen.BatchRequest.encode({
+        clusterId,
+        storeId,
+        ops: ops.map((o) => o.theirs),
+        token,
+        wireVersion: currentWireVersion,
+      }).finish();
       same(ours, theirs);
       const decoded = wire.decodeBatchRequest(Buffer.from(theirs));
-      alike(decoded, { clusterId, storeId, ops: ops.map((o) => o.ours), token });
+      alike(decoded, { clusterId, storeId, ops: ops.map((o) => o.ours), wireVersion: currentWireVersion, token });
     }),
   );
   t.pass();
@@ -278,7 +285,7 @@ t.test('batch responses are byte for byte those of the generated code, both ways
   fc.assert(
     fc.property(fc.array(result, { maxLength: 5 }), (results) => {
       const ours = wire.encodeBatchResponse(results.map((r) => r.ours));
-      const theirs = gen.BatchResponse.encode({ results: results.map((r) => r.theirs) }).finish();
+      const theirs = gen.BatchResponse.encode({ results: results.map((r) => r.theirs), wireVersion: 0 }).finish();
       same(ours, theirs);
       alike(
         wire.decodeBatchResponse(Buffer.from(theirs)),
@@ -299,6 +306,7 @@ t.test('the content of a copy may follow its frame', (t) => {
     { id: 2, kind: wire.ResultKind.copy, body: wire.encodeCopyPageHead(page, content.length) },
   ];
   const theirs = gen.BatchResponse.encode({
+    wireVersion: 0,
     results: [
       { id: 1, result: { $case: 'exists', value: true } },
       { id: 2, result: { $case: 'copy', value: { ...page, content } } },

@@ -3,6 +3,7 @@ import { EventEmitter } from 'node:events';
 import { constants, type IncomingHttpHeaders, type ServerHttp2Session, type ServerHttp2Stream } from 'node:http2';
 import { FramingError, UnfinishedBytes } from '../frames/frame_format.js';
 import { flowControlWindowBytes, unfinishedBytesMax } from '../limits.js';
+import { markVersion1Call } from './version1_client.js';
 
 /**
  * Widens the receive windows of a gRPC server, bounds the calls that never end, and refuses compressed
@@ -18,8 +19,9 @@ export function tuneSessions(server: Server): boolean {
   for (const http2Server of inner.keys() as Iterable<unknown>) {
     if (!(http2Server instanceof EventEmitter)) return false;
     // grpc-js refuses a compression that it does not know. Else a few bytes could become megabytes.
-    http2Server.prependListener('stream', (_stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
+    http2Server.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
       if (headers['grpc-encoding'] !== undefined) headers['grpc-encoding'] = 'any';
+      markVersion1Call(headers, stream.session?.remoteSettings);
     });
     http2Server.on('session', (session: ServerHttp2Session) => {
       session.settings({ initialWindowSize: flowControlWindowBytes });

@@ -63,7 +63,7 @@ function serveGrpc(
 ): void {
   const broken = { code: status.UNAVAILABLE, details: 'broken' };
   const stream: FakeStream = {
-    answer: (results) => void call.write({ results }),
+    answer: (results) => void call.write({ results, wireVersion: 0 }),
     break: () => void call.emit('error', Object.assign(new Error('broken'), broken)),
   };
   streams.add(stream);
@@ -75,7 +75,7 @@ function serveGrpc(
 function serveFrames(connection: TcpStream, streams: Set<FakeStream>, handle: FrameHandler): void {
   const { requestDeserialize, responseSerialize } = KvService.batch;
   const stream: FakeStream = {
-    answer: (results) => void connection.write(responseSerialize({ results })),
+    answer: (results) => void connection.write(responseSerialize({ results, wireVersion: 0 })),
     break: () => connection.cut('broken'),
   };
   streams.add(stream);

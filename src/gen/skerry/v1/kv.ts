@@ -565,6 +565,12 @@ export interface BatchWriteResponse {
   revision: number;
   failedChecks: number[];
   findings: Finding[];
+  /**
+   * The former name of applied, for programs that find fields by reflection. It has the same value.
+   *
+   * @deprecated
+   */
+  swapped: boolean;
 }
 
 /** CompareAndSwapRequest: see Swap. */
@@ -593,6 +599,11 @@ export interface BatchRequest {
    * client without a certificate sends frames of at most 4 KiB. Absent: by its certificate, if it has one.
    */
   token?: string | undefined;
+  /**
+   * The highest wire version that the client reads. The first frame of a stream decides. 0: version 2, or
+   * version 1 if cluster_id is the alias for version 1 clients. See "Versions" in docs/protocol.md.
+   */
+  wireVersion: number;
 }
 
 /** BatchOp is one operation. conf_ver and version are the epoch that it was routed by. */
@@ -663,6 +674,8 @@ export interface ScanOp {
 /** BatchResponse is one frame of the batch stream, store to client. */
 export interface BatchResponse {
   results: BatchResult[];
+  /** The wire version of these results. 0: the client announced none, or the store does not negotiate. */
+  wireVersion: number;
 }
 
 /** BatchResult answers the operation with the same id. */
@@ -4851,7 +4864,7 @@ export const BatchWriteRequest: MessageFns<BatchWriteRequest> = {
 };
 
 function createBaseBatchWriteResponse(): BatchWriteResponse {
-  return { error: undefined, applied: false, revision: 0, failedChecks: [], findings: [] };
+  return { error: undefined, applied: false, revision: 0, failedChecks: [], findings: [], swapped: false };
 }
 
 export const BatchWriteResponse: MessageFns<BatchWriteResponse> = {
@@ -4874,6 +4887,9 @@ export const BatchWriteResponse: MessageFns<BatchWriteResponse> = {
     }
     for (const v of message.findings) {
       Finding.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.swapped !== false) {
+      writer.uint32(48).bool(message.swapped);
     }
     return writer;
   },
@@ -4941,6 +4957,14 @@ export const BatchWriteResponse: MessageFns<BatchWriteResponse> = {
             message.findings.push(Finding.decode(reader, reader.uint32()));
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.swapped = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4963,6 +4987,7 @@ export const BatchWriteResponse: MessageFns<BatchWriteResponse> = {
     message.revision = object.revision ?? 0;
     message.failedChecks = object.failedChecks?.map((e) => e) || [];
     message.findings = object.findings?.map((e) => Finding.fromPartial(e)) || [];
+    message.swapped = object.swapped ?? false;
     return message;
   },
 };
@@ -5151,7 +5176,7 @@ export const CompareAndSwapResponse: MessageFns<CompareAndSwapResponse> = {
 };
 
 function createBaseBatchRequest(): BatchRequest {
-  return { clusterId: 0, storeId: 0, ops: [], token: undefined };
+  return { clusterId: 0, storeId: 0, ops: [], token: undefined, wireVersion: 0 };
 }
 
 export const BatchRequest: MessageFns<BatchRequest> = {
@@ -5167,6 +5192,9 @@ export const BatchRequest: MessageFns<BatchRequest> = {
     }
     if (message.token !== undefined) {
       writer.uint32(34).string(message.token);
+    }
+    if (message.wireVersion !== 0) {
+      writer.uint32(40).uint32(message.wireVersion);
     }
     return writer;
   },
@@ -5216,6 +5244,14 @@ export const BatchRequest: MessageFns<BatchRequest> = {
             message.token = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.wireVersion = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5237,6 +5273,7 @@ export const BatchRequest: MessageFns<BatchRequest> = {
     message.storeId = object.storeId ?? 0;
     message.ops = object.ops?.map((e) => BatchOp.fromPartial(e)) || [];
     message.token = object.token ?? undefined;
+    message.wireVersion = object.wireVersion ?? 0;
     return message;
   },
 };
@@ -5841,13 +5878,16 @@ export const ScanOp: MessageFns<ScanOp> = {
 };
 
 function createBaseBatchResponse(): BatchResponse {
-  return { results: [] };
+  return { results: [], wireVersion: 0 };
 }
 
 export const BatchResponse: MessageFns<BatchResponse> = {
   encode(message: BatchResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.results) {
       BatchResult.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.wireVersion !== 0) {
+      writer.uint32(16).uint32(message.wireVersion);
     }
     return writer;
   },
@@ -5873,6 +5913,14 @@ export const BatchResponse: MessageFns<BatchResponse> = {
             message.results.push(BatchResult.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.wireVersion = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5891,6 +5939,7 @@ export const BatchResponse: MessageFns<BatchResponse> = {
   fromPartial(object: DeepPartial<BatchResponse>): BatchResponse {
     const message = createBaseBatchResponse();
     message.results = object.results?.map((e) => BatchResult.fromPartial(e)) || [];
+    message.wireVersion = object.wireVersion ?? 0;
     return message;
   },
 };

@@ -465,6 +465,17 @@ export interface WatchRoutesResponse {
   memberList: MemberList | undefined;
 }
 
+/** ListStoreAddressesRequest requests all stores. */
+export interface ListStoreAddressesRequest {
+  clusterId: number;
+}
+
+/** ListStoreAddressesResponse lists them. */
+export interface ListStoreAddressesResponse {
+  error: Error | undefined;
+  stores: Store[];
+}
+
 function createBasePlacementMember(): PlacementMember {
   return { memberId: 0, address: '' };
 }
@@ -4761,6 +4772,128 @@ export const WatchRoutesResponse: MessageFns<WatchRoutesResponse> = {
   },
 };
 
+function createBaseListStoreAddressesRequest(): ListStoreAddressesRequest {
+  return { clusterId: 0 };
+}
+
+export const ListStoreAddressesRequest: MessageFns<ListStoreAddressesRequest> = {
+  encode(message: ListStoreAddressesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListStoreAddressesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListStoreAddressesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListStoreAddressesRequest>): ListStoreAddressesRequest {
+    return ListStoreAddressesRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListStoreAddressesRequest>): ListStoreAddressesRequest {
+    const message = createBaseListStoreAddressesRequest();
+    message.clusterId = object.clusterId ?? 0;
+    return message;
+  },
+};
+
+function createBaseListStoreAddressesResponse(): ListStoreAddressesResponse {
+  return { error: undefined, stores: [] };
+}
+
+export const ListStoreAddressesResponse: MessageFns<ListStoreAddressesResponse> = {
+  encode(message: ListStoreAddressesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.stores) {
+      Store.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListStoreAddressesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListStoreAddressesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.stores.push(Store.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListStoreAddressesResponse>): ListStoreAddressesResponse {
+    return ListStoreAddressesResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListStoreAddressesResponse>): ListStoreAddressesResponse {
+    const message = createBaseListStoreAddressesResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.stores = object.stores?.map((e) => Store.fromPartial(e)) || [];
+    return message;
+  },
+};
+
 /**
  * Placement knows stores, keyspaces and shards. Any member answers. It forwards to the leader what only the
  * leader can answer.
@@ -4875,6 +5008,22 @@ export const PlacementService = {
     responseSerialize: (value: WatchRoutesResponse): Buffer => Buffer.from(WatchRoutesResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): WatchRoutesResponse => WatchRoutesResponse.decode(value),
   },
+  /**
+   * ListStoreAddresses lists every store with its address. Use Admin.ListStores instead.
+   *
+   * @deprecated
+   */
+  listStoreAddresses: {
+    path: '/skerry.v1.Placement/ListStoreAddresses' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ListStoreAddressesRequest): Buffer =>
+      Buffer.from(ListStoreAddressesRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ListStoreAddressesRequest => ListStoreAddressesRequest.decode(value),
+    responseSerialize: (value: ListStoreAddressesResponse): Buffer =>
+      Buffer.from(ListStoreAddressesResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ListStoreAddressesResponse => ListStoreAddressesResponse.decode(value),
+  },
 } as const;
 
 export interface PlacementServer extends UntypedServiceImplementation {
@@ -4901,6 +5050,12 @@ export interface PlacementServer extends UntypedServiceImplementation {
   getShardById: handleUnaryCall<GetShardByIdRequest, GetShardByIdResponse>;
   /** WatchRoutes sends every change of a route of the keyspace, beginning with all of them. */
   watchRoutes: handleServerStreamingCall<WatchRoutesRequest, WatchRoutesResponse>;
+  /**
+   * ListStoreAddresses lists every store with its address. Use Admin.ListStores instead.
+   *
+   * @deprecated
+   */
+  listStoreAddresses: handleUnaryCall<ListStoreAddressesRequest, ListStoreAddressesResponse>;
 }
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;

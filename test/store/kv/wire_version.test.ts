@@ -1,0 +1,113 @@
+import t from 'tap';
+import { must } from '../../../src/base/assert.js';
+import { anonymous } from '../../../src/base/identity.js';
+import { clusterMismatch, keyLocked, permissionDenied, shardNotFound } from '../../../src/base/wire_errors.js';
+import { BatchOp, BatchRequest, BatchResponse, type BatchResult } from '../../../src/gen/skerry/v1/kv.js';
+import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import * as wire from '../../../src/wire/kv_codec.js';
+import { rowHead } from '../../../src/wire/row_codec.js';
+import { currentWireVersion, version1Alias } from '../../../src/wire/wire_version.js';
+import { BatchStream } from '../../../store/kv/batch_stream.js';
+import { DeadlineWheel } from '../../../store/kv/kv_call.js';
+
+const clusterId = 2 ** 52 - 1;
+const key = Buffer.from('key');
+const value = Buffer.from('value');
+const row = Buffer.concat([rowHead(1, 5, 0), value]);
+const expiringRow = Buffer.concat([rowHead(1, 5, 9), value]);
+const span = { startKey: key, endKey: key, limit: 0, reverse: false, keysOnly: false, prefix: key };
+const get = { $case: 'get', value: key } as const;
+const version1 = { clusterId: version1Alias(clusterId) };
+
+/** Sends one operation to a stream whose service returns the given result. */
+async function exchange(
+  request: Partial<BatchRequest>,
+  op: BatchOp['op'],
+  kind: wire.ResultKind,
+  body: Buffer,
+): Promise<{ wireVersion: number; result: BatchResult['result'] }> {
+  const frame = await new Promise<Buffer>((resolve) => {
+    const stream = new BatchStream(
+      {
+        checkTarget: (named) => (named === clusterId ? null : clusterMismatch(named, clusterId)),
+        execute: (op, caller) => caller.answer(op, kind, body),
+        flush: () => undefined,
+        holdAnswers: () => undefined,
+        deadlines: new DeadlineWheel(new VirtualRuntime(new VirtualClock(), 1)),
+      },
+      {
+        identity: anonymous,
+        write: (bytes) => (resolve(bytes), true),
+        pause: () => undefined,
+        resume: () => undefined,
+        end: (problem) => t.fail(`the stream ended: ${problem ?? ''}`),
+      },
+    );
+    const ops = [{ ...BatchOp.create({ id: 1, shardId: 1 }), op }];
+    stream.frame(Buffer.from(BatchRequest.encode({ ...BatchRequest.create({ clusterId }), ...request, ops }).finish()));
+  });
+  const { wireVersion, results } = BatchResponse.decode(frame);
+  return { wireVersion, result: must(results[0], 'a result').result };
+}
+
+t.test('the store selects the wire version from the announcement, or else from the cluster id', async (t) => {
+  const cases = [
+    { request: {}, confirmed: 0, bytes: row },
+    { request: version1, confirmed: 0, bytes: value },
+    { request: { wireVersion: 1 }, confirmed: 1, bytes: value },
+    { request: { wireVersion: 2 }, confirmed: 2, bytes: row },
+    { request: { ...version1, wireVersion: 2 }, confirmed: 2, bytes: row },
+    { request: { wireVersion: 99 }, confirmed: currentWireVersion, bytes: row },
+  ];
+  for (const { request, confirmed, bytes } of cases) {
+    t.same(
+      await exchange(request, get, wire.ResultKind.get, wire.encodeValueResult(row)),
+      { wireVersion: confirmed, result: { $case: 'get', value: { row: bytes } } },
+      JSON.stringify(request),
+    );
+  }
+});
+
+t.test('the alias of another cluster is rejected', async (t) => {
+  const { result } = await exchange({ clusterId: version1Alias(7) }, get, wire.ResultKind.get, Buffer.alloc(0));
+  t.match(result, { value: { detail: { $case: 'clusterMismatch' } } });
+});
+
+t.test('version 1 distinguishes an empty value from a missing key', async (t) => {
+  const read = async (found: Buffer | null): Promise<unknown> =>
+    (await exchange(version1, get, wire.ResultKind.get, wire.encodeValueResult(found))).result?.value;
+  t.strictSame(await read(null), { row: undefined });
+  t.strictSame(await read(Buffer.from(rowHead(0, 5, 0))), { row: Buffer.alloc(0) });
+});
+
+t.test('version 1 gets partial results for a scan, and an error for a partial batch read', async (t) => {
+  const partial = wire.encodeRowsResult({ rows: [{ key, row: expiringRow }], more: true, nextKey: key });
+  const scan = await exchange(version1, { $case: 'scan', value: span }, wire.ResultKind.rows, partial);
+  t.same(scan.result?.value, { rows: [{ key, row: value }], more: true, nextKey: key });
+  const batch = await exchange(version1, { $case: 'batchGet', value: { keys: [key] } }, wire.ResultKind.rows, partial);
+  t.match(batch.result?.value, { message: /upgrade the client/, detail: { value: { reason: 'RESULT_TOO_LARGE' } } });
+});
+
+t.test('version 1 gets only errors that it knows', async (t) => {
+  const cases = [
+    [keyLocked(), 'deadlineExceeded'],
+    [permissionDenied('web', 'read', 1), 'invalidArgument'],
+    [shardNotFound(1), 'shardNotFound'],
+  ] as const;
+  for (const [error, $case] of cases) {
+    const { result } = await exchange(version1, get, wire.ResultKind.error, wire.encodeErrorResult(error));
+    t.match(result?.value, { detail: { $case } });
+  }
+});
+
+t.test('version 1 cannot open a watch', async (t) => {
+  const { result } = await exchange(version1, { $case: 'watch', value: span }, wire.ResultKind.watch, Buffer.alloc(0));
+  t.match(result?.value, { message: /upgrade the client/, detail: { value: { reason: 'CLIENT_TOO_OLD' } } });
+});
+
+t.test('the client rejects results of another wire version', async (t) => {
+  const decode = (version: number): unknown => wire.decodeBatchResponse(wire.encodeBatchResponse([], 0, version));
+  t.same([decode(0), decode(currentWireVersion)], [[], []]);
+  t.throws(() => decode(1), { name: 'WireError', message: /wire version 1.*upgrade the store/ });
+  t.throws(() => decode(currentWireVersion + 1), { name: 'WireError', message: /upgrade the client/ });
+});
