@@ -33,12 +33,16 @@ tls:
   # cert-manager makes the certificates, by this issuer. It must be able to put URIs into them (a CA issuer can).
   issuer: { name: '', kind: Issuer }
   # Or name secrets with tls.crt, tls.key and ca.crt; docs/security.md says what must be in them.
-  secrets: { placement: '', store: '' }
+  # `metrics` is the client certificate of Prometheus, for serviceMonitor. Default: RELEASE-metrics-tls.
+  secrets: { placement: '', store: '', metrics: '' }
   # Or none: whoever reaches a port then owns the cluster.
   insecure: false
 
 # Stores say in which zone they are, so that replicas are spread over zones. Reads the labels of nodes.
 zones: true
+
+# The DNS domain of the Kubernetes cluster, for the names of the Redis and Deno KV services in certificates.
+clusterDomain: cluster.local
 
 # For Prometheus Operator.
 serviceMonitor: { enabled: false, labels: {} }

@@ -5,11 +5,11 @@ import t from 'tap';
 import { parseAllDocuments } from 'yaml';
 import { packageRoot } from '../../src/config/package_root.js';
 
-/** helm.sh, and `pip install kubernetes-validate`, which has the schemas of Kubernetes. */
-const tools = ['helm', 'kubernetes-validate'];
-const missing = tools.filter((tool) => spawnSync(tool, ['--help']).error !== undefined);
-const skip = missing.length === 0 ? false : `there is no ${missing.join(' and no ')} on the PATH`;
-if (skip !== false) t.comment(`SKIPPED: ${skip}, so the chart for Kubernetes is not tested`);
+const skipWithout = (tool: string): string | false =>
+  spawnSync(tool, ['--help']).error === undefined ? false : `there is no ${tool} on the PATH`;
+const skip = skipWithout('helm');
+/** `pip install kubernetes-validate` provides the schemas of Kubernetes. */
+const skipSchemas = skip === false ? skipWithout('kubernetes-validate') : skip;
 
 const chart = `${packageRoot}/deploy/helm`;
 /** Otherwise that of helm's build, which is none if it was built from its module. */
@@ -54,7 +54,7 @@ function helm(...args: string[]): Ended {
 }
 
 for (const [settings, resources] of installations) {
-  t.test(`a cluster with ${settings} has only what Kubernetes knows`, { skip }, async (t) => {
+  t.test(`a cluster with ${settings} has only what Kubernetes knows`, { skip: skipSchemas }, async (t) => {
     const linted = helm('lint', '--strict', chart, '--set', settings, ...kubeVersion);
     t.equal(linted.status, 0, linted.stdout + linted.stderr);
     const rendered = helm('template', 'db', chart, '--set', settings, ...kubeVersion);
@@ -69,6 +69,63 @@ t.test('an installation that says nothing of TLS is refused with the cure', { sk
   const { status, stderr } = helm('template', 'db', chart, ...kubeVersion);
   t.not(status, 0);
   t.match(stderr, /set tls.issuer.name, tls.secrets or tls.insecure: true/);
+});
+
+interface CertificateSpec {
+  readonly secretName: string;
+  readonly uris: readonly string[];
+  readonly usages: readonly string[];
+  readonly dnsNames?: readonly string[];
+}
+
+interface MonitorSpec {
+  readonly endpoints: readonly { readonly tlsConfig: unknown; readonly relabelings: unknown }[];
+}
+
+/** Renders the chart, and returns the specs of one kind of resource by name. */
+function specsOf<Spec>(kind: string, settings: string): Map<string, Spec> {
+  const { status, stdout, stderr } = helm('template', 'db', chart, '-n', 'shop', '--set', settings, ...kubeVersion);
+  if (status !== 0) throw new Error(stderr);
+  const all = parseAllDocuments(stdout).map((document) => document.toJS() as Resource | null);
+  return new Map(all.flatMap((one) => (one?.kind === kind ? [[one.metadata.name, one.spec as Spec]] : [])));
+}
+
+t.test("the stores' certificate names the Redis and Deno KV services", { skip }, async (t) => {
+  const certificates = specsOf<CertificateSpec>('Certificate', 'tls.issuer.name=ca,store.redis=true,store.denoKv=true');
+  for (const service of ['db-redis', 'db-deno-kv']) {
+    for (const name of ['', '.shop', '.shop.svc', '.shop.svc.cluster.local'].map((suffix) => service + suffix)) {
+      t.ok(certificates.get('db-store')?.dnsNames?.includes(name), name);
+    }
+  }
+  t.same(certificates.get('db-placement')?.dnsNames, ['*.db-placement.shop.svc', 'db-placement.shop.svc']);
+});
+
+t.test('Prometheus has its own key and verifies the servers', { skip }, async (t) => {
+  const own = 'tls.secrets.placement=a,tls.secrets.store=b';
+  for (const [tls, name] of [
+    ['tls.issuer.name=ca', 'db-metrics-tls'],
+    [own, 'db-metrics-tls'],
+    [`${own},tls.secrets.metrics=c`, 'c'],
+  ] as const) {
+    const { endpoints = [] } =
+      specsOf<MonitorSpec>('ServiceMonitor', `${tls},serviceMonitor.enabled=true`).get('db') ?? {};
+    t.strictSame(
+      endpoints.map(({ tlsConfig }) => tlsConfig),
+      ['db-placement-1.db-placement.shop.svc', 'db-store-0.db-store.shop.svc'].map((serverName) => ({
+        ca: { secret: { name, key: 'ca.crt' } },
+        cert: { secret: { name, key: 'tls.crt' } },
+        keySecret: { name, key: 'tls.key' },
+        serverName,
+      })),
+    );
+    t.match(
+      endpoints,
+      ['placement', 'store'].map((regex) => ({ relabelings: [{ regex, action: 'keep' }] })),
+    );
+  }
+  const issued = specsOf<CertificateSpec>('Certificate', 'tls.issuer.name=ca,serviceMonitor.enabled=true');
+  t.has(issued.get('db-metrics'), { secretName: 'db-metrics-tls', uris: ['skerry://user/prometheus'] });
+  t.same(issued.get('db-metrics')?.usages, ['client auth']);
 });
 
 /** Starts a server as the first container of its pod number `index` would, with /config in `folder`. */

@@ -35,6 +35,11 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 {{- end }}
 
+{{/* The secret with the client certificate of Prometheus. */}}
+{{- define "skerry.metricsSecret" -}}
+{{ .Values.tls.secrets.metrics | default (printf "%s-metrics-tls" .Release.Name) }}
+{{- end }}
+
 {{/* Settings that both servers have. The command in the pod is the server itself, with its certificate. */}}
 {{- define "skerry.environment" -}}
 {{- $prefix := printf "SKERRY_%s" (upper .server) -}}

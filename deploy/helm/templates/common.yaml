@@ -43,10 +43,34 @@ spec:
   issuerRef: {{ toJson $root.Values.tls.issuer }}
   usages: [server auth, client auth]
   uris: ["skerry://{{ $server }}"]
-  dnsNames: ["*.{{ $name }}.{{ $root.Release.Namespace }}.svc", "{{ $name }}.{{ $root.Release.Namespace }}.svc"]
+  dnsNames:
+    - "*.{{ $name }}.{{ $root.Release.Namespace }}.svc"
+    - "{{ $name }}.{{ $root.Release.Namespace }}.svc"
+    {{- range $front, $enabled := dict "redis" $root.Values.store.redis "deno-kv" $root.Values.store.denoKv }}
+    {{- if and $enabled (eq $server "store") }}
+    {{- $service := printf "%s-%s" $root.Release.Name $front }}
+    - "{{ $service }}"
+    - "{{ $service }}.{{ $root.Release.Namespace }}"
+    - "{{ $service }}.{{ $root.Release.Namespace }}.svc"
+    - "{{ $service }}.{{ $root.Release.Namespace }}.svc.{{ $root.Values.clusterDomain | default "cluster.local" }}"
+    {{- end }}
+    {{- end }}
 {{- end }}
 {{- end }}
 {{- if .Values.serviceMonitor.enabled }}
+{{- $secret := include "skerry.metricsSecret" . }}
+{{- if and (include "skerry.hasTls" .) .Values.tls.issuer.name (not .Values.tls.secrets.metrics) }}
+---
+# Prometheus is a user without roles. The certificate of a server would allow it everything.
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata: { name: {{ .Release.Name }}-metrics }
+spec:
+  secretName: {{ $secret }}
+  issuerRef: {{ toJson .Values.tls.issuer }}
+  usages: [client auth]
+  uris: ["skerry://user/prometheus"]
+{{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
@@ -56,17 +80,21 @@ metadata:
 spec:
   selector: { matchLabels: { app.kubernetes.io/instance: {{ .Release.Name }} } }
   endpoints:
+    {{- range $server, $firstPod := dict "placement" 1 "store" 0 }}
     - port: metrics
-      # skerry-store and skerry-placement, as in deploy/prometheus.
       relabelings:
-        - { sourceLabels: [__meta_kubernetes_service_label_app_kubernetes_io_component], targetLabel: job, replacement: skerry-$1 }
-      {{- if include "skerry.hasTls" . }}
+        - { sourceLabels: [__meta_kubernetes_service_label_app_kubernetes_io_component], regex: {{ $server }}, action: keep }
+        # The job names are those of deploy/prometheus.
+        - { targetLabel: job, replacement: skerry-{{ $server }} }
+      {{- if include "skerry.hasTls" $root }}
+      {{- $name := printf "%s-%s" $root.Release.Name $server }}
       scheme: https
       tlsConfig:
-        ca: { secret: { name: {{ include "skerry.secret" (dict "root" . "server" "store") }}, key: ca.crt } }
-        cert: { secret: { name: {{ include "skerry.secret" (dict "root" . "server" "store") }}, key: tls.crt } }
-        keySecret: { name: {{ include "skerry.secret" (dict "root" . "server" "store") }}, key: tls.key }
-        # Prometheus dials pods by their addresses, which no certificate has.
-        insecureSkipVerify: true
+        ca: { secret: { name: {{ $secret }}, key: ca.crt } }
+        cert: { secret: { name: {{ $secret }}, key: tls.crt } }
+        keySecret: { name: {{ $secret }}, key: tls.key }
+        # Prometheus dials IP addresses. All pods of a kind share one certificate, which names the first pod.
+        serverName: {{ $name }}-{{ $firstPod }}.{{ $name }}.{{ $root.Release.Namespace }}.svc
       {{- end }}
+    {{- end }}
 {{- end }}
