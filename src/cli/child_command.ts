@@ -1,61 +1,95 @@
-import { type ChildProcess, spawn } from 'node:child_process';
-import { hasCode } from '../base/thrown.js';
+import { spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
+import { messageOf } from '../base/thrown.js';
+import { type JobIdentity, JobProcesses, jobVariable } from './job_processes.js';
+import { jobPollMs, jobScanMs } from './limits.js';
+import { message } from './output.js';
+import { listProcesses } from './process_table.js';
 import { exitCodeOfSignal } from './stop_signals.js';
 
 /** A command of the user that runs within one of ours, with this process's input and output. */
 export class ChildCommand {
-  /** Resolves to its exit code, as a shell would report it. Rejects if it cannot be started. */
+  /** Resolves to the exit code of the command, as a shell would report it. */
   readonly ended: Promise<number>;
-  readonly #child: ChildProcess;
-  /**
-   * With a process group of its own, all processes that it started can be ended. On a terminal it must stay
-   * in this process's group to read input; there Ctrl-C reaches all of them anyway.
-   */
-  readonly #hasOwnGroup: boolean;
+  readonly #identity: JobIdentity;
+  readonly #processes: JobProcesses;
 
-  /** Without `args` the command is a line for the shell. */
-  constructor(command: string, args: readonly string[] | null, environment: Readonly<Record<string, string>>) {
-    this.#hasOwnGroup = !process.stdin.isTTY;
-    this.#child = spawn(command, args ?? [], {
+  private constructor(identity: JobIdentity, ended: Promise<number>) {
+    this.#identity = identity;
+    this.#processes = new JobProcesses(identity);
+    this.#processes.scan();
+    this.ended = ended;
+  }
+
+  /** Without `args` the command is a line for the shell. Rejects if the command cannot be started. */
+  static async start(
+    command: string,
+    args: readonly string[] | null,
+    environment: Readonly<Record<string, string>>,
+  ): Promise<ChildCommand> {
+    // On a terminal the command must stay in this process's group to read input.
+    const isLeader = !process.stdin.isTTY && process.platform !== 'win32';
+    const ownSession = listProcesses()?.find(({ pid }) => pid === process.pid)?.session ?? null;
+    const id = randomUUID();
+    const child = spawn(command, args ?? [], {
       shell: args === null,
       stdio: 'inherit',
-      detached: this.#hasOwnGroup,
-      env: { ...process.env, ...environment },
+      detached: isLeader,
+      env: { ...process.env, ...environment, [jobVariable]: id },
     });
-    this.ended = new Promise((resolve, reject) => {
-      this.#child.once('error', reject);
-      // One of them is always there.
-      this.#child.once('exit', (code, signal) => resolve(code ?? exitCodeOfSignal(signal ?? 'SIGKILL')));
+    const { pid } = child;
+    if (pid === undefined) throw (await once(child, 'error'))[0];
+    const ended = new Promise<number>((resolve) => {
+      child.once('exit', (code, signal) => resolve(code ?? exitCodeOfSignal(signal ?? 'SIGKILL')));
     });
+    const session = isLeader && ownSession !== null ? pid : ownSession;
+    return new ChildCommand({ pid, isLeader, session, id }, ended);
   }
 
+  /** Signals the command and all processes that it started. */
   send(signal: NodeJS.Signals): void {
-    const { pid } = this.#child;
-    if (!this.#hasOwnGroup || pid === undefined) {
-      this.#child.kill(signal);
-      return;
-    }
+    this.#processes.send(signal);
+  }
+
+  /** Sends SIGTERM to all these processes, and SIGKILL after `graceMs`. Resolves when none is left. */
+  terminate(graceMs: number): Promise<void> {
+    return this.#processes.terminate(graceMs);
+  }
+
+  /** Resolves to the exit code of the command, or to null as soon as `signal` is aborted. */
+  async endedUnless(signal: AbortSignal): Promise<number | null> {
+    if (signal.aborted) return null;
+    // Without a group of its own, the job is known by the parents of its processes, which change.
+    const scanning = this.#identity.isLeader ? undefined : setInterval(() => this.#processes.scan(), jobScanMs);
     try {
-      process.kill(-pid, signal);
-    } catch (error) {
-      // ESRCH: all of them have ended already.
-      if (!hasCode(error, 'ESRCH')) throw error;
+      return await Promise.race([this.ended, once(signal, 'abort').then(() => null)]);
+    } finally {
+      clearInterval(scanning);
     }
   }
 
-  /** When the signal fires, it is asked to end, and killed if it has not after this time. */
-  stopWith(signal: AbortSignal, graceMs: number): void {
-    let timer: NodeJS.Timeout | undefined;
-    const stop = (): void => {
-      this.send('SIGTERM');
-      timer = setTimeout(() => this.send('SIGKILL'), graceMs);
-    };
-    const forget = (): void => {
-      signal.removeEventListener('abort', stop);
-      clearTimeout(timer);
-    };
-    this.ended.then(forget, forget);
-    if (signal.aborted) stop();
-    else signal.addEventListener('abort', stop, { once: true });
+  /** Whether the command or a process that it started is running. */
+  isRunning(): boolean {
+    return this.#processes.isRunning();
+  }
+
+  /** Resolves when no process of the job is left, or when `signal` is aborted. */
+  async allEndedUnless(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted && this.isRunning()) await sleep(jobPollMs);
+  }
+
+  /** Terminates the job if this process dies. Returns a function that cancels this. */
+  startWatchdog(graceMs: number): () => void {
+    const program = fileURLToPath(new URL('./job_watchdog.js', import.meta.url));
+    const watchdog = spawn(process.execPath, [program, JSON.stringify({ identity: this.#identity, graceMs })], {
+      stdio: ['pipe', 'ignore', 'inherit'],
+      // Signals for the process group of skerry must not reach it.
+      detached: true,
+    });
+    watchdog.on('error', (error) => message(`the command will keep running if skerry is killed: ${messageOf(error)}`));
+    return () => void watchdog.kill('SIGKILL');
   }
 }

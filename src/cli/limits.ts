@@ -14,6 +14,10 @@ export const keyPreviewBytesMax = 64;
 export const losingShardsShownMax = 32;
 /** After this share of its ttl a command that lost its lock is killed: half of what is left by then. */
 export const lockKillShare = 0.125;
+/** How often the processes of a job are checked while it ends. Only a child reports its own exit. */
+export const jobPollMs = 100;
+/** How often the processes of a running job are recorded, on a terminal. */
+export const jobScanMs = 1_000;
 /** Shards that a backup reads at a time: they keep three stores busy, and leave them some time. */
 export const backupParallelDefault = 4;
 /** How often a command looks whether a store is empty, milliseconds: placement tells nobody. */

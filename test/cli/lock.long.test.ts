@@ -1,8 +1,19 @@
 import type { ChildProcess } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import t from 'tap';
 import { exitCodes } from '../../src/cli/command_errors.js';
+import { listFromPs, listProcesses } from '../../src/cli/process_table.js';
 import { clusterFor } from '../cluster/support.js';
-import { ended, type Ended, runSkerry, skerryInShell, startSkerry } from './support/run_skerry.js';
+import {
+  ended,
+  type Ended,
+  noTerminal,
+  onTerminal,
+  runSkerry,
+  skerryInShell,
+  startSkerry,
+} from './support/run_skerry.js';
 
 // Real processes take their time on a busy machine.
 t.setTimeout(280_000);
@@ -47,6 +58,72 @@ t.test('a signal ends the command, and frees the lock', async (t) => {
   holder.kill('SIGTERM');
   t.equal((await end).code, 128 + 15);
   t.equal((await skerry('lock', 'stopped', '--no-wait', '--', 'true')).code, 0);
+});
+
+/**
+ * A shell script whose child outlives it. After a signal the child tries to take the lock, which must still be
+ * held, and records the exit code of that attempt. With `signal`, the child sends it to skerry itself.
+ */
+function slowJob(folder: string, name: string, signal: string): { script: string; result: () => string } {
+  const [script, child, result] = ['job.sh', 'child.cjs', 'result'].map((file) => join(folder, file)) as [
+    string,
+    string,
+    string,
+  ];
+  const attempt = `${run} lock ${name} --no-wait -- true`;
+  writeFileSync(
+    child,
+    `process.on('${signal}', () => {
+      const { status } = require('node:child_process').spawnSync(${JSON.stringify(attempt)}, { shell: true });
+      require('node:fs').writeFileSync(${JSON.stringify(result)}, String(status));
+      process.exit();
+    });
+    setTimeout(() => {}, 120_000);
+    process.kill(Number(process.argv[2]), '${signal}');`,
+  );
+  writeFileSync(script, `ulimit -c 0; "${process.execPath}" "${child}" $PPID; echo unreachable`);
+  return { script, result: () => readFileSync(result, 'utf8') };
+}
+
+for (const signal of ['SIGTERM', 'SIGQUIT', 'SIGUSR2']) {
+  t.test(`after ${signal} the lock is held until the children of the command have exited`, async (t) => {
+    const { script, result } = slowJob(t.testdir(), signal, signal);
+    t.equal((await skerry('lock', signal, '--', 'sh', script)).signal, null);
+    t.equal(result(), String(exitCodes.conflict));
+    t.equal((await skerry('lock', signal, '--no-wait', '--', 'true')).code, 0);
+  });
+}
+
+t.test('on a terminal, signals also reach the children of the command', { skip: noTerminal }, async (t) => {
+  const { script, result } = slowJob(t.testdir(), 'terminal', 'SIGTERM');
+  await onTerminal(`${run} lock terminal -- sh "${script}"`, '', env);
+  t.equal(result(), String(exitCodes.conflict));
+});
+
+t.test('a background process keeps the lock after the command has exited', async (t) => {
+  const job = `(sleep 1; ${run} lock background --no-wait -- true; echo "attempt $?") & exit 3`;
+  const { code, stdout, stderr } = await skerry('lock', 'background', '--', 'sh', '-c', job);
+  t.equal(code, 3);
+  t.equal(stdout.toString(), `attempt ${exitCodes.conflict}\n`);
+  t.match(stderr, /is held until the processes that it started have exited/);
+});
+
+t.test('the job is killed if skerry is, even if it ignores SIGTERM', async (t) => {
+  const job = 'trap "" TERM; echo ready; read word; sleep 120 & echo "pid $! started"; wait; echo survived';
+  const holder = locked('killed', '--ttl', '8000', '--', 'sh', '-c', job);
+  await said(holder, 'ready');
+  // A full round trip through another process, by which time the watchdog has been spawned.
+  t.equal((await skerry('lock', 'killed', '--no-wait', '--', 'true')).code, exitCodes.conflict);
+  const started = said(holder, 'started');
+  holder.stdin?.write('go\n');
+  const pid = Number(/pid (\d+)/.exec(await started)?.[1]);
+  const isListed = (): boolean[] =>
+    [listProcesses(), listFromPs()].map((all) => all?.some((one) => one.pid === pid) ?? false);
+  t.same(isListed(), [true, listFromPs() !== null]);
+  const end = ended(holder);
+  holder.kill('SIGKILL');
+  t.notMatch((await end).stdout.toString(), /survived/);
+  t.same(isListed(), [false, false]);
 });
 
 t.test('what a holder writes that was stopped past its lease has no effect', async (t) => {

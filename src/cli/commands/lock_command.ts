@@ -15,6 +15,11 @@ import { message } from '../output.js';
 import { exitCodeOfSignal, onStopSignal } from '../stop_signals.js';
 import { lockVariables } from './kv_conditions.js';
 
+/** Further signals that would end this process and leave the command running. */
+const otherSignals = ['SIGQUIT', 'SIGUSR2', 'SIGALRM'] as const;
+/** A terminal sends these to the command as well. */
+const keyboardSignals: readonly NodeJS.Signals[] = ['SIGINT', 'SIGQUIT'];
+
 interface LockFlags {
   readonly ttl: number;
   readonly wait: boolean;
@@ -26,8 +31,9 @@ interface LockFlags {
  *   renewal ├────────── ... ──────────┤ SIGTERM ──┤ SIGKILL ─┤ others may have the lock
  *           0                        3/4         7/8       ttl
  *
- * Nobody ends the command if this process is killed or stopped itself. So the command gets the lock's token,
- * and its writes can ask the store whether the lock is held.
+ * The lock is held until the command and all processes that it started have exited. If this process is killed,
+ * a watchdog terminates them. Nothing does while this process is paused, so the command also gets the lock's
+ * fencing token for its writes.
  */
 export function lockCommand(): Command {
   return new ClientCommand<Kv>('lock', withKv)
@@ -53,29 +59,46 @@ async function run(
   const waiting = new AbortController();
   const release = onStopSignal((signal) => {
     if (child === null) waiting.abort(signal);
-    // On a terminal Ctrl-C reaches the command, too.
-    else if (signal !== 'SIGINT' || !process.stdin.isTTY) child.send(signal);
-  });
+    else if (!keyboardSignals.includes(signal) || !process.stdin.isTTY) child.send(signal);
+  }, otherSignals);
   let lock: Lock | null = null;
   try {
     lock = await kv.lock(name, { ttl, wait, value: { pid: process.pid }, signal: waiting.signal });
     if (lock === null)
       throw new CommandError(exitCodes.conflict, `somebody else has the lock ${name}, or waits for it`);
-    child = new ChildCommand(file, args, {
+    child = await ChildCommand.start(file, args, {
       ...environmentOf(commonOptions(command)),
       SKERRY_KEYSPACE: commonOptions(command).keyspace ?? '',
       [lockVariables.name]: name,
       [lockVariables.token]: lock.token,
     });
-    child.stopWith(lock.signal, ttl * lockKillShare);
-    const exitCode = await child.ended;
-    if (lock.signal.aborted) message(`the lock ${name} was lost, and the command was ended`);
-    return exitCode;
+    return await supervise(child, name, lock.signal, ttl * lockKillShare);
   } catch (error) {
     if (!waiting.signal.aborted) throw error;
     return exitCodeOfSignal(waiting.signal.reason as NodeJS.Signals);
   } finally {
     release();
     await lock?.release();
+  }
+}
+
+/** Returns the exit code of the command once no process of the job is left. */
+async function supervise(child: ChildCommand, name: string, lost: AbortSignal, graceMs: number): Promise<number> {
+  const stopWatchdog = child.startWatchdog(graceMs);
+  try {
+    if ((await child.endedUnless(lost)) !== null && child.isRunning()) {
+      message(`the command has exited; the lock ${name} is held until the processes that it started have exited`);
+      await child.allEndedUnless(lost);
+    }
+    if (!lost.aborted) return await child.ended;
+    await child.terminate(graceMs);
+    message(`the lock ${name} was lost, and the command was ended`);
+    return await child.ended;
+  } catch (error) {
+    // The caller releases the lock next.
+    await child.terminate(graceMs);
+    throw error;
+  } finally {
+    stopWatchdog();
   }
 }

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { Command } from 'commander';
 import { ChildCommand } from '../child_command.js';
-import { wholeNumber } from '../command_context.js';
+import { commonOptions, wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { message } from '../output.js';
 import { exitCodeOfSignal, onStopSignal } from '../stop_signals.js';
@@ -48,7 +48,9 @@ export function playgroundCommand(): Command {
       .option('--redis', 'serve Redis clients, too; REDIS_URL names the first store')
       .option('--quiet', 'do not report the start')
       // The program takes an option of the same name for itself, wherever it stands.
-      .action((_flags: unknown, command: Command) => playground(command.optsWithGlobals()))
+      .action((_flags: unknown, command: Command) =>
+        playground({ ...command.optsWithGlobals<PlaygroundFlags>(), tls: commonOptions(command).tls === true }),
+      )
   );
 }
 
@@ -98,8 +100,8 @@ async function run(flags: PlaygroundFlags, say: (text: string) => void, aborted:
     await cluster.createKeyspace('default', flags.shards === undefined ? {} : { shards: flags.shards });
     aborted.throwIfAborted();
     if (flags.exec !== undefined) {
-      const child = new ChildCommand(flags.exec, null, cluster.environment);
-      child.stopWith(aborted, stopGraceMs);
+      const child = await ChildCommand.start(flags.exec, null, cluster.environment);
+      if ((await child.endedUnless(aborted)) === null) await child.terminate(stopGraceMs);
       return await child.ended;
     }
     await tour(cluster, aborted);
