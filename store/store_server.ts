@@ -177,8 +177,8 @@ export class StoreServer {
   private async startFronts(store: Store): Promise<void> {
     const { config, logger } = this.options;
     const { redisAddress, denoKvAddress } = config;
-    const { cert, key, ca } = config.tls;
-    const clientTls = cert === undefined ? undefined : { cert, key, ca };
+    const { cert, key, passphrase, ca } = config.tls;
+    const clientTls = cert === undefined ? undefined : { cert, key, passphrase, ca };
     // A remembered member's address may be another cluster's by now.
     const { clusterId } = store.kv;
     const cluster = { placement: this.members.addresses, clusterId, tls: clientTls, ownStore: store.kv };

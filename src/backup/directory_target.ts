@@ -3,6 +3,7 @@ import { dirname, join, relative } from 'node:path';
 import { hasCode, messageOf } from '../base/thrown.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 
+/** Backups hold all data and the access rules, so only the owner may read the files and directories. */
 export class DirectoryTarget implements BackupTarget {
   private readonly root: string;
   private writes = 0;
@@ -16,8 +17,8 @@ export class DirectoryTarget implements BackupTarget {
     // Written under another name first: a file of this name is always whole.
     const draft = `${path}.${process.pid}-${++this.writes}.tmp`;
     try {
-      await mkdir(dirname(path), { recursive: true });
-      await writeFile(draft, content, { flush: true });
+      await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+      await writeFile(draft, content, { flush: true, mode: 0o600 });
       await rename(draft, path);
       await syncDirectory(dirname(path));
     } catch (error) {

@@ -1,4 +1,5 @@
 import { AwsClient } from 'aws4fetch';
+import { redactSecrets } from '../base/redact.js';
 import { messageOf } from '../base/thrown.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 
@@ -35,6 +36,16 @@ export class S3Target implements BackupTarget {
     const region = environment['AWS_REGION'] ?? environment['AWS_DEFAULT_REGION'] ?? 'us-east-1';
     const endpoint = environment['AWS_ENDPOINT_URL_S3'] ?? environment['AWS_ENDPOINT_URL'];
     const sessionToken = environment['AWS_SESSION_TOKEN'];
+    // The errors of fetch() would quote these values.
+    if (![accessKeyId, sessionToken ?? ''].every((text) => /^[\x20-\x7e]*$/.test(text.trim()))) {
+      throw new BackupError('PLACE', 'AWS_ACCESS_KEY_ID and AWS_SESSION_TOKEN must each be one line of ASCII text');
+    }
+    if (endpoint?.includes('@') === true) {
+      throw new BackupError(
+        'PLACE',
+        'the S3 endpoint must not contain credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY',
+      );
+    }
     const client = new AwsClient({
       accessKeyId,
       secretAccessKey,
@@ -92,7 +103,11 @@ export class S3Target implements BackupTarget {
     }
     if (response.status === 404) return null;
     if (response.ok) return response;
-    const answer = (await response.text()).replace(/\s+/g, ' ').slice(0, 300);
+    // S3 quotes the rejected token, or the signed request that contains it.
+    const secrets = [this.client.secretAccessKey, this.client.sessionToken?.trim() ?? ''];
+    const answer = redactSecrets(await response.text(), secrets)
+      .replace(/\s+/g, ' ')
+      .slice(0, 300);
     throw new BackupError('PLACE', `${method} ${url} was refused with ${response.status}: ${answer}`);
   }
 }

@@ -20,6 +20,7 @@ export interface CommonOptions {
   readonly tlsCa?: string;
   readonly tlsCert?: string;
   readonly tlsKey?: string;
+  readonly tlsServername?: string;
   readonly keyspace?: string;
   readonly token?: string;
   readonly output: Format;
@@ -49,7 +50,14 @@ export function addCommonOptions(program: Command): Command {
       ),
     )
     .addOption(new Option('--tls-cert <file>', 'certificate of the user').env('SKERRY_TLS_CERT'))
-    .addOption(new Option('--tls-key <file>', 'its key').env('SKERRY_TLS_KEY'))
+    .addOption(
+      new Option('--tls-key <file>', 'its key; if it is encrypted, set SKERRY_TLS_PASSPHRASE').env('SKERRY_TLS_KEY'),
+    )
+    .addOption(
+      new Option('--tls-servername <name>', 'name to expect in server certificates instead of the host').env(
+        'SKERRY_TLS_SERVERNAME',
+      ),
+    )
     .addOption(
       new Option('--tls', 'connect with TLS; authorities: --tls-ca, or those that Node trusts').env('SKERRY_TLS'),
     )
@@ -62,7 +70,11 @@ export function keyspaceOption(): Option {
 }
 
 export function commonOptions(command: Command): CommonOptions {
-  return command.optsWithGlobals();
+  const options = command.optsWithGlobals<CommonOptions>();
+  // Commander turns a flag on if its variable exists, whatever the value is.
+  const isFromEnvironment = command.getOptionValueSourceWithGlobals('tls') === 'env';
+  const isOff = isFromEnvironment && /^(|0|false|no|off)$/i.test(process.env['SKERRY_TLS'] ?? '');
+  return isOff ? { ...options, tls: false } : options;
 }
 
 function placementOf(options: CommonOptions): string {
@@ -76,10 +88,13 @@ function placementOf(options: CommonOptions): string {
 }
 
 /** Any of the options turns TLS on. */
-function tlsOf({ tls = false, tlsCa, tlsCert, tlsKey }: CommonOptions): ClientTls | undefined {
+function tlsOf({ tls = false, tlsCa, tlsCert, tlsKey, tlsServername }: CommonOptions): ClientTls | undefined {
   // An empty variable of the environment is none.
-  const [ca, cert, key] = [tlsCa, tlsCert, tlsKey].map((file) => (file === '' ? undefined : file));
-  return tls || ca !== undefined || cert !== undefined || key !== undefined ? { ca, cert, key } : undefined;
+  const given = [tlsCa, tlsCert, tlsKey, tlsServername].map((text) => (text === '' ? undefined : text));
+  if (!tls && given.every((text) => text === undefined)) return undefined;
+  const [ca, cert, key, servername] = given;
+  // The passphrase has no flag, because other users can see a command line.
+  return { ca, cert, key, servername, passphrase: process.env['SKERRY_TLS_PASSPHRASE'] };
 }
 
 function connectionOf(options: CommonOptions): Pick<ConnectOptions, 'placement' | 'token' | 'timeoutMs' | 'tls'> {
@@ -89,12 +104,13 @@ function connectionOf(options: CommonOptions): Pick<ConnectOptions, 'placement' 
 
 /** The same connection for a command that this one runs. What comes from the environment is there already. */
 export function environmentOf(options: CommonOptions): Record<string, string> {
-  const { tls, tlsCa, tlsCert, tlsKey, token } = options;
+  const { tls, tlsCa, tlsCert, tlsKey, tlsServername, token } = options;
   const given = {
     TLS: tls === true ? 'true' : undefined,
     TLS_CA: tlsCa,
     TLS_CERT: tlsCert,
     TLS_KEY: tlsKey,
+    TLS_SERVERNAME: tlsServername,
     TOKEN: token,
   };
   const variables = Object.entries(given).flatMap(([name, value]) =>

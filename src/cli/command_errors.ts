@@ -1,5 +1,6 @@
 import { exitCodes } from '../base/exit_codes.js';
 import { BackupError } from '../backup/backup_target.js';
+import { redactSecrets } from '../base/redact.js';
 import { messageOf } from '../base/thrown.js';
 import { SkerryError, type SkerryErrorCode } from '../client/index.js';
 
@@ -52,7 +53,7 @@ export function exitCodeOf(error: unknown): number {
 
 /** One line about what went wrong, with the error's stable code. */
 export function describeError(error: unknown): string {
-  return error instanceof SkerryError ? `${error.message} [${error.code}]` : messageOf(error);
+  return error instanceof SkerryError ? `${error.message} [${error.code}]` : redactSecrets(messageOf(error));
 }
 
 /** The same for `--output json`. The code of other errors than the client's is that of their exit code. */
@@ -60,5 +61,5 @@ export function errorJson(error: unknown): object {
   const exitCode = exitCodeOf(error);
   const name = Object.entries(exitCodes).find(([, code]) => code === exitCode)?.[0] ?? 'failure';
   const code = error instanceof SkerryError ? error.code : name.replace(/[A-Z]/g, '_$&').toUpperCase();
-  return { error: { code, message: messageOf(error), exitCode } };
+  return { error: { code, message: redactSecrets(messageOf(error)), exitCode } };
 }

@@ -1,4 +1,5 @@
 import { Command, CommanderError } from 'commander';
+import { redactSecrets } from '../base/redact.js';
 import { accessCommand, roleCommand, tokenCommand, userCommand } from './commands/access_command.js';
 import { backupCommand } from './commands/backup_command.js';
 import { certCommand } from './commands/cert_command.js';
@@ -56,6 +57,7 @@ export function program(json: boolean): Command {
 function throwInsteadOfExit(command: Command, json: boolean): void {
   command.exitOverride().showHelpAfterError('(--help shows what there is)').showSuggestionAfterError();
   // Commander prints usage errors itself.
+  command.configureOutput({ outputError: (text, write) => write(redactSecrets(text)) });
   if (json) command.configureOutput({ writeErr: () => undefined });
   for (const sub of command.commands) throwInsteadOfExit(sub, json);
 }

@@ -1,3 +1,4 @@
+import { redactSecrets } from '../base/redact.js';
 import { permissionDenied } from '../base/wire_errors.js';
 import type { Error as ErrorReply } from '../gen/skerry/v1/error.js';
 
@@ -60,7 +61,7 @@ export class SkerryError extends Error {
   readonly details: Readonly<Record<string, unknown>>;
 
   constructor(code: SkerryErrorCode, message: string, options: SkerryErrorOptions = {}) {
-    super(message, options.cause === undefined ? undefined : { cause: options.cause });
+    super(redactSecrets(message), options.cause === undefined ? undefined : { cause: options.cause });
     this.code = code;
     this.retryable = options.retryable ?? false;
     this.details = options.details ?? {};

@@ -5,6 +5,7 @@ import { AssertionError } from '../base/assert.js';
 import { ConfigError } from '../base/config_schema.js';
 import { exitCodes } from '../base/exit_codes.js';
 import type { Logger } from '../base/logger.js';
+import { redactSecrets } from '../base/redact.js';
 import { messageOf } from '../base/thrown.js';
 import { EngineError } from '../engine/engine.js';
 import { AddressInUseError, BindError } from '../transport/port/host_port.js';
@@ -72,7 +73,7 @@ export async function runServer<C extends ServerConfig, S extends Server>(
     const isOurFault = code === exitCodes.failure && (serving || error instanceof AssertionError);
     if (isOurFault && logger !== null) logger.fatal({ err: error }, 'the server cannot go on');
     else {
-      for (const line of linesOf(error)) process.stderr.write(`${program.name}: ${line}\n`);
+      for (const line of linesOf(error)) process.stderr.write(`${program.name}: ${redactSecrets(line)}\n`);
       logger?.debug({ err: error }, 'the server could not start');
     }
     process.exit(code);
@@ -108,6 +109,7 @@ function flagsOf(
     .version(packageVersion)
     .option('--exit-on-stdin-end', 'stop when standard input ends, for a server that must not outlive its parent')
     .option('--check', 'only check the configuration and the certificates: exit code 0 if a server could start with it')
+    .configureOutput({ outputError: (text, write) => write(redactSecrets(text)) })
     .exitOverride((error) => process.exit(error.exitCode === 0 ? exitCodes.ok : exitCodes.usage));
   addConfigFlags(command, schema);
   return command.parse([...argv], { from: 'user' }).opts();

@@ -16,6 +16,7 @@ export const serverSettings = {
     .object({
       cert: z.string().optional().describe('PEM file of this server’s certificate; turns TLS on'),
       key: z.string().optional().describe('PEM file of the certificate’s key'),
+      passphrase: z.string().optional().describe('passphrase of the key, if it is encrypted'),
       ca: z.string().optional().describe('PEM file of the authorities that vouch for the other servers'),
       clientCa: z.string().optional().describe('PEM file of the authorities that vouch for clients; default: ca'),
       revoked: z
@@ -86,11 +87,11 @@ export function tlsOfServer(
     if (insecure) logger.warn({ insecure }, 'there is no TLS: whoever reaches a port of this server owns the cluster');
     return null;
   }
-  const { cert, key, ca, clientCa, revoked, minVersion, requireCertificate: certificateRequired } = tls;
+  const { cert, key, passphrase, ca, clientCa, revoked, minVersion, requireCertificate: certificateRequired } = tls;
   const open = (sources: TlsSources): TlsFiles =>
     new TlsFiles(sources, runtime, (problem) => logger.error({ problem }, 'the changed certificates are not used'));
   try {
-    const files = open({ cert, key, ca, revoked, minVersion });
+    const files = open({ cert, key, passphrase, ca, revoked, minVersion });
     const clients = clientCa === undefined ? null : open({ ca: clientCa });
     return {
       accepting: { files, clients, role, certificateRequired },

@@ -9,14 +9,18 @@ export type Expected = ServerRole | 'any';
 export class TlsDialler {
   private readonly files: TlsFiles;
   private readonly expected: Expected;
+  private readonly servername: string;
 
-  constructor(files: TlsFiles, expected: Expected) {
+  /** A `servername` that is not empty replaces the dialled host in SNI and in the certificate check. */
+  constructor(files: TlsFiles, expected: Expected, servername = '') {
+    this.servername = servername;
     this.files = files;
     this.expected = expected;
   }
 
-  /** Begins TLS. The socket ends with an error unless the certificate names `host`, which was dialled. */
-  secure(socket: Socket, host: string): TLSSocket {
+  /** Begins TLS. The socket ends with an error unless the certificate names the expected host. */
+  secure(socket: Socket, dialled: string): TLSSocket {
+    const host = this.servername === '' ? dialled : this.servername;
     const secured = connect({
       socket,
       host,
@@ -42,7 +46,8 @@ export class TlsDialler {
     }
     if (checkServerIdentity(host, certificate) === undefined) return undefined;
     const names = certificate.subjectaltname ?? 'nobody';
-    return new Error(`its certificate does not name ${host}, but ${names}: dial one of these, or renew it`);
+    const remedy = this.servername === '' ? 'dial one of these' : 'set `servername` to one of these';
+    return new Error(`its certificate does not name ${host}, but ${names}: ${remedy}, or renew it`);
   }
 }
 

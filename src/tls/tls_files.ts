@@ -1,20 +1,25 @@
 import { X509Certificate } from 'node:crypto';
-import { readFileSync } from 'node:fs';
 import { createSecureContext, DEFAULT_CIPHERS, type SecureContext, type SecureContextOptions } from 'node:tls';
+import { redactSecrets } from '../base/redact.js';
 import type { Runtime } from '../base/runtime.js';
 import { messageOf } from '../base/thrown.js';
+import { type PemSource, readPem, TlsFilesError } from './pem_source.js';
 import { RevokedKeys } from './revoked_keys.js';
+
+export { TlsFilesError };
 
 /** Where certificates come from. Each is the path of a PEM file, or the PEM text itself. */
 export interface TlsSources {
   /** Authorities that vouch for the other side. Default: those that Node trusts. */
-  readonly ca?: string | undefined;
+  readonly ca?: PemSource | readonly PemSource[] | undefined;
   /** This side's certificate, followed by those of intermediate authorities. */
-  readonly cert?: string | undefined;
+  readonly cert?: PemSource | undefined;
   /** The certificate's private key. */
-  readonly key?: string | undefined;
+  readonly key?: PemSource | undefined;
+  /** The passphrase of `key`, if it is encrypted. */
+  readonly passphrase?: string | undefined;
   /** Certificates whose keys others have. Nobody with these keys is believed. */
-  readonly revoked?: string | undefined;
+  readonly revoked?: PemSource | readonly PemSource[] | undefined;
   /** Default 1.3. */
   readonly minVersion?: TlsVersion | undefined;
 }
@@ -48,11 +53,6 @@ const ciphers = [fastestCipher, ...DEFAULT_CIPHERS.split(':').filter((name) => n
 
 /** Files are looked at again at most this often, and only when a connection is made. */
 const lookAgainMs = 1_000;
-
-/** A certificate, key or authority that cannot be used. */
-export class TlsFilesError extends Error {
-  override readonly name = 'TlsFilesError';
-}
 
 /**
  * Certificates, read again when their files have changed. New connections use the new ones; existing
@@ -114,7 +114,7 @@ export class TlsFiles {
   }
 
   private readRevoked(): void {
-    const text = textOf(this.sources.revoked) ?? '';
+    const text = readPem('revoked', this.sources.revoked) ?? '';
     if (text === this.revokedText) return;
     try {
       this.revoked.revoke(text);
@@ -125,30 +125,29 @@ export class TlsFiles {
   }
 }
 
-function read({ ca, cert, key, minVersion = '1.3' }: TlsSources): SecureContextOptions {
+function read(sources: TlsSources): SecureContextOptions {
+  const [ca, cert, key] = (['ca', 'cert', 'key'] as const).map((name) => readPem(name, sources[name]));
   if ((cert === undefined) !== (key === undefined)) {
     throw new TlsFilesError('a certificate and its key belong together: name both, or neither');
   }
-  const texts = { ca: textOf(ca), cert: textOf(cert), key: textOf(key) };
-  return { ...texts, minVersion: `TLSv${minVersion}`, ecdhCurve: curves, ciphers };
-}
-
-function textOf(source: string | undefined): string | undefined {
-  if (source === undefined || source.includes('-----BEGIN ')) return source;
-  try {
-    return readFileSync(source, 'utf8');
-  } catch (error) {
-    throw new TlsFilesError(`cannot read ${source}: ${messageOf(error)}`);
-  }
+  const passphrase: unknown = sources.passphrase ?? undefined;
+  // The type error of Node.js would quote the value.
+  if (passphrase !== undefined && typeof passphrase !== 'string')
+    throw new TlsFilesError('passphrase must be a string');
+  const minVersion = `TLSv${sources.minVersion ?? '1.3'}` as const;
+  return { ca, cert, key, passphrase, minVersion, ecdhCurve: curves, ciphers };
 }
 
 function materialOf(options: SecureContextOptions): TlsMaterial {
+  const { cert, key, passphrase } = options;
   try {
-    const { cert } = options;
     const context = createSecureContext(options);
     return { options, context, life: typeof cert === 'string' ? lifeOf(new X509Certificate(cert)) : null };
   } catch (error) {
-    throw new TlsFilesError(`certificate, key and authorities cannot be used together: ${messageOf(error)}`);
+    const isEncrypted = typeof key === 'string' && /BEGIN ENCRYPTED |Proc-Type: 4,ENCRYPTED/.test(key);
+    const hint = isEncrypted ? `; the key is encrypted: ${passphrase === undefined ? 'set' : 'check'} passphrase` : '';
+    const cause = redactSecrets(messageOf(error));
+    throw new TlsFilesError(`certificate, key and authorities cannot be used together: ${cause}${hint}`);
   }
 }
 

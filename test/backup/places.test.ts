@@ -1,6 +1,10 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { inspect } from 'node:util';
 import t from 'tap';
 import { BackupError } from '../../src/backup/backup_target.js';
 import { KnownChunks } from '../../src/backup/copy_shards.js';
@@ -81,4 +85,33 @@ t.test('a backup cuts the keys where the last one did', async (t) => {
   t.match(known.at(Buffer.from([1])), { chunk: { sha256: hash('b') }, next: Buffer.alloc(0) });
   t.match(known.at(Buffer.from([0, 7])), { chunk: null, next: Buffer.from([1]) });
   t.match(known.at(Buffer.from([9])), { chunk: null, next: Buffer.alloc(0) });
+});
+
+t.test('only the owner can read the files and directories of a backup', async (t) => {
+  const root = join(placeFor(t), 'new');
+  await openTarget(root, {}).put('chunks/ab/one', Buffer.from('1'));
+  const modes = ['', 'chunks', 'chunks/ab', 'chunks/ab/one'].map((name) => statSync(join(root, name)).mode & 0o777);
+  t.same(modes, [0o700, 0o700, 0o700, 0o600]);
+});
+
+t.test('S3 errors contain no credentials', async (t) => {
+  const server = createServer(({ headers }, response) =>
+    response
+      .writeHead(400)
+      .end(`<Code>ExpiredToken</Code><Token-0>${String(headers['x-amz-security-token'])}</Token-0>`),
+  ).listen(0, '127.0.0.1');
+  t.teardown(() => server.close());
+  await once(server, 'listening');
+  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const base = { AWS_ACCESS_KEY_ID: 'id', AWS_SECRET_ACCESS_KEY: 'hidden-1', AWS_ENDPOINT_URL: `http://${address}` };
+  for (const [environment, cause] of [
+    [{ AWS_SESSION_TOKEN: 'hidden-2' }, /ExpiredToken/],
+    [{ AWS_SESSION_TOKEN: 'hidden-2\nhidden-3' }, /one line/],
+    [{ AWS_ENDPOINT_URL: `http://id:hidden-4@${address}` }, /must not contain credentials/],
+  ] as const) {
+    const read = async (): Promise<unknown> => openTarget('s3://bucket', { ...base, ...environment }).get('name');
+    const shown = inspect(await read().catch((error: unknown) => error));
+    t.match(shown, cause);
+    t.notMatch(shown, /hidden-/);
+  }
 });

@@ -128,7 +128,7 @@ async function exportTo(
     }
   };
   if (file === undefined) await pipeline(lines, process.stdout, { end: false });
-  else await pipeline(lines, createWriteStream(file));
+  else await pipeline(lines, createWriteStream(file, { mode: 0o600 }));
   progress.finish();
 }
 

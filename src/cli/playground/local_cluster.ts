@@ -115,11 +115,11 @@ export class LocalCluster {
   /** What a client needs to connect. */
   get connection(): Pick<ConnectOptions, 'placement' | 'tls'> {
     const placement = this.placementAddresses;
-    if (this.#options.tls !== true) return { placement };
-    return {
-      placement,
-      tls: { ca: filesOf(this.certificates, 'ca').cert, ...filesOf(this.certificates, 'user-admin') },
-    };
+    return this.#options.tls === true ? { placement, tls: this.#adminFiles } : { placement };
+  }
+
+  get #adminFiles(): { ca: string; cert: string; key: string } {
+    return { ca: filesOf(this.certificates, 'ca').cert, ...filesOf(this.certificates, 'user-admin') };
   }
 
   /** For Redis clients, a URL of each store that runs. */
@@ -131,8 +131,7 @@ export class LocalCluster {
 
   /** The same for the command line. Empty variables hide those of another cluster. */
   get environment(): Readonly<Record<string, string>> {
-    const { tls } = this.connection;
-    const { ca = '', cert = '', key = '' } = typeof tls === 'object' ? tls : {};
+    const { ca = '', cert = '', key = '' } = this.#options.tls === true ? this.#adminFiles : {};
     const skerry = { SKERRY_PLACEMENT: this.placement, SKERRY_TLS_CA: ca, SKERRY_TLS_CERT: cert, SKERRY_TLS_KEY: key };
     return this.#options.redis === true ? { ...skerry, REDIS_URL: this.redisUrls[0] ?? '' } : skerry;
   }

@@ -1,16 +1,18 @@
 import type { Runtime } from '../../base/runtime.js';
 import type { Dial, StreamDial } from '../../rpc/channel.js';
 import { dialGrpc } from '../../rpc/grpc_channel.js';
+import { checkClientTls, type ClientTlsOptions } from '../../tls/client_tls_options.js';
+import { tlsWarningsMax } from '../../tls/limits.js';
 import { TlsDialler } from '../../tls/tls_dialler.js';
-import { TlsFiles, TlsFilesError, type TlsSources } from '../../tls/tls_files.js';
+import { TlsFiles, TlsFilesError } from '../../tls/tls_files.js';
 import { dialFrames } from '../../transport/frames/frame_channel.js';
 import { invalidArgument } from '../errors.js';
 
 /** How operations travel to stores. */
 export type StoreProtocol = 'tcp' | 'grpc';
 
-/** `true`: Node trusts the authority of the servers' certificates. Files are read again when they change. */
-export type ClientTls = true | TlsSources;
+/** `true` uses the CAs that Node.js trusts; `false` turns TLS off. Files are read again when they change. */
+export type ClientTls = boolean | ClientTlsOptions;
 
 export interface DialOptions {
   /** For a cluster with TLS: `{ ca, cert, key }`, each a file or PEM text, or `true`. */
@@ -40,12 +42,22 @@ export function storeDialOf(
   }
 }
 
+/** A client reads its options once for each kind of connection, and programs reconnect. */
+const warned = new Set<string>();
+
+function warnOnce(message: string): void {
+  if (warned.has(message) || warned.size >= tlsWarningsMax) return;
+  warned.add(message);
+  process.emitWarning(message, { code: 'SKERRY_TLS_OPTION' });
+}
+
 function tlsOf(tls: ClientTls | undefined, runtime: Runtime): TlsDialler | null {
-  if (tls === undefined) return null;
   try {
+    const options = checkClientTls(tls, warnOnce);
+    if (options === null) return null;
     // Changed files that cannot be used leave the old ones in use; the servers will say when these expire.
-    const files = new TlsFiles(tls === true ? {} : tls, runtime, () => undefined);
-    return new TlsDialler(files, 'any');
+    const files = new TlsFiles(options, runtime, () => undefined);
+    return new TlsDialler(files, 'any', options.servername ?? '');
   } catch (error) {
     if (error instanceof TlsFilesError) throw invalidArgument('tls', 'UNUSABLE', `tls: ${error.message}`);
     throw error;
