@@ -20,6 +20,7 @@ import { RecoverService } from '../gen/skerry/v1/recover.js';
 import { type Keyspace, Partitioning, type Store } from '../gen/skerry/v1/meta.js';
 import { type KeyLike, timeoutMsOf } from './arguments.js';
 import { createKeyspace, type KeyspaceCalls } from './create_keyspace.js';
+import { invalidArgument } from './errors.js';
 import { adminWaitMsMax, shardsPageMax } from './limits.js';
 import { type ClusterOptions, connectToPlacement, type PlacementLine } from './lines/cluster_options.js';
 import type { CallLimits, TypedReply } from './lines/placement_members.js';
@@ -34,6 +35,11 @@ export interface CreateKeyspaceOptions {
   readonly splitKeys?: readonly KeyLike[] | undefined;
   /** Spreads keys evenly by their hash, in no order. */
   readonly hash?: boolean | undefined;
+  /**
+   * True makes the keyspace ordered. False makes it a hash keyspace, unless it has split keys.
+   * @deprecated Keyspaces are ordered by default. Use `hash` for a hash keyspace.
+   */
+  readonly range?: boolean | undefined;
   /** With so many hash shards; default 16. */
   readonly shards?: number | undefined;
   readonly replicas?: number | undefined;
@@ -337,11 +343,22 @@ export class AdminClient {
   }
 }
 
+/** @throws SkerryError INVALID_ARGUMENT */
+function isHashKeyspace(options: CreateKeyspaceOptions): boolean {
+  // eslint-disable-next-line @typescript-eslint/no-deprecated -- this implements the option
+  const { range, hash, shards, splitKeys } = options;
+  const wantsHash = hash === true || shards !== undefined;
+  if (range === true && wantsHash) {
+    const message = 'a keyspace is either ordered (range) or hashed (hash, shards): remove one of these options';
+    throw invalidArgument('range', 'CONFLICTING_OPTIONS', message);
+  }
+  return wantsHash || (range === false && hash === undefined && splitKeys === undefined);
+}
+
 function creationOf(name: string, options: CreateKeyspaceOptions) {
-  const isHash = options.hash === true || options.shards !== undefined;
   return {
     name,
-    partitioning: isHash ? Partitioning.HASH : Partitioning.RANGE,
+    partitioning: isHashKeyspace(options) ? Partitioning.HASH : Partitioning.RANGE,
     shards: options.shards ?? 0,
     splitKeys: (options.splitKeys ?? []).map((key) => (typeof key === 'string' ? Buffer.from(key) : key)),
     // With a policy: its voters. A keyspace that is found later is recognized by this number.

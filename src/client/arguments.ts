@@ -59,7 +59,7 @@ export interface UserKeyRange {
   readonly prefix?: KeyLike | undefined;
   /**
    * Allows reading all of a hash keyspace, where keys with a prefix may be anywhere, in no order. Not needed
-   * if the prefix contains a whole {hash tag}.
+   * if the prefix contains a whole {hash tag}. The default is true in SkerryClient.scan(), otherwise false.
    */
   readonly fullScan?: boolean | undefined;
 }

@@ -58,6 +58,8 @@ export type {
   WatchOptions,
 } from './arguments.js';
 export type { ClientStats, KnownShard } from './client_core.js';
+// eslint-disable-next-line @typescript-eslint/no-deprecated -- released programs import these names
+export type { BatchMutation, KeyValue } from './deprecated_types.js';
 export { SkerryError, type SkerryErrorCode } from './errors.js';
 export type { Atomic, CommitResult, Expiry, Held } from './kv/atomic.js';
 export { type Codec, codecs } from './kv/codecs.js';

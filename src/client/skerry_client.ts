@@ -48,6 +48,11 @@ export interface ConnectOptions extends ClusterOptions {
   /** Bytes that may wait, with 1 KiB for each operation. Beyond it: CLIENT_OVERLOADED. Default 256 MiB. */
   readonly waitingBytes?: number | undefined;
   /**
+   * The number of operations that may wait. If it is given, `waitingBytes` has no default limit.
+   * @deprecated Use `waitingBytes`, which bounds memory.
+   */
+  readonly waitingOps?: number | undefined;
+  /**
    * `tcp` (the default): frames over a connection of their own. `grpc`: the same in an HTTP/2 stream, for
    * networks that let nothing else through.
    */
@@ -66,6 +71,7 @@ export const connectOptionNames: ReadonlySet<string> = new Set([
   'inFlightOps',
   'inFlightBytes',
   'waitingBytes',
+  'waitingOps',
   'storeProtocol',
   'tls',
   'runtime',
@@ -125,6 +131,9 @@ export class SkerryClient {
     check.checkOptionNames(options, connectOptionNames);
     const count = (value: number | undefined, field: string, fallback: number, max?: number): number =>
       value === undefined ? fallback : check.positiveIntegerOf(value, field, max);
+    // eslint-disable-next-line @typescript-eslint/no-deprecated -- this implements the option
+    const waitingOps = count(options.waitingOps, 'waitingOps', Infinity);
+    const waitingBytesDefault = waitingOps === Infinity ? limits.waitingBytesMax : Infinity;
     const checked = checkedOptions(options);
     const core = await ClientCore.connect({
       ...checked,
@@ -133,7 +142,8 @@ export class SkerryClient {
       limits: {
         inFlightOps: count(options.inFlightOps, 'inFlightOps', limits.inFlightOpsMax, limits.inFlightOpsLimit),
         inFlightBytes: count(options.inFlightBytes, 'inFlightBytes', limits.inFlightBytesMax),
-        waitingBytes: count(options.waitingBytes, 'waitingBytes', limits.waitingBytesMax),
+        waitingBytes: count(options.waitingBytes, 'waitingBytes', waitingBytesDefault),
+        waitingOps,
       },
       dialStore: storeDialOf(options, checked.runtime),
       ownStore: options.ownStore,
@@ -353,13 +363,16 @@ export class SkerryClient {
 
   /**
    * All rows, or those with a prefix or between bounds. In a range keyspace they come in the order of the
-   * keys, in a hash keyspace in the order of the slots. There a prefix without a {hash tag} needs `fullScan`.
+   * keys, in a hash keyspace in the order of the slots. There a prefix without a {hash tag} reads the whole
+   * keyspace, unless `fullScan: false` forbids it.
+   *
    * timeoutMs applies to each page, deadline to the whole scan.
    */
   async *scan(options: ScanOptions = noOptions): AsyncGenerator<KeyEntry, void, undefined> {
     check.checkOptionNames(options, check.scanOptionNames);
     const rows = scanRows(this.#core, {
       ...check.boundsOf(options),
+      fullScan: options.fullScan ?? true,
       limit: options.limit === undefined ? Infinity : check.positiveIntegerOf(options.limit, 'limit'),
       reverse: options.reverse ?? false,
       keysOnly: options.keysOnly ?? false,

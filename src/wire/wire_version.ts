@@ -2,7 +2,7 @@
  * The wire version of a batch stream, which decides the format of read results.
  *
  *   1   Results carry bare values. Release 45cd09f.
- *   2   Results carry rows: a header with tag, revision and expiry, then the value. Release 4643a14e and later.
+ *   2   Results carry rows: tag, revision and expiry, then the value. Release 4643a14e and later.
  *
  * A client announces the highest version that it reads, and the store replies with the version that it uses.
  *

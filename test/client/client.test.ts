@@ -136,18 +136,22 @@ t.test('scan by prefix finds the keys with it in every shard, and one hash tag i
   for (const key of ['a/1', 'a/2', 'b/1', '{a}1', '{a}2', '{b}1']) await client.set(key, '');
   const found = async (prefix: string): Promise<string[]> => {
     const keys = [];
-    for await (const { key } of client.scan({ prefix, fullScan: true })) keys.push(key.toString());
+    for await (const { key } of client.scan({ prefix })) keys.push(key.toString());
     return keys.sort();
   };
   t.same(await found('a/'), ['a/1', 'a/2']);
   cluster.operations.length = 0;
   t.same(await found('{a}'), ['{a}1', '{a}2']);
   t.equal(cluster.operations.length, 1, 'one shard was asked');
-  const refused = await errorOf(client.scan({ prefix: 'a/' }).next());
+  const refused = await errorOf(client.scan({ prefix: 'a/', fullScan: false }).next());
   t.equal(refused.details['reason'], 'NEEDS_FULL_SCAN');
   t.match(refused.message, /fullScan.*hash tag.*range keyspace/s, 'it names the cures');
   t.equal(cluster.operations.length, 1, 'nothing was asked for it');
-  t.equal((await client.scan({ prefix: '{a}' }).next()).done, false, 'a prefix with a hash tag needs no leave');
+  t.equal(
+    (await client.scan({ prefix: '{a}', fullScan: false }).next()).done,
+    false,
+    'a prefix with a hash tag needs no leave',
+  );
 });
 
 t.test('scan of a range keyspace keeps the order of keys and its bounds', async (t) => {

@@ -146,7 +146,8 @@ interface DeleteFlags extends EncodingOptions, ConditionFlags {
 }
 
 async function count(client: SkerryClient, range: UserKeyRange): Promise<void> {
-  const rows = client.scan({ ...range, keysOnly: true });
+  // A dry run fails wherever the deletion would.
+  const rows = client.scan({ ...range, fullScan: range.fullScan ?? false, keysOnly: true });
   let keys = 0;
   while ((await rows.next()).done !== true) keys++;
   await print({ keys }, `${keys}\n`);
@@ -221,8 +222,8 @@ export function kvCommand(): Command {
       if (!there) process.exitCode = exitCodes.notFound;
     });
   const scan_ = verb('scan', 'list keys and values, in the order of their shards')
-    .option('--prefix <prefix>', 'only keys that begin with this')
-    .option('--full-scan', 'read all of a hash keyspace for the keys with a prefix')
+    .option('--prefix <prefix>', 'only keys that begin with this; in a hash keyspace all keys are read to find them')
+    .option('--full-scan', 'has no effect: a scan may always read all of a hash keyspace')
     .option('--start <key>', 'first key (range keyspaces)')
     .option('--end <key>', 'end of the range, not included (range keyspaces)')
     .option('--limit <rows>', 'maximum number of rows', wholeNumber(1))

@@ -52,11 +52,13 @@ export function metaCommand(): Command {
       if (wantsJson()) await printJson({ key, version });
       else message(`${key} has version ${version}`);
     });
-  const remove = writing('delete', 'remove a key').run(async (meta, key: string, flags: WriteFlags) => {
-    const existed = await meta.delete(key, flags);
-    if (wantsJson()) await printJson({ key, existed });
-    else message(existed ? `${key} is removed` : `${key} had no value`);
-  });
+  const remove = writing('delete', 'remove a key (del is a deprecated alias)')
+    .alias('del')
+    .run(async (meta, key: string, flags: WriteFlags) => {
+      const existed = await meta.delete(key, flags);
+      if (wantsJson()) await printJson({ key, existed });
+      else message(existed ? `${key} is removed` : `${key} had no value`);
+    });
   const exists = reading('exists', `check whether a key has a value; exit code ${exitCodes.notFound} if it has none`)
     .argument('<key>')
     .run(async (meta, key: string, flags: MetaReadFlags) => {

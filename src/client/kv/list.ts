@@ -52,7 +52,8 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     // Without bounds, entries are read that do not count.
     const isBounded = range.prefix.length > 0 || range.end !== undefined;
     const most = isBounded ? { limit } : { pageSize: Math.min(left, scanPageRowsDefault) };
-    for await (const row of raw.scan({ ...options, ...range, ...most, keysOnly })) {
+    const fullScan = range.fullScan ?? false;
+    for await (const row of raw.scan({ ...options, ...range, ...most, keysOnly, fullScan })) {
       if (!keys.has(row.key)) continue;
       this.#cursor = row.key.toString('base64url');
       yield row;

@@ -18,6 +18,7 @@ export class ClientAdmission<T extends Admitted> {
   readonly #window: DelayWindow;
   readonly #bytesMax: number;
   readonly #waitingBytesMax: number;
+  readonly #waitingOpsMax: number;
   #bytes = 0;
   #apart = 0;
   #queue: T[] = [];
@@ -25,10 +26,11 @@ export class ClientAdmission<T extends Admitted> {
   #waiting = 0;
   #waitingBytes = 0;
 
-  constructor(window: DelayWindow, bytesMax: number, waitingBytesMax: number) {
+  constructor(window: DelayWindow, bytesMax: number, waitingBytesMax: number, waitingOpsMax = Infinity) {
     this.#window = window;
     this.#bytesMax = bytesMax;
     this.#waitingBytesMax = waitingBytesMax;
+    this.#waitingOpsMax = waitingOpsMax;
   }
 
   get inFlight(): number {
@@ -43,11 +45,17 @@ export class ClientAdmission<T extends Admitted> {
     return this.#waiting;
   }
 
+  /** True if the number of waiting operations has reached its limit. */
+  get isQueueFull(): boolean {
+    return this.#waiting >= this.#waitingOpsMax;
+  }
+
   enter(item: T): 'admitted' | 'waiting' | 'refused' {
     if (this.#waiting === 0 && this.#hasRoom(item)) {
       this.add(item);
       return 'admitted';
     }
+    if (this.isQueueFull) return 'refused';
     const bytes = item.bytes + waitingOpBytes;
     if (this.#waiting > 0 && this.#waitingBytes + bytes > this.#waitingBytesMax) return 'refused';
     this.#queue.push(item);

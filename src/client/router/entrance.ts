@@ -40,13 +40,13 @@ export class Entrance {
     runtime: Pick<Runtime, 'nowMs'>,
     load: LoadControl,
     wheel: TimingWheel<Operation>,
-    { inFlightBytes, waitingBytes }: RouterLimits,
+    { inFlightBytes, waitingBytes, waitingOps = Infinity }: RouterLimits,
   ) {
     this.#inside = inside;
     this.#runtime = runtime;
     this.#load = load;
     this.#wheel = wheel;
-    this.admission = new ClientAdmission(load.window, inFlightBytes, waitingBytes);
+    this.admission = new ClientAdmission(load.window, inFlightBytes, waitingBytes, waitingOps);
   }
 
   /** Admits an operation or lets it wait. Returns an error if neither is possible. */
@@ -55,7 +55,8 @@ export class Entrance {
     const refusal = this.#load.waitsTooLong(operation, this.admission.waiting, nowMs);
     if (refusal !== null) return refusal;
     const entry = this.admission.enter(operation);
-    if (entry === 'refused') return overloadedError('waitingBytesMax', 0);
+    if (entry === 'refused')
+      return overloadedError(this.admission.isQueueFull ? 'waitingOpsMax' : 'waitingBytesMax', 0);
     this.#wheel.add(operation, operation.deadlineMs);
     if (entry === 'admitted') this.#begin(operation);
     else this.#load.waiting.begin(nowMs);

@@ -129,9 +129,12 @@ export function heldUpError(): SkerryError {
 }
 
 /** Too many operations wait in this client to start this one in time; nothing was sent. */
-export function overloadedError(limit: 'waitingBytesMax' | 'waitingMarginMs', waitMs: number): SkerryError {
+export function overloadedError(
+  limit: 'waitingBytesMax' | 'waitingOpsMax' | 'waitingMarginMs',
+  waitMs: number,
+): SkerryError {
   const message =
-    limit === 'waitingBytesMax'
+    limit !== 'waitingMarginMs'
       ? 'too many operations wait in this client already; await some of them'
       : `operations that wait in this client already would take ${Math.ceil(waitMs)} ms; await some of them`;
   return withoutStack(() => new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details: { limit } }));

@@ -31,4 +31,6 @@ export interface RouterLimits {
   readonly inFlightOps: number;
   readonly inFlightBytes: number;
   readonly waitingBytes: number;
+  /** By default, only `waitingBytes` limits the number of waiting operations. */
+  readonly waitingOps?: number;
 }
