@@ -17,6 +17,8 @@ interface Bounds {
 }
 
 interface Range {
+  /** Empty. It limits the range to keys that are bytes, because the Kv may also have strings and tuples. */
+  readonly prefix: Bytes;
   readonly start: Bytes;
   /** Not in the range itself; absent: no bound. */
   readonly end?: Bytes;
@@ -164,10 +166,11 @@ function bytesOf(key: Key): unknown {
 
 /** null: nothing lies between the bounds. */
 function rangeOf({ gt, gte, lt, lte }: Bounds): Range | null {
-  const start = gte ?? (gt === undefined ? Buffer.alloc(0) : behind(gt));
+  const prefix = Buffer.alloc(0);
+  const start = gte ?? (gt === undefined ? prefix : behind(gt));
   const end = lte === undefined ? lt : behind(lte);
-  if (end === undefined) return { start };
-  return start.compare(end) < 0 ? { start, end } : null;
+  if (end === undefined) return { prefix, start };
+  return start.compare(end) < 0 ? { prefix, start, end } : null;
 }
 
 /** The next key that there can be. */

@@ -10,7 +10,7 @@ import {
 import type { Runtime } from '../base/runtime.js';
 import { anyRevision, type Mutation, takesEntry } from '../wire/kv_codec.js';
 import { consistencyFollower, consistencyLinearizable, consistencyStale } from './router/consistency.js';
-import { invalidArgument } from './errors.js';
+import { invalidArgument, type SkerryError } from './errors.js';
 import { timeoutMsMax } from './limits.js';
 
 /** Checks of a caller's arguments. Each throws SkerryError INVALID_ARGUMENT with a stable reason. */
@@ -53,7 +53,7 @@ export interface BatchWriteOptions extends OperationOptions {
 export interface UserKeyRange {
   /** First key, included. Range keyspaces only. */
   readonly start?: KeyLike | undefined;
-  /** End of the range, not included. Range keyspaces only. */
+  /** End of the range, not included; it must not be empty. Range keyspaces only. */
   readonly end?: KeyLike | undefined;
   /** Only keys that begin with it. */
   readonly prefix?: KeyLike | undefined;
@@ -69,6 +69,8 @@ export interface ScanOptions extends ReadOptions, UserKeyRange {
   /** Rows at most, over all pages. */
   readonly limit?: number | undefined;
   readonly reverse?: boolean | undefined;
+  /** Continues after this key, in the order and direction of the scan. It works in hash keyspaces too. */
+  readonly after?: KeyLike | undefined;
   /** True: values come back empty. */
   readonly keysOnly?: boolean | undefined;
   /** Rows. */
@@ -98,6 +100,7 @@ export const scanOptionNames: ReadonlySet<string> = new Set([
   ...rangeOptionNames,
   'limit',
   'reverse',
+  'after',
   'keysOnly',
   'pageSize',
 ]);
@@ -127,7 +130,7 @@ function bytesOf(value: unknown, field: string): Buffer {
   throw invalidArgument(field, 'WRONG_TYPE', `${field} must be a string or a Uint8Array`);
 }
 
-function keyBytesOf(key: KeyLike, field: string): Buffer {
+export function keyBytesOf(key: KeyLike, field: string): Buffer {
   const bytes = bytesOf(key, field);
   if (bytes.length <= keyBytesMax) return bytes;
   const message = `${field} has ${bytes.length} bytes; at most ${keyBytesMax} are allowed: use a hash of it`;
@@ -149,9 +152,38 @@ export interface KeyBounds {
   readonly fullScan: boolean;
 }
 
+/** Rejects objects such as a promise or an empty array of bytes, which would pass for the unbounded `{}`. */
+export function checkRange(range: object): void {
+  checkOptionNames(range, rangeOptionNames);
+  if (Object.prototype.toString.call(range) === '[object Object]') return;
+  throw invalidArgument('range', 'WRONG_TYPE', 'a range is a plain object such as { prefix } or { start, end }');
+}
+
+/** For reads, null counts as an absent bound. */
 export function boundsOf(range: UserKeyRange): KeyBounds {
   const bound = (field: 'start' | 'end' | 'prefix'): Buffer => keyBytesOf(range[field] ?? '', field);
-  return { start: bound('start'), end: bound('end'), prefix: bound('prefix'), fullScan: range.fullScan ?? false };
+  const end = bound('end');
+  // The protocol uses an empty end for an open range, which is the opposite of what the caller has asked for.
+  if (end.length === 0 && (range.end ?? null) !== null) {
+    throw invalidArgument('end', 'KEY_EMPTY', 'no key is below an empty end: omit it for a range without an end');
+  }
+  return { start: bound('start'), end, prefix: bound('prefix'), fullScan: range.fullScan ?? false };
+}
+
+/** A deletion rejects null, which is more likely a missing value than a request to delete without that bound. */
+export function deletionBoundsOf(range: UserKeyRange): KeyBounds {
+  checkRange(range);
+  for (const field of ['start', 'end', 'prefix'] as const) {
+    if (range[field] !== undefined) keyBytesOf(range[field], field);
+  }
+  const bounds = boundsOf(range);
+  if (bounds.start.length + bounds.end.length + bounds.prefix.length === 0) throw unboundedError();
+  return bounds;
+}
+
+export function unboundedError(): SkerryError {
+  const message = 'name a prefix, a start or an end that is not empty; drop the keyspace to delete all';
+  return invalidArgument('range', 'RANGE_UNBOUNDED', message);
 }
 
 export function valueOf(value: ValueLike, field = 'value'): Buffer {

@@ -1,6 +1,7 @@
 import { type MetadataEntry, MetadataService } from '../gen/skerry/v1/metadata.js';
 import type { RpcMethod } from '../rpc/channel.js';
 import type { ValueLike } from './arguments.js';
+import { invalidArgument } from './errors.js';
 import { metadataPageMax } from './limits.js';
 import { type ClusterOptions, connectToPlacement, type PlacementLine } from './lines/cluster_options.js';
 import type { TypedReply } from './lines/placement_members.js';
@@ -73,6 +74,7 @@ export class MetaClient {
     prefix = '',
     options: MetaReadOptions & { readonly keysOnly?: boolean | undefined } = {},
   ): AsyncGenerator<MetaEntry, void, undefined> {
+    if (typeof prefix !== 'string') throw invalidArgument('prefix', 'WRONG_TYPE', 'prefix must be a string');
     let after = '';
     for (;;) {
       const { stale = false, keysOnly = false } = options;

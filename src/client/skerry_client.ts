@@ -373,6 +373,7 @@ export class SkerryClient {
     const rows = scanRows(this.#core, {
       ...check.boundsOf(options),
       fullScan: options.fullScan ?? true,
+      after: options.after === undefined ? undefined : check.keyBytesOf(options.after, 'after'),
       limit: options.limit === undefined ? Infinity : check.positiveIntegerOf(options.limit, 'limit'),
       reverse: options.reverse ?? false,
       keysOnly: options.keysOnly ?? false,
@@ -447,13 +448,8 @@ export class SkerryClient {
    *   then the whole keyspace is read, and the keys are deleted one by one.
    */
   async deleteRange(range: UserKeyRange, options: OperationOptions = noOptions): Promise<void> {
-    check.checkOptionNames(range, check.rangeOptionNames);
+    const bounds = check.deletionBoundsOf(range);
     check.checkOptionNames(options, check.writeOptionNames);
-    const bounds = check.boundsOf(range);
-    if (bounds.start.length + bounds.end.length + bounds.prefix.length === 0) {
-      const message = 'name a prefix, a start or an end; drop the keyspace to delete all';
-      throw invalidArgument('range', 'RANGE_UNBOUNDED', message);
-    }
     await deleteRange(this.#batchContext(options), bounds);
   }
 

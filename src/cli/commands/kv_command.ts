@@ -73,7 +73,7 @@ async function scan(client: SkerryClient, flags: ScanFlags): Promise<void> {
   const bound = (text: string | undefined): Buffer | undefined =>
     text === undefined ? undefined : bytesOf(text, flags);
   // Locks and what else is no key of a user is shown to those who ask for it by prefix.
-  const isOpen = flags.prefix === undefined && flags.end === undefined;
+  const isOpen = (flags.prefix ?? '') === '' && flags.end === undefined;
   const { limit = Infinity } = flags;
   const rows = client.scan({
     prefix: bound(flags.prefix),

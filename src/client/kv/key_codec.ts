@@ -1,5 +1,5 @@
 import { keyBytesMax } from '../../base/limits.js';
-import { checkOptionNames, rangeOptionNames } from '../arguments.js';
+import { checkRange } from '../arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 
 /** A part of a tuple. Numbers may be fractions and infinite, not NaN; a bigint has at most 127 bytes. */
@@ -7,7 +7,7 @@ export type KeyPart = string | number | bigint | boolean | Uint8Array;
 /** A string, bytes or a tuple: `'a'`, its bytes and `['a']` are three keys. Bytes come back as Buffers. */
 export type Key = string | Uint8Array | readonly KeyPart[];
 
-/** The keys with a prefix, from `start` on, below `end`; what is absent bounds nothing. */
+/** The keys with a prefix, from `start` on, below `end`. To leave a side open, omit its bound. */
 export interface KeyRange {
   /**
    * A string or bytes: the keys of this kind that begin with it, itself included. A tuple: the longer tuples
@@ -152,7 +152,7 @@ export class KeyCodec {
   }
 
   encodeRange(range: KeyRange): EncodedRange {
-    checkOptionNames(range, rangeOptionNames);
+    checkRange(range);
     const { prefix, start, end, ...rest } = range;
     // A hash keyspace has no order, and takes no bounds: has() finds what is no key there.
     const last = start !== undefined && this.#root.length === 0 ? { end: Buffer.of(lockMark) } : {};

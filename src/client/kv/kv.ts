@@ -6,6 +6,7 @@ import {
   deadlineMsOf,
   noOptions,
   timeLimitsOf,
+  unboundedError,
   writeOptionNames,
   type OperationOptions,
   type ReadOptions,
@@ -193,6 +194,8 @@ export class Kv<V = unknown> implements AsyncDisposable {
   async deleteRange(range: KeyRange, options?: OperationOptions): Promise<void> {
     const { raw, keys, leases } = this.#scope;
     const encoded = keys.encodeRange(range);
+    // encodeRange() adds an end that protects the locks. It is no bound that the caller has named.
+    if (encoded.prefix.length === 0 && encoded.start?.length === 0 && range.end === undefined) throw unboundedError();
     const deleted = leases.beginDeletion((key) => isInRange(key, encoded));
     await raw.deleteRange(encoded, options);
     deleted();

@@ -1,15 +1,16 @@
 import { checkOptionNames, positiveIntegerOf, readOptionNames, type ReadOptions } from '../arguments.js';
+import { invalidArgument } from '../errors.js';
 import { scanPageRowsDefault } from '../limits.js';
 import type { KeyEntry } from '../skerry_client.js';
 import { entryOf, type Entry, type Scope } from './entry.js';
-import type { EncodedRange, Key, KeyRange } from './key_codec.js';
+import type { Key, KeyRange } from './key_codec.js';
 
 export interface ListOptions extends ReadOptions {
   /** Entries to read; default: all. */
   readonly limit?: number | undefined;
   readonly reverse?: boolean | undefined;
-  /** The cursor of an earlier list of the same range and direction: this one goes on behind it. */
-  readonly after?: string | undefined;
+  /** The cursor of an earlier list of the same range and direction. Empty or null: the first page. */
+  readonly after?: string | null | undefined;
 }
 
 const listOptionNames: ReadonlySet<string> = new Set(['limit', 'reverse', 'after', ...readOptionNames]);
@@ -25,7 +26,7 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     this.#scope = scope;
     this.#range = range;
     this.#options = options;
-    this.#cursor = options.after;
+    this.#cursor = options.after ?? undefined;
   }
 
   /** The place behind the last entry that was taken, for `after`: text that fits into a URL. */
@@ -47,13 +48,13 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     const { after, limit, ...options } = this.#options;
     const { keys, raw } = this.#scope;
     const range = keys.encodeRange(this.#range);
-    if (after !== undefined) continueFrom(range, Buffer.from(after, 'base64url'), options.reverse ?? false);
     let left = limit === undefined ? Infinity : positiveIntegerOf(limit, 'limit');
     // Without bounds, entries are read that do not count.
     const isBounded = range.prefix.length > 0 || range.end !== undefined;
     const most = isBounded ? { limit } : { pageSize: Math.min(left, scanPageRowsDefault) };
     const fullScan = range.fullScan ?? false;
-    for await (const row of raw.scan({ ...options, ...range, ...most, keysOnly, fullScan })) {
+    const scan = { ...options, ...range, ...most, keysOnly, fullScan, after: keyOfCursor(after) };
+    for await (const row of raw.scan(scan)) {
       if (!keys.has(row.key)) continue;
       this.#cursor = row.key.toString('base64url');
       yield row;
@@ -62,12 +63,9 @@ export class List<T> implements AsyncIterable<Entry<T>> {
   }
 }
 
-/** A cursor may come from a stranger, so it only ever narrows the range. */
-function continueFrom(range: EncodedRange, last: Buffer, reverse: boolean): void {
-  if (reverse) {
-    if (range.end === undefined || last.compare(range.end) < 0) range.end = last;
-    return;
-  }
-  const next = Buffer.concat([last, Buffer.of(0)]);
-  if (range.start === undefined || next.compare(range.start) > 0) range.start = next;
+/** A URL without a cursor yields null or an empty string, so both mean the first page. */
+function keyOfCursor(cursor: unknown): Buffer | undefined {
+  if (cursor === undefined || cursor === null || cursor === '') return undefined;
+  if (typeof cursor === 'string' && /^[\w-]{2,}$/.test(cursor)) return Buffer.from(cursor, 'base64url');
+  throw invalidArgument('after', 'MALFORMED', 'after must be the cursor of an earlier list');
 }

@@ -1,5 +1,13 @@
 import { type Cause, revisionText } from '../../wire/row_codec.js';
-import { checkOptionNames, type KeyLike, noOptions, type UserKeyRange, type WatchOptions } from '../arguments.js';
+import {
+  checkIsObject,
+  checkOptionNames,
+  type KeyLike,
+  noOptions,
+  type UserKeyRange,
+  type WatchOptions,
+} from '../arguments.js';
+import { invalidArgument } from '../errors.js';
 import type { KeyChange } from '../watch/watch_part.js';
 import { entryOf, revisionNumber, type Entry, type Revision, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
@@ -23,6 +31,7 @@ export interface KvWatchOptions extends Omit<WatchOptions, 'sinceRevision'> {
 }
 
 const watchOptionNames: ReadonlySet<string> = new Set(['since', 'timeoutMs', 'signal']);
+const keyListNames: ReadonlySet<string> = new Set(['keys']);
 
 /** See Kv.watch. */
 export function watch<T>(
@@ -61,7 +70,12 @@ export function watch<T>(
 
 function subjectOf({ keys }: Scope, what: Key | KeyList | KeyRange): KeyLike | KeyLike[] | UserKeyRange {
   if (typeof what === 'string' || what instanceof Uint8Array || isTuple(what)) return keys.encode(what);
-  return 'keys' in what ? what.keys.map((key) => keys.encode(key)) : keys.encodeRange(what);
+  checkIsObject(what, '{ prefix } or { keys }');
+  if (!('keys' in what)) return keys.encodeRange(what);
+  checkOptionNames(what, keyListNames);
+  const isList: boolean = Array.isArray(what.keys);
+  if (!isList) throw invalidArgument('keys', 'WRONG_TYPE', 'keys must be an array of keys');
+  return what.keys.map((key) => keys.encode(key));
 }
 
 function isTuple(what: object): what is Extract<Key, readonly unknown[]> {

@@ -9,6 +9,8 @@ import { ScanOperation, type ScanPage } from './repeatable_operations.js';
 const noKey: Buffer = Buffer.alloc(0);
 
 interface ScanRequest extends KeyBounds {
+  /** The user key after which the scan continues. */
+  readonly after?: Buffer | undefined;
   /** Infinity: all. */
   readonly limit: number;
   readonly reverse: boolean;
@@ -25,7 +27,11 @@ interface ScanRequest extends KeyBounds {
  * uses this one. Only each page is of one point in time.
  */
 export async function* scanRows(core: ClientCore, request: ScanRequest): AsyncGenerator<KeyRow, void, undefined> {
-  let range: KeySpan | null = encodedRange(core.keyspace.partitioning, request);
+  const { partitioning } = core.keyspace;
+  let range: KeySpan | null = encodedRange(partitioning, request);
+  if (range !== null && request.after !== undefined) {
+    range = rangeAfterKey(range, encodeKey(partitioning, request.after), request.reverse);
+  }
   let remaining = request.limit;
   let pending = range === null ? null : fetchPage(core, request, range, remaining);
   while (pending !== null && range !== null) {
@@ -38,6 +44,17 @@ export async function* scanRows(core: ClientCore, request: ScanRequest): AsyncGe
     // Copies: a view would keep the whole page in memory for as long as one row is used.
     for (const row of page.rows) yield { key: Buffer.from(row.key), row: Buffer.from(row.row) };
   }
+}
+
+/** A cursor may come from an untrusted source, so it only ever narrows the range. null: nothing is left. */
+function rangeAfterKey({ startKey, endKey }: KeySpan, last: Buffer, reverse: boolean): KeySpan | null {
+  if (reverse) {
+    if (last.compare(startKey) <= 0) return null;
+    return { startKey, endKey: endKey.length === 0 || last.compare(endKey) < 0 ? last : endKey };
+  }
+  const next = Buffer.concat([last, Buffer.of(0)]);
+  if (endKey.length > 0 && next.compare(endKey) >= 0) return null;
+  return { startKey: next.compare(startKey) > 0 ? next : startKey, endKey };
 }
 
 /** The part of the keyspace that a scan reads; null: nothing. */
@@ -71,7 +88,7 @@ export function hasHashTag(prefix: Buffer): boolean {
 }
 
 /** What every page of a scan has in common. */
-type PageRequest = Omit<ScanRequest, 'start' | 'end' | 'fullScan' | 'limit'>;
+type PageRequest = Omit<ScanRequest, 'start' | 'end' | 'fullScan' | 'limit' | 'after'>;
 
 export function fetchPage(
   core: ClientCore,

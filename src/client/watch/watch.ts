@@ -1,5 +1,5 @@
 import type { KeySpan } from '../../base/encoded_key.js';
-import { boundsOf, checkOptionNames, type KeyLike, keyOf, rangeOptionNames, type UserKeyRange } from '../arguments.js';
+import { boundsOf, checkRange, type KeyLike, keyOf, type UserKeyRange } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import type { Signals } from '../abort_signals.js';
 import { invalidArgument, SkerryError } from '../errors.js';
@@ -261,7 +261,7 @@ export function subjectOf(
     const distinct = new Map(what.map((one) => keyOf(one)).map((key) => [nameOf(key), key]));
     return { keys: [...distinct.values()], sinceRevision: null };
   }
-  checkOptionNames(what, rangeOptionNames);
+  checkRange(what);
   const bounds = boundsOf(what);
   const span = encodedRange(partitioning, bounds);
   if (span === null) throw invalidArgument('range', 'RANGE_EMPTY', 'no key can lie in this range');
