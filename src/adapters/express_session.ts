@@ -1,5 +1,6 @@
 import session from 'express-session';
-import type { Entry, Kv } from '../client/index.js';
+import { type Entry, type Kv, SkerryError } from '../client/index.js';
+import { lifeOf } from './plain_write.js';
 
 export interface SkerryStoreOptions {
   /** Milliseconds that a session lives whose cookie names no end. Default: a day. */
@@ -22,6 +23,7 @@ type Done<T = void> = (error: unknown, result?: T) => void;
  * What its interface does not keep:
  * - Two requests of one session that run at the same time overwrite each other's changes: the later end wins.
  *   Keep what must not be lost, a cart for example, in entries of its own.
+ * - A session is saved as JSON.stringify() writes it if the codec rejects it: NaN then comes back as null.
  * - A request that still runs when its session is destroyed writes it once more.
  *
  * In a hash keyspace, give it `kv.at('{sessions}')`: `all()`, `length()` and `clear()` need keys that lie
@@ -46,7 +48,7 @@ export class SkerryStore extends session.Store {
 
   override set(id: string, data: session.SessionData, done?: Done): void {
     settle(
-      this.#write(id, data, (lifeMs) => this.#kv.set(id, data, { expireIn: lifeMs })),
+      this.#write(id, data, (lifeMs) => this.#kv.set(id, this.#storable(id, data), { expireIn: lifeMs })),
       done,
     );
   }
@@ -81,6 +83,20 @@ export class SkerryStore extends session.Store {
     settle(this.#kv.deleteRange({}), done);
   }
 
+  /**
+   * The JSON codec rejects what JSON would change, such as NaN or a Buffer. Other session stores save such a
+   * session as JSON.stringify() writes it, and express-session reports a failure only after the response.
+   */
+  #storable(id: string, data: session.SessionData): session.SessionData {
+    try {
+      this.#kv.atomic().set(id, data);
+      return data;
+    } catch (error) {
+      if (!(error instanceof SkerryError) || error.details['reason'] !== 'CODEC') throw error;
+      return JSON.parse(JSON.stringify(data)) as session.SessionData;
+    }
+  }
+
   async #all(): Promise<Record<string, session.SessionData>> {
     const sessions: Record<string, session.SessionData> = {};
     for await (const entry of this.#kv.list({})) sessions[String(entry.key)] = sessionOf(entry);
@@ -100,9 +116,10 @@ export class SkerryStore extends session.Store {
     // One that ends with the browser has null, or the false that was put into `expires`. What get() returned
     // has no maxAge.
     const lives = [cookie?.maxAge, cookie?.originalMaxAge];
-    const lifeMs = lives.find((life) => typeof life === 'number') ?? this.#ttlMs;
+    const lifeMs = lives.find((life) => Number.isFinite(life)) ?? this.#ttlMs;
     // What has expired already is no session any more.
-    await (lifeMs > 0 ? live(Math.ceil(lifeMs)) : this.#kv.delete(id));
+    const { expireIn } = lifeOf(lifeMs);
+    await (expireIn === undefined ? this.#kv.delete(id) : live(expireIn));
   }
 }
 

@@ -18,7 +18,10 @@ export function writePlain(kv: Kv, key: Key, value: unknown, lifeMs?: number): P
   return kv.set(key, value, life);
 }
 
-/** Libraries may name fractions of milliseconds. Without a time, or with 0, an entry stays. */
+/** The longest expiry that the client accepts, rounded down: a hundred years. */
+const lifeMsMax = 100 * 365 * 24 * 60 * 60 * 1000;
+
+/** Libraries may name fractions of milliseconds, or Infinity. Without a time, or with 0, an entry stays. */
 export function lifeOf(lifeMs = 0): { readonly expireIn?: number } {
-  return lifeMs > 0 ? { expireIn: Math.ceil(lifeMs) } : {};
+  return lifeMs > 0 ? { expireIn: Math.min(Math.ceil(lifeMs), lifeMsMax) } : {};
 }

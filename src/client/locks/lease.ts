@@ -91,6 +91,8 @@ export class Lease implements AsyncDisposable {
   #addedSinceRenewal = 0;
   readonly #over = new AbortController();
   #isOver = false;
+  /** Why the last renewal failed. It becomes the cause of the signal's reason. */
+  #failure: SkerryError | undefined;
   /** No entry was renewed before it. */
   #oldest: Moment = never;
   readonly #renewals: TimerHandle;
@@ -229,6 +231,7 @@ export class Lease implements AsyncDisposable {
     this.#renewing.delete(entry);
     // Meanwhile this process may have set the entry again.
     if (this.#entries.get(nameOf(key)) !== entry || isThere === null) return;
+    this.#failure = undefined;
     if (isThere) this.#keep({ ...entry, sent });
     else if (this.#endsWithEntry) this.#finish('was taken away: its entry was deleted or replaced');
     else this.forget(nameOf(key));
@@ -242,6 +245,7 @@ export class Lease implements AsyncDisposable {
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
       if (error.code === 'CLIENT_CLOSED') this.#finish('ended with its client');
+      this.#failure = error;
       return null;
     }
   }
@@ -261,7 +265,7 @@ export class Lease implements AsyncDisposable {
     this.#renewals.cancel();
     this.#end?.cancel();
     for (const name of this.#entries.keys()) this.forget(name);
-    this.#over.abort(new SkerryError('ABORTED', `${this.#title} ${how}`));
+    this.#over.abort(new SkerryError('ABORTED', `${this.#title} ${how}`, { cause: this.#failure }));
   }
 
   #armEnd(): void {

@@ -272,6 +272,7 @@ export class Router {
     if (operation.state !== 'sent') return;
     operation.written = false;
     let reply: ErrorReply | null = null;
+    let problem = 'an answer that this client does not understand';
     try {
       if (kind === ResultKind.error) reply = withKeyspaceName(decodeErrorResult(body), this.#keyspace);
       else if (operation.accept(kind, body)) {
@@ -282,8 +283,9 @@ export class Router {
       }
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
+      problem += `: ${error.message}`;
     }
-    if (reply === null) this.#handle(operation, 'unknown', null, 'an answer that this client does not understand');
+    if (reply === null) this.#handle(operation, 'unknown', null, problem);
     else this.#handle(operation, failureKindOf(reply), reply, reply.message);
   }
 

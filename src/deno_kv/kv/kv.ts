@@ -133,12 +133,18 @@ export class Kv implements Disposable {
   /**
    * Handles messages until close(), together with all other listeners of the database. Each message is
    * delivered at least once. It comes again if the handler throws, or if its process ends.
+   * During an outage it emits a process warning and retries.
+   * @throws SkerryError PERMISSION_DENIED, UNAUTHENTICATED, KEYSPACE_NOT_FOUND, CLUSTER_MISMATCH
    */
   async listenQueue(handler: (value: unknown) => Promise<void> | void): Promise<void> {
     this.#checkOpen();
     if (this.#queue !== null) throw new DenoKvError('this Kv listens to its queue already');
     this.#queue = new QueueListener(this.#source.client, this.#source.runtime, handler, this.#over.signal);
-    await this.#queue.run();
+    try {
+      await this.#queue.run();
+    } finally {
+      this.#queue = null;
+    }
   }
 
   /** Ends everything that is going on. Messages in hand are delivered again. */

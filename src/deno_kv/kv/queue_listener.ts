@@ -1,12 +1,27 @@
 import { backoffMs } from '../../base/backoff.js';
 import type { Runtime } from '../../base/runtime.js';
 import { toError } from '../../base/thrown.js';
-import { type ClientMutation, codecs, type KeyEntry, type SkerryClient, SkerryError } from '../../client/index.js';
+import {
+  type ClientMutation,
+  codecs,
+  type KeyEntry,
+  type SkerryClient,
+  SkerryError,
+  type SkerryErrorCode,
+} from '../../client/index.js';
 import { bellKeys, dueMsOf, encodeMessage, isInHand, messagesPrefix, movedTo } from '../data/queue_rows.js';
 import { Enqueue } from '../../gen/skerry/deno/v1/kv_connect.js';
 import { handledMessagesMax, messageLeaseMs, queueLookMsMax, queueRetryDelays } from '../limits.js';
 
 type QueueHandler = (value: unknown) => Promise<void> | void;
+
+/** Errors that no retry can fix. They end the listener. */
+const fatalCodes: ReadonlySet<SkerryErrorCode> = new Set([
+  'PERMISSION_DENIED',
+  'UNAUTHENTICATED',
+  'KEYSPACE_NOT_FOUND',
+  'CLUSTER_MISMATCH',
+]);
 
 /** A message as it lies in the queue. */
 interface Place {
@@ -31,6 +46,10 @@ export class QueueListener {
   private readonly runtime: Runtime;
   private readonly handler: QueueHandler;
   private readonly over: AbortSignal;
+  /** Aborted with the error that has ended this listener. */
+  private readonly failed = new AbortController();
+  /** The codes that were reported since the queue last worked, so that an outage is reported once. */
+  private readonly reported = new Set<SkerryErrorCode>();
   private inHand = 0;
   /** Ends the pause between two looks. */
   private wake: () => void = () => undefined;
@@ -44,20 +63,33 @@ export class QueueListener {
     this.over = over;
   }
 
-  /** Resolves once it is over. */
+  /** Resolves once it is over. Rejects after an error that no retry can fix. */
   async run(): Promise<void> {
     void this.followBells();
     this.over.addEventListener('abort', () => this.ring(), { once: true });
     for (let failures = 0; !this.over.aborted;) {
+      this.failed.signal.throwIfAborted();
       this.isRung = false;
       try {
         const nextMs = await this.look();
         failures = 0;
         await this.pause(nextMs);
       } catch (error) {
-        if (!(error instanceof SkerryError)) throw error;
+        this.report(error);
         await this.pause(backoffMs(failures++, queueRetryDelays, this.runtime.random()));
       }
+    }
+  }
+
+  /** Ends the listener, or warns that it will retry. */
+  private report(error: unknown): void {
+    if (this.over.aborted) return;
+    if (!(error instanceof SkerryError) || fatalCodes.has(error.code)) {
+      this.failed.abort(error);
+      this.ring();
+    } else if (!this.reported.has(error.code)) {
+      this.reported.add(error.code);
+      process.emitWarning(`a queue listener has failed and will retry: ${error.message}`, { code: error.code });
     }
   }
 
@@ -69,11 +101,11 @@ export class QueueListener {
   /** Every new message rings a bell. */
   private async followBells(): Promise<void> {
     try {
-      const rings = this.client.watch(bellKeys, { signal: this.over });
+      const rings = this.client.watch(bellKeys, { signal: AbortSignal.any([this.over, this.failed.signal]) });
       while ((await rings.next()).done !== true) this.ring();
     } catch (error) {
-      // Without bells, messages are found by looking.
-      if (!(error instanceof SkerryError)) throw error;
+      // If the listener goes on without the watch, it finds messages by polling.
+      if (!this.failed.signal.aborted) this.report(error);
     }
   }
 
@@ -96,6 +128,7 @@ export class QueueListener {
     for await (const row of this.client.scan({ prefix: messagesPrefix, limit: free })) rows.push(row);
     const nowMs = this.runtime.wallMs();
     const due = rows.filter(({ key }) => dueMsOf(key) <= nowMs);
+    if (due.length === 0 && this.inHand === 0) this.reported.clear();
     const taken = (await Promise.all(due.map((row) => this.take(row)))).filter(Boolean);
     const next = rows[due.length];
     if (next !== undefined) return Math.min(queueLookMsMax, dueMsOf(next.key) - nowMs);
@@ -161,9 +194,10 @@ export class QueueListener {
     const mutations = stays ? rest : [{ type: 'delete', key } as const, ...rest];
     try {
       const answer = await this.client.write({ checks: [{ key, revision }], mutations });
+      this.reported.clear();
       return answer.ok ? answer.revision : null;
     } catch (error) {
-      if (!(error instanceof SkerryError)) throw error;
+      this.report(error);
       return null;
     }
   }

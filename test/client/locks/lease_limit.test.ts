@@ -60,3 +60,13 @@ await world.test(t, 'entries that another client deletes do not fill a lease', a
   }
   end(null);
 });
+
+await world.test(t, 'the reason of a lost lease has the error of its last renewal as its cause', async (t, kv) => {
+  const lease = await kv.lease({ ttl: 20_000 });
+  await kv.set('worker', 1, { lease });
+  const admin = await world.cluster.admin();
+  await admin.dropKeyspace(world.options().keyspace);
+  admin.close();
+  await world.pass(20_000);
+  t.match(lease.signal.reason, { code: 'ABORTED', cause: { code: 'KEYSPACE_NOT_FOUND' } });
+});
