@@ -7,12 +7,8 @@ import { Prng } from '../src/base/prng.js';
 import { CachedEngine } from '../src/engine/cached_engine.js';
 import type { Engine } from '../src/engine/engine.js';
 import { cacheBytesDefault } from '../src/engine/limits.js';
-import {
-  type Database,
-  loadBinding,
-  openDatabase,
-  type RocksdbBinding,
-} from '../src/engine/rocksdb/rocksdb_binding.js';
+import { type Database, openDatabase, type RocksdbBinding } from '../src/engine/rocksdb/rocksdb_binding.js';
+import { loadBinding } from '../src/engine/rocksdb/load_binding.js';
 import { openRocksdbEngine } from '../src/engine/rocksdb/rocksdb_engine.js';
 import { repeat } from './support/drive.js';
 import { loopCpuMs } from './support/process_meters.js';
@@ -142,7 +138,7 @@ interface Raw {
 }
 
 async function openRaw(path: string): Promise<Raw> {
-  const binding = await loadBinding();
+  const { binding } = await loadBinding();
   const bytes = 256 * 1024 * 1024;
   const db = await openDatabase(binding, {
     path,

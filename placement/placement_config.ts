@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import { securityProblems, serverSettings } from '../src/config/tls_settings.js';
-import { engineKinds, engineKindText } from '../src/engine/open_engine.js';
+import { engineSelectionSchema } from '../src/engine/open_engine.js';
 import { isWildcard, parseHostPort, wildcardProblem } from '../src/transport/port/host_port.js';
 import { cronProblem } from './clock/cron.js';
 import { scrubBytesPerSecondDefault } from './limits.js';
@@ -60,7 +60,7 @@ export const placementConfigSchema = z.object({
   balanceWindows: windows.default([]).describe('when balance may work: "CRON for MINUTES"; none: always'),
   patrolIntervalMs: milliseconds.default(250).describe('milliseconds between checks of shards and operators'),
   scheduleIntervalMs: milliseconds.default(500).describe('milliseconds between rounds of balance'),
-  engine: z.object({ kind: z.enum(engineKinds).default('rocksdb').describe(engineKindText) }).prefault({}),
+  engine: engineSelectionSchema.prefault({}),
   limits: moveLimits.prefault({}),
   shards: shardSizes.prefault({}),
   scrub: z

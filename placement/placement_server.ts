@@ -7,7 +7,7 @@ import { nodeRuntime } from '../src/base/node_runtime.js';
 import { type Runtime, sleep } from '../src/base/runtime.js';
 import { toError } from '../src/base/thrown.js';
 import type { Engine } from '../src/engine/engine.js';
-import { openEngine } from '../src/engine/open_engine.js';
+import { openEngine, selectBinding } from '../src/engine/open_engine.js';
 import { AccessService } from '../src/gen/skerry/v1/access.js';
 import { AdminService } from '../src/gen/skerry/v1/admin.js';
 import { DashboardService } from '../src/gen/skerry/v1/dashboard.js';
@@ -27,7 +27,13 @@ import { TcpTransport } from '../src/transport/frames/tcp_transport.js';
 import { auditTo } from './audit_log.js';
 import { introduce, type Introduction, MemberDirectories } from './group/member_directories.js';
 import type { MemberDirectory, MemberIdentity } from './group/member_directory.js';
-import { MemberDirectoryError, identityOf, prepareDataDirectory, saveIdentity } from './group/member_directory.js';
+import {
+  MemberDirectoryError,
+  identityOf,
+  prepareDataDirectory,
+  saveIdentity,
+  withBinding,
+} from './group/member_directory.js';
 import { findCluster } from './group/join_cluster.js';
 import type { LeaderWorkSettings } from './leader/leader_work.js';
 import { engineCacheBytes, engineWriteBufferBytes, introductionMs, introductionPauseMs } from './limits.js';
@@ -123,12 +129,17 @@ export class PlacementServer {
     const { config, logger, fatal } = this.options;
     const { runtime } = this;
     const { directory, members } = await this.findPlace(config);
-    const { identity } = directory;
+    let { identity } = directory;
+    const binding = await selectBinding(config.engine, {
+      enginePath: directory.enginePath,
+      recorded: identity.engineBinding,
+      record: (name) => saveIdentity(config.dataDir, (identity = withBinding(identity, name))),
+    });
     const { memberId } = identity;
     const directories = new MemberDirectories(identity, (changed) => saveIdentity(config.dataDir, changed));
     const transportId = identity.transportId ?? transportClusterId(members);
     const sizes = { cacheBytes: engineCacheBytes, writeBufferBytes: engineWriteBufferBytes };
-    this.engine = await openEngine({ ...config.engine, ...sizes, path: directory.enginePath, onFatal: fatal }, logger);
+    this.engine = await openEngine({ binding, ...sizes, path: directory.enginePath, onFatal: fatal }, logger);
     const disk = new NodeDisk();
     const log = await openRaftLog({ disk, directory: directory.logPath, runtime, logger, onFatal: fatal });
     // The incarnation only has to grow from one start to the next.

@@ -2,7 +2,7 @@ import { z } from 'zod';
 import { securityProblems, serverSettings } from '../src/config/tls_settings.js';
 import { isWildcard, parseHostPort, wildcardProblem } from '../src/transport/port/host_port.js';
 import { cacheBytesDefault, cacheBytesMin } from '../src/engine/limits.js';
-import { engineKinds, engineKindText } from '../src/engine/open_engine.js';
+import { engineSelectionSchema } from '../src/engine/open_engine.js';
 
 const hostPort = z.string().refine((text) => parseHostPort(text) !== null, 'must be host:port, the port at most 65535');
 
@@ -67,7 +67,7 @@ export const storeConfigSchema = z.object({
     .describe('bytes per second that the store sends for snapshots'),
   engine: z
     .object({
-      kind: z.enum(engineKinds).default('rocksdb').describe(engineKindText),
+      ...engineSelectionSchema.shape,
       cacheBytes: bytes
         .max(0xffff_ffff, 'must be less than 4 GiB')
         .default(256 * 1024 * 1024)

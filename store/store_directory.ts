@@ -12,11 +12,12 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { hasCode, messageOf } from '../src/base/thrown.js';
+import { type BindingName, bindingNames } from '../src/engine/rocksdb/load_binding.js';
 
 /**
  * A store's data directory:
  *
- *     identity     JSON: format version, cluster id, store id, directory id, number of starts
+ *     identity     JSON: format version, cluster id, store id, directory id, number of starts, RocksDB binding
  *     lock         pid of the process that has it open
  *     raftlog/ engine/ staging/
  *
@@ -25,6 +26,12 @@ import { hasCode, messageOf } from '../src/base/thrown.js';
  * revisions.
  */
 const directoryFormatVersion = 2;
+/** Version 2 with the harper binding. The number makes releases without that binding refuse the directory. */
+const harperFormatVersion = 3;
+
+function formatVersionOf(binding: BindingName | undefined): number {
+  return binding === 'harper' ? harperFormatVersion : directoryFormatVersion;
+}
 
 export interface StoreIdentity {
   readonly formatVersion: number;
@@ -35,6 +42,8 @@ export interface StoreIdentity {
   readonly directoryId: string;
   /** Number of starts. */
   readonly incarnation: number;
+  /** Absent until the binding is selected, and in directories of releases that had only nxtedition. */
+  readonly engineBinding?: BindingName;
 }
 
 /** The directory cannot be used; the message says why and what to do. */
@@ -97,6 +106,11 @@ export class StoreDirectory {
     }
   }
 
+  /** Records the binding with which the engine will be created. */
+  recordBinding(engineBinding: BindingName): void {
+    this.update({ engineBinding, formatVersion: formatVersionOf(engineBinding) });
+  }
+
   /** Releases the lock. */
   close(): void {
     unlinkSync(join(this.path, 'lock'));
@@ -131,9 +145,10 @@ function readIdentity(path: string): StoreIdentity | null {
       `${join(path, 'identity')} is damaged: restore it, or start with an empty data directory`,
     );
   }
-  if (identity.formatVersion !== directoryFormatVersion) {
+  const expectedVersion = formatVersionOf(identity.engineBinding);
+  if (identity.formatVersion !== expectedVersion) {
     throw new StoreDirectoryError(
-      `data directory ${path} has format version ${identity.formatVersion}; this program reads version ${directoryFormatVersion}: ` +
+      `data directory ${path} has format version ${identity.formatVersion}; this program reads version ${expectedVersion}: ` +
         'use the version of Skerry that wrote it, or start with an empty data directory',
     );
   }
@@ -142,10 +157,13 @@ function readIdentity(path: string): StoreIdentity | null {
 
 function parseIdentity(text: string): StoreIdentity | null {
   try {
-    const { formatVersion, clusterId, storeId, directoryId, incarnation } = JSON.parse(text) as Partial<StoreIdentity>;
+    const parsed = JSON.parse(text) as Partial<StoreIdentity>;
+    const { formatVersion, clusterId, storeId, directoryId, incarnation, engineBinding } = parsed;
     const numbers = [formatVersion, clusterId, storeId, incarnation];
     if (!numbers.every((n) => Number.isSafeInteger(n)) || typeof directoryId !== 'string') return null;
-    return { formatVersion, clusterId, storeId, directoryId, incarnation } as StoreIdentity;
+    const identity = { formatVersion, clusterId, storeId, directoryId, incarnation } as StoreIdentity;
+    if (engineBinding === undefined) return identity;
+    return bindingNames.includes(engineBinding) ? { ...identity, engineBinding } : null;
   } catch {
     // Not JSON. The caller reports the damage.
     return null;

@@ -7,7 +7,7 @@ import type { RegisterStoreRequest } from '../src/gen/skerry/v1/placement.js';
 import { raftTimingOf } from '../src/multiraft/options.js';
 import { NodeDisk } from '../src/raftlog/node_disk.js';
 import { openRaftLog, type RaftLog } from '../src/raftlog/raft_log.js';
-import { openEngine } from '../src/engine/open_engine.js';
+import { openEngine, selectBinding } from '../src/engine/open_engine.js';
 import { forgetLostRows, lostRowsOf } from '../src/engine/rocksdb/rebuild.js';
 import { packageVersion } from '../src/config/package_root.js';
 import type { OwnProcess } from '../src/config/run_server.js';
@@ -116,6 +116,12 @@ export class StoreServer {
   private async startAll(): Promise<void> {
     const { config, logger, fatal } = this.options;
     const directory = (this.directory = StoreDirectory.open(config.dataDir));
+    // Before registering, so that a store whose engine cannot run never joins the cluster.
+    const binding = await selectBinding(config.engine, {
+      enginePath: directory.enginePath,
+      recorded: directory.identity.engineBinding,
+      record: (name) => directory.recordBinding(name),
+    });
     const { runtime } = this;
     const port = new PortListener({ runtime, logger, tls: this.tls?.accepting });
     this.port = await port.listen(config.address);
@@ -128,7 +134,7 @@ export class StoreServer {
     const { clusterId, storeId, incarnation } = directory.identity;
     const disk = new NodeDisk();
     await disk.makeDirectory(directory.stagingPath);
-    this.engine = await openEngine({ ...config.engine, path: directory.enginePath, onFatal: fatal }, logger);
+    this.engine = await openEngine({ ...config.engine, binding, path: directory.enginePath, onFatal: fatal }, logger);
     const { segmentBytes, cacheBytes, diskStallMs, ...raft } = config.raft;
     const logOptions = { disk, directory: directory.raftLogPath, runtime, logger, segmentBytes, onFatal: fatal };
     this.raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });

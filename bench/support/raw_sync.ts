@@ -2,7 +2,8 @@ import { closeSync, fdatasync, fstatSync, openSync, unlinkSync, write } from 'no
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { mkdtemp, rm } from 'node:fs/promises';
-import { type Database, loadBinding, type RocksdbBinding } from '../../src/engine/rocksdb/rocksdb_binding.js';
+import { loadBinding } from '../../src/engine/rocksdb/load_binding.js';
+import type { Database, RocksdbBinding } from '../../src/engine/rocksdb/rocksdb_binding.js';
 
 const writeAt = promisify(write);
 const syncFile = promisify(fdatasync);
@@ -40,7 +41,7 @@ export async function rocksdbSyncsPerSecond(
   directory: string,
   o: { ms: number; count: number; entryBytes: number; groups: number },
 ): Promise<number> {
-  const binding = await loadBinding();
+  const { binding } = await loadBinding();
   const path = await mkdtemp(join(directory, 'skerry-bench-rocksdb-'));
   const db = binding.db_init(path);
   const options = { createIfMissing: true, compression: false, walCompression: false, cacheSize: 64 << 20 };

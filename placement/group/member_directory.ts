@@ -3,6 +3,7 @@ import { mkdir, open, readFile, readdir, rename, rm, writeFile } from 'node:fs/p
 import { join } from 'node:path';
 import { z } from 'zod';
 import { hasCode } from '../../src/base/thrown.js';
+import { type BindingName, bindingNames } from '../../src/engine/rocksdb/load_binding.js';
 
 const identityName = 'identity.json';
 
@@ -21,7 +22,9 @@ export type FirstDirectory = z.output<typeof firstDirectorySchema>;
 
 const identitySchema = z.object({
   kind: z.literal('placement'),
-  format: z.literal(1),
+  /** 2: the engine uses the harper binding, so releases without that binding must refuse the directory. */
+  format: z.literal([1, 2]),
+  engineBinding: z.enum(bindingNames).optional(),
   memberId: z.int(),
   /** The cluster id that the members use among themselves. */
   transportId: z.int().optional(),
@@ -35,6 +38,10 @@ const identitySchema = z.object({
   firstDirectories: z.array(firstDirectorySchema),
 });
 export type MemberIdentity = z.output<typeof identitySchema>;
+
+export function withBinding(identity: MemberIdentity, engineBinding: BindingName): MemberIdentity {
+  return { ...identity, engineBinding, format: engineBinding === 'harper' ? 2 : identity.format };
+}
 
 export interface MemberDirectory {
   readonly identity: MemberIdentity;

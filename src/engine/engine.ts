@@ -184,7 +184,7 @@ export interface EngineLoader {
 /**
  * Why an engine call failed.
  *
- *   unsupported  this platform has no RocksDB binary, or the processor is too old for it
+ *   unsupported  no RocksDB binding loads here, or the data directory belongs to another one
  *   locked       another process has the directory open
  *   corruption   a file is damaged; packed rows are not whole or not of their range
  *   io           the file system said no (full disk, failed sync, missing rights)

@@ -25,13 +25,13 @@
  * At the top: the interface (engine.ts), the layout of keys (keys.ts), limits, and what several engines use:
  * batches (op_batch.ts), packed rows for moving ranges (packed_rows.ts, uncached_engine.ts), sizes of ranges,
  * deleted rows (empty_stretches.ts, space_reclaimer.ts), and a cache in front of any engine, which answers
- * reads by key from the event loop's own memory (cached_engine.ts, value_cache.ts). open_engine.ts opens the
- * engine that the configuration names.
+ * reads by key from the event loop's own memory (cached_engine.ts, value_cache.ts). open_engine.ts selects
+ * and opens the engine for a data directory.
  *
  * rocksdb/: the default engine.
  *
- * - Here: everything that knows RocksDB's binding: both sides of the storage thread, its protocol, and the
- *   repair of a damaged database (rebuild.ts).
+ * - Here: both sides of the storage thread, its protocol, the repair of a damaged database (rebuild.ts), and
+ *   the two production bindings (load_binding.ts): nxtedition where it loads, and harper elsewhere.
  * - Not here: the meaning of keys and values. Only files that run in the storage thread call the binding,
  *   since its calls block.
  *
@@ -40,7 +40,7 @@
  *
  * - Not here: I/O, clocks and randomness of its own. The same calls give the same answers.
  *
- * dev/: the development engine, for systems for which the default binding has no binary. It runs only if the
+ * dev/: the development engine, for systems on which neither production binding loads. It runs only if the
  * configuration names it, does one thing at a time, and keeps fewer promises (rocksdb_dev_engine.ts).
  *
  * - Not here: anything that other engines use, and anything for speed.

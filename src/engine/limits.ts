@@ -44,6 +44,13 @@ export const viewSliceBytes = 512 * 1024;
 /** Rows of one such slice. */
 export const viewSliceRows = 4_096;
 
+/** Keys per transaction when the harper binding deletes a range. Bounds the memory of its index and locks. */
+export const harperDeleteSliceKeys = 1_024;
+/** Keys per multi-get of the harper binding, which has no bound on bytes: 256 MiB of the largest values. */
+export const harperGetSliceKeys = 32;
+/** Bytes of one of RocksDB's own LOG files with the harper binding, which keeps five. */
+export const harperInfoLogBytes = 1024 * 1024;
+
 /** A scan may stop at one in so many deleted keys: they are passed in a fraction of a millisecond. */
 export const fenceStride = 512;
 /** How many such keys are remembered. Past it every other one goes, and scans hold the thread longer. */

@@ -1,33 +1,107 @@
+import { existsSync } from 'node:fs';
+import { z } from 'zod';
 import type { Logger } from '../base/logger.js';
 import { CachedEngine } from './cached_engine.js';
-import { openRocksdbDevEngine } from './dev/rocksdb_dev_engine.js';
+import { loadDevBinding, openRocksdbDevEngine } from './dev/rocksdb_dev_engine.js';
 import { type Engine, EngineError } from './engine.js';
+import { type BindingName, bindingNames, loadBinding } from './rocksdb/load_binding.js';
 import { openRocksdbEngine, type RocksdbEngineOptions } from './rocksdb/rocksdb_engine.js';
 
-/** The engines that a configuration can name. */
-export const engineKinds = ['rocksdb', 'rocksdb-dev', 'any'] as const;
-export const engineKindText =
-  'rocksdb-dev: for development only, where rocksdb has no binary; it may lose data. any: the first that runs here';
+/** The settings by which stores and placement members select their engine. */
+export const engineSelectionSchema = z.object({
+  kind: z
+    .enum(['rocksdb', 'rocksdb-dev', 'any'])
+    .default('rocksdb')
+    .describe(
+      'rocksdb-dev: for development only, where rocksdb has no binary; it may lose data. any: the first that runs here',
+    ),
+  binding: z
+    .enum(['auto', ...bindingNames])
+    .default('auto')
+    .describe('the RocksDB binding; auto: that of the data directory, or for a new one the first that loads'),
+});
 
-interface EngineSettings extends RocksdbEngineOptions {
-  readonly kind: (typeof engineKinds)[number];
+/** What the selection needs of a data directory. */
+interface EngineDirectory {
+  readonly enginePath: string;
+  /** Absent in new directories, and in those of the development engine or of releases with one binding. */
+  readonly recorded: BindingName | undefined;
+  /** Must be durable when it returns or resolves, because the database is created afterwards. */
+  record(binding: BindingName): Promise<void> | void;
+}
+
+/**
+ * Selects the binding for a data directory, and records it if the directory is new. Null selects the
+ * development engine. A directory never changes its binding: nxtedition reports harper's table files as
+ * corrupt, and would rebuild the database without them.
+ * @throws EngineError `unsupported`
+ */
+export async function selectBinding(
+  { kind, binding: configured }: z.output<typeof engineSelectionSchema>,
+  directory: EngineDirectory,
+): Promise<BindingName | null> {
+  const { enginePath, recorded } = directory;
+  // During a rebuild the database is briefly under another name (rebuild.ts).
+  const hasDatabase = [enginePath, `${enginePath}.new`].some((path) => existsSync(`${path}/CURRENT`));
+  const required = recorded ?? (hasDatabase ? 'nxtedition' : undefined);
+  const belongs = `${enginePath} belongs to the RocksDB binding "${required ?? ''}"`;
+  const replace = 'replace this server with one that has an empty data directory';
+  if (kind === 'rocksdb-dev') {
+    if (required !== 'harper') return null;
+    throw new EngineError(
+      'unsupported',
+      `${belongs}, but engine.kind is rocksdb-dev: set it to rocksdb, or ${replace}`,
+    );
+  }
+  if (configured !== 'auto' && required !== undefined && configured !== required) {
+    throw new EngineError(
+      'unsupported',
+      `${belongs}, but engine.binding is ${configured}: set it to auto, or ${replace}`,
+    );
+  }
+  const only = configured === 'auto' ? required : configured;
+  let name: BindingName;
+  try {
+    ({ name } = await loadBinding(only === undefined ? bindingNames : [only]));
+  } catch (cause) {
+    if (!(cause instanceof EngineError)) throw cause;
+    const mayFallBack = kind === 'any' && configured === 'auto' && recorded === undefined;
+    if (mayFallBack && (await loadsDevBinding())) return null;
+    const message =
+      required === undefined
+        ? `${cause.message} docs/platforms.md lists the platforms, and describes an engine for development on others.`
+        : `${belongs}: ${cause.message} Otherwise, ${replace}.`;
+    throw new EngineError('unsupported', message, { cause });
+  }
+  if (required === undefined) await directory.record(name);
+  return name;
+}
+
+/** If it does not load either, the user needs the message about the production bindings. */
+function loadsDevBinding(): Promise<boolean> {
+  return loadDevBinding().then(
+    () => true,
+    () => false,
+  );
+}
+
+interface EngineSettings extends Omit<RocksdbEngineOptions, 'binding'> {
+  /** The result of selectBinding(). */
+  readonly binding: BindingName | null;
   /** Bytes of values cached in front of it. Default 0: none. */
   readonly valueCacheBytes?: number;
 }
 
-/** Opens the configured engine. @throws EngineError */
+/** Opens the selected engine. @throws EngineError */
 export async function openEngine(settings: EngineSettings, logger: Logger): Promise<Engine> {
-  const { kind, valueCacheBytes = 0, ...options } = settings;
-  let engine: Engine | null = null;
-  try {
-    if (kind !== 'rocksdb-dev') engine = await openRocksdbEngine(options);
-  } catch (error) {
-    const hasNoBinary = error instanceof EngineError && error.code === 'unsupported';
-    if (kind !== 'any' || !hasNoBinary) throw error;
-  }
-  if (engine === null) {
-    logger.warn({ kind }, 'this engine is for development only: a full or failing disk can lose acknowledged writes');
+  const { binding, valueCacheBytes = 0, ...options } = settings;
+  let engine: Engine;
+  if (binding === null) {
+    logger.warn({}, 'this engine is for development only: a full or failing disk can lose acknowledged writes');
     engine = await openRocksdbDevEngine(options);
+  } else {
+    logger.info({ binding }, 'opening RocksDB');
+    engine = await openRocksdbEngine({ ...options, binding });
   }
   return valueCacheBytes === 0 ? engine : new CachedEngine(engine, valueCacheBytes);
 }

@@ -8,6 +8,7 @@ import t from 'tap';
 import { exitCodes } from '../../src/base/exit_codes.js';
 import { freePorts } from '../../src/cli/playground/free_ports.js';
 import { startLocalCluster } from '../../src/cli/playground/local_cluster.js';
+import { hidingPackages } from '../engine/hiding_packages.js';
 import { ended, runSkerry, skerryInShell, startSkerry } from './support/run_skerry.js';
 
 // Real processes take their time on a busy machine.
@@ -79,13 +80,6 @@ t.test(
   },
 );
 
-/** A module that keeps the default engine from being loaded, as where it has no binary. */
-const withoutRocksdb = `import { register } from 'node:module';
-register('data:text/javascript,' + encodeURIComponent(\`export function resolve(name, context, next) {
-  if (name.startsWith('@nxtedition/rocksdb')) throw new Error('no binary');
-  return next(name, context);
-}\`));`;
-
 // The development engine has no binary for newer versions on Linux.
 const noDevEngine = process.platform === 'linux' && Number.parseInt(process.versions.node) > 20 && 'needs Node.js 20';
 
@@ -94,7 +88,7 @@ t.test('where the default engine has no binary, a playground uses another one', 
   t.teardown(() => rm(dataDir, { recursive: true }));
   const skerry = skerryInShell();
   const command = ['playground', '--data-dir', dataDir, '--exec', `${skerry} kv set a b && ${skerry} kv get a`];
-  const preload = `--import=data:text/javascript,${encodeURIComponent(withoutRocksdb)}`;
+  const preload = hidingPackages('@nxtedition/rocksdb', '@harperfast/rocksdb-js');
   const played = await runSkerry(command, { env: { NODE_OPTIONS: preload } });
   t.equal(played.code, 0, played.stderr);
   t.equal(played.stdout.toString().trim(), 'b');

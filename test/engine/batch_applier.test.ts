@@ -3,22 +3,18 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { BatchApplier } from '../../src/engine/rocksdb/batch_applier.js';
-import {
-  type Database,
-  loadBinding,
-  openDatabase,
-  type RocksdbBinding,
-} from '../../src/engine/rocksdb/rocksdb_binding.js';
+import { type Database, openDatabase, type RocksdbBinding } from '../../src/engine/rocksdb/rocksdb_binding.js';
 import { deleteRangePointsMax } from '../../src/engine/limits.js';
 import { OpBatch, RowSlabs } from '../../src/engine/op_batch.js';
 import { EmptyStretches } from '../../src/engine/empty_stretches.js';
 import { countSlice, RangeReader } from '../../src/engine/rocksdb/rocksdb_reader.js';
 import { SizeMap } from '../../src/engine/size_map.js';
+import { loadTestedBinding } from './tested_binding.js';
 
 /**
  * Batches as the storage thread gets them, and a database that can be closed between any two of its writes.
  */
-const real = await loadBinding();
+const { name: bindingName, binding: real } = await loadTestedBinding();
 const none = Buffer.alloc(0);
 const key = (i: number): Buffer => Buffer.from(`key${String(i).padStart(6, '0')}`);
 const count = 3 * deleteRangePointsMax;
@@ -79,8 +75,7 @@ function crashingAt(n: number): RocksdbBinding {
   };
 }
 
-function applierOf(binding: RocksdbBinding, db: Database): BatchApplier {
-  const stretches = new EmptyStretches();
+function applierOf(binding: RocksdbBinding, db: Database, stretches = new EmptyStretches()): BatchApplier {
   const reader = new RangeReader(real, db, stretches, () => 0);
   const sizes = new SizeMap((start, end, slices) => countSlice(reader, start, end, slices));
   return new BatchApplier(binding, db, sizes, stretches);
@@ -198,6 +193,21 @@ void t.test('a range that was deleted before is deleted again without passing it
     const before = iterators;
     applier.writeWithRanges(deleted().packed);
     t.equal(iterators, before);
+    await close(db);
+  });
+});
+
+void t.test('point tombstones of a deleted range are remembered, so that scans can skip them', async (t) => {
+  await withDirectory(async (path) => {
+    const db = await open(path);
+    fill(db);
+    const stretches = new EmptyStretches();
+    const batch = newBatch();
+    batch.deleteRange(key(0), key(count));
+    for (let i = 0; i < 20; i++) batch.put(key(i), Buffer.from('new'));
+    applierOf(real, db, stretches).writeWithRanges(batch.packed);
+    t.equal(rowsOf(db).length, 20);
+    t.equal(stretches.skipUp(key(30)).equals(key(count)), bindingName === 'harper');
     await close(db);
   });
 });

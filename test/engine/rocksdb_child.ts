@@ -1,10 +1,14 @@
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
 import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
 import { EngineError } from '../../src/engine/engine.js';
+import { testedBinding } from './tested_binding.js';
 
 /**
  * A process of its own for tests that end it or starve it:
  *   write PATH     writes numbered batches and says which are synced, until it is killed
  *   fail PATH      writes until the disk refuses, then says what became of the calls
+ *                  (a file named ballast beside PATH is removed after the first failure)
  *   open PATH      says why it cannot open
  * It prints one JSON value per line.
  */
@@ -21,12 +25,15 @@ async function code(promise: Promise<unknown>): Promise<string> {
 }
 
 let fatals = 0;
-const engine = await openRocksdbEngine({ path, cacheBytes: 1 << 20, onFatal: () => fatals++ }).catch(
-  (error: unknown) => {
-    say(codeOf(error));
-    process.exit(0);
-  },
-);
+const engine = await openRocksdbEngine({
+  binding: testedBinding,
+  path,
+  cacheBytes: 1 << 20,
+  onFatal: () => fatals++,
+}).catch((error: unknown) => {
+  say(codeOf(error));
+  process.exit(0);
+});
 
 /** Batch n: three keys say n, and every fifth batch replaces many rows by ranges. */
 function numbered(n: number) {
@@ -67,6 +74,7 @@ if (mode === 'fail') {
     if (result === 'ok') acknowledged = n + 1;
     else failure = `${result}, read behind it: ${await read}`;
   }
+  rmSync(join(path, '..', 'ballast'), { force: true });
   const later = [
     await code(engine.write(engine.newBatch())),
     await code(engine.sync()),

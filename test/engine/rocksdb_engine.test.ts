@@ -1,17 +1,14 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import t from 'tap';
 import type { Engine } from '../../src/engine/engine.js';
 import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
 import { testEngineContract } from './engine_contract.js';
+import { testedBinding } from './tested_binding.js';
 
-/** One directory for all tests, emptied before each: opening one costs far more than any test. */
-const path = mkdtempSync(join(tmpdir(), 'skerry-engine-'));
-let engine: Engine | null = null;
-
-function open(): Promise<Engine> {
+function open(path: string): Promise<Engine> {
   return openRocksdbEngine({
+    binding: testedBinding,
     path,
     cacheBytes: 8 << 20,
     onFatal: (error) => {
@@ -20,32 +17,20 @@ function open(): Promise<Engine> {
   });
 }
 
-async function emptied(used: Engine): Promise<Engine> {
-  const batch = used.newBatch();
-  batch.deleteRange(Buffer.alloc(0), Buffer.alloc(0));
-  await used.write(batch);
-  return used;
-}
-
+// Each test has its own database. A scan that is slow to skip rows that an earlier test deleted may end its
+// page early, whereas these tests expect whole pages.
 testEngineContract(async () => {
-  let own = await emptied(engine ?? (await open()));
-  engine = own;
+  const path = mkdtempSync(join(tmpdir(), 'skerry-engine-'));
+  let engine = await open(path);
   return {
-    engine: own,
+    engine,
     reopen: async () => {
-      await own.close();
-      own = await open();
-      engine = own;
-      return own;
+      await engine.close();
+      return (engine = await open(path));
     },
-    dispose: async (closed) => {
-      if (closed) engine = null;
-      return Promise.resolve();
+    dispose: async () => {
+      await engine.close();
+      rmSync(path, { recursive: true });
     },
   };
-});
-
-t.teardown(async () => {
-  await engine?.close();
-  rmSync(path, { recursive: true });
 });

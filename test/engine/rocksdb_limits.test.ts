@@ -6,6 +6,7 @@ import t from 'tap';
 import { type Engine, EngineError } from '../../src/engine/engine.js';
 import { messageBytesMax } from '../../src/engine/limits.js';
 import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
+import { testedBinding } from './tested_binding.js';
 
 const codeOf = (error: unknown): string => (error instanceof EngineError ? error.code : String(error));
 
@@ -15,7 +16,12 @@ async function withEngine(
 ): Promise<void> {
   const path = mkdtempSync(join(tmpdir(), 'skerry-engine-'));
   const fatals: Error[] = [];
-  const engine = await openRocksdbEngine({ path, ...limits, onFatal: (error) => fatals.push(error) });
+  const engine = await openRocksdbEngine({
+    binding: testedBinding,
+    path,
+    ...limits,
+    onFatal: (error) => fatals.push(error),
+  });
   try {
     await body(engine, fatals);
   } finally {

@@ -1,45 +1,30 @@
-import { type ChildProcess, spawn } from 'node:child_process';
 import { readdirSync, readFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
-import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
-import { loadBinding, openDatabase, type RocksdbBinding } from '../../src/engine/rocksdb/rocksdb_binding.js';
-import { type Engine, EngineError, isDamage } from '../../src/engine/engine.js';
+import { openDatabase, type RocksdbBinding } from '../../src/engine/rocksdb/rocksdb_binding.js';
+import { type Engine, EngineError, isDamage, type RangePage } from '../../src/engine/engine.js';
+import { engineKeyBytesMax } from '../../src/engine/limits.js';
 import { forgetLostRows, lostRowsOf, markDamaged, rebuildIfDamaged } from '../../src/engine/rocksdb/rebuild.js';
 import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
+import { exited, linesOf, start } from './child_support.js';
+import { loadTestedBinding, testedBinding } from './tested_binding.js';
 
-const childFile = fileURLToPath(new URL('./rocksdb_child.js', import.meta.url));
 /** A guard against hanging, not a measure: processes start slowly on a busy machine. */
 t.setTimeout(180_000);
 
 const none = Buffer.alloc(0);
 const everything = { start: none, end: none, limit: 1_000_000, maxBytes: 1 << 30, reverse: false };
 
-function start(mode: string, path: string, shellPrefix = ''): ChildProcess {
-  const node = [process.execPath, childFile, mode, path];
-  const stdio = ['ignore', 'pipe', 'inherit'] as const;
-  const plain = `${shellPrefix === '' ? '' : `${shellPrefix}; `}exec "$@"`;
-  return spawn('bash', ['-c', plain, '-', ...node], { stdio: [...stdio] });
-}
-
-async function* linesOf(child: ChildProcess): AsyncGenerator {
-  for await (const line of createInterface({ input: must(child.stdout, 'a pipe') })) yield JSON.parse(line);
-}
-
-async function exited(child: ChildProcess): Promise<void> {
-  if (child.exitCode === null && child.signalCode === null) await new Promise((resolve) => child.once('exit', resolve));
-}
-
 function unexpected(error: Error): void {
   throw error;
 }
 
 function open(path: string): Promise<Engine> {
-  return openRocksdbEngine({ path, cacheBytes: 1 << 20, onFatal: unexpected });
+  return openRocksdbEngine({ binding: testedBinding, path, cacheBytes: 1 << 20, onFatal: unexpected });
 }
 
 async function openError(path: string): Promise<EngineError> {
@@ -143,7 +128,7 @@ void t.test('damage inside a table file fails reads of what it hits; the next st
     t.ok(isDamage(error), String(error));
     t.equal((await engine.getMany([key(1)]))[0]?.length, 1_000, 'other rows are read');
     await engine.close();
-    const binding = await loadBinding();
+    const { binding } = await loadTestedBinding();
     const unwanted = (): Promise<never> => Promise.reject(new Error('nothing is copied where there is no room'));
     await rebuildIfDamaged(binding, path, unwanted, () => content.length - 1);
 
@@ -164,6 +149,101 @@ void t.test('damage inside a table file fails reads of what it hits; the next st
   });
 });
 
+for (const valueBytes of [1_000, 5_000]) {
+  void t.test(`a range with damaged values of ${valueBytes} bytes is never misread, and can be deleted`, async (t) => {
+    await withDirectory(async (path) => {
+      const count = 3_000;
+      const key = (i: number): Buffer => Buffer.from(`key${String(i).padStart(6, '0')}`);
+      const keys = Array.from({ length: count }, (_, i) => key(i));
+      let engine = await open(path);
+      const batch = engine.newBatch();
+      for (const each of [...keys, Buffer.from('other')]) batch.put(each, Buffer.alloc(valueBytes, 1));
+      await engine.write(batch);
+      await engine.close();
+      await (await open(path)).close();
+      // The harper binding keeps values of 2 KiB and more in blob files.
+      const files = readdirSync(path).filter((name) => /\.(sst|blob)$/.test(name));
+      const file = join(path, must(files.find((name) => name.endsWith('.blob')) ?? files[0], 'a data file'));
+      const content = readFileSync(file);
+      content.fill(0x55, content.length >> 1, (content.length >> 1) + 64);
+      writeFileSync(file, content);
+
+      engine = await openRocksdbEngine({ binding: testedBinding, path, onFatal: () => undefined });
+      const view = await engine.openView();
+      for (const read of [engine.getMany(keys), engine.scan(everything), view.scan(everything)]) {
+        const error: unknown = await read.then(
+          () => 'it was read',
+          (reason: unknown) => reason,
+        );
+        t.ok(isDamage(error), String(error));
+      }
+      await view.close();
+      const deletion = engine.newBatch();
+      deletion.deleteRange(key(0), key(count));
+      // Without range tombstones the deletion reads the range and fails. The next start completes it.
+      const outcome = await engine.write(deletion).then(
+        () => 'ok',
+        (error: unknown) => (error as EngineError).code,
+      );
+      t.match(outcome, (await loadTestedBinding()).name === 'harper' ? /^(ok|corruption)$/ : 'ok');
+      await engine.close();
+      engine = await open(path);
+      t.same(
+        (await engine.scan(everything)).rows.map((row) => row.key.toString()),
+        ['other'],
+      );
+      await engine.close();
+    });
+  });
+}
+
+void t.test('the longest keys work in gets, as both bounds of a range, and in views', async (t) => {
+  await withDirectory(async (path) => {
+    const engine = await open(path);
+    const keys = [4_095, 4_096, 4_097, engineKeyBytesMax - 1, engineKeyBytesMax].map((n) => Buffer.alloc(n, 0xff));
+    const lengths = keys.map((key) => key.length);
+    const [start, end] = [must(keys[3], 'a key'), must(keys[4], 'a key')];
+    const batch = engine.newBatch();
+    for (const key of keys) batch.put(key, Buffer.from(String(key.length)));
+    await engine.write(batch);
+    const read = async (wanted: Buffer[]): Promise<number[]> => (await engine.getMany(wanted)).map(Number);
+    t.same(await read(keys), lengths);
+    t.same(await read([end]), [end.length]);
+    t.same(await read(Array<Buffer>(100).fill(must(keys[1], 'a key'))), Array<number>(100).fill(4_096));
+    const lengthsOf = ({ rows }: RangePage): number[] => rows.map(({ key }) => key.length);
+    for (const reverse of [false, true]) {
+      t.same(lengthsOf(await engine.scan({ ...everything, start, end, reverse })), [start.length]);
+      t.same(lengthsOf(await engine.scan({ ...everything, start: end, reverse })), [end.length]);
+    }
+    const view = await engine.openView();
+    const deletion = engine.newBatch();
+    deletion.deleteRange(start, end);
+    await engine.write(deletion);
+    t.same(
+      lengthsOf(await engine.scan(everything)),
+      lengths.filter((n) => n !== start.length),
+    );
+    t.same(lengthsOf(await view.scan({ ...everything, start })), [start.length, end.length]);
+    await view.close();
+    await engine.close();
+  });
+});
+
+void t.test('a page of a view may continue the previous one with another end', async (t) => {
+  await withDirectory(async (path) => {
+    const engine = await open(path);
+    const batch = engine.newBatch();
+    for (const key of 'abcd') batch.put(Buffer.from(key), Buffer.from('v'));
+    await engine.write(batch);
+    const view = await engine.openView();
+    await view.scan({ ...everything, end: Buffer.from('c'), limit: 1 });
+    const { rows } = await view.scan({ ...everything, start: Buffer.from('a\0') });
+    t.equal(rows.map(({ key }) => key.toString()).join(''), 'bcd');
+    await view.close();
+    await engine.close();
+  });
+});
+
 void t.test('damage that is gone when the rows are read once more has cost none', async (t) => {
   await withDirectory(async (path) => {
     const engine = await open(path);
@@ -172,7 +252,7 @@ void t.test('damage that is gone when the rows are read once more has cost none'
     await engine.write(batch);
     await engine.close();
     markDamaged(path);
-    const binding = await loadBinding();
+    const { binding } = await loadTestedBinding();
     let steps = 0;
     const damagedOnce: RocksdbBinding = {
       ...binding,

@@ -7,6 +7,7 @@ import { reclaimRestCalls, reclaimRoomBytes } from '../../src/engine/limits.js';
 import type { Database, RawBatch } from '../../src/engine/rocksdb/rocksdb_binding.js';
 import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
 import { SpaceReclaimer } from '../../src/engine/space_reclaimer.js';
+import { testedBinding } from './tested_binding.js';
 
 const rows = 640;
 const value = Buffer.alloc(128 * 1024, 1);
@@ -18,6 +19,7 @@ function keyOf(i: number): Buffer {
 async function filled(test: Test): Promise<Engine> {
   const path = mkdtempSync(join(tmpdir(), 'skerry-reclaim-'));
   const engine = await openRocksdbEngine({
+    binding: testedBinding,
     path,
     onFatal: (error) => {
       throw error;

@@ -19,7 +19,7 @@ import type { SizeMap } from '../size_map.js';
  * - If a range has more keys, it takes three steps:
  *
  *       1. The whole batch is written as the value of the redo key: one atomic write.
- *       2. Its operations run in order, each range as one range tombstone: several writes.
+ *       2. Its operations run in order, each range as one db_clear(): several writes.
  *       3. The last write deletes the redo key.
  *
  * After a crash between steps 1 and 3, redo() runs steps 2 and 3 again when the database is opened. The
@@ -98,6 +98,8 @@ export class BatchApplier {
   }
 
   private runRanges(parts: readonly Buffer[]): void {
+    // Later scans must skip point tombstones in steps, even after writes have divided the range.
+    const onTombstone = (key: Buffer): void => this.stretches.noteDelete(key);
     visitAll(parts, (kind, key, value) => {
       if (kind !== deleteRangeOp) {
         this.visitPoint(kind, key, value);
@@ -105,7 +107,7 @@ export class BatchApplier {
       }
       if (this.dirty) this.flush(false);
       const { start, end } = rowBounds(key, value);
-      if (Buffer.compare(start, end) < 0) this.binding.db_clear(this.db, { gte: start, lt: end });
+      if (Buffer.compare(start, end) < 0) this.binding.db_clear(this.db, { gte: start, lt: end, onTombstone });
     });
     this.delete(redoKey);
     this.flush(false);

@@ -1,10 +1,11 @@
-import { readdirSync, readFileSync, statfsSync, statSync } from 'node:fs';
+import { readdirSync, statfsSync, statSync } from 'node:fs';
 import { hasCode } from '../../base/thrown.js';
 import { EngineError, type EngineErrorCode } from '../engine.js';
 
 /**
- * What the storage thread uses of @nxtedition/rocksdb 12.2.12, which has no types (see its binding.cc). Do
- * not use its `unsafe` reads: their buffers end the process if they outlive the database.
+ * The interface between the storage thread and RocksDB. It is a subset of the native functions of
+ * @nxtedition/rocksdb 12.2.12, which has no types (see its binding.cc); harper_binding.ts implements it too.
+ * Do not use nxtedition's `unsafe` reads: their buffers end the process if they outlive the database.
  */
 interface Opaque<Name extends string> {
   readonly __opaque: Name;
@@ -64,8 +65,11 @@ export interface RocksdbBinding {
     keys: readonly Uint8Array[],
     options: { highWaterMarkBytes: number } | null,
   ): (Buffer | undefined | null)[];
-  /** One range tombstone, written at once, outside any batch, not synced. */
-  db_clear(db: Database, options: { gte: Buffer; lt: Buffer }): void;
+  /**
+   * Deletes a range immediately, outside any batch, without a sync. nxtedition writes one range tombstone.
+   * harper writes a tombstone for each key, not atomically, and reports each to `onTombstone`.
+   */
+  db_clear(db: Database, options: { gte: Buffer; lt: Buffer; onTombstone: (key: Buffer) => void }): void;
   db_get_property(db: Database, name: string): string;
   batch_init(): RawBatch;
   batch_put(batch: RawBatch, key: Uint8Array, value: Uint8Array, options: null): void;
@@ -73,43 +77,11 @@ export interface RocksdbBinding {
   batch_clear(batch: RawBatch): void;
   batch_write(db: Database, batch: RawBatch, options: { sync: boolean } | null): void;
   iterator_init(db: Database, options: IteratorOptions): RawIterator;
-  iterator_seek(iterator: RawIterator, target: Buffer): void;
+  /** Only for an iterator without bounds. It may finish at `end`, or read beyond it. */
+  iterator_seek(iterator: RawIterator, target: Buffer, end: Buffer): void;
   iterator_nextv(iterator: RawIterator, rows: number, done: (error: Error | null, result: IteratorRows) => void): void;
   iterator_nextv_sync(iterator: RawIterator, rows: number): IteratorRows;
   iterator_close(iterator: RawIterator): void;
-}
-
-/** Not a literal: the module has no types. */
-const moduleName: string = '@nxtedition/rocksdb/binding.js';
-
-const cure =
-  'run it on Linux x64 with glibc and a processor of 2015 or later (x86-64-v3), or on macOS arm64; ' +
-  'for development elsewhere, install the package "rocksdb" and set "engine: { kind: rocksdb-dev }" in the configuration';
-
-/** Loads the native module. Where that is impossible, EngineError `unsupported` names the cure. */
-export async function loadBinding(): Promise<RocksdbBinding> {
-  const missing = missingFeatures();
-  if (missing.length > 0) {
-    throw new EngineError('unsupported', `this processor lacks ${missing.join(', ')}, which RocksDB needs: ${cure}`);
-  }
-  try {
-    const module = (await import(moduleName)) as { default: RocksdbBinding };
-    return module.default;
-  } catch (error) {
-    const platform = `${process.platform}-${process.arch}`;
-    throw new EngineError('unsupported', `there is no RocksDB binary that runs on this ${platform} system: ${cure}`, {
-      cause: error,
-    });
-  }
-}
-
-/** The binary is built for x86-64-v3. An older processor would end the process (illegal instruction). */
-function missingFeatures(): string[] {
-  if (process.platform !== 'linux' || process.arch !== 'x64') return [];
-  const info = readFileSync('/proc/cpuinfo', 'utf8');
-  const flags = /^flags\s*:(.*)$/m.exec(info)?.[1]?.trim().split(' ');
-  if (flags === undefined) return [];
-  return ['avx2', 'bmi2', 'fma', 'movbe'].filter((flag) => !flags.includes(flag));
 }
 
 /** How a database is opened. */

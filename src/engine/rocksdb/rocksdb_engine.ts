@@ -25,6 +25,7 @@ import {
 import { OpBatch } from '../op_batch.js';
 import { assertScan } from '../scan_options.js';
 import { UncachedEngine } from '../uncached_engine.js';
+import type { BindingName } from './load_binding.js';
 import type { StorageSettings } from './rocksdb_binding.js';
 import {
   type Ask,
@@ -39,6 +40,8 @@ import {
 } from './rocksdb_protocol.js';
 
 export interface RocksdbEngineOptions extends StorageSettings {
+  /** Default: the first that loads. Servers name the binding of their data directory. */
+  readonly binding?: BindingName | undefined;
   /** Default writeBacklogBytesMax. */
   readonly writeBacklogBytesMax?: number;
   /** Default readBacklogMax. */
@@ -49,9 +52,9 @@ export interface RocksdbEngineOptions extends StorageSettings {
 
 /** Rejects with EngineError `locked`, `corruption`, `unsupported` or `io`. */
 export async function openRocksdbEngine(options: RocksdbEngineOptions): Promise<Engine> {
-  const { path, cacheBytes, writeBufferBytes, compression, backgroundJobs } = options;
+  const { binding, path, cacheBytes, writeBufferBytes, compression, backgroundJobs } = options;
   const worker = new Worker(new URL('./storage_thread.js', import.meta.url), {
-    workerData: { path, cacheBytes, writeBufferBytes, compression, backgroundJobs },
+    workerData: { binding, path, cacheBytes, writeBufferBytes, compression, backgroundJobs },
     name: 'skerry-storage',
   });
   await opened(worker, path);

@@ -1,6 +1,6 @@
 import type { EmptyStretches } from '../empty_stretches.js';
 import type { RangePage, RangeScan, Row } from '../engine.js';
-import { rowBounds } from '../keys.js';
+import { rowBounds, type RowRange } from '../keys.js';
 import {
   scanHoldMs,
   sizePiecesMax,
@@ -119,13 +119,12 @@ export function countSlice(reader: RangeReader, start: Buffer, end: Buffer, slic
   return { ...measure(rows), next };
 }
 
-/** Rows of an iterator, from one of them on. The page that begins at `start` continues with them. */
-interface Slice extends IteratorRows {
+/** Rows of an iterator, from one of them on. A page of [start, end) continues with them. */
+interface Slice extends IteratorRows, RowRange {
   readonly from: number;
-  readonly start: Buffer;
 }
 
-/** A consistent view: an iterator. Its pages are read one at a time, on libuv's threads: writes go on. */
+/** A consistent view: an iterator. Its pages are read one at a time, in slices: writes go on meanwhile. */
 export class RocksdbView {
   private readonly binding: RocksdbBinding;
   private readonly iterator: RawIterator;
@@ -158,9 +157,9 @@ export class RocksdbView {
     const { start, end } = rowBounds(options.start, options.end);
     const page = new PageRows(options);
     const { rows } = page;
-    let slice = this.rest?.start.equals(start) === true ? this.rest : null;
+    let slice = this.rest?.start.equals(start) === true && this.rest.end.equals(end) ? this.rest : null;
     this.rest = null;
-    if (slice === null) this.binding.iterator_seek(this.iterator, this.stretches.skipUp(start));
+    if (slice === null) this.binding.iterator_seek(this.iterator, this.stretches.skipUp(start), end);
     for (;;) {
       const count = Math.min(limit - rows.length + 1, viewSliceRows);
       const { rows: flat, finished } =
@@ -169,7 +168,7 @@ export class RocksdbView {
         const key = flat[i] ?? none;
         if (Buffer.compare(key, end) >= 0) return { rows, more: false };
         if (page.isFull) {
-          this.rest = { rows: flat, from: i, finished, start: keyAfter(rows.at(-1)?.key ?? none) };
+          this.rest = { rows: flat, from: i, finished, start: keyAfter(rows.at(-1)?.key ?? none), end };
           return { rows, more: true };
         }
         page.add(key, flat[i + 1] ?? none);

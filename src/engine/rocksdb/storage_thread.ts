@@ -11,13 +11,13 @@ import { refuseLarge } from '../scan_options.js';
 import { SizeMap } from '../size_map.js';
 import { SpaceReclaimer } from '../space_reclaimer.js';
 import { BatchApplier } from './batch_applier.js';
+import { type BindingName, bindingNames, loadBinding } from './load_binding.js';
 import { markDamaged, rebuildIfDamaged } from './rebuild.js';
 import {
   codeOf,
   type Database,
   directoryBytes,
   freeBytes,
-  loadBinding,
   openDatabase,
   type RocksdbBinding,
   type StorageSettings,
@@ -94,7 +94,13 @@ class Storage {
     this.sizes = new SizeMap((start, end, slices) => countSlice(this.reader, start, end, slices));
     this.applier = new BatchApplier(binding, db, this.sizes, this.stretches);
     this.reclaimer = new SpaceReclaimer(binding, db, this.applier, () => freeBytes(directory));
-    this.applier.redo();
+    try {
+      this.applier.redo();
+    } catch (error) {
+      // Without range tombstones, deleting a range reads it, and so may be the first to find damage.
+      this.noteDamage(error);
+      throw error;
+    }
   }
 
   handleMessage(requests: readonly Request[]): void {
@@ -421,8 +427,8 @@ function pageAnswer({ rows, more }: RangePage): Answer {
 }
 
 async function open(): Promise<Storage> {
-  const settings = workerData as StorageSettings;
-  const binding = await loadBinding();
+  const settings = workerData as StorageSettings & { readonly binding: BindingName | undefined };
+  const { binding } = await loadBinding(settings.binding === undefined ? bindingNames : [settings.binding]);
   await rebuildIfDamaged(binding, settings.path, (path) => openDatabase(binding, { ...settings, path }));
   mkdirSync(settings.path, { recursive: true });
   return new Storage(binding, await openDatabase(binding, settings), settings.path);

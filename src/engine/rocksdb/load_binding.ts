@@ -1,0 +1,100 @@
+import { readFileSync } from 'node:fs';
+import { hasCode, messageOf } from '../../base/thrown.js';
+import { EngineError } from '../engine.js';
+import { harperBinding } from './harper_binding.js';
+import { harperPackage, requireHarper } from './harper_module.js';
+import type { RocksdbBinding } from './rocksdb_binding.js';
+
+/** The production bindings of RocksDB, in order of preference (docs/platforms.md). */
+export const bindingNames = ['nxtedition', 'harper'] as const;
+export type BindingName = (typeof bindingNames)[number];
+
+export interface LoadedBinding {
+  readonly name: BindingName;
+  readonly binding: RocksdbBinding;
+}
+
+interface Candidate {
+  readonly packageName: string;
+  readonly requirements: string;
+  /** Why loading must not even be tried here, or null. */
+  obstacle(): string | null;
+  load(): Promise<RocksdbBinding>;
+}
+
+/** Not a literal: the package is optional, and has no types. */
+const nxteditionModule: string = '@nxtedition/rocksdb/binding.js';
+
+const candidates: Readonly<Record<BindingName, Candidate>> = {
+  nxtedition: {
+    packageName: '@nxtedition/rocksdb',
+    requirements: 'Linux on x64 with AVX2 and glibc 2.34 or newer, or macOS on arm64',
+    obstacle: () => {
+      // A glibc compatibility layer might load the binary, but cannot be trusted to run it.
+      if (usesMusl()) return 'has no binary for musl';
+      const missing = missingProcessorFeatures();
+      return missing.length === 0 ? null : `cannot run on a processor without ${missing.join(', ')}`;
+    },
+    load: async () => ((await import(nxteditionModule)) as { default: RocksdbBinding }).default,
+  },
+  harper: {
+    packageName: harperPackage,
+    requirements: 'Node.js 22.18 or 24 and newer, on x64 or arm64: Linux with glibc 2.34 or newer or musl, or macOS',
+    obstacle: () => {
+      // The package has binaries for Windows, but the Raft log does not work there.
+      if (process.platform === 'win32') return 'is not supported on Windows';
+      const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
+      return major >= 24 || (major === 22 && minor >= 18) ? null : 'does not support this version of Node.js';
+    },
+    load: () => Promise.resolve(harperBinding(requireHarper())),
+  },
+};
+
+/**
+ * Loads the first of the named bindings that runs on this system.
+ * @throws EngineError `unsupported`, with one line that gives the cause and the requirements of each
+ */
+export async function loadBinding(names: readonly BindingName[] = bindingNames): Promise<LoadedBinding> {
+  const reasons: string[] = [];
+  const causes: unknown[] = [];
+  for (const name of names) {
+    const candidate = candidates[name];
+    let reason = candidate.obstacle();
+    try {
+      if (reason === null) return { name, binding: await candidate.load() };
+    } catch (error) {
+      causes.push(error);
+      reason = describeLoadFailure(error);
+    }
+    reasons.push(`"${name}" (${candidate.packageName}) ${reason}; it needs ${candidate.requirements}.`);
+  }
+  const system = `${process.platform}-${process.arch}, Node.js ${process.versions.node}`;
+  throw new EngineError(
+    'unsupported',
+    `cannot load a RocksDB binding on this system (${system}). ${reasons.join(' ')} ` +
+      'After changing the system or Node.js, reinstall the packages, including the optional ones.',
+    { cause: new AggregateError(causes) },
+  );
+}
+
+export function describeLoadFailure(error: unknown): string {
+  if (hasCode(error, 'ERR_MODULE_NOT_FOUND') || hasCode(error, 'MODULE_NOT_FOUND')) return 'is not installed';
+  const message = messageOf(error);
+  const symbolVersion = /version .((?:GLIBC|GLIBCXX|CXXABI)_[\d.]+). not found/.exec(message)?.[1];
+  if (symbolVersion !== undefined) return `needs newer system libraries (${symbolVersion} was not found)`;
+  if (/No native build was found|Unable to locate/.test(message)) return 'has no binary installed for this system';
+  return `failed to load (${message.split('\n', 1).join()})`;
+}
+
+function usesMusl(): boolean {
+  return process.platform === 'linux' && readFileSync('/proc/self/maps', 'latin1').includes('/ld-musl-');
+}
+
+/** The binary is built for x86-64-v3. An older processor would end the process (illegal instruction). */
+function missingProcessorFeatures(): string[] {
+  if (process.platform !== 'linux' || process.arch !== 'x64') return [];
+  const info = readFileSync('/proc/cpuinfo', 'utf8');
+  const flags = /^flags\s*:(.*)$/m.exec(info)?.[1]?.trim().split(' ');
+  if (flags === undefined) return [];
+  return ['avx2', 'bmi2', 'fma', 'movbe'].filter((flag) => !flags.includes(flag));
+}

@@ -1,0 +1,9 @@
+import { z } from 'zod';
+import { bindingNames, loadBinding, type LoadedBinding } from '../../src/engine/rocksdb/load_binding.js';
+
+/** The engine tests follow the variable that selects the binding of stores. Undefined: the first that loads. */
+export const testedBinding = z.enum(bindingNames).optional().parse(process.env['SKERRY_STORE_ENGINE_BINDING']);
+
+export function loadTestedBinding(): Promise<LoadedBinding> {
+  return loadBinding(testedBinding === undefined ? bindingNames : [testedBinding]);
+}
