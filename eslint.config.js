@@ -3,7 +3,7 @@ import tseslint from 'typescript-eslint';
 
 const pureFolders = ['src/base', 'src/raft', 'src/wire', 'placement/state', 'placement/planning'];
 /** Files in pure folders that are the boundary itself. */
-const boundaryFiles = ['src/base/node_runtime.ts', 'src/dashboard/vendor/*.d.ts'];
+const boundaryFiles = ['src/base/node_runtime.ts', 'src/base/real_time.ts', 'src/dashboard/vendor/*.d.ts'];
 
 const noIo = [
   {
@@ -28,6 +28,30 @@ const noGlobals = [
   name,
   message: 'Pure folders have no I/O, clock or scheduler of their own.',
 }));
+
+/** What Jest, Vitest and node:test replace when a user's test turns on fake timers. */
+const message = 'Fake timers replace this: use a Runtime, src/base/real_time.ts or src/base/microtask.ts.';
+const timerNames = ['Timeout', 'Interval', 'Immediate'].flatMap((kind) => [`set${kind}`, `clear${kind}`]);
+const fakedNames = [...timerNames, 'queueMicrotask', 'performance'];
+const fakedSyntax = [
+  "MemberExpression[object.name='Date'][property.name='now']",
+  ":matches(NewExpression[arguments.length=0], CallExpression)[callee.name='Date']",
+  "MemberExpression[object.name='process'][property.name=/^(nextTick|hrtime)$/]",
+  `MemberExpression[object.name=/^global(This)?$/][property.name=/^(Date|${fakedNames.join('|')})$/]`,
+  'ImportDeclaration[source.value=/^(node:)?timers/]',
+  'ImportSpecifier[imported.name=/^(performance|nextTick|hrtime|nodeRuntime)$/]',
+].map((selector) => ({ selector, message }));
+/** Code that only runs in a process of its own, or in a browser. All other code may run in a user's test. */
+const ownProcessFiles = [
+  'src/cli/*.ts',
+  'src/cli/commands/**',
+  'src/config/run_server.ts',
+  'src/dashboard/**',
+  'src/engine/rocksdb/**',
+  'src/transport/port/grpc_server.ts',
+  'store/store_server.ts',
+  'placement/placement_server.ts',
+];
 
 const native = ['^@nxtedition/rocksdb', '^rocksdb$'];
 const io = ['^node:', '^@grpc/', '^pino', '^prom-client', ...native];
@@ -175,6 +199,19 @@ export default tseslint.config(
       '@typescript-eslint/no-floating-promises': 'off',
       'no-restricted-globals': 'off',
       'max-lines-per-function': ['error', { max: 250, skipBlankLines: true, skipComments: true }],
+    },
+  },
+  {
+    files: ['src/**/*.ts', 'store/**/*.ts', 'placement/**/*.ts'],
+    // Pure folders have stricter rules.
+    ignores: [...ownProcessFiles, ...pureFolders.map((folder) => `${folder}/**`)],
+    rules: {
+      'no-restricted-syntax': ['error', ...fakedSyntax],
+      'no-restricted-globals': [
+        'error',
+        ...noGlobals.filter((g) => g.name === 'console'),
+        ...fakedNames.map((name) => ({ name, message })),
+      ],
     },
   },
 );

@@ -40,14 +40,14 @@ export class SkerryStore extends session.Store {
   }
 
   override get(id: string, done: (error: unknown, data?: session.SessionData | null) => void): void {
-    settle(
+    this.#settle(
       this.#kv.get(id).then((entry) => (entry.revision === null ? null : sessionOf(entry))),
       done,
     );
   }
 
   override set(id: string, data: session.SessionData, done?: Done): void {
-    settle(
+    this.#settle(
       this.#write(id, data, (lifeMs) => this.#kv.set(id, this.#storable(id, data), { expireIn: lifeMs })),
       done,
     );
@@ -55,32 +55,32 @@ export class SkerryStore extends session.Store {
 
   /** Changes the expiry and the cookie's life alone, so it does not undo what another request has changed. */
   override touch(id: string, data: session.SessionData, done?: () => void): void {
-    settle(
+    this.#settle(
       this.#write(id, data, (lifeMs) => this.#touch(id, data, lifeMs)),
       done,
     );
   }
 
   override destroy(id: string, done?: Done): void {
-    settle(
+    this.#settle(
       this.#kv.delete(id).then(() => undefined),
       done,
     );
   }
 
   override all(done: Done<Record<string, session.SessionData>>): void {
-    settle(this.#all(), done);
+    this.#settle(this.#all(), done);
   }
 
   override length(done: Done<number>): void {
-    settle(
+    this.#settle(
       this.#all().then((sessions) => Object.keys(sessions).length),
       done,
     );
   }
 
   override clear(done?: Done): void {
-    settle(this.#kv.deleteRange({}), done);
+    this.#settle(this.#kv.deleteRange({}), done);
   }
 
   /**
@@ -95,6 +95,15 @@ export class SkerryStore extends session.Store {
       if (!(error instanceof SkerryError) || error.details['reason'] !== 'CODEC') throw error;
       return JSON.parse(JSON.stringify(data)) as session.SessionData;
     }
+  }
+
+  /** Calls back outside the promise, so that an exception of the callback is no unhandled rejection. */
+  #settle<T>(work: Promise<T>, done: Done<T> = () => undefined): void {
+    const { runtime } = this.#kv;
+    work.then(
+      (result) => runtime.nextTurn(() => done(null, result)),
+      (error: unknown) => runtime.nextTurn(() => done(error)),
+    );
   }
 
   async #all(): Promise<Record<string, session.SessionData>> {
@@ -139,12 +148,4 @@ function sessionOf({ value, expiresAt }: Entry<session.SessionData>): session.Se
   Object.assign(cookie, { loadedMaxAge: cookie.originalMaxAge ?? 0 });
   if (typeof cookie.originalMaxAge === 'number') Object.assign(cookie, { expires: new Date(expiresAt ?? 0) });
   return value;
-}
-
-/** What the callback throws is the application's, and no rejection of ours. */
-function settle<T>(work: Promise<T>, done: Done<T> = () => undefined): void {
-  work.then(
-    (result) => setImmediate(done, null, result),
-    (error: unknown) => setImmediate(done, error),
-  );
 }

@@ -66,7 +66,7 @@ export class RateLimiterSkerry extends StoreLimiter {
       if (revision !== null) {
         // The counter lives longer than its window: by the window's whole duration from now on.
         const added = await this.client.increment([key, revision], points, lifeOf(value.durationMs));
-        return { points: value.points + Number(added), leftMs: leftMsOf(expiresAt) };
+        return { points: value.points + Number(added), leftMs: leftMsOf(expiresAt, this.client) };
       }
       const begun = await this.client.create(key, { points: 0, durationMs }, life);
       // Otherwise another process began the window in between.
@@ -81,7 +81,7 @@ export class RateLimiterSkerry extends StoreLimiter {
     const { value, revision, expiresAt } = await this.client.get(key);
     if (revision === null) return null;
     const { value: added } = await this.client.typed(codecs.counter).get([key, revision]);
-    return { points: value.points + Number(added ?? 0), leftMs: leftMsOf(expiresAt) };
+    return { points: value.points + Number(added ?? 0), leftMs: leftMsOf(expiresAt, this.client) };
   }
 
   /** @internal */
@@ -98,6 +98,6 @@ export class RateLimiterSkerry extends StoreLimiter {
   }
 }
 
-function leftMsOf(expiresAt: number | null): number {
-  return expiresAt === null ? -1 : Math.max(expiresAt - Date.now(), 0);
+function leftMsOf(expiresAt: number | null, { runtime }: Kv<Window>): number {
+  return expiresAt === null ? -1 : Math.max(expiresAt - Math.floor(runtime.wallMs()), 0);
 }

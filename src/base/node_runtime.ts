@@ -1,16 +1,22 @@
 import { randomFillSync } from 'node:crypto';
+import { realNowMs, realTimers, realWallMs } from './real_time.js';
 import type { Runtime, TimerHandle } from './runtime.js';
 
 /** The real clock, timers and randomness of this process. */
 export function nodeRuntime(): Runtime {
   return {
-    nowMs: () => performance.now(),
+    nowMs: realNowMs,
     wallMs: () => Date.now(),
-    nextTurn: (fn) => void setImmediate(fn),
-    after: (delayMs, fn) => timerOf((due) => setTimeout(due, delayMs), fn),
-    every: (periodMs, fn) => timerOf((due) => setInterval(due, periodMs), fn),
+    nextTurn: (fn) => void realTimers.immediate(fn),
+    after: (delayMs, fn) => timerOf((due) => realTimers.timeout(delayMs, due), fn),
+    every: (periodMs, fn) => timerOf((due) => realTimers.interval(periodMs, due), fn),
     random: pooledRandom(),
   };
+}
+
+/** For code that runs in a user's process, where a test may fake Date. Servers read Date.now() directly. */
+export function libraryRuntime(): Runtime {
+  return { ...nodeRuntime(), wallMs: realWallMs };
 }
 
 /**
@@ -18,15 +24,15 @@ export function nodeRuntime(): Runtime {
  * answer that waits in a socket, and an election would begin without the heartbeat. So a due timer first lets
  * the turn's I/O happen.
  */
-function timerOf(begin: (due: () => void) => NodeJS.Timeout, fn: () => void): TimerHandle {
-  let turn: NodeJS.Immediate | undefined;
+function timerOf(begin: (due: () => void) => TimerHandle, fn: () => void): TimerHandle {
+  let turn: TimerHandle | undefined;
   const timer = begin(() => {
-    turn = setImmediate(fn);
+    turn = realTimers.immediate(fn);
   });
   return {
     cancel: () => {
-      clearTimeout(timer);
-      clearImmediate(turn);
+      timer.cancel();
+      turn?.cancel();
     },
   };
 }

@@ -1,3 +1,4 @@
+import { inMicrotask } from '../../src/base/microtask.js';
 import { hashOfToken } from '../../src/access/token.js';
 import { must } from '../../src/base/assert.js';
 import type { Identity } from '../../src/base/identity.js';
@@ -176,7 +177,7 @@ export class BatchStream implements Caller {
     if (this.scheduled || this.blocked) return;
     this.scheduled = true;
     // Runs when the code that settles operations now is through. A turn later would be a whole pass later.
-    queueMicrotask(() => {
+    inMicrotask(() => {
       this.scheduled = false;
       this.flush();
     });

@@ -1,3 +1,4 @@
+import { inMicrotask } from '../../src/base/microtask.js';
 import { must } from '../../src/base/assert.js';
 import { keyNotInShard, serverIsBusy, shardNotFound, type TypedError } from '../../src/base/wire_errors.js';
 import { EngineError, isDamage } from '../../src/engine/engine.js';
@@ -63,7 +64,7 @@ export class FetchQueue {
   add(read: ShardRead): void {
     // All callbacks of a host's turn run before the next microtask. So their reads share one fetch. This also
     // drops parked reads whose deadline has passed.
-    if (!this.isPlanned) queueMicrotask(() => this.resume());
+    if (!this.isPlanned) inMicrotask(() => this.resume());
     this.isPlanned = true;
     this.waiting.push(read);
   }

@@ -1,3 +1,4 @@
+import { inMicrotask } from '../../src/base/microtask.js';
 import type { Rights } from '../../src/access/rights.js';
 import { must } from '../../src/base/assert.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
@@ -152,7 +153,7 @@ export class Watches {
     if (watch.isDue) return;
     watch.isDue = true;
     // Runs when the pass that applies changes is through. Its answers leave in the same frames.
-    if (this.due.length === 0) queueMicrotask(() => this.sendAll());
+    if (this.due.length === 0) inMicrotask(() => this.sendAll());
     this.due.push(watch);
   }
 

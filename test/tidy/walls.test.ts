@@ -75,5 +75,17 @@ t.test('pure folders have no clock, randomness, timer or promise', async (t) => 
       t.same(broken(`${folder}/file.ts`, code), [rule], `${folder}: ${code}`);
     }
   }
-  for (const code of Object.keys(impure)) t.same(broken('store/file.ts', code), [], `store: ${code}`);
+  for (const code of Object.keys(impure)) t.same(broken('store/store_server.ts', code), [], `server: ${code}`);
+});
+
+t.test('code that runs in the process of a user cannot use what fake timers replace', async (t) => {
+  const faked = [
+    ...['setTimeout', 'clearInterval', 'setImmediate', 'queueMicrotask', 'performance.now', 'Date.now', 'new Date'],
+    ...['process.nextTick', 'process.hrtime.bigint', 'globalThis.setTimeout'],
+  ].map((name) => `${name}();`);
+  faked.push("import { setTimeout } from 'node:timers/promises';", "import { nodeRuntime } from './node_runtime.js';");
+  for (const folder of ['src/client', 'src/rpc', 'src/adapters', 'src/testing', 'src/cli/playground', 'store/kv']) {
+    for (const code of faked) t.ok(broken(`${folder}/file.ts`, code).length > 0, `${folder}: ${code}`);
+    t.same(broken(`${folder}/file.ts`, 'new Date(0);'), []);
+  }
 });

@@ -2,6 +2,7 @@ import { mkdtemp, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { z } from 'zod';
+import { realNowMs, realTimers } from '../../base/real_time.js';
 import { hasCode } from '../../base/thrown.js';
 import { AdminClient, type ConnectOptions } from '../../client/index.js';
 import { filesOf, loopbackNames, revokedIn, writeCertificates } from '../certificates.js';
@@ -286,13 +287,13 @@ export class LocalCluster {
 
   /** Asks every 100 ms until the answer is yes. */
   async #until(what: string, condition: () => Promise<boolean>): Promise<void> {
-    const deadline = performance.now() + keyspaceReadyMsMax;
+    const deadline = realNowMs() + keyspaceReadyMsMax;
     while (!(await condition())) {
       this.#options.signal?.throwIfAborted();
-      if (performance.now() > deadline) {
+      if (realNowMs() > deadline) {
         throw new Error(`gave up waiting: ${what} did not come within ${keyspaceReadyMsMax} ms`);
       }
-      await new Promise((resolve) => setTimeout(resolve, 100));
+      await new Promise<void>((resolve) => realTimers.timeout(100, resolve));
     }
   }
 

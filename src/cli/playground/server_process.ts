@@ -2,6 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { createWriteStream, type WriteStream } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { z } from 'zod';
+import { realTimers } from '../../base/real_time.js';
 import { outputLinesShown, readyMsMax, stopGraceMs } from './limits.js';
 import { packageRoot } from '../../config/package_root.js';
 
@@ -101,11 +102,11 @@ export class ServerProcess {
     const last: string[] = [];
     return new Promise((resolve, reject) => {
       const fail = (why: string): void => {
-        clearTimeout(timer);
+        timer.cancel();
         child.kill('SIGKILL');
         reject(new Error(`${this.name} ${why}; it said:\n${last.join('\n')}\n(log: ${this.logFile})`));
       };
-      const timer = setTimeout(() => fail(`was not ready within ${readyMsMax} ms`), readyMsMax);
+      const timer = realTimers.timeout(readyMsMax, () => fail(`was not ready within ${readyMsMax} ms`));
       const follow = (input: NodeJS.ReadableStream | null, onLine: (line: string) => void): void => {
         if (input === null) return;
         createInterface({ input }).on('line', (line) => {
@@ -118,7 +119,7 @@ export class ServerProcess {
       follow(child.stdout, (line) => {
         const ready = readyLineOf(line);
         if (ready === null) return;
-        clearTimeout(timer);
+        timer.cancel();
         resolve(ready);
       });
       follow(child.stderr, () => undefined);
@@ -142,12 +143,12 @@ export class ServerProcess {
   /** Asks the server to stop and, if it does not, kills it. */
   async stop(): Promise<void> {
     if (this.#child === null) return;
-    const timer = setTimeout(() => this.#child?.kill('SIGKILL'), stopGraceMs);
+    const timer = realTimers.timeout(stopGraceMs, () => this.#child?.kill('SIGKILL'));
     this.#child.kill('SIGTERM');
     // It may stand still.
     this.#child.kill('SIGCONT');
     await this.#exited;
-    clearTimeout(timer);
+    timer.cancel();
   }
 
   async restart(): Promise<void> {

@@ -1,5 +1,6 @@
 import { assert, must } from '../../base/assert.js';
-import { nodeRuntime } from '../../base/node_runtime.js';
+import { libraryRuntime } from '../../base/node_runtime.js';
+import type { Runtime } from '../../base/runtime.js';
 import { revisionText } from '../../wire/row_codec.js';
 import {
   checkOptionNames,
@@ -60,7 +61,7 @@ export async function connect<T = unknown>(kvOptions: KvOptions<T>): Promise<Kv<
   checkOptionNames(kvOptions, kvOptionNames);
   const { codec, ...options } = kvOptions;
   const values = new ValueCodec(codec ?? codecs.json, null);
-  const { runtime = nodeRuntime(), timeoutMs = timeoutMsDefault } = options;
+  const { runtime = libraryRuntime(), timeoutMs = timeoutMsDefault } = options;
   const raw = await SkerryClient.connect({ ...options, runtime });
   return new Kv({ raw, keys: KeyCodec.whole, values, runtime, leases: new OpenLeases(), timeoutMs });
 }
@@ -82,6 +83,11 @@ export class Kv<V = unknown> implements AsyncDisposable {
   /** The byte-level client underneath. */
   get raw(): SkerryClient {
     return this.#scope.raw;
+  }
+
+  /** @internal The client's clock and timers, for adapters. */
+  get runtime(): Runtime {
+    return this.#scope.runtime;
   }
 
   /** Without an entry `value`, `revision` and `expiresAt` are null. */

@@ -1,4 +1,4 @@
-import { nodeRuntime } from '../../base/node_runtime.js';
+import { libraryRuntime } from '../../base/node_runtime.js';
 import type { Runtime } from '../../base/runtime.js';
 import { placementMembersMax } from '../../base/limits.js';
 import { timeoutMsOf, tokenOf } from '../arguments.js';
@@ -23,7 +23,7 @@ export interface ClusterOptions extends DialOptions {
 
 /** Checks the options and adds the defaults. @throws SkerryError INVALID_ARGUMENT */
 export function checkedOptions(options: ClusterOptions): PlacementOptions & { readonly timeoutMs: number } {
-  const { runtime = nodeRuntime(), timeoutMs = timeoutMsDefault } = options;
+  const { runtime = libraryRuntime(), timeoutMs = timeoutMsDefault } = options;
   return {
     addresses: addressesOf(options.placement),
     runtime,

@@ -1,3 +1,4 @@
+import { inMicrotask } from '../../base/microtask.js';
 import type { KeySpan } from '../../base/encoded_key.js';
 import { boundsOf, checkRange, type KeyLike, keyOf, type UserKeyRange } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
@@ -200,7 +201,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
     if (this.#calls.length === 0 || this.#servesSoon) return;
     this.#servesSoon = true;
     // What came in one frame is told together.
-    queueMicrotask(() => {
+    inMicrotask(() => {
       this.#servesSoon = false;
       this.#serve();
     });

@@ -1,4 +1,4 @@
-import { nodeRuntime } from '../../base/node_runtime.js';
+import { libraryRuntime } from '../../base/node_runtime.js';
 import type { Runtime } from '../../base/runtime.js';
 import type { ConnectOptions, KeyEntry, SkerryClient } from '../../client/index.js';
 import { openKeyspace } from '../../client/open_keyspace.js';
@@ -36,7 +36,7 @@ import { decodeValue } from './value_codec.js';
 export async function openKv(where: ConnectOptions['placement'] | ConnectOptions): Promise<Kv> {
   const options = typeof where === 'string' || !('placement' in where) ? { placement: where } : where;
   const client = await openKeyspace({ ...options, keyspace: options.keyspace ?? denoKeyspace });
-  return new Kv(client, options.runtime ?? nodeRuntime());
+  return new Kv(client, options.runtime ?? libraryRuntime());
 }
 
 /**

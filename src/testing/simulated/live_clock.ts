@@ -1,10 +1,8 @@
-import { clearImmediate, clearTimeout, setImmediate, setTimeout } from 'node:timers';
+import { realNowMs, realTimers, realWallMs } from '../../base/real_time.js';
+import type { TimerHandle } from '../../base/runtime.js';
 import { earlyMs, lateMs } from '../limits.js';
 import { type Timer, VirtualClock } from './virtual_runtime.js';
 
-/** Taken at once, since tests like to replace it. */
-const realMs = performance.now.bind(performance);
-const realWallMs = Date.now.bind(Date);
 /** Virtual time that may pass before follow(). Wall clocks are behind until then, so that none goes back. */
 const headStartMsMax = 60_000;
 
@@ -19,7 +17,7 @@ export class LiveClock extends VirtualClock {
   /** Real time at which virtual time was 0; null: it does not go by itself yet. */
   #originMs: number | null = null;
   #pass: Promise<void> | null = null;
-  #realTimer: NodeJS.Immediate | NodeJS.Timeout | null = null;
+  #realTimer: TimerHandle | null = null;
   /** Virtual time for which it is set. */
   #wakeAtMs = Infinity;
   #keepsProcess = true;
@@ -27,7 +25,7 @@ export class LiveClock extends VirtualClock {
 
   /** From now on it goes by itself. */
   follow(): void {
-    this.#originMs = realMs() - this.now;
+    this.#originMs = realNowMs() - this.now;
     this.wallOriginMs = realWallMs() - this.now;
     this.#arm();
   }
@@ -45,7 +43,7 @@ export class LiveClock extends VirtualClock {
 
   /** Resolves when everything has happened that falls due within these milliseconds. */
   async jump(ms: number): Promise<void> {
-    this.#originMs = (this.#originMs ?? realMs()) - ms;
+    this.#originMs = (this.#originMs ?? realNowMs()) - ms;
     const untilMs = this.#dueMs();
     do await this.#run();
     while (this.now < untilMs);
@@ -64,7 +62,7 @@ export class LiveClock extends VirtualClock {
   }
 
   #dueMs(): number {
-    return this.#originMs === null ? this.now : realMs() - this.#originMs;
+    return this.#originMs === null ? this.now : realNowMs() - this.#originMs;
   }
 
   /** Lets happen what is due; one pass at a time. */
@@ -103,15 +101,14 @@ export class LiveClock extends VirtualClock {
     this.#wakeAtMs = atMs;
     const restMs = atMs - this.#dueMs();
     const wake = (): void => void this.#run();
-    this.#realTimer = restMs <= 0 ? setImmediate(wake) : setTimeout(wake, Math.ceil(restMs));
-    if (!this.#keepsProcess) this.#realTimer.unref();
+    this.#realTimer =
+      restMs <= 0 && this.#keepsProcess
+        ? realTimers.immediate(wake)
+        : realTimers.timeout(Math.max(0, Math.ceil(restMs)), wake, this.#keepsProcess);
   }
 
   #disarm(): void {
-    const timer = this.#realTimer;
-    // Where a test runner makes a context of its own, Node.js 20 has no Symbol.dispose for them.
-    if (timer !== null && 'refresh' in timer) clearTimeout(timer);
-    else if (timer !== null) clearImmediate(timer);
+    this.#realTimer?.cancel();
     this.#realTimer = null;
     this.#wakeAtMs = Infinity;
   }

@@ -1,5 +1,5 @@
-import { setImmediate } from 'node:timers';
 import btree from 'sorted-btree';
+import { realTimers } from '../../base/real_time.js';
 import { Prng } from '../../base/prng.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 
@@ -63,7 +63,7 @@ export class VirtualClock {
 
   /** Promise callbacks run before the next macrotask, however long their chain is. */
   protected drainMicrotasks(): Promise<void> {
-    return new Promise((resolve) => setImmediate(resolve));
+    return new Promise((resolve) => realTimers.immediate(resolve));
   }
 
   async advance(ms: number): Promise<void> {

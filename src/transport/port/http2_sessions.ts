@@ -1,6 +1,7 @@
 import type { Server } from '@grpc/grpc-js';
 import { EventEmitter } from 'node:events';
 import { constants, type IncomingHttpHeaders, type ServerHttp2Session, type ServerHttp2Stream } from 'node:http2';
+import { realTimers } from '../../base/real_time.js';
 import { FramingError, UnfinishedBytes } from '../frames/frame_format.js';
 import { flowControlWindowBytes, unfinishedBytesMax } from '../limits.js';
 import { markVersion1Call } from './version1_client.js';
@@ -53,7 +54,7 @@ export function boundCalls(session: ServerHttp2Session, unfinished: UnfinishedBy
       } catch (error) {
         if (!(error instanceof FramingError)) throw error;
         // Not at once: Node 20 may never return from it while it reads (nodejs/node#52952).
-        setImmediate(() => stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM));
+        realTimers.immediate(() => stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM));
       }
     });
     stream.once('close', () => count(-message.held));

@@ -1,0 +1,90 @@
+import { performance } from 'node:perf_hooks';
+import timers from 'node:timers';
+import { scheduler } from 'node:timers/promises';
+import { runInNewContext } from 'node:vm';
+import type { TimerHandle } from './runtime.js';
+
+/**
+ * Timers and clocks that fake timers do not affect, whether a test installs them before or after it imports
+ * this package. Jest replaces the globals; Vitest and node:test also replace the exports of node:timers. A
+ * lint rule keeps the rest of the client and of skerry/testing away from all of those.
+ */
+export interface RealTimers {
+  /** With `keepsProcess` false, the timer does not keep the process alive. */
+  timeout(delayMs: number, fn: () => void, keepsProcess?: boolean): TimerHandle;
+  interval(periodMs: number, fn: () => void): TimerHandle;
+  immediate(fn: () => void): TimerHandle;
+}
+
+const { setTimeout, setInterval, setImmediate, clearTimeout, clearInterval, clearImmediate } = timers;
+
+/** Fakes are anonymous or bound functions, and spies have a `mock` property. */
+const areTimersReal = Object.entries({
+  setTimeout,
+  setInterval,
+  setImmediate,
+  clearTimeout,
+  clearInterval,
+  clearImmediate,
+}).every(([name, fn]) => fn.name === name && !('mock' in fn));
+
+const callbackTimers: RealTimers = {
+  timeout: (delayMs, fn, keepsProcess = true) => {
+    const timer = setTimeout(fn, delayMs);
+    if (!keepsProcess) timer.unref();
+    return { cancel: () => clearTimeout(timer) };
+  },
+  interval: (periodMs, fn) => {
+    const timer = setInterval(fn, periodMs);
+    return { cancel: () => clearInterval(timer) };
+  },
+  immediate: (fn) => {
+    const turn = setImmediate(fn);
+    return { cancel: () => clearImmediate(turn) };
+  },
+};
+
+/** node:test replaces wait() on the instance, but not on its prototype. */
+const realScheduler = Object.getPrototypeOf(scheduler) as typeof scheduler;
+
+/** Slower than callbackTimers, so it is used only if node:timers was faked before this module was loaded. */
+const schedulerTimers: RealTimers = {
+  timeout: (delayMs, fn, keepsProcess = true) => {
+    const cancelled = new AbortController();
+    const options = { signal: cancelled.signal, ref: keepsProcess };
+    const end = (): void => {
+      if (!cancelled.signal.aborted) fn();
+    };
+    // wait() rejects only when it is cancelled.
+    void realScheduler.wait.call(scheduler, delayMs, options).then(end, end);
+    return { cancel: () => cancelled.abort() };
+  },
+  interval: (periodMs, fn) => {
+    const tick = (): void => {
+      timer = schedulerTimers.timeout(periodMs, tick);
+      fn();
+    };
+    let timer = schedulerTimers.timeout(periodMs, tick);
+    return { cancel: () => timer.cancel() };
+  },
+  immediate: (fn) => {
+    let isCancelled = false;
+    void realScheduler.yield.call(scheduler).then(() => {
+      if (!isCancelled) fn();
+    });
+    return { cancel: () => void (isCancelled = true) };
+  },
+};
+
+export const realTimers: RealTimers = areTimersReal ? callbackTimers : schedulerTimers;
+
+/** Monotonic milliseconds. A spy replaces now() on the instance, but not on its prototype. */
+export const realNowMs: () => number = (Object.getPrototypeOf(performance) as typeof performance).now.bind(performance);
+
+let dateNow: (() => number) | undefined;
+
+/** Milliseconds since the Unix epoch. A new context has its own Date, which nobody has replaced. */
+export function realWallMs(): number {
+  dateNow ??= runInNewContext('Date.now') as () => number;
+  return dateNow();
+}
