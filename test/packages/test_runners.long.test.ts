@@ -10,6 +10,21 @@ t.setTimeout(590_000);
 const projects = new Projects();
 t.teardown(() => projects.remove());
 
+/** Turns on the fake timers of a runner before it imports the package. */
+const underFakeTimers = (runnerImport: string, runner: string): string => `${runnerImport}
+test('fake timers', async () => {
+  ${runner}.useFakeTimers({ now: 0 });
+  const { startCluster } = await import('skerry/testing');
+  for (const options of [{}, { processes: true, stores: 1 }]) {
+    const cluster = await startCluster(options);
+    const kv = await cluster.connect();
+    await kv.lock('lock');
+    await expect(kv.lock('lock', { timeoutMs: 300 })).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
+    await cluster.stop();
+  }
+}, 120_000);
+`;
+
 t.test('node:test, Vitest and Jest run a cluster', { skip: await projects.skip() }, async (t) => {
   const tools = ['vitest@4.1.12', 'jest@30.5.2'];
   const directory = await projects.create(t, 'tests', [...(await projects.pack(t)), ...tools]);
@@ -22,4 +37,9 @@ t.test('node:test, Vitest and Jest run a cluster', { skip: await projects.skip()
   t.match(await projects.succeeds(t, directory, 'npx', [...npx, 'vitest', 'run', 'vitest.spec.js']), /1 passed/);
   const esm = { NODE_OPTIONS: '--experimental-vm-modules' };
   t.match(await projects.succeeds(t, directory, 'npx', [...npx, 'jest', 'jest.spec.js'], esm), /1 passed/);
+
+  writeFileSync(join(directory, 'fake_v.spec.js'), underFakeTimers("import { expect, test, vi } from 'vitest';", 'vi'));
+  writeFileSync(join(directory, 'fake_j.spec.js'), underFakeTimers("import { jest } from '@jest/globals';", 'jest'));
+  t.match(await projects.succeeds(t, directory, 'npx', [...npx, 'vitest', 'run', 'fake_v.spec.js']), /1 passed/);
+  t.match(await projects.succeeds(t, directory, 'npx', [...npx, 'jest', 'fake_j.spec.js'], esm), /1 passed/);
 });
