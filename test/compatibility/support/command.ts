@@ -1,0 +1,51 @@
+import { spawn } from 'node:child_process';
+import { join } from 'node:path';
+import { type Ended, ended } from '../../cli/support/run_skerry.js';
+
+type Environment = Readonly<Record<string, string>>;
+/** A string is split at spaces. */
+type Arguments = string | readonly string[];
+
+/** Runs Node.js without inherited Skerry settings, which could point at another cluster. */
+export function runNode(args: readonly string[], environment: Environment = {}, cwd?: string): Promise<Ended> {
+  const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('SKERRY_'));
+  const env = { ...Object.fromEntries(inherited), ...environment };
+  return ended(spawn(process.execPath, args, { env, cwd, stdio: ['ignore', 'pipe', 'pipe'] }));
+}
+
+/** The `skerry` command of the package at `root`, connected to one cluster. */
+export class SkerryCommand {
+  readonly #root: string;
+  readonly #environment: Environment;
+
+  constructor(root: string, environment: Environment) {
+    this.#root = root;
+    this.#environment = environment;
+  }
+
+  run(args: Arguments): Promise<Ended> {
+    // The default timeout is too short for a loaded machine.
+    return runNode([join(this.#root, 'bin/skerry.js'), '--timeout', '60000', ...split(args)], this.#environment);
+  }
+
+  /** Returns the standard output. Throws unless the command succeeds. */
+  async text(args: Arguments): Promise<string> {
+    const { code, stdout, stderr } = await this.run(args);
+    if (code === 0) return stdout.toString();
+    throw new Error(`skerry ${split(args).join(' ')} exited with ${String(code)}: ${stderr}${stdout.toString()}`);
+  }
+
+  async json<T = unknown>(args: Arguments): Promise<T> {
+    return JSON.parse(await this.text([...split(args), '--output', 'json'])) as T;
+  }
+}
+
+function split(args: Arguments): readonly string[] {
+  return typeof args === 'string' ? args.split(' ') : args;
+}
+
+export async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const all: T[] = [];
+  for await (const item of items) all.push(item);
+  return all;
+}

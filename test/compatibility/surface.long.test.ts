@@ -1,0 +1,78 @@
+import { spawnSync } from 'node:child_process';
+import { join } from 'node:path';
+import t from 'tap';
+import { packageRoot } from '../../src/config/package_root.js';
+import { listExports, listTypes } from './support/library_surface.js';
+import { listAlerts, listCommands, listOutputs, listSettings } from './support/program_surface.js';
+import { buildRelease, readManifest, type Release, releases, requiresRelease } from './support/releases.js';
+
+/** Everything that a release offered must still exist (docs/upgrading.md). Add an alias; do not remove. */
+
+t.setTimeout(570_000);
+const scratch = t.testdir();
+
+type Surface = Readonly<Record<string, readonly string[]>>;
+
+async function listSurface(root: string): Promise<Surface> {
+  const commands: string[] = [];
+  const settings: string[] = [];
+  for (const program of Object.keys(readManifest(root).bin)) {
+    const lines = await listCommands(root, program, scratch);
+    commands.push(...lines);
+    if (program !== 'skerry') settings.push(...(await listSettings(root, program, lines, scratch)));
+  }
+  const library = { exports: await listExports(root), types: listTypes(root) };
+  return { ...library, commands, settings, alerts: listAlerts(root), ...(await listOutputs(root, commands)) };
+}
+
+/** The lines that are missing now, without the members of something that is missing itself. */
+function findRemoved(before: readonly string[], now: readonly string[]): string[] {
+  const present = new Set(now);
+  const removed = [...new Set(before)].filter((line) => !present.has(line));
+  const isMemberOf = (line: string, parent: string): boolean =>
+    line.startsWith(parent) && /^[ .#([]/.test(line.slice(parent.length));
+  return removed.filter((line) => !removed.some((parent) => isMemberOf(line, parent)));
+}
+
+function findBreakingProtoChanges(root: string): string[] {
+  const config = JSON.stringify({ version: 'v1', breaking: { use: ['FILE'] } });
+  const args = ['breaking', join(packageRoot, 'proto'), '--against', join(root, 'proto'), '--config', config];
+  const { status, stdout, stderr } = spawnSync(join(packageRoot, 'node_modules/.bin/buf'), args, { encoding: 'utf8' });
+  // buf exits with 100 if it has findings.
+  if (status !== 0 && (status !== 100 || stdout === '')) throw new Error(`buf breaking failed: ${stderr}`);
+  return stdout.split('\n').filter((line) => line !== '');
+}
+
+/** Messages that 4643a14e changed. The check against 4643a14e still covers them. */
+const changedMessages: Readonly<Record<Release, readonly string[]>> = {
+  '45cd09f': [
+    // Only servers exchange or store these.
+    ...['EntryPayload', 'SessionRecord', 'SessionPart', 'StoreReport', 'Envelope'],
+    ...['SnapshotFrame', 'SnapshotOffer', 'SnapshotPull'],
+    // Stores send these in the old format to clients of wire version 1.
+    ...['ValueResult', 'RowsResult'],
+    // Field 2 has a new name and the same encoding. The old name is now that of field 6.
+    'BatchWriteResponse',
+  ],
+  '4643a14e': [],
+};
+
+let current: Promise<Surface> | null = null;
+
+for (const release of Object.keys(releases) as Release[]) {
+  t.test(`the public surface of ${release} still exists`, requiresRelease(release), async (t) => {
+    const root = await buildRelease(release);
+    const now = await (current ??= listSurface(packageRoot));
+    for (const [part, before] of Object.entries(await listSurface(root))) {
+      t.ok(before.length > 0, `${release} has ${before.length} ${part}`);
+      t.same(findRemoved(before, now[part] ?? []), [], `no ${part} were removed`);
+    }
+    const isAllowed = (line: string): boolean =>
+      changedMessages[release].some((name) => line.includes(`message "${name}"`));
+    t.same(
+      findBreakingProtoChanges(root).filter((line) => !isAllowed(line)),
+      [],
+      'buf finds no breaking change',
+    );
+  });
+}
