@@ -107,7 +107,7 @@ async function runAll(files, jobs) {
 
 const isLong = (path) => path.endsWith('.long.test.js');
 /** These start servers, and take both cores. */
-const startsServers = (path) => /^dist\/test\/(cluster|cli|examples)\//.test(path);
+const startsServers = (path) => /^dist\/test\/(cluster|cli|compatibility|examples)\//.test(path);
 
 const words = process.argv.slice(2).filter((word) => word !== '--all');
 const wanted = testFiles().filter((path) =>
