@@ -1,3 +1,4 @@
+import { join } from 'node:path';
 import { Client, credentials } from '@grpc/grpc-js';
 import t from 'tap';
 import { ownerOf } from '../../src/access/session_owner.js';
@@ -106,6 +107,18 @@ t.test('programs of 45cd09f work with the current servers', requiresRelease('45c
       stores.map(({ address }) => address),
       cluster.stores.map(({ address }) => address),
     );
+  });
+
+  await t.test('the current command imports an export of the old command', async (t) => {
+    const file = join(t.testdir(), 'export.jsonl');
+    const client = await SkerryClient.connect({ ...connection, keyspace: 'ordered' });
+    t.teardown(() => client.close());
+    const value = Buffer.from([0, 255]);
+    await client.set('binary', value);
+    await new SkerryCommand(root, environment).text(['kv', 'export', '--keyspace', 'ordered', file]);
+    await client.delete('binary');
+    await new SkerryCommand(packageRoot, environment).text(['kv', 'import', '--keyspace', 'ordered', file]);
+    t.same(await client.get('binary'), value);
   });
 
   for (const [name, commandRoot] of Object.entries({ old: root, current: packageRoot })) {
