@@ -123,6 +123,7 @@ export function placementService(member: PlacementMember): PlacementServer {
       }
       return { route: routeOf(shard, member.leaders) };
     }),
+    // eslint-disable-next-line @typescript-eslint/no-deprecated -- released programs call it
     listStoreAddresses: local(member, methods.listStoreAddresses, () => ({
       stores: [...member.state.stores.all()].map((store) => storeToWire(store, member.state, null)),
     })),

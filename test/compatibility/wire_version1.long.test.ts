@@ -102,6 +102,7 @@ t.test('programs of 45cd09f work with the current servers', requiresRelease('45c
       const request = { clusterId: admin.clusterId, count: 1, session: false };
       t.equal(ownerOf((await call(PlacementService.allocateIds, request)).firstId), 0);
     }
+    // eslint-disable-next-line @typescript-eslint/no-deprecated -- this tests the deprecated call
     const { stores } = await call(PlacementService.listStoreAddresses, { clusterId });
     t.same(
       stores.map(({ address }) => address),

@@ -93,7 +93,7 @@ export const entryFixtures: readonly Fixture[] = [
     async create(user) {
       const kv = await user.kv();
       for (const name of codecNames) {
-        await kv.typed(user.library.codecs[name] as Codec<unknown>).set(['codec', name], valuesByCodec[name]);
+        await kv.typed<unknown>(user.library.codecs[name]).set(['codec', name], valuesByCodec[name]);
       }
       await kv.typed(customCodec).set(['codec', 'custom'], 'custom');
       await kv.raw.set('large', largeValue);

@@ -15,7 +15,10 @@ const redisExpiryMs = 4_000_000_000_000;
 
 /** Asserts that `actual` has all fields of `expected`. A later version may add fields. */
 function assertContains(actual: unknown, expected: unknown): void {
-  if (typeof expected !== 'object' || expected === null) return same(actual, expected);
+  if (typeof expected !== 'object' || expected === null) {
+    same(actual, expected);
+    return;
+  }
   if (Array.isArray(expected)) same((actual as unknown[]).length, expected.length);
   for (const [name, value] of Object.entries(expected))
     assertContains((actual as Record<string, unknown>)[name], value);
