@@ -4,7 +4,7 @@ import { TestCluster, type TestClusterOptions } from './test_cluster.js';
 /**
  * A whole cluster for the tests of an application: `skerry/testing`.
  *
- *     await using cluster = await startCluster();
+ *     const cluster = await startCluster(); // call cluster.stop() at the end
  *     const kv = await cluster.connect();
  *     await kv.set('greeting', 'hello', { expireIn: 60_000 });
  *     cluster.partition([1], [2, 3]);          // store 1 is alone

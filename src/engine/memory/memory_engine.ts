@@ -1,4 +1,4 @@
-import btree from 'sorted-btree';
+import { BTree } from '../../base/btree.js';
 import { assert, must } from '../../base/assert.js';
 import { inRange } from '../../base/encoded_key.js';
 import {
@@ -213,7 +213,7 @@ function applyTo(rows: SortedMap, batch: WrittenBatch): void {
 
 /** An ordered map of buffers. The end of a range is not in it; an empty end is the end of the map. */
 export class SortedMap {
-  private rows = new btree.default<Buffer, Buffer>([], (a, b) => Buffer.compare(a, b));
+  private rows = new BTree<Buffer, Buffer>([], (a, b) => Buffer.compare(a, b));
 
   /** A map of the same rows. Neither sees later changes of the other; they share what neither changes. */
   copy(): SortedMap {

@@ -1,5 +1,5 @@
-import btree from 'sorted-btree';
 import { realTimers } from '../../base/real_time.js';
+import { BTree } from '../../base/btree.js';
 import { Prng } from '../../base/prng.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 
@@ -26,7 +26,7 @@ export class VirtualClock {
   protected now = 0;
   private sequence = 0;
   /** By their time, then by age. */
-  protected readonly timers: Timers = new btree.default([], (a: Timer, b: Timer) => {
+  protected readonly timers: Timers = new BTree([], (a: Timer, b: Timer) => {
     return a.atMs - b.atMs || a.sequence - b.sequence;
   });
   protected turns: (() => void)[] = [];
