@@ -21,7 +21,7 @@ export const run = workload('install', specs, ({ runs }, report) => {
   const lines = execFileSync(process.execPath, ['scripts/pack.js', packed], { cwd: packageRoot, encoding: 'utf8' });
   const tarballs = [...lines.matchAll(/^\S+\.tgz/gm)].map(([path]) => path);
   report.add('skerry-client', installed('client', tarballs.slice(0, 1)));
-  report.add('skerry', installed('all', tarballs));
+  report.add('skerry', installed('all', tarballs.slice(1)));
 });
 
 function installed(name: string, tarballs: readonly string[]): Record<string, number> {

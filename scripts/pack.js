@@ -1,11 +1,13 @@
 // Makes the two packages that are published from this tree, as folders and tarballs in .build/packages (or in
 // the directory that is named):
 //   skerry-client   the client with its adapters; it needs no other package
-//   skerry          servers, command line and testing; its client is that of skerry-client
-// A file is in one of them only: both together have one SkerryError. The files keep their places under dist/.
+//   skerry          the client, servers, command line and testing
+// Neither depends on the other. src/base/shared_class.ts lets a program use both. Plain `npm pack` also makes a
+// complete skerry, which differs in that it has source maps and installs the development engine.
 import { spawnSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
+import { compiledProductFiles, hasSource, withoutPrivateMembers } from './compiled_files.js';
 
 const out = process.argv[2] ?? '.build/packages';
 const whole = JSON.parse(readFileSync('package.json', 'utf8'));
@@ -37,9 +39,14 @@ function closure(entries) {
   return found;
 }
 
-/** A compiled file without what only this tree can use. */
-function readClean(file) {
+function readCompiled(file) {
   const text = readFileSync(file, 'utf8').replace(/^\/\/# sourceMappingURL=.*\n?/m, '');
+  return file.endsWith('.d.ts') ? withoutPrivateMembers(text) : text;
+}
+
+/** A compiled file for the client package, which has no dependencies. */
+function readClean(file) {
+  const text = readCompiled(file);
   if (!file.startsWith('dist/src/gen/') || !file.endsWith('.d.ts')) return text;
   // The servers' side of the protocol, in types of grpc-js.
   return text
@@ -100,7 +107,7 @@ function makeClient(directory) {
     sideEffects: false,
     exports: {
       ...Object.fromEntries(exported.filter(([name]) => isOfClient(name))),
-      // For the package skerry of the same version.
+      // The package skerry of the first releases imports these.
       './internal/*': { types: './dist/*.d.ts', default: './dist/*.js' },
       './package.json': './package.json',
     },
@@ -110,44 +117,21 @@ function makeClient(directory) {
 }
 
 function makeServers(directory) {
-  const inClient = (path) => `${clientName}/internal/${path.slice('dist/'.length).replace(/\.js$/, '')}`;
-  const files = ['dist/src', 'dist/store', 'dist/placement'].flatMap((folder) =>
-    readdirSync(folder, { recursive: true }).map((name) => join(folder, name)),
-  );
-  for (const file of files) {
-    if (!/\.(js|d\.ts)$/.test(file) || clientFiles.has(file.replace(/\.d\.ts$/, '.js')) || !hasSource(file)) continue;
-    const text = rewrite(readFileSync(file, 'utf8').replace(/^\/\/# sourceMappingURL=.*\n?/m, ''), (name) => {
-      if (name === wire) return inClient(`${wireCopy}/wire/binary-encoding.js`);
-      const target = join(dirname(file), name);
-      return name.startsWith('.') && clientFiles.has(target) ? inClient(target) : undefined;
-    });
-    write(directory, file, text);
+  for (const file of compiledProductFiles()) {
+    if (/\.(js|d\.ts)$/.test(file) && hasSource(file)) write(directory, file, readCompiled(file));
   }
-  const exports = Object.fromEntries(
-    exported.map(([name, target]) => {
-      if (!isOfClient(name)) return [name, target];
-      const path = `dist/${name === '.' ? 'index' : name.slice(2)}`;
-      const text = `export * from '${clientName}${name.slice(1)}';\n`;
-      for (const end of ['.js', '.d.ts']) write(directory, `${path}${end}`, text);
-      return [name, { types: `./${path}.d.ts`, default: `./${path}.js` }];
-    }),
-  );
-  const pages = ['README.md', 'ARCHITECTURE.md', 'CHANGELOG.md', 'SECURITY.md'];
-  for (const path of ['bin', 'proto', 'deploy', 'docs', 'examples', ...pages]) {
+  for (const path of whole.files.filter((path) => !path.startsWith('dist/'))) {
     cpSync(path, join(directory, path), { recursive: true });
   }
-  for (const name of readdirSync('src/dashboard')) {
-    if (/\.(html|css|svg)$/.test(name)) cpSync(`src/dashboard/${name}`, join(directory, 'src/dashboard', name));
-  }
-  const { [wire.slice(0, wire.lastIndexOf('/'))]: _, ...dependencies } = whole.dependencies;
+  const { description, main, types, exports, bin, dependencies } = whole;
   const { rocksdb, ...bindings } = whole.optionalDependencies;
   return {
-    description: whole.description,
-    main: './dist/index.js',
-    types: './dist/index.d.ts',
-    exports: { ...exports, './package.json': './package.json' },
-    bin: whole.bin,
-    dependencies: { [clientName]: whole.version, ...dependencies },
+    description,
+    main,
+    types,
+    exports,
+    bin,
+    dependencies,
     // Each production binding installs only on some platforms and versions of Node.js.
     optionalDependencies: bindings,
     // The development engine is 43 MB, and few want it.
@@ -155,10 +139,6 @@ function makeServers(directory) {
     peerDependenciesMeta: { ...whole.peerDependenciesMeta, rocksdb: { optional: true } },
   };
 }
-
-/** Compiled files of deleted sources stay in dist. */
-const hasSource = (file) =>
-  ['.ts', '.tsx'].some((end) => existsSync(file.slice('dist/'.length).replace(/(\.d\.ts|\.js)$/, end)));
 
 const clientName = `${whole.name}-client`;
 rmSync(out, { recursive: true, force: true });

@@ -1,3 +1,4 @@
+import { sharedClass } from '../base/shared_class.js';
 import { redactSecrets } from '../base/redact.js';
 import { permissionDenied } from '../base/wire_errors.js';
 import type { Error as ErrorReply } from '../gen/skerry/v1/error.js';
@@ -67,6 +68,8 @@ export class SkerryError extends Error {
     this.details = options.details ?? {};
   }
 }
+// @ts-expect-error Assigning to the class binding keeps the exported declaration a class.
+SkerryError = sharedClass('SkerryError', SkerryError);
 
 /** An argument that can never work. `reason` is stable, for example KEY_EMPTY or VALUE_TOO_LARGE. */
 export function invalidArgument(field: string, reason: string, message: string): SkerryError {

@@ -1,3 +1,5 @@
+import { sharedClass } from '../base/shared_class.js';
+
 /**
  * Calls from one process to another.
  *
@@ -47,6 +49,8 @@ export class RpcError extends Error {
     this.failure = failure;
   }
 }
+// @ts-expect-error Assigning to the class binding keeps the exported declaration a class.
+RpcError = sharedClass('RpcError', RpcError);
 
 export type Headers = Readonly<Record<string, string>>;
 

@@ -1,4 +1,5 @@
 import { Serializer } from 'node:v8';
+import { sharedClass } from '../../base/shared_class.js';
 import { codecs } from '../../client/index.js';
 import { DenoKvError, numberOf, storedNumber, type StoredValue } from '../data/values.js';
 
@@ -27,6 +28,8 @@ export class KvU64 {
     return 'Deno.KvU64';
   }
 }
+// @ts-expect-error Assigning to the class binding keeps the exported declaration a class.
+KvU64 = sharedClass('KvU64', KvU64);
 
 export function encodeValue(value: unknown): StoredValue {
   if (value instanceof KvU64) return storedNumber(value.value);

@@ -1,0 +1,61 @@
+// Compiles the product into dist/, without tests, benchmarks or type checks. npm runs this after `npm ci`,
+// before `npm pack` and for an install from a git URL. It does nothing if dist/ is up to date.
+import { spawn } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { once } from 'node:events';
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { compiledProductFiles, filesIn, hasSource, productFolders, withoutPrivateMembers } from './compiled_files.js';
+
+const stampFile = 'dist/.product_stamp';
+const settings = ['tsconfig.json', 'tsconfig.product.json', 'package.json', 'scripts/compiled_files.js'];
+
+function hashOf(files) {
+  const hash = createHash('sha256');
+  for (const file of files) hash.update(`${file}\0`).update(readFileSync(file));
+  return hash.digest('hex');
+}
+
+const hashOfSources = () => hashOf([...settings, ...filesIn(productFolders)]);
+const hashOfCode = () => hashOf(compiledProductFiles().filter((file) => file.endsWith('.js')));
+/** It covers the output too, because `npm run build` writes to the same files. */
+const stampOf = (sources) => `${sources} ${hashOf(compiledProductFiles())}`;
+
+function findCompiler() {
+  try {
+    return createRequire(import.meta.url).resolve('typescript/bin/tsc');
+  } catch (error) {
+    if (error.code !== 'MODULE_NOT_FOUND') throw error;
+    console.error('skerry was not compiled because TypeScript is not installed; run: npm ci --include=dev');
+    // `npm ci --omit=dev` is a valid way to install the dependencies of code that is compiled already.
+    const { npm_command: command, npm_lifecycle_event: event } = process.env;
+    return process.exit(event === 'prepare' && ['ci', 'install'].includes(command) ? 0 : 1);
+  }
+}
+
+async function compile(compiler, ...args) {
+  // Standard output belongs to the caller: `npm pack` prints the name of the tarball there.
+  const [code] = await once(spawn(process.execPath, [compiler, ...args], { stdio: ['ignore', 2, 2] }), 'exit');
+  return code === 0;
+}
+
+const sources = hashOfSources();
+if (!existsSync(stampFile) || readFileSync(stampFile, 'utf8') !== stampOf(sources)) {
+  const compiler = findCompiler();
+  const codeBefore = hashOfCode();
+  const dashboard = ['--noCheck', '--incremental', 'false', '--tsBuildInfoFile', 'null'];
+  const results = await Promise.all([
+    compile(compiler, '-p', 'tsconfig.product.json'),
+    compile(compiler, '-p', 'src/dashboard/tsconfig.json', ...dashboard),
+  ]);
+  // The incremental state of `npm run build` does not describe files that were changed here.
+  if (hashOfCode() !== codeBefore) {
+    for (const name of ['.tsbuildinfo', '.tsbuildinfo.dashboard']) rmSync(`dist/${name}`, { force: true });
+  }
+  if (results.includes(false)) process.exit(1);
+  for (const file of compiledProductFiles()) {
+    if (!hasSource(file)) rmSync(file);
+    else if (file.endsWith('.d.ts')) writeFileSync(file, withoutPrivateMembers(readFileSync(file, 'utf8')));
+  }
+  writeFileSync(stampFile, stampOf(sources));
+}

@@ -1,0 +1,28 @@
+// What the build and the packaging know about the files in dist/.
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+
+export const productFolders = ['src', 'store', 'placement'];
+
+/** The files below these folders, in a stable order. */
+export function filesIn(folders) {
+  return folders
+    .filter((folder) => existsSync(folder))
+    .flatMap((folder) => readdirSync(folder, { recursive: true, withFileTypes: true }))
+    .filter((entry) => entry.isFile())
+    .map((entry) => join(entry.parentPath, entry.name))
+    .sort();
+}
+
+export const compiledProductFiles = () => filesIn(productFolders.map((folder) => join('dist', folder)));
+
+/** The compiler does not remove the output of a deleted source file. */
+export const hasSource = (file) =>
+  ['.ts', '.tsx'].some((end) => existsSync(file.slice('dist/'.length).replace(/(\.d\.ts|\.js|\.js\.map)$/, end)));
+
+/**
+ * Removes the private members from a declaration file. TypeScript compares classes that have any by their
+ * origin, so it would reject a Kv of the package skerry where a Kv of skerry-client is expected.
+ */
+export const withoutPrivateMembers = (declarations) =>
+  declarations.replace(/^(?: +\/\*\*(?:(?!\*\/)[^])*\*\/\r?\n)? +(?:#private|private (?!constructor\b).*);\r?\n/gm, '');
