@@ -29,6 +29,7 @@ const workloads: Readonly<Record<string, string>> = {
   'raft-core': 'the Raft core alone, without I/O',
   multiraft: 'many groups on three hosts, without I/O',
   engine: 'the KV engine alone',
+  bindings: 'the two production bindings of RocksDB, side by side',
   placement: 'placement decisions, without I/O',
   'peer-frames': 'what a frame between two hosts costs',
   handshake: 'how long TLS handshakes hold up a store',
