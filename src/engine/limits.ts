@@ -44,8 +44,10 @@ export const viewSliceBytes = 512 * 1024;
 /** Rows of one such slice. */
 export const viewSliceRows = 4_096;
 
-/** Keys per transaction when the harper binding deletes a range. Bounds the memory of its index and locks. */
-export const harperDeleteSliceKeys = 1_024;
+/** Keys that the harper binding deletes in one background step: a few milliseconds of the storage thread. */
+export const harperDeleteSliceKeys = 512;
+/** Ranges that it deletes in the background. Above this limit a write waits until one of them is finished. */
+export const harperDeferredRangesMax = 4_096;
 /** Keys per multi-get of the harper binding, which has no bound on bytes: 256 MiB of the largest values. */
 export const harperGetSliceKeys = 32;
 /** Bytes of one of RocksDB's own LOG files with the harper binding, which keeps five. */

@@ -1,6 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { BatchApplier } from '../../src/engine/rocksdb/batch_applier.js';
 import { type Database, openDatabase, type RocksdbBinding } from '../../src/engine/rocksdb/rocksdb_binding.js';
@@ -197,7 +198,7 @@ void t.test('a range that was deleted before is deleted again without passing it
   });
 });
 
-void t.test('point tombstones of a deleted range are remembered, so that scans can skip them', async (t) => {
+void t.test('point tombstones of a deleted range are remembered, so that scans can pause among them', async (t) => {
   await withDirectory(async (path) => {
     const db = await open(path);
     fill(db);
@@ -206,8 +207,10 @@ void t.test('point tombstones of a deleted range are remembered, so that scans c
     batch.deleteRange(key(0), key(count));
     for (let i = 0; i < 20; i++) batch.put(key(i), Buffer.from('new'));
     applierOf(real, db, stretches).writeWithRanges(batch.packed);
+    // The harper binding reports a pending compaction until it has written the tombstones.
+    while (real.db_get_property(db, 'rocksdb.compaction-pending') === '1') await setImmediate();
     t.equal(rowsOf(db).length, 20);
-    t.equal(stretches.skipUp(key(30)).equals(key(count)), bindingName === 'harper');
+    t.equal(stretches.stopUp(key(30), key(count)).compare(key(count)) < 0, bindingName === 'harper');
     await close(db);
   });
 });

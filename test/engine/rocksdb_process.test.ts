@@ -180,12 +180,7 @@ for (const valueBytes of [1_000, 5_000]) {
       await view.close();
       const deletion = engine.newBatch();
       deletion.deleteRange(key(0), key(count));
-      // Without range tombstones the deletion reads the range and fails. The next start completes it.
-      const outcome = await engine.write(deletion).then(
-        () => 'ok',
-        (error: unknown) => (error as EngineError).code,
-      );
-      t.match(outcome, (await loadTestedBinding()).name === 'harper' ? /^(ok|corruption)$/ : 'ok');
+      await engine.write(deletion);
       await engine.close();
       engine = await open(path);
       t.same(

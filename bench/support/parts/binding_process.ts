@@ -1,6 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 import { z } from 'zod';
 import { assert } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
@@ -18,6 +19,7 @@ const rows = Number(process.argv[3]);
 const batchRows = 256;
 const getKeys = 100;
 const shortScanRows = 10;
+const settleMs = 10;
 const path = mkdtempSync(join(tmpdir(), 'binding-'));
 const prng = new Prng(1);
 const value = Buffer.alloc(256, 1);
@@ -86,11 +88,25 @@ await measure('snapshot row', rows, async () => {
   assert((await readAll((start) => view.scan({ ...all, start }))) === rows, 'the view returns every row');
   await view.close();
 });
-await measure('range deletion, row', rows, () => {
+let longestWaitMs = 0;
+await measure('range deletion, row', rows, async () => {
+  const timed = async (call: Promise<unknown>): Promise<void> => {
+    const startMs = performance.now();
+    await call;
+    longestWaitMs = Math.max(longestWaitMs, performance.now() - startMs);
+  };
   const batch = engine.newBatch();
   batch.deleteRange(all.start, all.end);
-  return engine.write(batch);
+  await timed(engine.write(batch));
+  // The harper binding deletes the keys in the background. It has finished when its log stops growing.
+  for (let before = -1, bytes = 0; bytes !== before;) {
+    before = bytes;
+    await timed(engine.getMany([all.end]));
+    await setTimeout(settleMs);
+    bytes = await engine.diskBytes();
+  }
 });
+figures['range deletion, longest wait of a request, ms'] = longestWaitMs;
 assert((await engine.scan(all)).rows.length === 0, 'the range is empty');
 await engine.close();
 rmSync(path, { recursive: true });

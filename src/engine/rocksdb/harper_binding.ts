@@ -1,9 +1,19 @@
 import { join } from 'node:path';
 import { must } from '../../base/assert.js';
-import { hasCode, messageOf } from '../../base/thrown.js';
-import { pastEveryKey } from '../keys.js';
-import { harperDeleteSliceKeys, harperGetSliceKeys, harperInfoLogBytes } from '../limits.js';
-import type { HarperCursor, HarperDatabase, HarperModule, HarperReader, HarperTransaction } from './harper_module.js';
+import { hasCode, messageOf, toError } from '../../base/thrown.js';
+import type { Row } from '../engine.js';
+import { pastEveryKey, type RowRange } from '../keys.js';
+import { harperDeferredRangesMax, harperDeleteSliceKeys, harperGetSliceKeys, harperInfoLogBytes } from '../limits.js';
+import { keyAfter } from '../scan_options.js';
+import { DeferredRanges, type RowWrite, type StoredRows, visibleParts } from './deferred_ranges.js';
+import type {
+  HarperCursor,
+  HarperDatabase,
+  HarperModule,
+  HarperRange,
+  HarperReader,
+  HarperTransaction,
+} from './harper_module.js';
 import type {
   Database,
   IteratorOptions,
@@ -18,13 +28,13 @@ import type {
  * Implements RocksdbBinding with @harperfast/rocksdb-js. The adapter supplies what that package lacks:
  *
  * - Write batches. A batch is a list of operations that is committed as one transaction.
- * - Range tombstones. db_clear() deletes key by key in several writes. It is not atomic, which the redo key
- *   covers (batch_applier.ts), and it blocks the storage thread for a time proportional to the keys.
+ * - Range tombstones. db_clear() hides a range, whose keys are deleted in the background
+ *   (deferred_ranges.ts).
  * - Seeking. A view is a transaction with a snapshot, and each seek opens a new cursor in it.
  * - Keys of more than 4,096 bytes, a bound on the bytes of a multi-get, and exclusion within one process.
  *
- * The package resumes writing after a full disk. The storage thread latches the first failure, so no write is
- * acknowledged after one that failed.
+ * The package resumes writing after a full disk. The adapter latches the first failure, as the storage thread
+ * does, so no write is acknowledged after one that failed.
  */
 export function harperBinding(harper: HarperModule): RocksdbBinding {
   return {
@@ -33,8 +43,9 @@ export function harperBinding(harper: HarperModule): RocksdbBinding {
     db_close: (db, done) => callBack(() => connectionOf(db).close(), done),
     db_get_many_sync: (db, keys, options) =>
       translating(() => connectionOf(db).getMany(keys, options?.highWaterMarkBytes ?? Infinity)),
-    db_clear: (db, { gte, lt, onTombstone }) => translating(() => connectionOf(db).deleteRange(gte, lt, onTombstone)),
-    db_get_property: (db, name) => connectionOf(db).database.getDBProperty(name) ?? '',
+    db_clear: (db, { gte, lt, onTombstone }) =>
+      translating(() => connectionOf(db).deleteRange({ start: gte, end: lt }, onTombstone)),
+    db_get_property: (db, name) => connectionOf(db).property(name),
     batch_init: () => [] as unknown as RawBatch,
     // Callers reuse their buffers before the batch is written.
     batch_put: (batch, key, value) => void operationsOf(batch).push([Buffer.from(key), Buffer.from(value)]),
@@ -54,11 +65,8 @@ export function harperBinding(harper: HarperModule): RocksdbBinding {
   };
 }
 
-/** A null value deletes the key. */
-type Operation = readonly [key: Buffer, value: Buffer | null];
-
 const connectionOf = (db: Database): Connection => db as unknown as Connection;
-const operationsOf = (batch: RawBatch): Operation[] => batch as unknown as Operation[];
+const operationsOf = (batch: RawBatch): RowWrite[] => batch as unknown as RowWrite[];
 const iteratorOf = (iterator: RawIterator): RowIterator => iterator as unknown as RowIterator;
 
 /** The longest key that the package's multi-get accepts. */
@@ -66,30 +74,45 @@ const multiGetKeyBytesMax = 4_096;
 /** RocksDB's default, which the other binding uses too. */
 const writeBufferBytesDefault = 64 * 1024 * 1024;
 const infoLogLevelWarn = 2;
+const lowestKey = Buffer.from([0]);
+const noBytes = Buffer.alloc(0);
 /** RocksDB's own LOCK does not help within a process: the package shares a database between its openers. */
 const lockName = 'OPEN.lock';
 
 class Connection {
   private readonly harper: HarperModule;
   private readonly path: string;
-  private opened: { readonly database: HarperDatabase; readonly lock: number } | null = null;
+  private opened: {
+    readonly database: HarperDatabase;
+    readonly deferred: DeferredRanges;
+    readonly lock: number;
+  } | null = null;
+  private nextStep: NodeJS.Immediate | null = null;
+  /** The first failed write, which may have been one in the background. Every later write throws it. */
+  private failure: Error | null = null;
+  private onTombstone: (key: Buffer) => void = () => undefined;
 
   constructor(harper: HarperModule, path: string) {
     this.harper = harper;
     this.path = path;
   }
 
-  get database(): HarperDatabase {
+  private get database(): HarperDatabase {
     return must(this.opened, 'the database is open').database;
+  }
+
+  private get deferred(): DeferredRanges {
+    return must(this.opened, 'the database is open').deferred;
   }
 
   open({ cacheSize, compression, memtableMemoryBudget, parallelism = 2 }: OpenOptions): void {
     const { RocksDatabase } = this.harper;
     const lock = this.harper.tryFileLock(join(this.path, lockName));
     if (lock === 0) throw Object.assign(new Error('the database is already open'), { code: 'LEVEL_LOCKED' });
+    let database: HarperDatabase | undefined;
     try {
       RocksDatabase.config({ blockCacheSize: cacheSize });
-      const database = RocksDatabase.open(this.path, {
+      database = RocksDatabase.open(this.path, {
         encoding: 'binary',
         keyEncoding: 'binary',
         compression: compression ? 'zstd' : 'none',
@@ -105,21 +128,26 @@ class Connection {
         maxLogFileSize: harperInfoLogBytes,
       });
       useOwnBuffers(database);
-      this.opened = { database, lock };
+      const limits = { sliceKeys: harperDeleteSliceKeys, rangesMax: harperDeferredRangesMax };
+      this.opened = { database, deferred: new DeferredRanges(this.storedRows(database), limits), lock };
     } catch (error) {
-      this.harper.fileLockRelease(lock);
+      this.release(database, lock);
       throw error;
     }
+    this.planStep();
   }
 
   close(): void {
     const { database, lock } = must(this.opened, 'the database is open');
     this.opened = null;
-    try {
-      database.close();
-    } finally {
-      this.harper.fileLockRelease(lock);
-    }
+    if (this.nextStep !== null) clearImmediate(this.nextStep);
+    this.release(database, lock);
+  }
+
+  property(name: string): string {
+    // SpaceReclaimer then waits until the tombstones that it is to flush have been written.
+    if (name === 'rocksdb.compaction-pending' && this.deferred.current.length > 0) return '1';
+    return this.database.getDBProperty(name) ?? '';
   }
 
   /** Reads in slices, and returns null for the keys after the slice that exceeded `bytesMax`. */
@@ -127,7 +155,11 @@ class Connection {
     const values: (Buffer | undefined | null)[] = [];
     let bytes = 0;
     while (values.length < keys.length && bytes <= bytesMax) {
-      for (const value of this.getSlice(keys.slice(values.length, values.length + harperGetSliceKeys))) {
+      const slice = keys.slice(values.length, values.length + harperGetSliceKeys);
+      const isDeleted = slice.map((key) => this.deferred.covers(key));
+      const stored = this.getSlice(slice.filter((_, i) => isDeleted[i] === false));
+      for (const deleted of isDeleted) {
+        const value = deleted ? undefined : stored.shift();
         values.push(value);
         bytes += value?.length ?? 0;
       }
@@ -136,47 +168,99 @@ class Connection {
     return values;
   }
 
-  write(operations: readonly Operation[], sync: boolean): void {
-    if (operations.length > 0) {
-      const transaction = new this.harper.Transaction(this.database.store, { disableSnapshot: true });
-      try {
-        for (const [key, value] of operations) {
-          if (value === null) transaction.removeSync(key);
-          else transaction.putSync(key, value);
-        }
-        transaction.commitSync();
-      } catch (error) {
-        transaction.abort();
-        throw error;
-      }
-    }
-    if (sync) this.database.syncWalSync();
+  write(operations: readonly RowWrite[], sync: boolean): void {
+    this.writing(() => {
+      this.deferred.makeRoom(operations);
+      this.commit(this.database, operations);
+      if (sync) this.database.syncWalSync();
+    });
   }
 
-  deleteRange(start: Buffer, end: Buffer, onTombstone: (key: Buffer) => void): void {
-    // One cursor for all slices: it does not see the deletions, so it never has to skip them.
-    const range = { start, end, reverse: false, exclusiveStart: false, inclusiveEnd: false };
-    const cursor = this.database.getRange({ ...range, values: false, fillCache: false })[Symbol.iterator]();
-    const slice: Operation[] = [];
-    try {
-      for (let row = cursor.next(); row.done !== true; row = cursor.next()) {
-        onTombstone(row.value.key);
-        if (slice.push([row.value.key, null]) === harperDeleteSliceKeys) this.write(slice.splice(0), false);
-      }
-    } finally {
-      cursor.return();
-    }
-    this.write(slice, false);
+  deleteRange(range: RowRange, onTombstone: (key: Buffer) => void): void {
+    this.onTombstone = onTombstone;
+    this.writing(() => this.deferred.add(range));
+    this.planStep();
   }
 
   iterate(options: IteratorOptions): RowIterator {
+    const { database, deferred } = this;
     const isView = options.gte === undefined && options.lt === undefined;
-    if (!isView) return new RowIterator(this.database, null, options);
-    const snapshot = new this.harper.Transaction(this.database.store);
+    if (!isView) return new RowIterator(database, null, deferred.current, options);
+    const snapshot = new this.harper.Transaction(database.store);
     try {
-      return new RowIterator(snapshot, snapshot, options);
+      // A transaction takes its snapshot at its first read. This range has no row to read.
+      openCursor(snapshot, { start: pastEveryKey, end: keyAfter(pastEveryKey) }, forKeys).return();
     } catch (error) {
       snapshot.abort();
+      throw error;
+    }
+    return new RowIterator(snapshot, snapshot, deferred.current, options);
+  }
+
+  private release(database: HarperDatabase | undefined, lock: number): void {
+    try {
+      database?.close();
+    } finally {
+      this.harper.fileLockRelease(lock);
+    }
+  }
+
+  private writing(write: () => void): void {
+    try {
+      if (this.failure === null) write();
+    } catch (error) {
+      this.failure = toError(error);
+    }
+    if (this.failure !== null) throw this.failure;
+  }
+
+  /** Deletes one slice in each pass of the thread's event loop, so that waiting requests go first. */
+  private planStep(): void {
+    if (this.nextStep !== null || this.failure !== null || this.deferred.current.length === 0) return;
+    this.nextStep = setImmediate(() => {
+      this.nextStep = null;
+      try {
+        if (this.failure === null) this.deferred.step();
+      } catch (error) {
+        this.failure = toError(error);
+      }
+      this.planStep();
+    });
+  }
+
+  private storedRows(database: HarperDatabase): StoredRows {
+    const read = (range: RowRange, limit: number, values: boolean): Row[] => {
+      const rows: Row[] = [];
+      const cursor = openCursor(database, range, { ...forKeys, values });
+      try {
+        while (rows.length < limit) {
+          const row = cursor.next();
+          if (row.done === true) break;
+          rows.push({ key: row.value.key, value: row.value.value ?? noBytes });
+        }
+      } finally {
+        cursor.return();
+      }
+      return rows;
+    };
+    const commit = (writes: readonly RowWrite[]): void => {
+      this.commit(database, writes);
+      for (const [key, value] of writes) if (value === null) this.onTombstone(key);
+    };
+    return { read, commit };
+  }
+
+  private commit({ store }: HarperDatabase, writes: readonly RowWrite[]): void {
+    if (writes.length === 0) return;
+    const transaction = new this.harper.Transaction(store, { disableSnapshot: true });
+    try {
+      for (const [key, value] of writes) {
+        if (value === null) transaction.removeSync(key);
+        else transaction.putSync(key, value);
+      }
+      transaction.commitSync();
+    } catch (error) {
+      transaction.abort();
       throw error;
     }
   }
@@ -214,30 +298,46 @@ function copyOf(source: Buffer, start: number, end: number): Buffer {
 class RowIterator {
   private readonly reader: HarperReader;
   private readonly snapshot: HarperTransaction | null;
-  private options: IteratorOptions;
-  /** Null after a seek. The next read opens the cursor, so that it reports any failure. */
-  private cursor: HarperCursor | null;
+  private readonly deferred: readonly RowRange[];
+  private readonly options: IteratorOptions;
+  /** The parts of the range that have no cursor yet; the next one is last. */
+  private parts: RowRange[] = [];
+  /** A read opens the cursor, so that it reports any failure. */
+  private cursor: HarperCursor | null = null;
 
-  constructor(reader: HarperReader, snapshot: HarperTransaction | null, options: IteratorOptions) {
+  constructor(
+    reader: HarperReader,
+    snapshot: HarperTransaction | null,
+    deferred: readonly RowRange[],
+    options: IteratorOptions,
+  ) {
     this.reader = reader;
     this.snapshot = snapshot;
+    this.deferred = deferred;
     this.options = options;
-    // A transaction takes its snapshot at its first read. An empty range does that without reading a row.
-    this.cursor = this.openCursor(snapshot === null ? options : { ...options, gte: pastEveryKey });
-    if (snapshot !== null) this.closeCursor();
+    this.seek(options.gte ?? lowestKey, options.lt ?? pastEveryKey);
   }
 
-  seek(target: Buffer, end: Buffer): void {
+  seek(start: Buffer, end: Buffer): void {
     this.closeCursor();
-    this.options = { ...this.options, gte: target, lt: end };
+    this.parts = visibleParts(this.deferred, { start, end });
+    if (!this.options.reverse) this.parts.reverse();
   }
 
   read(count: number): IteratorRows {
-    const cursor = (this.cursor ??= this.openCursor(this.options));
+    const { reverse, values, highWaterMarkBytes } = this.options;
     const rows: (Buffer | undefined)[] = [];
-    for (let bytes = 0; rows.length < 2 * count && bytes <= this.options.highWaterMarkBytes;) {
-      const row = cursor.next();
-      if (row.done === true) return { rows, finished: true };
+    for (let bytes = 0; rows.length < 2 * count && bytes <= highWaterMarkBytes;) {
+      if (this.cursor === null) {
+        const part = this.parts.pop();
+        if (part === undefined) return { rows, finished: true };
+        this.cursor = openCursor(this.reader, part, { reverse, values, fillCache: this.snapshot === null });
+      }
+      const row = this.cursor.next();
+      if (row.done === true) {
+        this.closeCursor();
+        continue;
+      }
       const { key, value } = row.value;
       rows.push(key, value);
       bytes += key.length + (value?.length ?? 0);
@@ -250,18 +350,19 @@ class RowIterator {
     this.snapshot?.abort();
   }
 
-  private openCursor({ gte, lt, reverse, values }: IteratorOptions): HarperCursor {
-    // The package swaps the bounds of a reverse range, and then applies both flags to the lower and the
-    // upper bound.
-    const [start, end] = reverse ? [lt, gte] : [gte, lt];
-    const range = { start, end, reverse, exclusiveStart: false, inclusiveEnd: false };
-    return this.reader.getRange({ ...range, values, fillCache: this.snapshot === null })[Symbol.iterator]();
-  }
-
   private closeCursor(): void {
     this.cursor?.return();
     this.cursor = null;
   }
+}
+
+type CursorOptions = Pick<HarperRange, 'reverse' | 'values' | 'fillCache'>;
+const forKeys: CursorOptions = { reverse: false, values: false, fillCache: false };
+
+function openCursor(reader: HarperReader, range: RowRange, options: CursorOptions): HarperCursor {
+  // The package swaps the bounds of a reverse range, and then applies the flags to the lower and upper bound.
+  const [start, end] = options.reverse ? [range.end, range.start] : [range.start, range.end];
+  return reader.getRange({ start, end, exclusiveStart: false, inclusiveEnd: false, ...options })[Symbol.iterator]();
 }
 
 /** Gives corruption the code that RocksdbBinding specifies. Not all of the package's errors have a code. */
@@ -282,7 +383,7 @@ function callBack<T>(call: () => T, done: (error: Error | null, result?: T) => v
     try {
       result = translating(call);
     } catch (error) {
-      done(error instanceof Error ? error : new Error(messageOf(error)));
+      done(toError(error));
       return;
     }
     done(null, result);

@@ -47,8 +47,8 @@ export interface HarperStore {
 }
 
 export interface HarperRange {
-  readonly start: Buffer | undefined;
-  readonly end: Buffer | undefined;
+  readonly start: Buffer;
+  readonly end: Buffer;
   readonly reverse: boolean;
   readonly exclusiveStart: boolean;
   readonly inclusiveEnd: boolean;

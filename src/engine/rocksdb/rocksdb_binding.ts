@@ -67,7 +67,7 @@ export interface RocksdbBinding {
   ): (Buffer | undefined | null)[];
   /**
    * Deletes a range immediately, outside any batch, without a sync. nxtedition writes one range tombstone.
-   * harper writes a tombstone for each key, not atomically, and reports each to `onTombstone`.
+   * harper later writes a tombstone for each key, and reports each to the latest `onTombstone`.
    */
   db_clear(db: Database, options: { gte: Buffer; lt: Buffer; onTombstone: (key: Buffer) => void }): void;
   db_get_property(db: Database, name: string): string;

@@ -97,7 +97,7 @@ class Storage {
     try {
       this.applier.redo();
     } catch (error) {
-      // Without range tombstones, deleting a range reads it, and so may be the first to find damage.
+      // With harper, writing into a deleted range reads it, and so may be the first to find damage.
       this.noteDamage(error);
       throw error;
     }
