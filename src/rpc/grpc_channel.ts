@@ -157,8 +157,8 @@ class Line {
     // Nobody listens at port 0: a malformed address, perhaps from a list of members, fails like a refusal.
     const url = new URL(isAddress ? `http://${address}` : 'http://127.0.0.1:0');
     const host = url.hostname.replace(/^\[|\]$/g, '');
-    const socket = connect({ host, port: Number(url.port === '' ? 80 : url.port), noDelay: true });
-    this.socket = tls === null ? socket : tls.secure(socket, host);
+    const port = Number(url.port === '' ? 80 : url.port);
+    this.socket = tls === null ? connect({ host, port, noDelay: true }) : tls.connect(host, port);
     // The session reports a failure only after the socket has closed, and not at all once it is destroyed.
     this.socket.on('error', (error) => this.destroy(reasonOfError(error)));
     this.socket.once('close', () => this.destroy('the connection was closed'));

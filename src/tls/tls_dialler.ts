@@ -1,4 +1,4 @@
-import { isIP, type Socket } from 'node:net';
+import { isIP } from 'node:net';
 import { checkServerIdentity, connect, type PeerCertificate, type TLSSocket } from 'node:tls';
 import { identityOfNames, type ServerRole } from '../base/identity.js';
 import type { TlsFiles } from './tls_files.js';
@@ -18,12 +18,17 @@ export class TlsDialler {
     this.expected = expected;
   }
 
-  /** Begins TLS. The socket ends with an error unless the certificate names the expected host. */
-  secure(socket: Socket, dialled: string): TLSSocket {
+  /**
+   * Connects with TLS. The socket ends with an error unless the certificate names the expected host.
+   *
+   * The TLS socket must make the TCP connection itself. If it wraps a socket that is still connecting, and
+   * that socket moves on to the next address of a name, Node.js crashes with a segmentation fault.
+   */
+  connect(dialled: string, port: number): TLSSocket {
     const host = this.servername === '' ? dialled : this.servername;
     const secured = connect({
-      socket,
-      host,
+      host: dialled,
+      port,
       // The protocol has no server names for addresses.
       ...(isIP(host) === 0 ? { servername: host } : {}),
       secureContext: this.files.current().context,
@@ -32,7 +37,7 @@ export class TlsDialler {
       checkServerIdentity: (_name, certificate) => this.problemOf(host, certificate),
     });
     this.files.revoked.watch(secured);
-    return secured;
+    return secured.setNoDelay();
   }
 
   private problemOf(host: string, certificate: PeerCertificate): Error | undefined {

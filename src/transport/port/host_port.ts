@@ -30,8 +30,7 @@ export function withPort(address: string, port: number): string {
 export function dial(address: string, tls: TlsDialler | null): Socket {
   const target = parseHostPort(address);
   if (target === null) return new Socket().destroy(new Error(`${address} is not host:port`));
-  const socket = connect({ ...target, noDelay: true });
-  return tls === null ? socket : tls.secure(socket, target.host);
+  return tls === null ? connect({ ...target, noDelay: true }) : tls.connect(target.host, target.port);
 }
 
 export class BindError extends Error {
