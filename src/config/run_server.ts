@@ -81,7 +81,7 @@ export async function runServer<C extends ServerConfig, S extends Server>(
   process.on('uncaughtException', fatal);
   process.on('unhandledRejection', fatal);
   // Whoever read the log has ended. The server serves on without one.
-  process.stderr.on('error', () => undefined);
+  for (const output of [process.stdout, process.stderr]) output.on('error', () => undefined);
   try {
     const environmentPrefix = `${program.name.toUpperCase().replaceAll('-', '_')}_`;
     const config = loadConfig({ schema: program.schema, environmentPrefix, environment: process.env, flags });

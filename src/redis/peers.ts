@@ -56,9 +56,19 @@ class Link {
   private read(chunk: Buffer): void {
     const lines = (this.received + chunk.toString('latin1')).split('\r\n');
     this.received = lines.pop() ?? '';
+    if (this.received.length > unreadBytesMax) this.socket.destroy(new Error('its reply is too long'));
     if (lines.length === 0) return;
     this.timer?.cancel();
-    for (const line of lines) this.waiting.shift()?.(line.startsWith('+') ? JSON.parse(line.slice(1)) : null);
+    try {
+      for (const line of lines) {
+        const reply: unknown = line.startsWith('+') ? JSON.parse(line.slice(1)) : null;
+        this.waiting.shift()?.(reply);
+      }
+    } catch (error) {
+      if (!(error instanceof SyntaxError)) throw error;
+      this.socket.destroy(new Error('its reply is not that of a Skerry store'));
+      return;
+    }
     this.listen();
   }
 }

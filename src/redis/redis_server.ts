@@ -101,7 +101,10 @@ export class RedisServer {
   private async accept(socket: Socket): Promise<void> {
     const refusal = refusalOn(socket, this.options.tls);
     if (refusal !== null) {
-      socket.end(`-NOAUTH ${refusal}\r\n`);
+      // A socket with unread input never closes, and neither does one whose client keeps its side open.
+      socket.resume().end(`-NOAUTH ${refusal}\r\n`);
+      const timer = this.options.runtime.after(lingerMs, () => socket.destroy());
+      socket.once('close', () => timer.cancel());
       return;
     }
     const front = await this.front;

@@ -38,6 +38,8 @@ export const openRequestsBytesMax: number = 512 * 1024 * 1024;
 /** How a gRPC server notices lost clients, whose event loops may stall for longer than a store's. */
 export const serverKeepaliveTimeMs = 1_000;
 export const serverKeepaliveTimeoutMs = 3_000;
+/** After this many keepalive intervals without a byte, the server destroys the socket of a gRPC client. */
+export const serverSilentIntervalsMax = 6;
 
 /** First and longest wait between two attempts to connect. It doubles each time, with jitter. */
 export const reconnectDelays: DelayBounds = { firstMs: 50, maxMs: 500 };
@@ -133,4 +135,8 @@ assert(firstFrameBytesMax > 4 * keyBytesMax && firstFrameBytesMax <= frameBytesM
 assert(strangerFrameBytesMax > 2 * tokenBytesMax, 'a token fits with its framing');
 assert(handshakeWaitMsMax * 2 <= handshakeTimeoutMs, 'who has waited still has time for the handshake');
 assert(frameBytesMax * 2 <= unfinishedBytesMax, 'the largest frame fits beside a second one');
+assert(
+  serverSilentIntervalsMax * serverKeepaliveTimeMs > serverKeepaliveTimeMs + serverKeepaliveTimeoutMs,
+  'a client has the whole keepalive timeout to acknowledge a ping',
+);
 assert(reconnectDelays.maxMs * 2 <= refusedRetryMs, 'waits grow');

@@ -3,6 +3,8 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import t from 'tap';
 import { exitCodes } from '../../src/base/exit_codes.js';
+import { freePorts } from '../../src/cli/playground/free_ports.js';
+import { AdminClient } from '../../src/client/index.js';
 import { packageRoot } from '../../src/config/package_root.js';
 import { ended } from '../cli/support/run_skerry.js';
 
@@ -42,6 +44,24 @@ t.test('a server closes in order when it is asked to, and its log is for people 
       t.match(JSON.parse(line), { level: /^[a-z]+$/, time: /^\d{4}-\d\d-\d\dT.*Z$/, msg: String }, line);
     }
   }
+});
+
+t.test('a server keeps running when nobody reads its standard output', async (t) => {
+  const [port = 0] = await freePorts(1);
+  const flags = ['--member-id', '1', '--members', `1=127.0.0.1:${port}`, '--data-dir', join(t.testdir(), 'data')];
+  const server = spawn(process.execPath, [
+    join(packageRoot, 'bin/skerry-placement.js'),
+    ...flags,
+    '--metrics-address',
+    '',
+  ]);
+  t.teardown(() => server.kill('SIGKILL'));
+  server.stdout.destroy();
+  const exited = once(server, 'exit');
+  // The cluster is bootstrapped after the member has printed its ready line.
+  (await AdminClient.connect({ placement: `127.0.0.1:${port}`, timeoutMs: 120_000 })).close();
+  server.kill('SIGTERM');
+  t.same(await exited, [exitCodes.ok, null]);
 });
 
 t.test('a server that breaks down ends, also when nobody reads its log any more', async (t) => {

@@ -1,4 +1,5 @@
 import { readdirSync } from 'node:fs';
+import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import {
@@ -25,6 +26,7 @@ import {
   serverCloseGraceMs,
   serverKeepaliveTimeMs,
   serverKeepaliveTimeoutMs,
+  serverSilentIntervalsMax,
 } from '../limits.js';
 import { tuneSessions } from './http2_sessions.js';
 import { type FramesAcceptor, PortListener, type PortListenerOptions } from './port_listener.js';
@@ -96,7 +98,10 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
     typeof address === 'string' ? await new PortListener({ runtime, logger, tls }).listen(address) : address;
   listener.serve({
     acceptFrames: options.acceptFrames ?? ((socket): void => void socket.destroy()),
-    acceptOther: (socket) => injector.injectConnection(socket),
+    acceptOther: (socket) => {
+      destroyWhenSilent(socket, runtime);
+      injector.injectConnection(socket);
+    },
   });
   let closing: Promise<void> | null = null;
   const close = (): Promise<void> => {
@@ -104,6 +109,22 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
     return (closing ??= shutDown(server, listener, runtime, closeGraceMs));
   };
   return { port: listener.port, server, setServing, close };
+}
+
+/**
+ * Destroys a connection on which nothing arrives, although a live client acknowledges the keepalive pings.
+ * grpc-js gives up the session, but Node.js keeps the socket until the client has read all bytes or, after a
+ * GOAWAY, has closed its side. Intervals are counted, so a pause of this process does not count as silence.
+ */
+function destroyWhenSilent(socket: Socket, runtime: Runtime): void {
+  let { bytesRead } = socket;
+  let silentIntervals = 0;
+  const timer = runtime.every(serverKeepaliveTimeMs, () => {
+    silentIntervals = socket.bytesRead === bytesRead ? silentIntervals + 1 : 0;
+    bytesRead = socket.bytesRead;
+    if (silentIntervals >= serverSilentIntervalsMax) socket.destroy();
+  });
+  socket.once('close', () => timer.cancel());
 }
 
 /** Refuses those calls to everyone whose certificate is not that of a server. */

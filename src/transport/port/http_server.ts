@@ -1,9 +1,11 @@
 import { createServer, type IncomingHttpHeaders, type RequestListener, type Server } from 'node:http';
-import { createServer as createHttp2Server } from 'node:http2';
+import { createServer as createHttp2Server, type Http2Session } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { Readable, Writable } from 'node:stream';
 import { TLSSocket } from 'node:tls';
-import { flowControlWindowBytes, httpRequestMsMax, httpStreamsMax } from '../limits.js';
+import { nodeRuntime } from '../../base/node_runtime.js';
+import type { Runtime } from '../../base/runtime.js';
+import { flowControlWindowBytes, httpRequestMsMax, httpStreamsMax, lingerMs } from '../limits.js';
 import { readBeginning, SocketServer, type SocketServerOptions } from './socket_server.js';
 import { refusalOn } from './tls_acceptor.js';
 
@@ -67,6 +69,7 @@ export function startHttpExchanges(
   { address, tls, logger }: Pick<SocketServerOptions, 'address' | 'tls' | 'logger'>,
   handle: (exchange: HttpExchange) => void,
 ): Promise<SocketServer> {
+  const runtime = nodeRuntime();
   const http1 = httpOverSockets((request, response) => {
     const { method = '', url = '', headers, socket } = request;
     handle({
@@ -85,13 +88,14 @@ export function startHttpExchanges(
   http2.on('stream', (stream, headers) => {
     const { ':method': method = '', ':path': url = '' } = headers;
     const { session } = stream;
-    if (session === undefined) return;
     stream.on('error', () => undefined);
+    // The client's cancellation can arrive together with its request.
+    if (session === undefined || session.destroyed || stream.closed) return;
     handle({
       ...{ method, url, headers, socket: session.socket, body: stream, closed: closeOf(stream) },
       hasAnswer: () => stream.headersSent,
       answer: (status, type) => {
-        if (!stream.destroyed) stream.respond({ ':status': status, 'content-type': type });
+        if (!stream.closed) stream.respond({ ':status': status, 'content-type': type });
         return stream;
       },
       cut: () => void stream.destroy(),
@@ -101,14 +105,31 @@ export function startHttpExchanges(
     socket.setTimeout(httpRequestMsMax, () => socket.destroy());
     readBeginning(socket, versionOf, (version) => {
       socket.setTimeout(0);
-      if (version === 2) http2.emit('connection', socket);
-      else {
+      if (version === 2) {
+        // The server creates the session within emit(), unless it rejects the connection.
+        const follow = (session: Http2Session): void => destroyAfterSession(socket, session, runtime);
+        http2.once('session', follow).emit('connection', socket);
+        http2.off('session', follow);
+      } else {
         http1.emit('connection', socket);
         socket.resume();
       }
     });
   };
   return SocketServer.start({ address, tls, logger, protocols: ['h2', 'http/1.1'], accept });
+}
+
+/**
+ * Destroys a socket that outlives its session. Node.js can keep it indefinitely when the session ends during
+ * a write or after a GOAWAY, and emits no event in that state, so the session is polled.
+ */
+function destroyAfterSession(socket: Socket, session: Http2Session, runtime: Runtime): void {
+  let wasDestroyed = false;
+  const timer = runtime.every(lingerMs, () => {
+    if (wasDestroyed) socket.destroy();
+    wasDestroyed = session.destroyed;
+  });
+  socket.once('close', () => timer.cancel());
 }
 
 function closeOf(answer: Writable): Promise<void> {

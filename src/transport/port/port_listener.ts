@@ -179,6 +179,8 @@ function refuseCalls(socket: Socket, reason: string, runtime: Runtime): void {
   const server = createHttp2Server();
   server.on('stream', (stream) => {
     stream.on('error', () => undefined);
+    // The client's cancellation can arrive together with its request.
+    if (stream.closed) return;
     const answer = { 'grpc-status': String(status.UNAUTHENTICATED), 'grpc-message': encodeURI(reason) };
     stream.respond({ ':status': 200, 'content-type': 'application/grpc', ...answer }, { endStream: true });
   });

@@ -34,8 +34,6 @@ export class SocketServer {
         socket.destroy();
         return;
       }
-      this.sockets.add(socket);
-      socket.once('close', () => this.sockets.delete(socket));
       // The 'close' event, which follows, does all the work.
       socket.on('error', () => undefined);
       accept(socket);
@@ -48,7 +46,10 @@ export class SocketServer {
     }
     if (connectionsMax !== undefined) this.server.maxConnections = connectionsMax;
     const { clients } = descriptorBounds(openFilesMax());
+    // With TLS these are the underlying sockets, so close() also reaches unfinished handshakes.
     this.server.on('connection', (socket) => {
+      this.sockets.add(socket);
+      socket.once('close', () => this.sockets.delete(socket));
       if (descriptorOf(socket) >= clients) socket.destroy();
     });
   }
@@ -87,16 +88,14 @@ export function readBeginning<T>(
     if (answer === null) return;
     socket.off('data', handleData);
     socket.off('end', handleEnd);
-    socket.off('error', handleError);
     socket.pause();
     socket.unshift(begun);
     decided(answer, begun);
   };
   const handleEnd = (): void => void socket.destroy();
-  // The 'close' event, which follows, does all the work.
-  const handleError = (): void => undefined;
   socket.on('data', handleData);
   socket.on('end', handleEnd);
-  socket.on('error', handleError);
+  // The 'close' event follows every error. This listener stays, because the next owner may not add one.
+  socket.on('error', () => undefined);
   socket.resume();
 }
