@@ -283,7 +283,7 @@ export class AdminClient {
   }
 
   /** Makes a user, or gives it other roles. */
-  setUser(name: string, roles: readonly string[]): Promise<Pick<AccessChangeResponse, 'storesBehind'>> {
+  async setUser(name: string, roles: readonly string[]): Promise<Pick<AccessChangeResponse, 'storesBehind'>> {
     return this.changeAccess({ $case: 'putUser', value: { name, roles: [...roles], number: 0 } });
   }
 
