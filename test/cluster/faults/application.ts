@@ -1,0 +1,95 @@
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { pathToFileURL } from 'node:url';
+import { Prng } from '../../../src/base/prng.js';
+import type * as Library from '../../../src/client/index.js';
+import { pick } from './network.js';
+import { clientSettings, runWorkload } from './workload.js';
+
+/** An application that uses the client library. It catches only a SkerryError from a promise that it awaits. */
+
+const { name, seed, root, placement, storeProtocol, tls } = clientSettings();
+const library = (await import(pathToFileURL(join(root, 'dist/src/client/index.js')).href)) as typeof Library;
+const random = new Prng(seed);
+const cluster = { placement, tls, timeoutMs: 5_000 };
+const options = { ...cluster, storeProtocol, keyspace: 'faults' };
+
+class WatchIsLate extends Error {}
+const isExpected = (error: unknown): boolean => error instanceof library.SkerryError || error instanceof WatchIsLate;
+
+async function retry<T>(attempt: () => Promise<T>): Promise<T> {
+  for (; ; await sleep(200)) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (!isExpected(error)) throw error;
+      console.error(`starting: ${String(error)}`);
+    }
+  }
+}
+
+const admin = await retry(() => library.AdminClient.connect(cluster));
+await retry(async () => {
+  if ((await admin.listKeyspaces()).some((keyspace) => keyspace.name === options.keyspace)) return;
+  await admin.createKeyspace(options.keyspace, { hash: true, shards: 4 });
+});
+const kv = await retry(() => library.connect<number>(options));
+
+let counter = 0;
+let watched = 0;
+let isClosed = false;
+
+async function followChanges(): Promise<void> {
+  for await (const changes of kv.watch([name, 'watched'])) {
+    for (const change of changes) if (change.type === 'set') watched = change.entry.value;
+  }
+}
+
+void retry(() => (isClosed ? Promise.resolve() : followChanges()));
+
+const activities = {
+  async 'write and read'(): Promise<void> {
+    const value = ++counter;
+    await kv.set([name, 'plain', value % 8], value);
+    assert.equal((await kv.get([name, 'plain', value % 8])).value, value, 'an acknowledged write is read');
+  },
+  async 'commit across shards'(): Promise<void> {
+    const value = ++counter;
+    const keys = [0, 1, 2].map((index) => [name, 'atomic', index]);
+    await keys.reduce((atomic, key) => atomic.set(key, value), kv.atomic()).commit();
+  },
+  async watch(): Promise<void> {
+    const value = ++counter;
+    await kv.set([name, 'watched'], value);
+    for (let polls = 0; watched < value && !isClosed; polls++) {
+      if (polls === 50) throw new WatchIsLate('the watch has not delivered the last write');
+      await sleep(100);
+    }
+  },
+  async lock(): Promise<void> {
+    const lock = await kv.lock([name, 'lock'], { ttl: 10_000, timeoutMs: 5_000 });
+    await lock.release();
+  },
+  'call placement': () => admin.listStores(),
+  /** New connections meet the faults of the early stages, and are closed in every state. */
+  async 'short-lived client'(): Promise<void> {
+    const brief = await library.connect<number>({ ...options, connectTimeoutMs: pick(random, [300, 1_500, 5_000]) });
+    const reads = Promise.allSettled([0, 1, 2, 3].map((index) => brief.get([name, 'plain', index])));
+    await Promise.race([reads, sleep(pick(random, [0, 5, 500, 3_000]), undefined, { ref: false })]);
+    await brief.close();
+    for (const read of await reads) if (read.status === 'rejected' && !isExpected(read.reason)) throw read.reason;
+    await sleep(500);
+  },
+};
+
+runWorkload({
+  activities,
+  intervalMs: 300,
+  isExpected,
+  close: async () => {
+    isClosed = true;
+    admin.close();
+    await kv.close();
+  },
+});
