@@ -274,3 +274,14 @@ export const answersKeptMax = 64;
 export const browserConnectionsMax = 256;
 /** How long a browser waits for an answer, milliseconds. */
 export const lookTimeoutMs = 10_000;
+
+/**
+ * How often the leader checks whether the cluster version can rise, in milliseconds, while it is not the
+ * latest.
+ */
+export const versionCheckMs = 500;
+/**
+ * How long the leader waits for another member to report the cluster versions that it supports, in
+ * milliseconds.
+ */
+export const versionQueryTimeoutMs = 2_000;

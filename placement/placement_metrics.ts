@@ -13,6 +13,7 @@ export function placementRegistry(member: PlacementMember): Registry {
   gauge('is_leader', '1 while this member leads.', () => (member.leading === null ? 0 : 1));
   gauge('term', 'Raft term of the placement group.', () => member.term);
   gauge('applied_index', 'Index of the last applied entry.', () => member.appliedIndex);
+  gauge('cluster_version', 'The active cluster version.', () => member.state.clusterVersion.active);
   gauge('stores', 'Registered stores, tombstones included.', () => member.state.stores.size);
   gauge('keyspaces', 'Keyspaces.', () => member.state.keyspaces.size);
   gauge('shards', 'Shards.', () => member.state.shards.size);

@@ -1,3 +1,4 @@
+import { supportedVersions } from '../src/base/cluster_version.js';
 import { type TimerHandle, sleep } from '../src/base/runtime.js';
 import { toError } from '../src/base/thrown.js';
 import { dataRange } from '../src/engine/keys.js';
@@ -205,6 +206,8 @@ export class Store {
       certificateExpiresAtMs: this.parts.certificateExpiresAtMs?.() ?? 0,
       raftTiming: raftTimingOf(raft ?? {}),
       wallMs: Math.floor(runtime.wallMs()),
+      supportedVersions,
+      clusterVersion: this.parts.clusterVersion.current,
       load: this.kv.load.report(runtime.nowMs(), eventLoopLagP99Us ?? ((): number => 0)),
     };
   }

@@ -11,13 +11,19 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
+import {
+  type ClusterVersion,
+  initialClusterVersion,
+  supportedVersions,
+  versionConflict,
+} from '../src/base/cluster_version.js';
 import { hasCode, messageOf } from '../src/base/thrown.js';
 import { type BindingName, bindingNames } from '../src/engine/rocksdb/load_binding.js';
 
 /**
  * A store's data directory:
  *
- *     identity     JSON: format version, cluster id, store id, directory id, number of starts, RocksDB binding
+ *     identity     JSON: format version, ids, number of starts, RocksDB binding, cluster version
  *     lock         pid of the process that has it open
  *     raftlog/ engine/ staging/
  *
@@ -29,8 +35,14 @@ const directoryFormatVersion = 2;
 /** Version 2 with the harper binding. The number makes releases without that binding refuse the directory. */
 const harperFormatVersion = 3;
 
-function formatVersionOf(binding: BindingName | undefined): number {
-  return binding === 'harper' ? harperFormatVersion : directoryFormatVersion;
+/**
+ * The identity has a cluster version above 1. The number makes releases of version 1 refuse the directory.
+ */
+const raisedFormatVersion = 4;
+
+function formatVersionOf({ engineBinding, clusterVersion }: Partial<StoreIdentity>): number {
+  if (clusterVersion !== undefined && clusterVersion.required > 1) return raisedFormatVersion;
+  return engineBinding === 'harper' ? harperFormatVersion : directoryFormatVersion;
 }
 
 export interface StoreIdentity {
@@ -44,6 +56,8 @@ export interface StoreIdentity {
   readonly incarnation: number;
   /** Absent until the binding is selected, and in directories of releases that had only nxtedition. */
   readonly engineBinding?: BindingName;
+  /** Absent: version 1. */
+  readonly clusterVersion?: ClusterVersion;
 }
 
 /** The directory cannot be used; the message says why and what to do. */
@@ -108,7 +122,11 @@ export class StoreDirectory {
 
   /** Records the binding with which the engine will be created. */
   recordBinding(engineBinding: BindingName): void {
-    this.update({ engineBinding, formatVersion: formatVersionOf(engineBinding) });
+    this.update({ engineBinding, formatVersion: formatVersionOf({ ...this.identity, engineBinding }) });
+  }
+
+  recordClusterVersion(clusterVersion: ClusterVersion): void {
+    this.update({ clusterVersion, formatVersion: formatVersionOf({ ...this.identity, clusterVersion }) });
   }
 
   /** Releases the lock. */
@@ -145,7 +163,9 @@ function readIdentity(path: string): StoreIdentity | null {
       `${join(path, 'identity')} is damaged: restore it, or start with an empty data directory`,
     );
   }
-  const expectedVersion = formatVersionOf(identity.engineBinding);
+  const conflict = versionConflict('this store', supportedVersions, identity.clusterVersion ?? initialClusterVersion);
+  if (conflict !== null) throw new StoreDirectoryError(`cannot open data directory ${path}: ${conflict}`);
+  const expectedVersion = formatVersionOf(identity);
   if (identity.formatVersion !== expectedVersion) {
     throw new StoreDirectoryError(
       `data directory ${path} has format version ${identity.formatVersion}; this program reads version ${expectedVersion}: ` +
@@ -158,10 +178,12 @@ function readIdentity(path: string): StoreIdentity | null {
 function parseIdentity(text: string): StoreIdentity | null {
   try {
     const parsed = JSON.parse(text) as Partial<StoreIdentity>;
-    const { formatVersion, clusterId, storeId, directoryId, incarnation, engineBinding } = parsed;
-    const numbers = [formatVersion, clusterId, storeId, incarnation];
+    const { formatVersion, clusterId, storeId, directoryId, incarnation, engineBinding, clusterVersion } = parsed;
+    const { active, required } = clusterVersion ?? initialClusterVersion;
+    const numbers = [formatVersion, clusterId, storeId, incarnation, active, required];
     if (!numbers.every((n) => Number.isSafeInteger(n)) || typeof directoryId !== 'string') return null;
-    const identity = { formatVersion, clusterId, storeId, directoryId, incarnation } as StoreIdentity;
+    const version = clusterVersion === undefined ? {} : { clusterVersion };
+    const identity = { formatVersion, clusterId, storeId, directoryId, incarnation, ...version } as StoreIdentity;
     if (engineBinding === undefined) return identity;
     return bindingNames.includes(engineBinding) ? { ...identity, engineBinding } : null;
   } catch {

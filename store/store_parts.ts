@@ -3,6 +3,7 @@ import type { MultiRaftConfig } from '../src/multiraft/host_context.js';
 import type { MultiRaftOptionsInput } from '../src/multiraft/options.js';
 import type { RaftLog } from '../src/raftlog/raft_log.js';
 import type { PlacementCalls, PlacementConnector } from './placement/placement_calls.js';
+import type { RecordedVersion } from './placement/recorded_version.js';
 import type { Registration } from './placement/registration.js';
 
 /**
@@ -20,6 +21,7 @@ export interface StoreParts extends Pick<
   readonly connector: PlacementConnector;
   readonly members: PlacementCalls;
   readonly registration: Pick<Registration, 'address' | 'recorded'>;
+  readonly clusterVersion: RecordedVersion;
   /** Rows that the engine lost to damage while the store was off: their replicas are given up. null: none. */
   readonly lostRows?: LostRows | null;
   readonly dataDirectory: string;

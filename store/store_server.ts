@@ -1,9 +1,9 @@
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import type { Admission, Credentials } from '../src/access/doorkeeper.js';
+import { initialClusterVersion } from '../src/base/cluster_version.js';
 import { ConfigError } from '../src/base/config_schema.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
 import type { Engine } from '../src/engine/engine.js';
-import type { RegisterStoreRequest } from '../src/gen/skerry/v1/placement.js';
 import { raftTimingOf } from '../src/multiraft/options.js';
 import { NodeDisk } from '../src/raftlog/node_disk.js';
 import { openRaftLog, type RaftLog } from '../src/raftlog/raft_log.js';
@@ -25,7 +25,8 @@ import { storeMetrics } from './store_metrics.js';
 import { DenoKvServer } from '../src/deno_kv/index.js';
 import { RedisServer } from '../src/redis/index.js';
 import { PlacementCalls, RpcPlacementConnector } from './placement/placement_calls.js';
-import { Registration } from './placement/registration.js';
+import { RecordedVersion } from './placement/recorded_version.js';
+import { Registration, type StoreDescription } from './placement/registration.js';
 import { withPort } from '../src/transport/port/host_port.js';
 import { Store } from './store.js';
 import { type StoreConfig, storeConfigProblems } from './store_config.js';
@@ -127,11 +128,12 @@ export class StoreServer {
     this.port = await port.listen(config.address);
     this.address = withPort(config.advertiseAddress ?? config.address, port.port);
     if (directory.identity.storeId === 0) {
-      const ids = await this.registration.waitForIds();
+      const { clusterVersion, ...ids } = await this.registration.waitForIds();
+      directory.recordClusterVersion(clusterVersion);
       directory.update(ids);
       logger.info(ids, 'registered with the cluster');
     }
-    const { clusterId, storeId, incarnation } = directory.identity;
+    const { clusterId, storeId, incarnation, clusterVersion = initialClusterVersion } = directory.identity;
     const disk = new NodeDisk();
     await disk.makeDirectory(directory.stagingPath);
     this.engine = await openEngine({ ...config.engine, binding, path: directory.enginePath, onFatal: fatal }, logger);
@@ -154,6 +156,7 @@ export class StoreServer {
       connector: this.connector,
       members: this.members,
       registration: this.registration,
+      clusterVersion: new RecordedVersion(clusterVersion, (version) => directory.recordClusterVersion(version)),
       dataDirectory: directory.path,
       stagingDirectory: directory.stagingPath,
       reportIntervalMs: config.reportIntervalMs,
@@ -207,7 +210,7 @@ export class StoreServer {
     }
   }
 
-  private asRegistered(): RegisterStoreRequest {
+  private asRegistered(): StoreDescription {
     const { config } = this.options;
     const labels = Object.entries(config.labels).map(([key, value]) => ({ key, value }));
     const { clusterId = 0, storeId = 0, directoryId = '' } = this.directory?.identity ?? {};

@@ -1,5 +1,8 @@
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
-import { callOnce } from '../members/member_lines.js';
+import { type ClusterVersion, supportedVersions, versionConflict } from '../../src/base/cluster_version.js';
+import { probeUnreportedVersion } from '../../src/rpc/version_probe.js';
+import { MemberDirectoryError } from './member_directory.js';
+import { answerTo, callOnce } from '../members/member_lines.js';
 import type { Dial } from '../../src/rpc/channel.js';
 import { type Runtime, sleep } from '../../src/base/runtime.js';
 import { joinAttemptMs, joinAttemptsMax, joinPauseMs } from '../limits.js';
@@ -18,6 +21,7 @@ export interface ClusterToJoin {
  * Asks the members at these addresses which cluster they belong to. Repeats this until one of them knows a
  * member at the asker's address, since they may be about to hear of it. null: none of them answered, or none
  * knows a cluster yet.
+ * @throws MemberDirectoryError if this binary does not support the version of the cluster.
  */
 export async function findCluster(
   dial: Dial,
@@ -38,6 +42,10 @@ async function askAll(dial: Dial, addresses: readonly string[], ownAddress: stri
     const info = await callOnce(dial(address), PlacementService.getClusterInfo, {}, joinAttemptMs);
     const list = info?.memberList;
     if (info === null || list === undefined || info.clusterId === 0) continue;
+    const version = info.clusterVersion ?? (await probe(dial, address));
+    if (version === null) continue;
+    const conflict = versionConflict('this placement member', supportedVersions, version);
+    if (conflict !== null) throw new MemberDirectoryError(conflict);
     const { members } = list;
     const memberId = members.find((m) => m.address === ownAddress)?.memberId ?? 0;
     known = { clusterId: info.clusterId, transportId: list.transportId, members, memberId };
@@ -45,4 +53,10 @@ async function askAll(dial: Dial, addresses: readonly string[], ownAddress: stri
     if (memberId !== 0) return known;
   }
   return known;
+}
+
+/** Returns null if the member does not respond. */
+function probe(dial: Dial, address: string): Promise<ClusterVersion | null> {
+  const channel = dial(address);
+  return answerTo(probeUnreportedVersion(channel, joinAttemptMs)).finally(() => channel.close());
 }

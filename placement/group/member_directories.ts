@@ -1,3 +1,4 @@
+import { supportedVersions } from '../../src/base/cluster_version.js';
 import { failedPrecondition, type TypedError } from '../../src/base/wire_errors.js';
 import type { MembersMeetRequest, MembersMeetResponse } from '../../src/gen/skerry/v1/members.js';
 import { answerTo } from '../members/member_lines.js';
@@ -124,7 +125,7 @@ async function introduceTo(
   { memberId, transportId, directories, lastIndex, ask, stranger }: Introduction,
   otherId: number,
 ): Promise<MembersMeetResponse | 'stranger' | null> {
-  const request = { transportId, memberId, directoryId: directories.directoryId, lastIndex };
+  const request = { transportId, memberId, directoryId: directories.directoryId, lastIndex, supportedVersions };
   const answer = await answerTo(ask(otherId, request));
   if (answer === null) return null;
   if (answer.error?.detail?.$case === 'failedPrecondition') throw new MemberDirectoryError(answer.error.message);

@@ -16,6 +16,7 @@ import type { MemberDirectories } from './member_directories.js';
 import { LeaderMirror } from '../view/leader_mirror.js';
 import { LeaderTable } from '../view/leader_table.js';
 import { LeaderWork, type LeaderWorkSettings } from '../leader/leader_work.js';
+import { VersionUpgrade } from '../leader/version_upgrade.js';
 import { leadRetryMs } from '../limits.js';
 import type { MemberChange } from '../members/member_changes.js';
 import { MemberNotices } from '../members/member_notices.js';
@@ -94,6 +95,7 @@ export class PlacementMember {
   private readonly mirror: LeaderMirror;
   private work: LeaderWork | null = null;
   private membership: Membership | null = null;
+  private upgrade: VersionUpgrade | null = null;
   /** Also before start(): a member that still waits to take part may be removed, or others may be. */
   private readonly removalWatch: RemovalWatch;
   private notices: MemberNotices | null = null;
@@ -319,6 +321,11 @@ export class PlacementMember {
     return this.membership?.change ?? null;
   }
 
+  /** The servers that keep the cluster version from rising. Only the leader knows them. */
+  get versionBlockers(): readonly string[] {
+    return this.upgrade?.blockers ?? [];
+  }
+
   private withOwnAddress(members: readonly MemberAddress[]): readonly MemberAddress[] {
     const { memberId } = this.options;
     const { ownAddress: address } = this;
@@ -391,6 +398,9 @@ export class PlacementMember {
     if (changes.members.size > 0) this.followMembers();
     if (changes.access) this.feed.accessChanged();
     this.work?.stateChanged(changes);
+    // A new cluster reaches the latest version before its first keyspace exists, without waiting for the
+    // timer.
+    if (changes.clusterVersion || changes.members.size > 0) this.options.runtime.nextTurn(() => this.upgrade?.check());
     this.waiters.poke();
   }
 
@@ -455,6 +465,12 @@ export class PlacementMember {
       ownId: memberId,
       poke: () => this.waiters.poke(),
     });
+    this.upgrade = new VersionUpgrade({
+      ...this.options,
+      view: this.work.view,
+      proposer: this.proposer,
+      memberIds: () => this.members().map((member) => member.memberId),
+    });
     this.waiters.poke();
     // Collected before a request can begin a keyspace under this leader.
     const unfinished = [...this.state.keyspaces.all()].filter((k) => k.phase === 'planning').map((k) => k.keyspaceId);
@@ -495,6 +511,8 @@ export class PlacementMember {
     this.work = null;
     this.membership?.close();
     this.membership = null;
+    this.upgrade?.close();
+    this.upgrade = null;
     this.options.logger.info({ term: this.group.term() }, 'no longer leading the placement group');
     work.close(this.leaderAddress());
     this.feed.endMirrors();

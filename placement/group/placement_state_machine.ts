@@ -1,4 +1,5 @@
 import { assert, must } from '../../src/base/assert.js';
+import { supportedVersions, versionConflict } from '../../src/base/cluster_version.js';
 import type { Engine, EngineView } from '../../src/engine/engine.js';
 import { keyAfter, valueIn } from '../../src/engine/scan_options.js';
 import type { ApplyContext, StagedSnapshot, StateMachine, StateSnapshot } from '../../src/multiraft/host.js';
@@ -6,6 +7,7 @@ import type { Command } from '../../src/wire/entry_codec.js';
 import type { ConfChange } from '../../src/raft/confchange/conf_change.js';
 import type { ConfState, SnapshotMeta } from '../../src/raft/message.js';
 import { snapshotChunkBytesMax, snapshotChunkRowsMax } from '../limits.js';
+import { MemberDirectoryError } from './member_directory.js';
 import { decodeSnapshotRows, encodeSnapshotRows, type SnapshotRow } from './placement_snapshot.js';
 import { ClusterState } from '../state/cluster_state.js';
 import { decodeCommand } from '../state/command_codec.js';
@@ -15,8 +17,12 @@ import type { StateChanges } from '../state/state_changes.js';
 
 /** Administrative commands are the only kind in the placement group. */
 export const placementCommandKind = 2;
-const rowFormatVersion = 1;
+const snapshotFormatVersion = 1;
 
+/**
+ * The applied position as it is stored. `format` is the required cluster version, which makes every older
+ * binary refuse the rows: that of version 1 opens format 1 only.
+ */
 interface AppliedRecord extends SnapshotMeta {
   readonly format: number;
 }
@@ -31,10 +37,10 @@ export class PlacementStateMachine implements StateMachine {
   /** Called when the group's leader, or this member's part in it, has changed. */
   onLeader: () => void = () => undefined;
   private current: ClusterState;
-  private appliedRecord: AppliedRecord | null;
+  private appliedRecord: SnapshotMeta | null;
   private readonly engine: Engine;
 
-  private constructor(engine: Engine, state: ClusterState, applied: AppliedRecord | null) {
+  private constructor(engine: Engine, state: ClusterState, applied: SnapshotMeta | null) {
     this.engine = engine;
     this.current = state;
     this.appliedRecord = applied;
@@ -43,7 +49,7 @@ export class PlacementStateMachine implements StateMachine {
   /** Reads all rows. */
   static async load(engine: Engine): Promise<PlacementStateMachine> {
     const state = new ClusterState();
-    let applied: AppliedRecord | null = null;
+    let applied: SnapshotMeta | null = null;
     for await (const rows of pagesOf(engine)) {
       for (const { key, value } of rows) {
         if (isAppliedKey(key)) applied = parseApplied(value);
@@ -66,7 +72,7 @@ export class PlacementStateMachine implements StateMachine {
   /** Sets the position and membership with which a new member begins, before its first batch. */
   begin(index: number, term: number, confState: ConfState): void {
     assert(this.appliedRecord === null, 'a member begins once');
-    this.appliedRecord = { format: rowFormatVersion, index, term, confState };
+    this.appliedRecord = { index, term, confState };
   }
 
   keysToRead(): null {
@@ -88,7 +94,7 @@ export class PlacementStateMachine implements StateMachine {
   }
 
   applyConfChange(index: number, term: number, _change: ConfChange | null, confState: ConfState): undefined {
-    this.appliedRecord = { format: rowFormatVersion, index, term, confState };
+    this.appliedRecord = { index, term, confState };
   }
 
   finishBatch(ctx: ApplyContext): void {
@@ -97,7 +103,7 @@ export class PlacementStateMachine implements StateMachine {
       if (row.value === null) ctx.batch.delete(row.key);
       else ctx.batch.put(row.key, row.value);
     }
-    ctx.batch.put(appliedKey, encodeApplied(must(this.appliedRecord, 'an applied position')));
+    ctx.batch.put(appliedKey, encodeApplied(must(this.appliedRecord, 'an applied position'), this.current));
     ctx.after(() => this.onChange(changes));
   }
 
@@ -107,7 +113,7 @@ export class PlacementStateMachine implements StateMachine {
   }
 
   get snapshotFormatVersion(): number {
-    return rowFormatVersion;
+    return snapshotFormatVersion;
   }
 
   async openSnapshot(): Promise<StateSnapshot> {
@@ -119,7 +125,6 @@ export class PlacementStateMachine implements StateMachine {
   /** One atomic batch: a crash leaves the old state or the new one. The state fits in memory anyway. */
   async installSnapshot(meta: SnapshotMeta, _descriptor: Buffer, staged: StagedSnapshot): Promise<void> {
     const state = new ClusterState();
-    const applied: AppliedRecord = { format: rowFormatVersion, ...meta };
     const batch = this.engine.newBatch();
     const range = rowRange();
     batch.deleteRange(range.start, range.end);
@@ -129,11 +134,11 @@ export class PlacementStateMachine implements StateMachine {
         batch.put(row.key, row.value);
       }
     }
-    batch.put(appliedKey, encodeApplied(applied));
+    batch.put(appliedKey, encodeApplied(meta, state));
     await this.engine.write(batch);
     await this.engine.sync();
     this.current = state;
-    this.appliedRecord = applied;
+    this.appliedRecord = meta;
     this.onChange(null);
   }
 
@@ -155,20 +160,23 @@ async function* pagesOf(source: Pick<Engine, 'scan'>): AsyncGenerator<SnapshotRo
   }
 }
 
-function encodeApplied(applied: AppliedRecord): Buffer {
+function encodeApplied({ index, term, confState }: SnapshotMeta, state: ClusterState): Buffer {
+  const applied: AppliedRecord = { format: state.clusterVersion.required, index, term, confState };
   return Buffer.from(JSON.stringify(applied), 'utf8');
 }
 
-function parseApplied(value: Buffer): AppliedRecord {
-  const applied = JSON.parse(value.toString('utf8')) as AppliedRecord;
-  assert(applied.format === rowFormatVersion, () => `rows of format ${applied.format}; is this member too old?`);
+/** @throws MemberDirectoryError if this binary does not support the cluster version of the rows. */
+function parseApplied(value: Buffer): SnapshotMeta {
+  const { format, ...applied } = JSON.parse(value.toString('utf8')) as AppliedRecord;
+  const conflict = versionConflict('this placement member', supportedVersions, { active: format, required: format });
+  if (conflict !== null) throw new MemberDirectoryError(conflict);
   return applied;
 }
 
 /** All rows except the applied position, which is in the snapshot's meta. */
 class RowSnapshot implements StateSnapshot {
   readonly descriptor = Buffer.alloc(0);
-  readonly formatVersion = rowFormatVersion;
+  readonly formatVersion = snapshotFormatVersion;
   readonly meta: SnapshotMeta;
   private readonly view: EngineView;
   private readonly pages: AsyncGenerator<SnapshotRow[], null>;

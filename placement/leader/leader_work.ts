@@ -248,6 +248,7 @@ export class LeaderWork {
       }
     }
     if (changes.access) this.sessions.accessChanged();
+    if (changes.clusterVersion) this.sessions.versionChanged();
     for (const shardId of changes.targets) this.planner.shardChanged(shardId);
     for (const keyspaceId of changes.keyspaces) {
       const keyspace = state.keyspaces.get(keyspaceId);

@@ -1,7 +1,7 @@
 import type { Runtime } from '../../src/base/runtime.js';
 import { placementUnavailable, type TypedError } from '../../src/base/wire_errors.js';
 import type { MemberList } from '../../src/gen/skerry/v1/members.js';
-import type { StoreCommand, StoreSessionResponse } from '../../src/gen/skerry/v1/placement.js';
+import { type StoreCommand, StoreSessionResponse } from '../../src/gen/skerry/v1/placement.js';
 import { commandsPerFrameMax, sessionBacklogMax } from '../limits.js';
 import { storeToWire } from '../services/convert.js';
 import type { ClusterState } from '../state/cluster_state.js';
@@ -29,6 +29,8 @@ interface SessionState extends StoreSession {
   membersDue: boolean;
   /** True until the store has the present rules of access. */
   accessDue: boolean;
+  /** True until the store has been sent the current cluster version. */
+  versionDue: boolean;
   blocked: boolean;
 }
 
@@ -79,6 +81,7 @@ export class StoreSessions {
       dirtyStores: new Set(Array.from({ length: this.state().metaRecord.nextStoreId - 1 }, (_, i) => i + 1)),
       membersDue: true,
       accessDue: true,
+      versionDue: true,
       blocked: false,
       drained: () => {
         session.blocked = false;
@@ -121,6 +124,11 @@ export class StoreSessions {
     this.flushSoon();
   }
 
+  versionChanged(): void {
+    for (const session of this.byStore.values()) session.versionDue = true;
+    this.flushSoon();
+  }
+
   /** Sends every store to the new leader, if it is known. */
   endAll(leaderAddress: string): void {
     for (const session of [...this.byStore.values()]) {
@@ -141,7 +149,11 @@ export class StoreSessions {
 
   private pump(session: SessionState): void {
     const hasNews = (): boolean =>
-      session.queue.length > 0 || session.dirtyStores.size > 0 || session.membersDue || session.accessDue;
+      session.queue.length > 0 ||
+      session.dirtyStores.size > 0 ||
+      session.membersDue ||
+      session.accessDue ||
+      session.versionDue;
     while (!session.blocked && hasNews()) {
       session.blocked = !session.sink.write(this.frame(session));
     }
@@ -157,12 +169,14 @@ export class StoreSessions {
     session.membersDue = false;
     const access = session.accessDue ? state.access.rules : undefined;
     session.accessDue = false;
+    const clusterVersion = session.versionDue ? state.clusterVersion : undefined;
+    session.versionDue = false;
     let count = 0;
     for (let weight = 0; count < session.queue.length && weight < commandsPerFrameMax; count++) {
       weight += weightOf(session.queue[count]);
     }
     const commands = session.queue.splice(0, count);
-    return { error: undefined, commands, stores, leaderAddress: '', memberList, access };
+    return { error: undefined, commands, stores, leaderAddress: '', memberList, access, clusterVersion };
   }
 }
 
@@ -174,7 +188,7 @@ export function redirect(leaderAddress: string): StoreSessionResponse {
 
 /** The last frame of a session. */
 export function refused(error: TypedError | undefined): StoreSessionResponse {
-  return { error, commands: [], stores: [], leaderAddress: '', memberList: undefined, access: undefined };
+  return { ...StoreSessionResponse.create(), error };
 }
 
 /** The state forgets removed stores. The others must end their connections to them. */

@@ -45,6 +45,9 @@ export function clusterStatus(
     cures: findings.map(({ cure }) => cure),
     insecure: member.options.insecure ?? false,
     storesUnheard: work !== null && !work.view.isSettled(),
+    clusterVersion: state.clusterVersion,
+    versionHeld: state.isVersionHeld,
+    versionBlockers: [...member.versionBlockers],
   };
 }
 

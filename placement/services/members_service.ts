@@ -1,10 +1,11 @@
+import { version1Only, versionConflict } from '../../src/base/cluster_version.js';
 import { MemberRole, type MembersServer, MembersService, type MemberStatus } from '../../src/gen/skerry/v1/members.js';
 import { isWildcard, parseHostPort, wildcardProblem } from '../../src/transport/port/host_port.js';
 import { answerIntroduction } from '../group/member_directories.js';
 import { addressBytesMax } from '../limits.js';
 import { lagOf } from '../members/member_changes.js';
 import type { PlacementMember } from '../group/placement_member.js';
-import { refuseArgument, TypedFailure } from '../typed_failure.js';
+import { refuseArgument, refuseState, TypedFailure } from '../typed_failure.js';
 import { atLeader, clusterFault, type LeaderContext, local, notInTime, serve } from './unary.js';
 
 /** Requests about the members of the placement group. The leader's Membership carries them out. */
@@ -35,6 +36,15 @@ export function membersService(member: PlacementMember): MembersServer {
       return Promise.resolve({});
     }),
     meet: local(member, methods.meet, (request) => {
+      if (request.transportId === member.options.transportId) {
+        const supported = request.supportedVersions ?? version1Only;
+        const conflict = versionConflict(
+          `placement member ${request.memberId}`,
+          supported,
+          member.state.clusterVersion,
+        );
+        if (conflict !== null) refuseState('VERSION_UNSUPPORTED', conflict);
+      }
       const { progress, commit } = member.groupStatus();
       const match = progress.find((p) => p.replicaId === request.memberId)?.match ?? 0;
       // Only committed entries count: others may have been removed from its log for good reasons.

@@ -1,5 +1,12 @@
 import type { ServerDuplexStream, ServerWritableStream } from '@grpc/grpc-js';
 import { sessionIdFor } from '../../src/access/session_owner.js';
+import {
+  supportedVersions,
+  version0Only,
+  version1Only,
+  versionConflict,
+  type VersionRange,
+} from '../../src/base/cluster_version.js';
 import { type RaftTiming, timingConflict } from '../../src/base/raft_timing.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
 import {
@@ -62,18 +69,20 @@ export function placementService(member: PlacementMember): PlacementServer {
       leaderId: member.leaderId(),
       memberId: member.options.memberId,
       memberList: member.memberList(),
+      supportedVersions,
+      clusterVersion: member.state.clusterVersion,
     })),
     // The leader bootstraps the cluster by itself. This call waits until it has.
     bootstrap: atLeader(member, methods.bootstrap, async (_request, ctx) => {
       await member.waiters.wait(() => member.state.clusterId !== 0, ctx.remainingMs());
       if (member.state.clusterId === 0) throw new TypedFailure(placementUnavailable(member.leaderAddress()));
-      return { clusterId: member.state.clusterId };
+      return { clusterId: member.state.clusterId, clusterVersion: member.state.clusterVersion };
     }),
     registerStore: atLeader(member, methods.registerStore, async (request, { work }) => {
       checkRegistration(request);
       checkOwner(request, work);
       const { storeId, address, labels, version, engine, directoryId, raftTiming } = request;
-      const fault = timingFault(member, work, storeId, raftTiming);
+      const fault = versionFault(member, storeId, request) ?? timingFault(member, work, storeId, raftTiming);
       if (fault !== null) throw new TypedFailure(fault);
       const id = await member.proposer.propose({
         kind: 'registerStore',
@@ -83,6 +92,7 @@ export function placementService(member: PlacementMember): PlacementServer {
         version,
         engine,
         directoryId,
+        supportedVersions: versionsOfStore(request),
       });
       return { storeId: id, clusterId: member.state.clusterId };
     }),
@@ -270,6 +280,7 @@ function storeSession(
         refusalOf(member, PlacementService.storeSession.path, frame, callerOf(member, call)) ??
         clusterFault(member.state.clusterId, frame.clusterId) ??
         storeFault(member, frame.storeId) ??
+        (frame.store === undefined ? null : versionFault(member, frame.storeId, frame.store)) ??
         timingFault(member, work, frame.storeId, frame.store?.raftTiming);
       if (fault !== null) {
         end(refused(fault));
@@ -308,6 +319,20 @@ function timingFault(
     if (conflict !== null) return failedPrecondition('RAFT_TIMING_DIFFERS', conflict, [otherId]);
   }
   return null;
+}
+
+/** The part of a registration or report that shows the version of a store. */
+type VersionEvidence = Pick<RegisterStoreRequest, 'supportedVersions' | 'raftTiming'>;
+
+/** Stores of versions 0 and 1 report no range. Only those of version 1 report their Raft timing. */
+function versionsOfStore(store: VersionEvidence): VersionRange {
+  return store.supportedVersions ?? (store.raftTiming === undefined ? version0Only : version1Only);
+}
+
+function versionFault({ state }: PlacementMember, storeId: number, store: VersionEvidence): TypedError | null {
+  const name = storeId === 0 ? 'this store' : `store ${storeId}`;
+  const conflict = versionConflict(name, versionsOfStore(store), state.clusterVersion);
+  return conflict === null ? null : failedPrecondition('VERSION_UNSUPPORTED', conflict);
 }
 
 function storeFault({ state }: PlacementMember, storeId: number): TypedError | null {

@@ -1,4 +1,10 @@
 import { assert, must } from '../../src/base/assert.js';
+import {
+  type ClusterVersion,
+  initialClusterVersion,
+  versionConflict,
+  versionHoldKey,
+} from '../../src/base/cluster_version.js';
 import { membersMax, reportedIdMax, scrubFindingsMax } from '../limits.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
 import { alreadyExists, serverIsBusy } from '../../src/base/wire_errors.js';
@@ -52,6 +58,14 @@ export class ClusterState {
     return this.meta.clusterId;
   }
 
+  get clusterVersion(): ClusterVersion {
+    return this.meta.clusterVersion;
+  }
+
+  get isVersionHeld(): boolean {
+    return this.metadata.get(versionHoldKey) !== undefined;
+  }
+
   get metaRecord(): MetaRecord {
     return this.meta;
   }
@@ -92,6 +106,8 @@ export class ClusterState {
   private readonly commands: { readonly [K in CommandKind]: (command: StateCommand<K>) => number } = {
     bootstrap: (command) => this.bootstrap(command),
     registerStore: (command) => this.registerStore(command),
+    requireVersion: (command) => this.requireVersion(command),
+    activateVersion: (command) => this.activateVersion(command),
     setStoreState: ({ storeId, state }) => this.setStoreState(storeId, state),
     removeStore: ({ storeId }) => this.removeStore(storeId),
     createKeyspace: (command) => this.createKeyspace(command),
@@ -116,7 +132,10 @@ export class ClusterState {
   };
 
   private carryOut<K extends CommandKind>(command: StateCommand<K>): number {
-    return must(this.commands[command.kind], `a known command, not ${command.kind}`)(command);
+    return must(
+      this.commands[command.kind],
+      `a known placement command, not ${command.kind}: upgrade this member`,
+    )(command);
   }
 
   private bootstrap(command: StateCommand<'bootstrap'>): number {
@@ -126,6 +145,10 @@ export class ClusterState {
 
   private registerStore(command: StateCommand<'registerStore'>): number {
     if (this.wasRemoved(command.storeId)) throw new TypedFailure(storeRemoved(command.storeId));
+    // The leader checked this before proposing, but the version may have been raised since.
+    const { supportedVersions } = command;
+    const conflict = supportedVersions && versionConflict('this store', supportedVersions, this.clusterVersion);
+    if (typeof conflict === 'string') refuseState('VERSION_UNSUPPORTED', conflict);
     const before = this.stores.registrant(command.storeId, command.directoryId);
     const other = this.stores.atAddress(command.address);
     if (other !== undefined && other.storeId !== before?.storeId) {
@@ -145,6 +168,27 @@ export class ClusterState {
       directoryId: command.directoryId,
     });
     return storeId;
+  }
+
+  private requireVersion({ version, nextStoreId, membersVersion }: StateCommand<'requireVersion'>): number {
+    const sameServers = nextStoreId === this.meta.nextStoreId && membersVersion === this.meta.membersVersion;
+    if (sameServers && !this.isVersionHeld && version > this.clusterVersion.required) {
+      this.setClusterVersion({ ...this.clusterVersion, required: version });
+    }
+    return this.clusterVersion.required;
+  }
+
+  private activateVersion({ version, nextStoreId }: StateCommand<'activateVersion'>): number {
+    const { active, required } = this.clusterVersion;
+    if (nextStoreId === this.meta.nextStoreId && version > active && version === required) {
+      this.setClusterVersion({ active: version, required });
+    }
+    return this.clusterVersion.active;
+  }
+
+  private setClusterVersion(clusterVersion: ClusterVersion): void {
+    this.setMeta({ clusterVersion });
+    this.changes.clusterVersion = true;
   }
 
   private setStoreState(storeId: number, state: StoredStoreState): number {
@@ -436,6 +480,7 @@ const firstMeta: MetaRecord = {
   membersVersion: 0,
   formerMembers: [],
   hadDefaultKeyspace: false,
+  clusterVersion: initialClusterVersion,
 };
 /** Operators end within minutes. */
 const operatorsBusyRetryMs = 10_000;

@@ -1,3 +1,4 @@
+import type { VersionRange } from '../../src/base/cluster_version.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
 import type { AccessChange } from '../../src/gen/skerry/v1/access.js';
 import type { Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js';
@@ -19,7 +20,24 @@ export type PlacementCommand =
       readonly version: string;
       readonly engine: string;
       readonly directoryId: string;
+      /** Absent in commands that a placement leader of version 1 proposed. */
+      readonly supportedVersions?: VersionRange;
     }
+  /**
+   * Rejects servers that do not support `version` from now on, unless the version is held or the set of
+   * servers is no longer the one that the leader checked. Result: the required version.
+   */
+  | {
+      readonly kind: 'requireVersion';
+      readonly version: number;
+      readonly nextStoreId: number;
+      readonly membersVersion: number;
+    }
+  /**
+   * Activates the required version, unless a store has registered since the check. Result: the active
+   * version.
+   */
+  | { readonly kind: 'activateVersion'; readonly version: number; readonly nextStoreId: number }
   /** Result: the store id. */
   | { readonly kind: 'setStoreState'; readonly storeId: number; readonly state: StoredStoreState }
   /** Removes a store without replicas. Its id is never used again. Result: the store id. */

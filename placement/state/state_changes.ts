@@ -3,6 +3,7 @@ export class StateChanges {
   meta = false;
   /** Who may do what. */
   access = false;
+  clusterVersion = false;
   readonly stores = new Set<number>();
   readonly keyspaces = new Set<number>();
   readonly shards = new Set<number>();

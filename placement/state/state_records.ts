@@ -1,3 +1,4 @@
+import type { ClusterVersion } from '../../src/base/cluster_version.js';
 import type { Epoch, Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
 
@@ -96,6 +97,7 @@ export interface MetaRecord {
   readonly formerMembers: readonly FormerMember[];
   /** True when the keyspace `default` exists or existed. */
   readonly hadDefaultKeyspace: boolean;
+  readonly clusterVersion: ClusterVersion;
 }
 
 /** The keyspace of clients that name none. */

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { backupReportPrefix } from '../base/backup_report.js';
+import { versionHoldKey } from '../base/cluster_version.js';
 import { forEachBounded } from '../client/bounded.js';
 import { type AdminClient, type MetaClient, SkerryError } from '../client/index.js';
 import { AccessRules, type Grant } from '../gen/skerry/v1/access.js';
@@ -57,11 +58,12 @@ export async function restoreAccess(
 /** Entries that are written at a time. */
 const writesAtOnce = 16;
 
-/** The metadata table as one chunk, whose rows are the values; without what backups leave there. */
+/** The metadata table as one chunk, whose rows are the values; without the keys about this cluster itself. */
 export async function saveMetadata(meta: Pick<MetaClient, 'list'>) {
   const entries: SavedEntry[] = [];
   for await (const { key, value } of meta.list()) {
-    if (!key.startsWith(backupReportPrefix)) entries.push({ key: Buffer.from(key), row: value });
+    if (!key.startsWith(backupReportPrefix) && key !== versionHoldKey)
+      entries.push({ key: Buffer.from(key), row: value });
   }
   const content = packEntries(entries);
   const sha256 = createHash('sha256').update(content).digest('hex');

@@ -15,6 +15,7 @@ import {
 } from '../../src/gen/skerry/v1/placement.js';
 import type { Dial, RpcChannel, RpcStream, StreamHandlers } from '../../src/rpc/channel.js';
 import { MemberRotation } from '../../src/rpc/member_rotation.js';
+import { probeUnreportedVersion } from '../../src/rpc/version_probe.js';
 import { placementDelays } from '../limits.js';
 
 const limits = { timeoutMs: placementCallTimeoutMs };
@@ -96,8 +97,12 @@ export class RpcPlacementConnector {
     this.dial = dial;
   }
 
-  bootstrap(address: string): Promise<BootstrapResponse> {
-    return this.channel(address).unary(PlacementService.bootstrap, {}, limits);
+  /** A successful response always has a cluster version, even if the member is too old to report one. */
+  async bootstrap(address: string): Promise<BootstrapResponse> {
+    const channel = this.channel(address);
+    const response = await channel.unary(PlacementService.bootstrap, {}, limits);
+    if (response.error !== undefined || response.clusterVersion !== undefined) return response;
+    return { ...response, clusterVersion: await probeUnreportedVersion(channel, placementCallTimeoutMs) };
   }
 
   registerStore(address: string, request: RegisterStoreRequest): Promise<RegisterStoreResponse> {

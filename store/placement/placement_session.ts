@@ -19,7 +19,7 @@ import type { ShardReports } from './shard_reports.js';
 
 interface PlacementSessionOptions extends Pick<
   StoreParts,
-  'clusterId' | 'storeId' | 'runtime' | 'logger' | 'members' | 'connector' | 'reportIntervalMs'
+  'clusterId' | 'storeId' | 'runtime' | 'logger' | 'members' | 'connector' | 'reportIntervalMs' | 'clusterVersion'
 > {
   readonly reports: ShardReports;
   readonly executor: Pick<CommandExecutor, 'execute'>;
@@ -63,7 +63,7 @@ export class PlacementSession {
     this.timers = [
       runtime.every(reportIntervalMs, () => {
         reports.lookAtProgress();
-        this.send({ store: this.options.storeReport() });
+        this.reportNow();
         this.scheduleFlush();
       }),
       runtime.every(catchingUpLookMs, () => {
@@ -72,6 +72,11 @@ export class PlacementSession {
       }),
     ];
     this.connect();
+  }
+
+  /** Sends the store's report without waiting for the next interval. */
+  reportNow(): void {
+    this.send({ store: this.options.storeReport() });
   }
 
   /** Something about a shard has changed. */
@@ -142,6 +147,13 @@ export class PlacementSession {
     }
     this.connected = true;
     members.succeeded();
+    try {
+      const { clusterVersion } = response;
+      if (clusterVersion !== undefined && this.options.clusterVersion.update(clusterVersion)) this.reportNow();
+    } catch (error) {
+      fatal(error);
+      return;
+    }
     if (response.memberList !== undefined) this.reportOnceKept(addresses.updateMembers(response.memberList));
     if (response.access !== undefined) this.reportOnceKept(access.update(response.access));
     if (response.stores.length > 0) addresses.updateStores(response.stores).catch(fatal);
@@ -151,7 +163,7 @@ export class PlacementSession {
   /** Whoever made the change waits until this store reports that it knows it. */
   private reportOnceKept(change: Promise<boolean>): void {
     change.then((isNew) => {
-      if (isNew) this.send({ store: this.options.storeReport() });
+      if (isNew) this.reportNow();
     }, this.options.fatal);
   }
 

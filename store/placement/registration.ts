@@ -1,7 +1,13 @@
+import {
+  type ClusterVersion,
+  initialClusterVersion,
+  supportedVersions,
+  versionConflict,
+} from '../../src/base/cluster_version.js';
 import type { Logger } from '../../src/base/logger.js';
 import { type Runtime, sleep, type TimerHandle } from '../../src/base/runtime.js';
 import { messageOf } from '../../src/base/thrown.js';
-import type { TypedError } from '../../src/base/wire_errors.js';
+import { failedPrecondition, type TypedError } from '../../src/base/wire_errors.js';
 import type { RegisterStoreRequest, RegisterStoreResponse } from '../../src/gen/skerry/v1/placement.js';
 import { addressTakenRetryMs } from '../limits.js';
 import type { PlacementCalls, PlacementConnector } from './placement_calls.js';
@@ -25,13 +31,16 @@ export class PlacementRefusal extends Error {
   }
 }
 
+/** What a store says about itself when it registers. */
+export type StoreDescription = Omit<RegisterStoreRequest, 'supportedVersions'>;
+
 interface RegistrationOptions {
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly members: PlacementCalls;
   readonly connector: Pick<PlacementConnector, 'bootstrap' | 'registerStore'>;
   /** This store's present data. clusterId and storeId are 0 when it is new. */
-  readonly store: () => RegisterStoreRequest;
+  readonly store: () => StoreDescription;
   /** Called when placement refuses a store that it knew: it was removed, or the directory is another's. */
   readonly refused: (refusal: PlacementRefusal) => void;
 }
@@ -59,11 +68,16 @@ export class Registration {
   }
 
   /** Asks for the ids of a new store, however long placement takes. @throws PlacementRefusal */
-  async waitForIds(): Promise<Pick<RegisterStoreResponse, 'clusterId' | 'storeId'>> {
+  async waitForIds(): Promise<{ clusterId: number; storeId: number; clusterVersion: ClusterVersion }> {
     const { connector } = this.options;
-    const { clusterId } = await this.ask((member) => connector.bootstrap(member));
+    const { clusterId, clusterVersion = initialClusterVersion } = await this.ask((member) =>
+      connector.bootstrap(member),
+    );
+    // Placement checks this as well, unless it is too old to know about versions.
+    const conflict = versionConflict('this store', supportedVersions, clusterVersion);
+    if (conflict !== null) throw new PlacementRefusal(failedPrecondition('VERSION_UNSUPPORTED', conflict));
     const { storeId } = await this.register({ clusterId });
-    return { clusterId, storeId };
+    return { clusterId, storeId, clusterVersion };
   }
 
   /** Reports this store's address to placement, unless a report is under way. */
@@ -105,7 +119,7 @@ export class Registration {
 
   private register(change: Partial<RegisterStoreRequest>): Promise<RegisterStoreResponse> {
     const { connector, store } = this.options;
-    return this.ask((member) => connector.registerStore(member, { ...store(), ...change }));
+    return this.ask((member) => connector.registerStore(member, { ...store(), ...change, supportedVersions }));
   }
 
   /** Asks one member after another until one answers. @throws PlacementRefusal */

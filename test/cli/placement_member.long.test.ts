@@ -9,6 +9,7 @@ import { dialGrpc } from '../../src/rpc/grpc_channel.js';
 import { startMembers, until } from '../placement/support/running_members.js';
 import { ScriptedStore } from '../placement/support/scripted_stores.js';
 import { type Ended, runSkerry } from './support/run_skerry.js';
+import { supportedVersions } from '../../src/base/cluster_version.js';
 
 // Real processes take their time on a busy machine.
 t.setTimeout(280_000);
@@ -31,7 +32,7 @@ t.test('skerry placement member remove names the stores that would be cut off, a
   const { clusterId, address } = leader.server;
   const channel = dialGrpc(runtime)(address);
   t.teardown(() => channel.close());
-  const request = RegisterStoreRequest.create({ clusterId, address: 'a:1', directoryId: 'a' });
+  const request = RegisterStoreRequest.create({ clusterId, address: 'a:1', directoryId: 'a', supportedVersions });
   const { storeId } = await channel.unary(PlacementService.registerStore, request, { timeoutMs: 30_000 });
   const store = new ScriptedStore({ clusterId, runtime, shards: new Map(), stores: new Map() }, storeId, 'a:1');
   store.membersVersion = 0;

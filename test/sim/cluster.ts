@@ -14,6 +14,7 @@ import { MachineCluster } from '../../src/testing/machines/machine_cluster.js';
 import { PlacementMachine } from '../../src/testing/machines/placement_machine.js';
 import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
 import { keyspaceName } from './workload.js';
+import { supportedVersions } from '../../src/base/cluster_version.js';
 
 /** All machines of a cluster, and what can be said of it as a whole. */
 export class SimCluster extends MachineCluster {
@@ -83,7 +84,7 @@ export class SimCluster extends MachineCluster {
     const directoryId = `stranger-${++this.strangers}`;
     const store = { clusterId, storeId: 0, address, labels: [], version: 'sim', engine: 'memory', directoryId };
     try {
-      const { error } = await connector.registerStore(machine.name, store);
+      const { error } = await connector.registerStore(machine.name, { ...store, supportedVersions });
       return error?.message ?? null;
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;

@@ -52,3 +52,20 @@ t.test('another format version and a damaged identity are refused with what to d
   }
   t.notOk(existsSync(join(path, 'lock')), 'a refusal leaves no lock');
 });
+
+t.test(
+  'a raised cluster version changes the format, so that a release of version 1 refuses the directory',
+  async (t) => {
+    const path = join(t.testdir(), 'data');
+    const first = StoreDirectory.open(path);
+    first.recordClusterVersion({ active: 1, required: 1 });
+    t.equal(first.identity.formatVersion, 2, 'a rollback is still possible');
+    first.recordClusterVersion({ active: 1, required: 2 });
+    first.close();
+    const second = StoreDirectory.open(path);
+    t.match(second.identity, { formatVersion: 4, clusterVersion: { active: 1, required: 2 } });
+    second.recordClusterVersion({ active: 3, required: 3 });
+    second.close();
+    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 2, but the cluster has version 3/);
+  },
+);

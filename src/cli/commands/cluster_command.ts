@@ -5,6 +5,7 @@ import { exitCodes } from '../command_errors.js';
 import { keyspaceView } from './keyspace_command.js';
 import { type Column, message, print, table } from '../output.js';
 import { storeColumns, storeView } from './store_command.js';
+import { versionCommand, versionSummary, versionView } from './version_command.js';
 
 export type ClusterReport = ReturnType<typeof clusterView>;
 
@@ -31,6 +32,7 @@ function healthOf({ storesUnheard, findings }: GetClusterStatusResponse): Health
 export function clusterView(status: GetClusterStatusResponse) {
   return {
     clusterId: status.clusterId,
+    clusterVersion: versionView(status),
     placementLeader: status.leaderId,
     placementMembers: status.members.map(({ memberId, address }) => ({ memberId, address })),
     stores: status.stores.map(storeView),
@@ -71,6 +73,7 @@ export function clusterText(view: ClusterReport): string {
   const keyspaces = view.keyspaces.map((k) => `${k.name} (${k.partitioning}, ${k.replicas} replicas, ${k.state})`);
   const lines = [
     `cluster    ${view.clusterId}`,
+    `version    ${versionSummary(view.clusterVersion)}`,
     `placement  ${members.join(', ')}`,
     `keyspaces  ${keyspaces.length === 0 ? 'none' : keyspaces.join(', ')}`,
     `shards     ${view.shards}, ${view.shardsWithoutLeader} without a leader, ${view.shardsUnderReplicated} under-replicated`,
@@ -101,5 +104,5 @@ export function clusterCommand(): Command {
         message('not all stores have reported to the placement leader yet: ask again in a few seconds');
       process.exitCode = healthCodes[health];
     });
-  return noun('cluster', 'show the cluster as a whole', [status, health]);
+  return noun('cluster', 'show the status, health and version of the cluster', [status, health, versionCommand()]);
 }

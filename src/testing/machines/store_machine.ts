@@ -1,11 +1,12 @@
+import { initialClusterVersion } from '../../base/cluster_version.js';
 import { silentLogger } from '../../base/logger.js';
 import { CachedEngine } from '../../engine/cached_engine.js';
 import { cacheBytesMin } from '../../engine/limits.js';
-import type { RegisterStoreRequest } from '../../gen/skerry/v1/placement.js';
 import type { RaftLog } from '../../raftlog/raft_log.js';
 import { kvGrpcService } from '../../../store/kv/kv_grpc.js';
 import { PlacementCalls, RpcPlacementConnector } from '../../../store/placement/placement_calls.js';
-import { type PlacementRefusal, Registration } from '../../../store/placement/registration.js';
+import { RecordedVersion } from '../../../store/placement/recorded_version.js';
+import { type PlacementRefusal, Registration, type StoreDescription } from '../../../store/placement/registration.js';
 import { Store } from '../../../store/store.js';
 import type { VirtualRuntime } from '../simulated/virtual_runtime.js';
 import { diskReserveBytes, Machine } from './machine.js';
@@ -16,6 +17,7 @@ export class StoreMachine extends Machine {
   raftLog: RaftLog | null = null;
   storeId = 0;
   clusterId = 0;
+  clusterVersion = initialClusterVersion;
   private directoryId = this.newDirectoryId();
   private incarnation = 0;
 
@@ -23,6 +25,7 @@ export class StoreMachine extends Machine {
   override loseDisk(): void {
     super.loseDisk();
     this.storeId = 0;
+    this.clusterVersion = initialClusterVersion;
     this.directoryId = this.newDirectoryId();
   }
 
@@ -56,6 +59,7 @@ export class StoreMachine extends Machine {
       connector,
       members,
       registration,
+      clusterVersion: new RecordedVersion(this.clusterVersion, (version) => (this.clusterVersion = version)),
       dataDirectory: '/',
       reportIntervalMs: 1_000,
       capacityBytes: 0,
@@ -93,7 +97,7 @@ export class StoreMachine extends Machine {
     this.boot();
   }
 
-  private asRegistered(): RegisterStoreRequest {
+  private asRegistered(): StoreDescription {
     const { clusterId, storeId, directoryId, name } = this;
     return { clusterId, storeId, address: name, labels: [], version: 'sim', engine: 'memory', directoryId };
   }

@@ -5,6 +5,7 @@ import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import type { RecoverPlanResponse } from '../../../src/gen/skerry/v1/recover.js';
 import { RecoverService } from '../../../src/gen/skerry/v1/recover.js';
 import { ScriptedCluster, reasonOf } from '../support/scripted_cluster.js';
+import { supportedVersions } from '../../../src/base/cluster_version.js';
 
 /** Three stores with four shards on all of them. */
 async function fourShards(): Promise<ScriptedCluster> {
@@ -60,7 +61,7 @@ t.test('a plan is applied once it is confirmed, and its stores never come back',
     stores.map((s) => s.state),
     [StoreState.UP, StoreState.TOMBSTONE, StoreState.TOMBSTONE],
   );
-  const back = { storeId: 2, address: 'b:1', directoryId: 'store-2' };
+  const back = { storeId: 2, address: 'b:1', directoryId: 'store-2', supportedVersions };
   t.equal(
     reasonOf((await cluster.call(PlacementService.registerStore, back)).error),
     'failedPrecondition STORE_TOMBSTONE',

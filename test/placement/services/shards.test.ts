@@ -6,6 +6,7 @@ import { AdminService, OperatorState } from '../../../src/gen/skerry/v1/admin.js
 import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import { ScriptedStore } from '../support/scripted_stores.js';
 import { ScriptedCluster, reasonOf, withoutBalance } from '../support/scripted_cluster.js';
+import { supportedVersions } from '../../../src/base/cluster_version.js';
 
 /** A keyspace of one shard on three of four stores. */
 async function oneShard() {
@@ -119,7 +120,7 @@ t.test('an operator whose command is not carried out can be canceled', async (t)
 t.test('a store that has only just registered gets the replica once it reports', async (t) => {
   const { cluster, shardId } = await oneShard();
   const address = 'late:1';
-  const late = { address, engine: 'script', directoryId: 'late' };
+  const late = { address, engine: 'script', directoryId: 'late', supportedVersions };
   const { storeId } = await cluster.call(PlacementService.registerStore, late);
   const begun = cluster.begin(AdminService.addReplica, { shardId, storeId });
   await cluster.group.clock.advance(1_000);

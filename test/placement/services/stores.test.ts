@@ -6,9 +6,10 @@ import { StoreState } from '../../../src/gen/skerry/v1/meta.js';
 import type { RegisterStoreRequest, RegisterStoreResponse } from '../../../src/gen/skerry/v1/placement.js';
 import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import { ScriptedCluster, reasonOf, withoutBalance } from '../support/scripted_cluster.js';
+import { supportedVersions } from '../../../src/base/cluster_version.js';
 
 function register(cluster: ScriptedCluster, part: Partial<RegisterStoreRequest>): Promise<RegisterStoreResponse> {
-  return cluster.call(PlacementService.registerStore, part);
+  return cluster.call(PlacementService.registerStore, { supportedVersions, ...part });
 }
 
 async function addresses(cluster: ScriptedCluster): Promise<string[]> {

@@ -24,7 +24,7 @@ export class PlacementGroup {
     throw error;
   };
 
-  private constructor(members: number, settings: Partial<LeaderWorkSettings>) {
+  constructor(members: number, settings: Partial<LeaderWorkSettings> = {}) {
     this.net = new SimNet(this.clock, 7);
     const placementAddresses = Array.from({ length: members }, (_, i) => `placement-${i + 1}:1`);
     this.around = {

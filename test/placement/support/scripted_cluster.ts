@@ -11,6 +11,7 @@ import type { PlacementMachine } from '../../../src/testing/machines/placement_m
 import { PlacementGroup } from './placement_group.js';
 import type { World } from './scripted_stores.js';
 import { ScriptedStore } from './scripted_stores.js';
+import { supportedVersions } from '../../../src/base/cluster_version.js';
 
 interface Method<Request, Reply> extends RpcMethod<Request, Reply> {
   readonly requestDeserialize: (bytes: Buffer) => Request;
@@ -30,7 +31,7 @@ export class ScriptedCluster {
   readonly stores: ScriptedStore[] = [];
   private readonly channels = new Map<string, RpcChannel>();
 
-  private constructor(group: PlacementGroup) {
+  constructor(group: PlacementGroup) {
     this.group = group;
     const { runtime } = group.clientOptions();
     const { clusterId } = group.memberOf(group.leader).state;
@@ -50,7 +51,7 @@ export class ScriptedCluster {
   /** A store that registers under this name, and connects. */
   async addStore(name: string, labels: Label[] = []): Promise<ScriptedStore> {
     const address = `${name}:1`;
-    const request = { address, labels, engine: 'script', directoryId: name };
+    const request = { address, labels, engine: 'script', directoryId: name, supportedVersions };
     const { error, storeId } = await this.call(PlacementService.registerStore, request);
     assert(error === undefined, () => `refused: ${error?.message}`);
     const store = new ScriptedStore(this.world, storeId, address);

@@ -22,6 +22,7 @@ import {
   StoreSessionRequest,
 } from '../../../src/gen/skerry/v1/placement.js';
 import type { RpcChannel, RpcStream } from '../../../src/rpc/channel.js';
+import { initialClusterVersion, supportedVersions, type VersionRange } from '../../../src/base/cluster_version.js';
 
 interface Led {
   shard: Shard;
@@ -44,6 +45,10 @@ const beatMs = 250;
  * a shared table of shards. They can be told to misbehave. Real stores are in the cluster tests.
  */
 export class ScriptedStore {
+  supportedVersions: VersionRange | undefined = supportedVersions;
+  clusterVersion = initialClusterVersion;
+  /** False: the store ignores the cluster versions that placement announces. */
+  recordsVersion = true;
   readonly storeId: number;
   readonly commands: StoreCommand[] = [];
   readonly responses: StoreSessionResponse[] = [];
@@ -103,15 +108,16 @@ export class ScriptedStore {
   }
 
   private storeReport(): StoreReport {
-    const { quarantined, address, raftTiming, membersVersion } = this;
+    const { quarantined, address, raftTiming, membersVersion, supportedVersions, clusterVersion } = this;
     const quarantinedCount = quarantined.length;
     const told = membersVersion === undefined ? {} : { membersVersion };
     const report = { address, capacityBytes: 1_000_000, incarnation: 1, reportIntervalMs: beatMs, raftTiming, ...told };
-    return StoreReport.create({ ...report, quarantined, quarantinedCount });
+    return StoreReport.create({ ...report, quarantined, quarantinedCount, supportedVersions, clusterVersion });
   }
 
   private receive(frame: StoreSessionResponse): void {
     this.responses.push(frame);
+    if (this.recordsVersion) this.clusterVersion = frame.clusterVersion ?? this.clusterVersion;
     for (const command of frame.commands) {
       this.commands.push(command);
       if (command.command !== undefined && !this.ignored.has(command.command.$case)) this.execute(command);

@@ -37,7 +37,7 @@ function worldOf(answer: (address: string, at: number) => TypedError | undefined
     connector: {
       bootstrap: (address) => {
         asked.push(address);
-        return Promise.resolve({ error: answer(address, asked.length - 1), clusterId: 7 });
+        return Promise.resolve({ error: answer(address, asked.length - 1), clusterId: 7, clusterVersion: undefined });
       },
       registerStore: () => Promise.resolve({ error: undefined, clusterId: 7, storeId: 3 }),
     },

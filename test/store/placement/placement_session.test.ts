@@ -26,6 +26,8 @@ import { KnownAddresses } from '../../../store/placement/known_addresses.js';
 import { ShardReports } from '../../../store/placement/shard_reports.js';
 import { standingStill } from '../../support/standing_still.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { initialClusterVersion } from '../../../src/base/cluster_version.js';
+import { RecordedVersion } from '../../../store/placement/recorded_version.js';
 
 const reportIntervalMs = 1_000;
 
@@ -51,6 +53,7 @@ function sessionOf(
   });
   const none = { machines: () => [].values(), quarantined: () => [].values() } as unknown as Replicas;
   return new PlacementSession({
+    clusterVersion: new RecordedVersion(initialClusterVersion, () => undefined),
     clusterId: 1,
     storeId: 7,
     runtime,

@@ -18,7 +18,7 @@ interface World {
 }
 
 /** A store at s:1 whose registrations are answered with these errors in turn, then well. */
-function worldOf(errors: readonly TypedError[]): World {
+function worldOf(errors: readonly TypedError[], clusterVersion = { active: 2, required: 2 }): World {
   const clock = new VirtualClock();
   const runtime = new VirtualRuntime(clock, 1);
   const members = new PlacementCalls(['p:1'], runtime);
@@ -29,7 +29,7 @@ function worldOf(errors: readonly TypedError[]): World {
     logger: silentLogger,
     members,
     connector: {
-      bootstrap: () => Promise.resolve({ error: undefined, clusterId: 7 }),
+      bootstrap: () => Promise.resolve({ error: undefined, clusterId: 7, clusterVersion }),
       registerStore: (_member, { address, clusterId }) => {
         told.push(address);
         return Promise.resolve({ error: errors[told.length - 1], clusterId, storeId: 3 });
@@ -43,8 +43,21 @@ function worldOf(errors: readonly TypedError[]): World {
 
 t.test('a new store gets its ids', async (t) => {
   const { clock, registration } = worldOf([]);
-  t.same(await clock.resolve(registration.waitForIds()), { clusterId: 7, storeId: 3 });
+  t.same(await clock.resolve(registration.waitForIds()), {
+    clusterId: 7,
+    storeId: 3,
+    clusterVersion: { active: 2, required: 2 },
+  });
 });
+
+for (const version of [0, 3]) {
+  t.test(`a new store does not register with a cluster of version ${version}`, async (t) => {
+    const { clock, registration, told } = worldOf([], { active: version, required: version });
+    const message = new RegExp(`supports cluster versions 1 to 2, but the cluster has version ${version}`);
+    await t.rejects(clock.resolve(registration.waitForIds()), message);
+    t.same(told, []);
+  });
+}
 
 t.test('a store whose address is not on record tells it again', async (t) => {
   const { clock, registration, told } = worldOf([]);

@@ -13,6 +13,8 @@ import { checksumReportsMax } from '../../../store/limits.js';
 import { PlacementSession } from '../../../store/placement/placement_session.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { del, delRange, MachineDriver, set, split, testShard, write } from '../support/machine_driver.js';
+import { initialClusterVersion } from '../../../src/base/cluster_version.js';
+import { RecordedVersion } from '../../../store/placement/recorded_version.js';
 
 const checksum = (checkId: number): Command => ({
   kind: 2,
@@ -185,6 +187,7 @@ t.test('checksums that cannot be sent to placement are kept, the latest ones up 
   const sent: number[] = [];
   let opened = false;
   const session = new PlacementSession({
+    clusterVersion: new RecordedVersion(initialClusterVersion, () => undefined),
     clusterId: 1,
     storeId: 1,
     runtime: new VirtualRuntime(clock, 1),

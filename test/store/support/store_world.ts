@@ -40,6 +40,8 @@ import { Store } from '../../../store/store.js';
 import { write } from './machine_driver.js';
 import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { RecordedVersion } from '../../../store/placement/recorded_version.js';
+import { supportedVersions } from '../../../src/base/cluster_version.js';
 
 const clusterId = 77;
 
@@ -130,6 +132,8 @@ export interface WorldOptions {
   /** Bound of the memory for recent entries of a store's Raft log. */
   readonly raftLogCacheBytes?: number;
   readonly diskReserveBytes?: number;
+  /** The version with which the stores start. Default: the latest. */
+  readonly clusterVersion?: number;
 }
 
 export interface WorldStore {
@@ -335,6 +339,7 @@ export class StoreWorld {
     const address = `store-${storeId}`;
     const host = { hostId: storeId, clusterId, incarnation, runtime, logger: silentLogger };
     const transport = new MemoryTransport({ ...host, network: this.network, address });
+    const { clusterVersion: version = supportedVersions.max } = this.options;
     const store = await Store.open({
       clusterId,
       storeId,
@@ -348,6 +353,7 @@ export class StoreWorld {
       connector: this.placement.connector(storeId, runtime),
       members: new PlacementCalls(['placement'], runtime),
       lostRows,
+      clusterVersion: new RecordedVersion({ active: version, required: version }, () => undefined),
       registration: { address, recorded: () => undefined },
       dataDirectory: '/',
       stagingDirectory: '/staging',

@@ -8,7 +8,7 @@
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import type { handleUnaryCall, UntypedServiceImplementation } from '@grpc/grpc-js';
 import { Error } from './error.js';
-import { Keyspace, Partitioning, ShardRoute, Store } from './meta.js';
+import { ClusterVersion, Keyspace, Partitioning, ShardRoute, Store } from './meta.js';
 import { PlacementMember, ReplicaProgress } from './placement.js';
 
 export const protobufPackage = 'skerry.v1';
@@ -569,6 +569,12 @@ export interface GetClusterStatusResponse {
   insecure: boolean;
   /** For each finding, the command that cures it or says more. */
   cures: string[];
+  /** Absent: the placement member is of version 1. */
+  clusterVersion: ClusterVersion | undefined;
+  /** True: an operator holds the cluster version back (`skerry cluster version hold`). */
+  versionHeld: boolean;
+  /** The servers that keep the cluster version from rising, one sentence each. */
+  versionBlockers: string[];
 }
 
 function createBaseOperator(): Operator {
@@ -5258,6 +5264,9 @@ function createBaseGetClusterStatusResponse(): GetClusterStatusResponse {
     storesUnheard: false,
     insecure: false,
     cures: [],
+    clusterVersion: undefined,
+    versionHeld: false,
+    versionBlockers: [],
   };
 }
 
@@ -5304,6 +5313,15 @@ export const GetClusterStatusResponse: MessageFns<GetClusterStatusResponse> = {
     }
     for (const v of message.cures) {
       writer.uint32(114).string(v!);
+    }
+    if (message.clusterVersion !== undefined) {
+      ClusterVersion.encode(message.clusterVersion, writer.uint32(122).fork()).join();
+    }
+    if (message.versionHeld !== false) {
+      writer.uint32(128).bool(message.versionHeld);
+    }
+    for (const v of message.versionBlockers) {
+      writer.uint32(138).string(v!);
     }
     return writer;
   },
@@ -5433,6 +5451,30 @@ export const GetClusterStatusResponse: MessageFns<GetClusterStatusResponse> = {
             message.cures.push(reader.string());
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.clusterVersion = ClusterVersion.decode(reader, reader.uint32());
+            continue;
+          }
+          case 16: {
+            if (tag !== 128) {
+              break;
+            }
+
+            message.versionHeld = reader.bool();
+            continue;
+          }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.versionBlockers.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5464,6 +5506,12 @@ export const GetClusterStatusResponse: MessageFns<GetClusterStatusResponse> = {
     message.storesUnheard = object.storesUnheard ?? false;
     message.insecure = object.insecure ?? false;
     message.cures = object.cures?.map((e) => e) || [];
+    message.clusterVersion =
+      object.clusterVersion !== undefined && object.clusterVersion !== null
+        ? ClusterVersion.fromPartial(object.clusterVersion)
+        : undefined;
+    message.versionHeld = object.versionHeld ?? false;
+    message.versionBlockers = object.versionBlockers?.map((e) => e) || [];
     return message;
   },
 };

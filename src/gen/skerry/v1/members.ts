@@ -8,6 +8,7 @@
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import type { handleUnaryCall, UntypedServiceImplementation } from '@grpc/grpc-js';
 import { Error } from './error.js';
+import { VersionRange } from './meta.js';
 
 export const protobufPackage = 'skerry.v1';
 
@@ -127,6 +128,8 @@ export interface MembersMeetRequest {
   directoryId: string;
   /** Term and index of the last entry in its log. */
   lastIndex: number;
+  /** Absent: the member is of version 1. */
+  supportedVersions: VersionRange | undefined;
 }
 
 /** MembersMeetResponse has the same about the member that answers. */
@@ -974,7 +977,7 @@ export const MembersTellResponse: MessageFns<MembersTellResponse> = {
 };
 
 function createBaseMembersMeetRequest(): MembersMeetRequest {
-  return { transportId: 0, memberId: 0, directoryId: '', lastIndex: 0 };
+  return { transportId: 0, memberId: 0, directoryId: '', lastIndex: 0, supportedVersions: undefined };
 }
 
 export const MembersMeetRequest: MessageFns<MembersMeetRequest> = {
@@ -990,6 +993,9 @@ export const MembersMeetRequest: MessageFns<MembersMeetRequest> = {
     }
     if (message.lastIndex !== 0) {
       writer.uint32(32).uint64(message.lastIndex);
+    }
+    if (message.supportedVersions !== undefined) {
+      VersionRange.encode(message.supportedVersions, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -1039,6 +1045,14 @@ export const MembersMeetRequest: MessageFns<MembersMeetRequest> = {
             message.lastIndex = longToNumber(reader.uint64());
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.supportedVersions = VersionRange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1060,6 +1074,10 @@ export const MembersMeetRequest: MessageFns<MembersMeetRequest> = {
     message.memberId = object.memberId ?? 0;
     message.directoryId = object.directoryId ?? '';
     message.lastIndex = object.lastIndex ?? 0;
+    message.supportedVersions =
+      object.supportedVersions !== undefined && object.supportedVersions !== null
+        ? VersionRange.fromPartial(object.supportedVersions)
+        : undefined;
     return message;
   },
 };

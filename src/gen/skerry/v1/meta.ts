@@ -216,6 +216,23 @@ export interface Store {
   diskFull: boolean;
 }
 
+/** VersionRange is the range of cluster versions that a server supports, both ends included. */
+export interface VersionRange {
+  min: number;
+  max: number;
+}
+
+/** ClusterVersion says which log commands and storage formats a cluster uses. Neither number ever decreases. */
+export interface ClusterVersion {
+  /** The features of this version are in use. */
+  active: number;
+  /**
+   * Servers that do not support this version are rejected. It is above `active` while the stores record a
+   * new version in their data directories.
+   */
+  required: number;
+}
+
 function createBaseEpoch(): Epoch {
   return { confVer: 0, version: 0 };
 }
@@ -1284,6 +1301,140 @@ export const Store: MessageFns<Store> = {
     message.engine = object.engine ?? '';
     message.lastHeartbeatAgeMs = object.lastHeartbeatAgeMs ?? 0;
     message.diskFull = object.diskFull ?? false;
+    return message;
+  },
+};
+
+function createBaseVersionRange(): VersionRange {
+  return { min: 0, max: 0 };
+}
+
+export const VersionRange: MessageFns<VersionRange> = {
+  encode(message: VersionRange, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.min !== 0) {
+      writer.uint32(8).uint32(message.min);
+    }
+    if (message.max !== 0) {
+      writer.uint32(16).uint32(message.max);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): VersionRange {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseVersionRange();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.min = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.max = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<VersionRange>): VersionRange {
+    return VersionRange.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<VersionRange>): VersionRange {
+    const message = createBaseVersionRange();
+    message.min = object.min ?? 0;
+    message.max = object.max ?? 0;
+    return message;
+  },
+};
+
+function createBaseClusterVersion(): ClusterVersion {
+  return { active: 0, required: 0 };
+}
+
+export const ClusterVersion: MessageFns<ClusterVersion> = {
+  encode(message: ClusterVersion, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.active !== 0) {
+      writer.uint32(8).uint32(message.active);
+    }
+    if (message.required !== 0) {
+      writer.uint32(16).uint32(message.required);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ClusterVersion {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseClusterVersion();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.active = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.required = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ClusterVersion>): ClusterVersion {
+    return ClusterVersion.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ClusterVersion>): ClusterVersion {
+    const message = createBaseClusterVersion();
+    message.active = object.active ?? 0;
+    message.required = object.required ?? 0;
     return message;
   },
 };

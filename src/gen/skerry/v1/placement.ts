@@ -15,7 +15,18 @@ import type {
 import { AccessRules } from './access.js';
 import { Error } from './error.js';
 import { MemberList } from './members.js';
-import { Epoch, Keyspace, Label, RaftTiming, ReplicaRole, Shard, ShardRoute, Store } from './meta.js';
+import {
+  ClusterVersion,
+  Epoch,
+  Keyspace,
+  Label,
+  RaftTiming,
+  ReplicaRole,
+  Shard,
+  ShardRoute,
+  Store,
+  VersionRange,
+} from './meta.js';
 
 export const protobufPackage = 'skerry.v1';
 
@@ -39,6 +50,10 @@ export interface GetClusterInfoResponse {
   leaderId: number;
   memberId: number;
   memberList: MemberList | undefined;
+  /** The cluster versions that this member supports. Absent: the member is of version 1 or older. */
+  supportedVersions: VersionRange | undefined;
+  /** Absent: the member is of version 1 or older. */
+  clusterVersion: ClusterVersion | undefined;
 }
 
 /** BootstrapRequest is empty. */
@@ -48,6 +63,8 @@ export interface BootstrapRequest {}
 export interface BootstrapResponse {
   error: Error | undefined;
   clusterId: number;
+  /** Absent: the placement leader is of version 1 or older. */
+  clusterVersion: ClusterVersion | undefined;
 }
 
 /** RegisterStoreRequest: store_id 0 asks for a new id. */
@@ -62,6 +79,8 @@ export interface RegisterStoreRequest {
   directoryId: string;
   /** Absent: not known, and not compared with other stores. */
   raftTiming?: RaftTiming | undefined;
+  /** Absent: the store is of version 1 or older. */
+  supportedVersions: VersionRange | undefined;
 }
 
 /** RegisterStoreResponse gives the id. */
@@ -104,6 +123,10 @@ export interface StoreReport {
   certificateExpiresAtMs: number;
   /** The store's clock, in milliseconds since 1970; 0: not told. */
   wallMs: number;
+  /** Absent: the store is of version 1 or older. */
+  supportedVersions: VersionRange | undefined;
+  /** The cluster version that the store has recorded in its data directory. */
+  clusterVersion: ClusterVersion | undefined;
 }
 
 /** StoreLoad is what a store did since its last report. */
@@ -363,6 +386,8 @@ export interface StoreSessionResponse {
   memberList: MemberList | undefined;
   /** Who may do what: in the first frame, and after each change. */
   access: AccessRules | undefined;
+  /** Sent in the first frame and after each change. */
+  clusterVersion: ClusterVersion | undefined;
 }
 
 /** AllocateIdsRequest asks for count ids. */
@@ -587,7 +612,16 @@ export const GetClusterInfoRequest: MessageFns<GetClusterInfoRequest> = {
 };
 
 function createBaseGetClusterInfoResponse(): GetClusterInfoResponse {
-  return { error: undefined, clusterId: 0, members: [], leaderId: 0, memberId: 0, memberList: undefined };
+  return {
+    error: undefined,
+    clusterId: 0,
+    members: [],
+    leaderId: 0,
+    memberId: 0,
+    memberList: undefined,
+    supportedVersions: undefined,
+    clusterVersion: undefined,
+  };
 }
 
 export const GetClusterInfoResponse: MessageFns<GetClusterInfoResponse> = {
@@ -609,6 +643,12 @@ export const GetClusterInfoResponse: MessageFns<GetClusterInfoResponse> = {
     }
     if (message.memberList !== undefined) {
       MemberList.encode(message.memberList, writer.uint32(50).fork()).join();
+    }
+    if (message.supportedVersions !== undefined) {
+      VersionRange.encode(message.supportedVersions, writer.uint32(58).fork()).join();
+    }
+    if (message.clusterVersion !== undefined) {
+      ClusterVersion.encode(message.clusterVersion, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -674,6 +714,22 @@ export const GetClusterInfoResponse: MessageFns<GetClusterInfoResponse> = {
             message.memberList = MemberList.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.supportedVersions = VersionRange.decode(reader, reader.uint32());
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.clusterVersion = ClusterVersion.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -699,6 +755,14 @@ export const GetClusterInfoResponse: MessageFns<GetClusterInfoResponse> = {
     message.memberList =
       object.memberList !== undefined && object.memberList !== null
         ? MemberList.fromPartial(object.memberList)
+        : undefined;
+    message.supportedVersions =
+      object.supportedVersions !== undefined && object.supportedVersions !== null
+        ? VersionRange.fromPartial(object.supportedVersions)
+        : undefined;
+    message.clusterVersion =
+      object.clusterVersion !== undefined && object.clusterVersion !== null
+        ? ClusterVersion.fromPartial(object.clusterVersion)
         : undefined;
     return message;
   },
@@ -748,7 +812,7 @@ export const BootstrapRequest: MessageFns<BootstrapRequest> = {
 };
 
 function createBaseBootstrapResponse(): BootstrapResponse {
-  return { error: undefined, clusterId: 0 };
+  return { error: undefined, clusterId: 0, clusterVersion: undefined };
 }
 
 export const BootstrapResponse: MessageFns<BootstrapResponse> = {
@@ -758,6 +822,9 @@ export const BootstrapResponse: MessageFns<BootstrapResponse> = {
     }
     if (message.clusterId !== 0) {
       writer.uint32(16).uint64(message.clusterId);
+    }
+    if (message.clusterVersion !== undefined) {
+      ClusterVersion.encode(message.clusterVersion, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -791,6 +858,14 @@ export const BootstrapResponse: MessageFns<BootstrapResponse> = {
             message.clusterId = longToNumber(reader.uint64());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.clusterVersion = ClusterVersion.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -810,6 +885,10 @@ export const BootstrapResponse: MessageFns<BootstrapResponse> = {
     const message = createBaseBootstrapResponse();
     message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
     message.clusterId = object.clusterId ?? 0;
+    message.clusterVersion =
+      object.clusterVersion !== undefined && object.clusterVersion !== null
+        ? ClusterVersion.fromPartial(object.clusterVersion)
+        : undefined;
     return message;
   },
 };
@@ -824,6 +903,7 @@ function createBaseRegisterStoreRequest(): RegisterStoreRequest {
     engine: '',
     directoryId: '',
     raftTiming: undefined,
+    supportedVersions: undefined,
   };
 }
 
@@ -852,6 +932,9 @@ export const RegisterStoreRequest: MessageFns<RegisterStoreRequest> = {
     }
     if (message.raftTiming !== undefined) {
       RaftTiming.encode(message.raftTiming, writer.uint32(66).fork()).join();
+    }
+    if (message.supportedVersions !== undefined) {
+      VersionRange.encode(message.supportedVersions, writer.uint32(74).fork()).join();
     }
     return writer;
   },
@@ -933,6 +1016,14 @@ export const RegisterStoreRequest: MessageFns<RegisterStoreRequest> = {
             message.raftTiming = RaftTiming.decode(reader, reader.uint32());
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.supportedVersions = VersionRange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -960,6 +1051,10 @@ export const RegisterStoreRequest: MessageFns<RegisterStoreRequest> = {
     message.raftTiming =
       object.raftTiming !== undefined && object.raftTiming !== null
         ? RaftTiming.fromPartial(object.raftTiming)
+        : undefined;
+    message.supportedVersions =
+      object.supportedVersions !== undefined && object.supportedVersions !== null
+        ? VersionRange.fromPartial(object.supportedVersions)
         : undefined;
     return message;
   },
@@ -1064,6 +1159,8 @@ function createBaseStoreReport(): StoreReport {
     load: undefined,
     certificateExpiresAtMs: 0,
     wallMs: 0,
+    supportedVersions: undefined,
+    clusterVersion: undefined,
   };
 }
 
@@ -1122,6 +1219,12 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.wallMs !== 0) {
       writer.uint32(152).uint64(message.wallMs);
+    }
+    if (message.supportedVersions !== undefined) {
+      VersionRange.encode(message.supportedVersions, writer.uint32(162).fork()).join();
+    }
+    if (message.clusterVersion !== undefined) {
+      ClusterVersion.encode(message.clusterVersion, writer.uint32(170).fork()).join();
     }
     return writer;
   },
@@ -1283,6 +1386,22 @@ export const StoreReport: MessageFns<StoreReport> = {
             message.wallMs = longToNumber(reader.uint64());
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.supportedVersions = VersionRange.decode(reader, reader.uint32());
+            continue;
+          }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.clusterVersion = ClusterVersion.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1321,6 +1440,14 @@ export const StoreReport: MessageFns<StoreReport> = {
     message.load = object.load !== undefined && object.load !== null ? StoreLoad.fromPartial(object.load) : undefined;
     message.certificateExpiresAtMs = object.certificateExpiresAtMs ?? 0;
     message.wallMs = object.wallMs ?? 0;
+    message.supportedVersions =
+      object.supportedVersions !== undefined && object.supportedVersions !== null
+        ? VersionRange.fromPartial(object.supportedVersions)
+        : undefined;
+    message.clusterVersion =
+      object.clusterVersion !== undefined && object.clusterVersion !== null
+        ? ClusterVersion.fromPartial(object.clusterVersion)
+        : undefined;
     return message;
   },
 };
@@ -3676,7 +3803,15 @@ export const StoreCommand: MessageFns<StoreCommand> = {
 };
 
 function createBaseStoreSessionResponse(): StoreSessionResponse {
-  return { error: undefined, commands: [], stores: [], leaderAddress: '', memberList: undefined, access: undefined };
+  return {
+    error: undefined,
+    commands: [],
+    stores: [],
+    leaderAddress: '',
+    memberList: undefined,
+    access: undefined,
+    clusterVersion: undefined,
+  };
 }
 
 export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
@@ -3698,6 +3833,9 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
     }
     if (message.access !== undefined) {
       AccessRules.encode(message.access, writer.uint32(50).fork()).join();
+    }
+    if (message.clusterVersion !== undefined) {
+      ClusterVersion.encode(message.clusterVersion, writer.uint32(58).fork()).join();
     }
     return writer;
   },
@@ -3763,6 +3901,14 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
             message.access = AccessRules.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.clusterVersion = ClusterVersion.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3790,6 +3936,10 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
         : undefined;
     message.access =
       object.access !== undefined && object.access !== null ? AccessRules.fromPartial(object.access) : undefined;
+    message.clusterVersion =
+      object.clusterVersion !== undefined && object.clusterVersion !== null
+        ? ClusterVersion.fromPartial(object.clusterVersion)
+        : undefined;
     return message;
   },
 };

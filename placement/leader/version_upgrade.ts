@@ -1,0 +1,126 @@
+import {
+  describeVersionRange,
+  supportedVersions,
+  version1Only,
+  type VersionRange,
+} from '../../src/base/cluster_version.js';
+import type { Logger } from '../../src/base/logger.js';
+import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
+import { toError } from '../../src/base/thrown.js';
+import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
+import type { Proposer } from '../group/proposer.js';
+import { versionCheckMs, versionQueryTimeoutMs } from '../limits.js';
+import { answerTo, type MemberLines } from '../members/member_lines.js';
+import type { PlacementCommand } from '../state/commands.js';
+import { TypedFailure } from '../typed_failure.js';
+import type { ClusterView } from '../view/cluster_view.js';
+
+export interface VersionUpgradeOptions {
+  readonly runtime: Runtime;
+  readonly logger: Logger;
+  readonly view: ClusterView;
+  readonly proposer: Pick<Proposer, 'propose'>;
+  readonly lines: Pick<MemberLines, 'unary'>;
+  readonly memberId: number;
+  /** The ids of all placement members, including this one. */
+  readonly memberIds: () => readonly number[];
+  readonly fatal: (error: Error) => void;
+}
+
+/**
+ * Raises the cluster version on the placement leader, in the two steps that src/base/cluster_version.ts
+ * describes. Every store that has not been removed and every placement member must be reachable: a server
+ * that is down may come back with an old binary.
+ */
+export class VersionUpgrade {
+  /** The servers that kept the version from rising at the last check, one sentence each. */
+  blockers: readonly string[] = [];
+  private readonly options: VersionUpgradeOptions;
+  private readonly timer: TimerHandle;
+  private isChecking = false;
+  private isClosed = false;
+
+  constructor(options: VersionUpgradeOptions) {
+    this.options = options;
+    this.timer = options.runtime.every(versionCheckMs, () => this.check());
+  }
+
+  /** Takes the next step if all servers are ready for it. */
+  check(): void {
+    const { view, logger, fatal } = this.options;
+    if (view.state.clusterVersion.active >= supportedVersions.max) this.blockers = [];
+    else if (!this.isChecking && !this.isClosed && view.state.clusterId !== 0) {
+      this.isChecking = true;
+      this.step()
+        .catch((error: unknown) => {
+          if (error instanceof TypedFailure) logger.debug({ err: error }, 'cannot raise the cluster version yet');
+          else fatal(toError(error));
+        })
+        .finally(() => (this.isChecking = false));
+    }
+  }
+
+  close(): void {
+    this.isClosed = true;
+    this.timer.cancel();
+  }
+
+  private async step(): Promise<void> {
+    const { view, proposer, logger } = this.options;
+    const { active, required } = view.state.clusterVersion;
+    const command = required > active ? this.planActivation(required) : await this.planRequirement(required + 1);
+    if (command === null || this.isClosed) return;
+    await proposer.propose(command);
+    const { clusterVersion } = view.state;
+    if (clusterVersion.active > active || clusterVersion.required > required) {
+      logger.info({ ...clusterVersion }, 'raised the cluster version');
+    }
+  }
+
+  private async planRequirement(version: number): Promise<PlacementCommand | null> {
+    const { view, memberIds } = this.options;
+    const { nextStoreId, membersVersion } = view.state.metaRecord;
+    const members = await Promise.all(
+      memberIds().map(async (id) => [`placement member ${id}`, await this.queryMember(id)] as const),
+    );
+    const stores = this.storeIds().map((id) => [`store ${id}`, this.reportedByStore(id)] as const);
+    this.blockers = [...members, ...stores].flatMap(([server, range]) => {
+      if (range === null) return [`${server} is not reachable`];
+      return range.max < version ? [`${server} supports only ${describeVersionRange(range)}`] : [];
+    });
+    // Members are recorded shortly after the bootstrap. Until then `membersVersion` is about to change.
+    const areMembersRecorded = memberIds().every((id) => view.state.members.get(id) !== undefined);
+    if (this.blockers.length > 0 || view.state.isVersionHeld || !areMembersRecorded) return null;
+    return { kind: 'requireVersion', version, nextStoreId, membersVersion };
+  }
+
+  private planActivation(version: number): PlacementCommand | null {
+    const { view } = this.options;
+    this.blockers = this.storeIds()
+      .filter((storeId) => (view.report(storeId)?.clusterVersion?.required ?? 0) < version)
+      .map((storeId) => `store ${storeId} has not recorded cluster version ${version} yet`);
+    const { nextStoreId } = view.state.metaRecord;
+    return this.blockers.length === 0 ? { kind: 'activateVersion', version, nextStoreId } : null;
+  }
+
+  private storeIds(): number[] {
+    const stores = [...this.options.view.state.stores.all()];
+    return stores.filter(({ state }) => state !== 'tombstone').map(({ storeId }) => storeId);
+  }
+
+  /** Returns null if the store is not connected. */
+  private reportedByStore(storeId: number): VersionRange | null {
+    const { view } = this.options;
+    const report = view.isConnected(storeId) ? view.report(storeId) : undefined;
+    return report === undefined ? null : (report.supportedVersions ?? version1Only);
+  }
+
+  /** Returns null if the member does not respond. */
+  private async queryMember(id: number): Promise<VersionRange | null> {
+    const { lines, memberId } = this.options;
+    if (id === memberId) return supportedVersions;
+    const info = await answerTo(lines.unary(id, PlacementService.getClusterInfo, {}, versionQueryTimeoutMs));
+    if (info === null || info.error !== undefined || info.memberId !== id) return null;
+    return info.supportedVersions ?? version1Only;
+  }
+}

@@ -1,0 +1,62 @@
+/**
+ * The cluster version decides which log commands, row formats and snapshot formats are in use. A server must
+ * not write anything that another server of its cluster could misread, so every new format belongs to a
+ * version and is used only once that version is active.
+ *
+ *   0  data directory format 1; it cannot run beside later servers
+ *   1  revisions, expiry, transactions and access control
+ *   2  expiry time is separate from revisions; log entries carry their cluster version
+ *
+ * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
+ * required, and every server records that on disk in a form that older binaries refuse to open. When all
+ * stores have done so, it makes the version active. No old binary can therefore read a new format, not even
+ * one that restarts while placement is unreachable.
+ */
+
+export interface VersionRange {
+  readonly min: number;
+  readonly max: number;
+}
+
+export interface ClusterVersion {
+  /** The features of this version are in use. */
+  readonly active: number;
+  /** Servers that do not support this version are rejected. It is never below `active`. */
+  readonly required: number;
+}
+
+/** The cluster versions that this binary supports. */
+export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 2 });
+
+/** The first version in which a shard's expiry time is separate from its revisions. */
+export const shardTimeVersion = 2;
+
+/** The version of a cluster that has never been raised. */
+export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
+
+/** Servers of versions 0 and 1 do not report a range. These are the ranges that they support. */
+export const version0Only: VersionRange = Object.freeze({ min: 0, max: 0 });
+export const version1Only: VersionRange = Object.freeze({ min: 1, max: 1 });
+
+/**
+ * While this key exists in the metadata table, placement does not raise the cluster version. A metadata key
+ * can be written to a cluster of version 1, so an operator can set the hold before upgrading any server.
+ */
+export const versionHoldKey = 'skerry/cluster-version/hold';
+
+/** Returns why a server cannot be part of the cluster, or null if it can. */
+export function versionConflict(server: string, supported: VersionRange, cluster: ClusterVersion): string | null {
+  const supports = `${server} supports ${describeVersionRange(supported)}`;
+  if (supported.max < cluster.required) {
+    return `${supports}, but the cluster has version ${cluster.required}: upgrade ${server}`;
+  }
+  if (supported.min > cluster.active) {
+    const remedy = `run a release that supports version ${cluster.active}, and see docs/upgrading.md`;
+    return `${supports}, but the cluster has version ${cluster.active}: ${remedy}`;
+  }
+  return null;
+}
+
+export function describeVersionRange({ min, max }: VersionRange): string {
+  return min === max ? `cluster version ${min}` : `cluster versions ${min} to ${max}`;
+}

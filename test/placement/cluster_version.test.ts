@@ -1,0 +1,143 @@
+import t from 'tap';
+import { must } from '../../src/base/assert.js';
+import { supportedVersions, versionHoldKey } from '../../src/base/cluster_version.js';
+import { AdminService } from '../../src/gen/skerry/v1/admin.js';
+import { MembersService } from '../../src/gen/skerry/v1/members.js';
+import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
+import { appliedKey } from '../../placement/state/rows.js';
+import { ClusterState } from '../../placement/state/cluster_state.js';
+import { PlacementGroup } from './support/placement_group.js';
+import { reasonOf, ScriptedCluster } from './support/scripted_cluster.js';
+import { ScriptedStore } from './support/scripted_stores.js';
+
+const raftTiming = { tickMs: 100, electionTicks: 10, leases: true };
+
+const status = (cluster: ScriptedCluster) => cluster.call(AdminService.getClusterStatus, {});
+
+/** A cluster whose version is held at 1, as after an upgrade of its placement members. */
+async function heldCluster() {
+  const group = new PlacementGroup(3);
+  const [first, second, third] = group.machines;
+  // The version cannot rise while the third member is missing.
+  first?.boot();
+  second?.boot();
+  await group.untilLed();
+  const meta = await group.meta(group.leader);
+  await group.clock.resolve(meta.set(versionHoldKey, 'held'));
+  third?.boot();
+  await group.clock.advance(3_000);
+  const release = async () => {
+    await group.clock.resolve(meta.delete(versionHoldKey));
+    await group.clock.advance(3_000);
+  };
+  return { cluster: new ScriptedCluster(group), group, release };
+}
+
+/** A store of version 1, which reports no versions. */
+async function addOldStore(cluster: ScriptedCluster) {
+  const request = { address: 'old:1', directoryId: 'old', raftTiming };
+  const { storeId } = await cluster.call(PlacementService.registerStore, request);
+  const store = new ScriptedStore(cluster.world, storeId, 'old:1');
+  Object.assign(store, { supportedVersions: undefined, raftTiming });
+  store.connect(cluster.channel());
+  return store;
+}
+
+t.test('a new cluster reaches the latest version and keeps it across restarts', async (t) => {
+  const cluster = await ScriptedCluster.start(2, {}, 3);
+  const { group } = cluster;
+  await group.clock.advance(3_000);
+  t.same(cluster.store(1).clusterVersion, { active: 2, required: 2 });
+  for (const machine of group.machines) machine.kill();
+  for (const machine of group.machines) machine.boot();
+  await group.untilLed();
+  t.same((await status(cluster)).clusterVersion, { active: 2, required: 2 });
+  const [applied] = await group.clock.resolve(group.leader.engine.getMany([appliedKey]));
+  t.match(JSON.parse(String(applied)), { format: 2 }, 'a binary of version 1 refuses these rows');
+});
+
+t.test('a held version rises only after its release', async (t) => {
+  const { cluster, release } = await heldCluster();
+  t.match(await status(cluster), { clusterVersion: { active: 1, required: 1 }, versionHeld: true });
+  await release();
+  t.match(await status(cluster), { clusterVersion: { active: 2, required: 2 }, versionHeld: false });
+});
+
+t.test('an old store blocks the version until it is upgraded', async (t) => {
+  const { cluster, group, release } = await heldCluster();
+  const store = await addOldStore(cluster);
+  await release();
+  const blocked = await status(cluster);
+  t.same(blocked.clusterVersion, { active: 1, required: 1 });
+  t.same(blocked.versionBlockers, ['store 1 supports only cluster version 1']);
+  store.supportedVersions = supportedVersions;
+  await group.clock.advance(5_000);
+  t.same((await status(cluster)).clusterVersion, { active: 2, required: 2 });
+});
+
+t.test('a placement member that is down blocks the version', async (t) => {
+  const { cluster, group, release } = await heldCluster();
+  const down = must(group.others[0], 'a follower');
+  down.kill();
+  await release();
+  await group.clock.advance(3_000);
+  const blocked = await status(cluster);
+  t.same(blocked.clusterVersion, { active: 1, required: 1 });
+  t.same(blocked.versionBlockers, [`placement member ${down.memberId} is not reachable`]);
+});
+
+t.test('a version becomes active only after every store has recorded it', async (t) => {
+  const { cluster, group, release } = await heldCluster();
+  const store = await cluster.addStore('slow');
+  store.recordsVersion = false;
+  await release();
+  const waiting = await status(cluster);
+  t.same(waiting.clusterVersion, { active: 1, required: 2 });
+  t.same(waiting.versionBlockers, ['store 1 has not recorded cluster version 2 yet']);
+  store.clusterVersion = { active: 1, required: 2 };
+  await group.clock.advance(3_000);
+  t.same((await status(cluster)).clusterVersion, { active: 2, required: 2 });
+});
+
+t.test('servers that are too old or too new are rejected with both versions', async (t) => {
+  const cluster = await ScriptedCluster.start(0);
+  await cluster.group.clock.advance(3_000);
+  const cases = [
+    [{}, /supports cluster version 0, but the cluster has version 2: upgrade/],
+    [{ raftTiming }, /supports cluster version 1, but the cluster has version 2: upgrade/],
+    [{ supportedVersions: { min: 3, max: 4 } }, /supports cluster versions 3 to 4, but the cluster has version 2/],
+  ] as const;
+  for (const [part, message] of cases) {
+    const { error } = await cluster.call(PlacementService.registerStore, { address: 'a:1', directoryId: 'a', ...part });
+    t.equal(reasonOf(error), 'failedPrecondition VERSION_UNSUPPORTED');
+    t.match(error?.message, message);
+  }
+  const { transportId } = cluster.group.memberOf(cluster.group.leader).options;
+  const { error } = await cluster.call(MembersService.meet, { transportId, memberId: 2, directoryId: 'b' });
+  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 2/);
+});
+
+t.test('a store that was rolled back gets no session', async (t) => {
+  const cluster = await ScriptedCluster.start(1);
+  await cluster.group.clock.advance(3_000);
+  const store = cluster.store(1);
+  Object.assign(store, { supportedVersions: undefined, raftTiming });
+  store.connect(cluster.channel());
+  await cluster.group.clock.advance(100);
+  t.ok(store.responses.some(({ error }) => reasonOf(error) === 'failedPrecondition VERSION_UNSUPPORTED'));
+});
+
+t.test('a registration and a raise that race in the log never admit an old store', async (t) => {
+  const old = {
+    ...({ kind: 'registerStore', storeId: 0, address: 'a:1', labels: [], version: '', engine: '' } as const),
+    directoryId: 'a',
+    supportedVersions: { min: 1, max: 1 },
+  };
+  const raise = { kind: 'requireVersion', version: 2, nextStoreId: 1, membersVersion: 0 } as const;
+  const storeFirst = new ClusterState();
+  t.ok(storeFirst.apply(old).ok);
+  t.same(storeFirst.apply(raise), { ok: true, value: 1 });
+  const raiseFirst = new ClusterState();
+  t.same(raiseFirst.apply(raise), { ok: true, value: 2 });
+  t.notOk(raiseFirst.apply(old).ok);
+});
