@@ -25,4 +25,11 @@ export const hasSource = (file) =>
  * origin, so it would reject a Kv of the package skerry where a Kv of skerry-client is expected.
  */
 export const withoutPrivateMembers = (declarations) =>
-  declarations.replace(/^(?: +\/\*\*(?:(?!\*\/)[^])*\*\/\r?\n)? +(?:#private|private (?!constructor\b).*);\r?\n/gm, '');
+  declarations.replace(privateMember, (member, name) =>
+    // A type such as Class['name'] needs the member.
+    new RegExp(`\\[['"]${name}['"]\\]`).test(declarations) ? member : '',
+  );
+
+/** A private member other than a constructor, with its doc comment. */
+const privateMember =
+  /^(?: +\/\*\*(?:(?!\*\/)[^])*\*\/\r?\n)? +(?:#private|private (?:static |readonly |get |set )*(?!constructor\b)(\w+).*);\r?\n/gm;

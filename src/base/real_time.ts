@@ -78,8 +78,11 @@ const schedulerTimers: RealTimers = {
 
 export const realTimers: RealTimers = areTimersReal ? callbackTimers : schedulerTimers;
 
-/** Monotonic milliseconds. A spy replaces now() on the instance, but not on its prototype. */
-export const realNowMs: () => number = (Object.getPrototypeOf(performance) as typeof performance).now.bind(performance);
+/** A spy replaces now() on the instance, but not on its prototype. Bun defines it only on the instance. */
+const realPerformance = Object.getPrototypeOf(performance) as Partial<typeof performance>;
+
+/** Monotonic milliseconds. */
+export const realNowMs: () => number = realPerformance.now?.bind(performance) ?? performance.now.bind(performance);
 
 let dateNow: (() => number) | undefined;
 
