@@ -6,16 +6,16 @@ import { z } from 'zod';
 import type { LocalCluster } from '../../src/cli/playground/local_cluster.js';
 import { connect } from '../../src/client/index.js';
 import { packageRoot } from '../../src/config/package_root.js';
+import { buildRelease, requiresRelease } from '../compatibility/support/releases.js';
 import { hidingPackages } from '../engine/hiding_packages.js';
-import { buildEarlierVersion, hasEarlierVersion } from './earlier_version.js';
 import { clusterFor } from './support.js';
 
 /* How servers select their binding. Both must be installed, so harper_binding.long.test.ts runs this file. */
 
 t.setTimeout(300_000);
 
-const earlierRoot = (await hasEarlierVersion()) ? await buildEarlierVersion(t) : null;
-const needsEarlier = { skip: earlierRoot === null && 'this clone lacks the earlier release' };
+/** The last release with only one production binding. */
+const release = '4643a14e';
 const hasNxtedition = ['linux-x64', 'darwin-arm64'].includes(`${process.platform}-${process.arch}`);
 let root = packageRoot;
 
@@ -71,8 +71,8 @@ void t.test('without nxtedition, servers select harper and keep it', async (t) =
       await t.rejects(server.start(), /belongs to the RocksDB binding "harper".*is not installed/);
     }
   });
-  await t.test('an earlier release refuses the directories', needsEarlier, async (t) => {
-    root = earlierRoot ?? root;
+  await t.test('an earlier release refuses the directories', requiresRelease(release), async (t) => {
+    root = await buildRelease(release);
     for (const server of serversOf(cluster)) {
       await t.rejects(server.start(), /has format version 3|not the identity of a placement member of this version/);
     }
@@ -84,8 +84,8 @@ void t.test('without nxtedition, servers select harper and keep it', async (t) =
 void t.test('servers prefer nxtedition and keep it', { skip: !hasNxtedition && 'it has no binary here' }, async (t) => {
   const cluster = await stoppedCluster(t);
   t.same(recordedBindings(cluster), ['nxtedition', 'nxtedition']);
-  await t.test('an earlier release starts on the directories', needsEarlier, async (t) => {
-    root = earlierRoot ?? root;
+  await t.test('an earlier release starts on the directories', requiresRelease(release), async (t) => {
+    root = await buildRelease(release);
     for (const server of serversOf(cluster)) await t.resolves(server.start());
     for (const server of serversOf(cluster)) await server.kill('SIGTERM');
   });

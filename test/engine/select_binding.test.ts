@@ -1,5 +1,6 @@
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import fs, { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
@@ -52,6 +53,21 @@ void t.test('a database without a record belongs to nxtedition, also during a re
 void t.test('a binary that needs newer system libraries is reported with the missing version', async (t) => {
   const error = new Error("/lib/libc.so.6: version `GLIBC_2.34' not found (required by /app/rocksdb-js.node)");
   t.equal(describeLoadFailure(error), 'needs newer system libraries (GLIBC_2.34 was not found)');
+});
+
+void t.test('no binding is loaded on musl', { skip: process.platform !== 'linux' && 'needs Linux' }, async (t) => {
+  const { readFileSync } = fs;
+  const maps = '7f9cae3b3000-7f9cae3c7000 r--p 00000000 00:2f 41 /lib/ld-musl-x86_64.so.1\n';
+  const readOnMusl = (...args: Parameters<typeof readFileSync>) =>
+    args[0] === '/proc/self/maps' ? maps : readFileSync(...args);
+  Object.assign(fs, { readFileSync: readOnMusl });
+  syncBuiltinESMExports();
+  try {
+    await t.rejects(loadBinding(), /"nxtedition".* runs on musl.*"harper".* runs on musl/);
+  } finally {
+    Object.assign(fs, { readFileSync });
+    syncBuiltinESMExports();
+  }
 });
 
 for (const [program, ...flags] of [

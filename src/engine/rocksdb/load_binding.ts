@@ -30,8 +30,6 @@ const candidates: Readonly<Record<BindingName, Candidate>> = {
     packageName: '@nxtedition/rocksdb',
     requirements: 'Linux on x64 with AVX2 and glibc 2.34 or newer, or macOS on arm64',
     obstacle: () => {
-      // A glibc compatibility layer might load the binary, but cannot be trusted to run it.
-      if (usesMusl()) return 'has no binary for musl';
       const missing = missingProcessorFeatures();
       return missing.length === 0 ? null : `cannot run on a processor without ${missing.join(', ')}`;
     },
@@ -39,7 +37,7 @@ const candidates: Readonly<Record<BindingName, Candidate>> = {
   },
   harper: {
     packageName: harperPackage,
-    requirements: 'Node.js 22.18 or 24 and newer, on x64 or arm64: Linux with glibc 2.34 or newer or musl, or macOS',
+    requirements: 'Node.js 22 (from 22.18) or 24 and newer, on x64 or arm64 with macOS or Linux (glibc 2.34 or newer)',
     obstacle: () => {
       // The package has binaries for Windows, but the Raft log does not work there.
       if (process.platform === 'win32') return 'is not supported on Windows';
@@ -59,7 +57,7 @@ export async function loadBinding(names: readonly BindingName[] = bindingNames):
   const causes: unknown[] = [];
   for (const name of names) {
     const candidate = candidates[name];
-    let reason = candidate.obstacle();
+    let reason = usesMusl() ? 'has no binary that runs on musl (Alpine Linux)' : candidate.obstacle();
     try {
       if (reason === null) return { name, binding: await candidate.load() };
     } catch (error) {
@@ -86,6 +84,10 @@ export function describeLoadFailure(error: unknown): string {
   return `failed to load (${message.split('\n', 1).join()})`;
 }
 
+/**
+ * Even the binaries that harper publishes for musl are linked against glibc. A compatibility layer might load
+ * them, and then fail at the first call of a function that it lacks.
+ */
 function usesMusl(): boolean {
   return process.platform === 'linux' && readFileSync('/proc/self/maps', 'latin1').includes('/ld-musl-');
 }
