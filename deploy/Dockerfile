@@ -1,24 +1,41 @@
-# One image for both servers and the command-line tool.
+# One image for both servers and the command-line tool, for amd64 and arm64:
 #   docker build -f deploy/Dockerfile -t skerry .
-FROM node:24-bookworm-slim AS build
+#   docker buildx build --platform linux/amd64,linux/arm64 -f deploy/Dockerfile -t skerry .
+# The base is Debian because no RocksDB binding runs on Alpine (docs/platforms.md).
+
+# JavaScript is the same for every architecture, so it is compiled once, without emulation.
+FROM --platform=$BUILDPLATFORM node:24-bookworm-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json .npmrc ./
-RUN npm ci
+RUN npm ci --ignore-scripts
 COPY . .
-RUN npm run build && npm prune --omit=dev
+RUN npm run build:product
+
+# npm selects the binaries of the target architecture. All are prebuilt, so no install script has to run.
+FROM node:24-bookworm-slim AS dependencies
+WORKDIR /app
+COPY package.json package-lock.json .npmrc ./
+# The development engine does not run under this Node.js.
+RUN npm ci --omit=dev --ignore-scripts && rm -rf node_modules/rocksdb
 
 FROM node:24-bookworm-slim
 WORKDIR /app
+COPY --from=dependencies /app/node_modules ./node_modules
 COPY --from=build /app/package.json /app/LICENSE ./
 COPY --from=build /app/bin ./bin
 COPY --from=build /app/proto ./proto
 COPY --from=build /app/dist ./dist
 COPY --from=build /app/src/dashboard ./src/dashboard
-COPY --from=build /app/node_modules ./node_modules
+COPY --from=build /app/deploy/health_check.js ./deploy/health_check.js
+# Fails the build if the image has no RocksDB binding that loads.
+RUN node -e "import('./dist/src/engine/rocksdb/load_binding.js').then((m) => m.loadBinding())"
 RUN mkdir /data /certs && chown node:node /data /certs
 USER node
 VOLUME /data
 ENV PATH=/app/bin:$PATH
+# /dev/shm is writable even if the root file system is not.
+ENV SKERRY_READY_FILE=/dev/shm/skerry-ready.json
+HEALTHCHECK --interval=10s --timeout=8s --start-period=5m --retries=3 CMD ["node", "/app/deploy/health_check.js"]
 # Clients and peers: 4100 (store), 4000 (placement). Metrics: 9100.
 EXPOSE 4000 4100 9100
 CMD ["node", "bin/skerry.js", "--help"]

@@ -11,6 +11,7 @@ import { EngineError } from '../engine/engine.js';
 import { AddressInUseError, BindError } from '../transport/port/host_port.js';
 import { addConfigFlags, loadConfig } from './load_config.js';
 import { packageVersion } from './package_root.js';
+import { writeReadyFile } from './ready_file.js';
 
 /** The process ends after this time, even if closing is not finished. */
 const closeMsMax = 15_000;
@@ -94,7 +95,9 @@ export async function runServer<C extends ServerConfig, S extends Server>(
     stopWhenAsked(stop, flags['exitOnStdinEnd'] === true);
     await server.start();
     serving = true;
-    process.stdout.write(`${JSON.stringify({ event: 'ready', ...program.ready(server) })}\n`);
+    const readyLine = `${JSON.stringify({ event: 'ready', ...program.ready(server) })}\n`;
+    writeReadyFile(readyLine, logger);
+    process.stdout.write(readyLine);
   } catch (error) {
     fatal(error);
   }
