@@ -62,7 +62,8 @@ export class S3Target implements BackupTarget {
   }
 
   async put(name: string, content: Buffer): Promise<void> {
-    await this.fetch('PUT', this.urlOf(name), content);
+    const response = await this.fetch('PUT', this.urlOf(name), content);
+    if (response === null) throw new BackupError('PLACE', `there is no bucket at ${this.url}`);
   }
 
   async get(name: string): Promise<Buffer | null> {

@@ -8,17 +8,19 @@ import { openTarget } from '../../src/backup/open_target.js';
 import { freePorts } from '../../src/cli/playground/free_ports.js';
 import { eventually } from '../cluster/support.js';
 
-/** A server that speaks S3 and keeps objects as files: github.com/versity/versitygw. */
-const server = 'versitygw';
-const skip = spawnSync(server, ['--version']).error === undefined ? false : `there is no ${server} on the PATH`;
-if (skip !== false) t.comment(`SKIPPED: ${skip}, so backups to S3 are not tested`);
+/** `rclone serve s3` (rclone 1.65 or later) is an S3 server that keeps objects as files. */
+const help = spawnSync('rclone', ['serve', 's3', '--help'], { encoding: 'utf8' });
+const hasServer = help.status === 0 && help.stdout.includes('--auth-key');
+const skip = hasServer ? false : 'there is no rclone 1.65 or later on the PATH, so backups to S3 are not tested';
 
 function accepts(port: number): Promise<true | null> {
   return new Promise((resolve) => {
     const socket = connect(port, '127.0.0.1');
-    socket.once('connect', () => resolve(true));
+    socket.once('connect', () => {
+      socket.destroy();
+      resolve(true);
+    });
     socket.once('error', () => resolve(null));
-    socket.once('close', () => socket.destroy());
   });
 }
 
@@ -26,13 +28,8 @@ t.test('a bucket has whole files by name', { skip }, async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'skerry-s3-'));
   mkdirSync(join(directory, 'bucket'));
   const [port = 0] = await freePorts(1);
-  const child = spawn(
-    server,
-    ['--port', `127.0.0.1:${port}`, '--access', 'user', '--secret', 'secret', 'posix', directory],
-    {
-      stdio: 'ignore',
-    },
-  );
+  const flags = ['--addr', `127.0.0.1:${port}`, '--auth-key', 'user,secret'];
+  const child = spawn('rclone', ['serve', 's3', ...flags, directory], { stdio: 'ignore' });
   t.teardown(() => {
     child.kill();
     rmSync(directory, { recursive: true, force: true });
@@ -55,4 +52,5 @@ t.test('a bucket has whole files by name', { skip }, async (t) => {
   const stranger = openTarget('s3://bucket', { ...environment, AWS_SECRET_ACCESS_KEY: 'wrong' });
   await t.rejects(stranger.put('x', Buffer.alloc(1)), { code: 'PLACE', message: /was refused with 403/ });
   await t.rejects(openTarget('s3://missing', environment).list('chunks'), { code: 'PLACE' });
+  await t.rejects(openTarget('s3://missing', environment).put('x', Buffer.alloc(1)), { message: /no bucket/ });
 });
