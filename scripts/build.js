@@ -1,5 +1,5 @@
 // Compiles the product into dist/, without tests, benchmarks or type checks. npm runs this after `npm ci`,
-// before `npm pack` and for an install from a git URL. It does nothing if dist/ is up to date.
+// before `npm pack` and for an install from a git URL. It skips the compiler if dist/ is up to date.
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -18,8 +18,11 @@ function hashOf(files) {
 
 const hashOfSources = () => hashOf([...settings, ...filesIn(productFolders)]);
 const hashOfCode = () => hashOf(compiledProductFiles().filter((file) => file.endsWith('.js')));
-/** It covers the output too, because `npm run build` writes to the same files. */
-const stampOf = (sources) => `${sources} ${hashOf(compiledProductFiles())}`;
+/**
+ * The stamp covers the output too, because `npm run build` writes to the same files. The source maps stand in
+ * for the declarations, which are edited below.
+ */
+const stampOf = (sources) => `${sources} ${hashOf(compiledProductFiles().filter((file) => !file.endsWith('.d.ts')))}`;
 
 function findCompiler() {
   try {
@@ -53,9 +56,11 @@ if (!existsSync(stampFile) || readFileSync(stampFile, 'utf8') !== stampOf(source
     for (const name of ['.tsbuildinfo', '.tsbuildinfo.dashboard']) rmSync(`dist/${name}`, { force: true });
   }
   if (results.includes(false)) process.exit(1);
-  for (const file of compiledProductFiles()) {
-    if (!hasSource(file)) rmSync(file);
-    else if (file.endsWith('.d.ts')) writeFileSync(file, withoutPrivateMembers(readFileSync(file, 'utf8')));
-  }
+  for (const file of compiledProductFiles()) if (!hasSource(file)) rmSync(file);
   writeFileSync(stampFile, stampOf(sources));
+}
+for (const file of compiledProductFiles().filter((name) => name.endsWith('.d.ts'))) {
+  const declarations = readFileSync(file, 'utf8');
+  const edited = withoutPrivateMembers(declarations);
+  if (edited !== declarations) writeFileSync(file, edited);
 }

@@ -1,15 +1,16 @@
-import { readdirSync, statSync, writeFileSync } from 'node:fs';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { cpSync, existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { placementPort } from '../../src/cli/playground/limits.js';
-import { startLocalCluster } from '../../src/cli/playground/local_cluster.js';
 import { packageRoot } from '../../src/config/package_root.js';
-import { blocks } from '../support/pages.js';
+import { clusterFor } from '../cluster/support.js';
 import { Projects } from './projects.js';
+import { checkExamples, connectExample, testingExample, writeExamples } from './readme_programs.js';
 
-/** Both packages, installed into empty projects, do what the README says, word for word. */
+/** The tarballs, installed into empty projects, do what the README says. They are packed once for all tests. */
 t.setTimeout(590_000);
 
 const projects = new Projects();
@@ -20,52 +21,127 @@ const bytesIn = (directory: string): number =>
     .map((name) => statSync(join(directory, name)))
     .reduce((sum, stat) => sum + (stat.isFile() ? stat.size : 0), 0);
 
+const platform = `${process.platform}-${process.arch}`;
+const nodePackage = platform === 'darwin-arm64' ? `node-bin-${platform}` : `node-${platform}`;
+/** The first is the oldest version that the README names. */
+const nodeVersions = ['20.15.0', '22.24.0', '24.23.0'];
+
+/** Installs the runtimes, and returns the command of each by name. */
+async function installRuntimes(t: Test): Promise<Map<string, readonly string[]>> {
+  const nodes = nodeVersions.map((version) => `node-${version}@npm:${nodePackage}@${version}`);
+  const bun = `@oven/bun-${platform.replace('arm64', 'aarch64')}`;
+  const packages = [...nodes, `${bun}@1.5.0`, 'deno@2.9.6', '--no-bin-links'];
+  const modules = join(await projects.create(t, 'runtimes', packages), 'node_modules');
+  return new Map([
+    ...nodeVersions.map((version) => [`Node.js ${version}`, [join(modules, `node-${version}/bin/node`)]] as const),
+    ['Bun', [join(modules, bun, 'bin/bun'), '--no-install']],
+    ['Deno', [process.execPath, join(modules, 'deno/bin.cjs'), 'run', '--allow-all']],
+  ] as [string, readonly string[]][]);
+}
+
+/** Starts `npx skerry playground`, which runs until the test ends. Returns what its tour printed. */
+async function startTour(t: Test, cwd: string): Promise<string> {
+  const child = spawn('npx', ['--no-install', 'skerry', 'playground'], { cwd, detached: true });
+  const closed = once(child, 'close');
+  t.teardown(async () => {
+    // Ctrl-C also goes to the whole process group.
+    if (child.exitCode === null) process.kill(-must(child.pid, 'a process'), 'SIGINT');
+    await closed;
+  });
+  let printed = '';
+  const toured = new Promise<void>((resolve) => {
+    for (const stream of [child.stdout, child.stderr]) {
+      stream.on('data', (chunk: Buffer) => {
+        printed += chunk.toString();
+        if (printed.includes('Ctrl-C stops everything')) resolve();
+      });
+    }
+  });
+  await Promise.race([toured, closed]);
+  return printed;
+}
+
 t.test('the packages', { skip: await projects.skip() }, async (t) => {
-  const tarballs = await projects.pack(t);
-  t.equal(tarballs.length, 2);
+  const [client = '', full = ''] = await projects.pack(t);
 
   await t.test('the client needs nothing else, and is small', async (t) => {
-    const modules = join(await projects.create(t, 'client', [must(tarballs[0], 'the client')]), 'node_modules');
+    const modules = join(await projects.create(t, 'client', [client]), 'node_modules');
     const installed = readdirSync(modules).filter((name) => !name.startsWith('.'));
     t.same(installed, ['skerry-client']);
     t.ok(bytesIn(modules) < 3_000_000);
   });
 
-  const directory = await projects.create(t, 'all', [...tarballs, '@types/node@20', 'rolldown@1.5.1']);
+  await t.test('pnpm installs the tarball of skerry alone, and then both', async (t) => {
+    const pnpm = join(await projects.create(t, 'tools', ['pnpm@10.34.10']), 'node_modules/.bin/pnpm');
+    const directory = await projects.createWith(t, 'pnpm', [pnpm, 'add', full]);
+    t.notMatch(readFileSync(join(directory, 'pnpm-lock.yaml'), 'utf8'), 'skerry-client');
+    await checkExamples(t, projects, directory, [pnpm, 'exec']);
+    await projects.succeeds(t, directory, pnpm, ['add', '--prefer-offline', client]);
+    cpSync(join(packageRoot, 'test/packages/runtime_program.js'), join(directory, 'program.mjs'));
+    t.equal(await projects.succeeds(t, directory, process.execPath, ['program.mjs', '[]']), 'ok\n');
+  });
+
+  const directory = await projects.createWith(t, 'all', ['npm', 'install', full]);
   const write = (name: string, text: string): void => writeFileSync(join(directory, name), text);
-  const node = (t: Test, ...args: string[]): Promise<string> => projects.succeeds(t, directory, process.execPath, args);
-  const [connecting = '', testing = ''] = blocks('README.md', 'ts');
+  const run = (t: Test, [program = '', ...args]: readonly string[]): Promise<string> =>
+    projects.succeeds(t, directory, program, args, { SKERRY_PLACEMENT: placement, NO_COLOR: '1' });
+  const node = (t: Test, ...args: string[]): Promise<string> => run(t, [process.execPath, ...args]);
+  const tour = await startTour(t, directory);
+  const placement = must(/export SKERRY_PLACEMENT=(\S+)/.exec(tour)?.[1], `an address in: ${tour}`);
+  writeExamples(directory);
+
+  await t.test('npm installs the tarball of skerry alone, and the playground runs', async (t) => {
+    t.notOk(existsSync(join(directory, 'node_modules/skerry-client')));
+    t.match(tour, /scan --prefix city\/IS\/: 4000 cities/);
+    t.match(tour, /still have 100,000 keys/);
+    t.equal(await node(t, 'try.mjs'), '1n\n');
+  });
+
+  await run(t, ['npm', 'install', '--no-audit', '--prefer-offline', client, '@types/node@20', 'rolldown@1.5.1']);
 
   await t.test('types hold without skipLibCheck, however modules are found', async (t) => {
-    write('connecting.mts', connecting);
-    write('client.mts', connecting.replace("'skerry'", "'skerry-client'"));
-    write('testing.mts', testing);
+    write('connecting.mts', connectExample);
+    write('client.mts', connectExample.replace("'skerry'", "'skerry-client'"));
+    write('testing.mts', testingExample);
+    write(
+      'mixed.mts',
+      `import { connect, type Kv } from 'skerry-client';
+      import { connect as connectFull, type Kv as FullKv } from 'skerry';
+      import { startCluster } from 'skerry/testing';
+      const cluster = await startCluster();
+      export const clients: Kv[] = [await cluster.connect(), await connectFull(cluster.connection)];
+      export const other: FullKv = await connect(cluster.connection);`,
+    );
     const tsc = join(packageRoot, 'node_modules/typescript/bin/tsc');
-    const flags = ['--strict', '--skipLibCheck', 'false', '--types', 'node', '--target', 'es2022'];
+    const flags = ['--strict', '--skipLibCheck', 'false', '--types', 'node', '--target', 'es2022', '--noEmit'];
     const lib = ['--lib', 'es2023,esnext.disposable'];
-    const files = ['connecting.mts', 'client.mts', 'testing.mts'];
+    const files = ['connecting.mts', 'client.mts', 'testing.mts', 'mixed.mts'];
     for (const [module, resolution] of [
       ['nodenext', 'nodenext'],
       ['node16', 'node16'],
       ['esnext', 'bundler'],
     ] as const) {
-      const how = ['--module', module, '--moduleResolution', resolution, '--outDir', resolution];
-      t.equal(await node(t, tsc, ...flags, ...lib, ...how, ...files), '');
+      t.equal(await node(t, tsc, ...flags, ...lib, '--module', module, '--moduleResolution', resolution, ...files), '');
     }
-    t.equal(await node(t, 'nodenext/testing.mjs'), 'null\n');
   });
 
-  await t.test('the code of the README runs, also in a bundle', async (t) => {
-    const cluster = await startLocalCluster({ placementPort });
-    t.teardown(() => cluster.stop());
-    await cluster.createKeyspace('default');
-    const here = connecting.replace(`127.0.0.1:${placementPort}`, cluster.placement);
-    write('connecting.mjs', here);
-    write('client.mjs', here.replace("'skerry'", "'skerry-client'"));
-    await node(t, 'connecting.mjs');
+  await t.test('the client runs in a bundle', async (t) => {
+    write('client.mjs', readFileSync(join(directory, 'try.mjs'), 'utf8').replace("'skerry'", "'skerry-client'"));
     // Outside of the project, where nothing is installed.
     const output = ['--platform', 'node', '--format', 'esm', '--file', '../bundle.mjs'];
-    await projects.succeeds(t, directory, 'npx', ['--no-install', 'rolldown', 'client.mjs', ...output]);
-    await node(t, '../bundle.mjs');
+    await run(t, ['npx', '--no-install', 'rolldown', 'client.mjs', ...output]);
+    t.match(await node(t, '../bundle.mjs'), /^\d+n\n$/);
   });
+
+  const secure = await clusterFor(t, { stores: 1, tls: true });
+  await secure.createKeyspace('default');
+  const connections = JSON.stringify([{ placement }, secure.connection]);
+  cpSync(join(packageRoot, 'test/packages/runtime_program.js'), join(directory, 'program.mjs'));
+  for (const [name, command] of await installRuntimes(t)) {
+    await t.test(`${name} runs the examples as printed, both packages together, and TLS`, async (t) => {
+      t.match(await run(t, [...command, 'try.mjs']), /^\d+n\n$/);
+      t.equal(await run(t, [...command, 'testing.mjs']), 'null\n');
+      t.equal(await run(t, [...command, 'program.mjs', connections]), 'ok\n');
+    });
+  }
 });

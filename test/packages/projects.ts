@@ -31,11 +31,17 @@ export class Projects {
   }
 
   /** An empty project with these packages; its directory. */
-  async create(t: Test, name: string, packages: readonly string[]): Promise<string> {
+  create(t: Test, name: string, packages: readonly string[]): Promise<string> {
+    return this.createWith(t, name, ['npm', 'install', '--ignore-scripts', ...packages]);
+  }
+
+  /** An empty project in which this install command was run; its directory. */
+  async createWith(t: Test, name: string, [installer = '', ...args]: readonly string[]): Promise<string> {
     const directory = join(this.root, name);
     mkdirSync(directory);
     writeFileSync(join(directory, 'package.json'), '{ "type": "module" }');
-    await this.succeeds(t, directory, 'npm', ['install', '--ignore-scripts', '--no-audit', '--no-fund', ...packages]);
+    const settings = { npm_config_audit: 'false', npm_config_fund: 'false', npm_config_prefer_offline: 'true' };
+    await this.succeeds(t, directory, installer, args, settings);
     return directory;
   }
 

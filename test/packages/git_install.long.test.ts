@@ -1,0 +1,33 @@
+import { cpSync, existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import t from 'tap';
+import { packageRoot } from '../../src/config/package_root.js';
+import { Projects } from './projects.js';
+import { checkExamples } from './readme_programs.js';
+
+/** npm installs a git URL by running `npm install` and `npm pack` in a clone, so this covers both commands. */
+t.setTimeout(590_000);
+
+const projects = new Projects();
+t.teardown(() => projects.remove());
+const isClone = (await projects.run(packageRoot, 'sh', ['-c', 'git rev-parse HEAD'])).code === 0;
+const skip = isClone ? await projects.skip() : 'this is not a git clone, or git is not installed';
+
+t.test('an install from a git URL runs the playground and the examples of the README', { skip }, async (t) => {
+  // A repository of the working tree, so that uncommitted changes are tested too.
+  const repository = join(projects.root, 'repository');
+  const listed = await projects.run(packageRoot, 'git', ['ls-files', '-z', '-co', '--exclude-standard']);
+  for (const file of listed.stdout.toString().split('\0')) {
+    if (file !== '' && existsSync(join(packageRoot, file))) cpSync(join(packageRoot, file), join(repository, file));
+  }
+  const settings = ['user.name=test', 'user.email=test@example.net', 'commit.gpgsign=false', 'core.hooksPath=none'];
+  for (const args of [['init'], ['add', '.'], ['commit', '--message', 'Test']]) {
+    await projects.succeeds(t, repository, 'git', [...settings.flatMap((one) => ['-c', one]), ...args]);
+  }
+
+  const directory = await projects.createWith(t, 'app', ['npm', 'install', `git+${pathToFileURL(repository).href}`]);
+  t.same(readdirSync(join(directory, 'node_modules/skerry/dist')).sort(), ['placement', 'src', 'store']);
+  t.notOk(existsSync(join(directory, 'node_modules/skerry-client')));
+  await checkExamples(t, projects, directory, ['npx', '--no-install']);
+});

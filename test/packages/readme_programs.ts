@@ -1,0 +1,34 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { Test } from 'tap';
+import { placementPort } from '../../src/cli/playground/limits.js';
+import { blocks } from '../support/pages.js';
+import type { Projects } from './projects.js';
+
+export const [connectExample = '', testingExample = ''] = blocks('README.md', 'ts');
+
+/**
+ * Writes the examples of the README into a project. Only the address differs from the printed text, because the
+ * playground moves to another port if its own is taken.
+ */
+export function writeExamples(directory: string): void {
+  const connecting = connectExample.replace(`'127.0.0.1:${placementPort}'`, 'process.env.SKERRY_PLACEMENT');
+  writeFileSync(join(directory, 'try.mjs'), connecting);
+  writeFileSync(join(directory, 'testing.mjs'), testingExample);
+}
+
+/** Runs both examples in a project, the first against a playground that `launcher` (such as npx) starts. */
+export async function checkExamples(
+  t: Test,
+  projects: Projects,
+  directory: string,
+  launcher: readonly string[],
+): Promise<void> {
+  writeExamples(directory);
+  const [program = '', ...args] = launcher;
+  const playground = [...args, 'skerry', 'playground', '--exec', 'node try.mjs'];
+  const printed = await projects.succeeds(t, directory, program, playground, { NO_COLOR: '1' });
+  t.match(printed, /^1n$/m);
+  t.match(printed, /See it live in a browser/, 'the dashboard is part of the package');
+  t.equal(await projects.succeeds(t, directory, process.execPath, ['testing.mjs'], { NO_COLOR: '1' }), 'null\n');
+}
