@@ -81,8 +81,40 @@ function wall(folder, forbidden, files = [`${folder}/**/*.ts`]) {
 }
 const up = (...names) => names.map((name) => `(^|/)${name}/`);
 
+const javaScript = '**/*.{js,mjs,cjs}';
+const javaScriptRules = [
+  'eqeqeq',
+  'no-const-assign',
+  'no-dupe-keys',
+  'no-empty',
+  'no-fallthrough',
+  'no-import-assign',
+  'no-undef',
+  'no-unreachable',
+  'no-unsafe-finally',
+  'no-var',
+  'prefer-const',
+  'valid-typeof',
+];
+
 export default tseslint.config(
   { ignores: ['dist/**', '.build/**', 'node_modules/**', 'src/gen/**', 'bench-results/**'] },
+  ...tseslint.configs.recommended.map((config) => ({ ...config, files: [javaScript] })),
+  {
+    // No compiler checks these files, so lint also looks for the mistakes that a compiler would find.
+    files: [javaScript],
+    languageOptions: {
+      globals: Object.fromEntries(
+        [...Object.getOwnPropertyNames(globalThis), 'Deno'].map((name) => [name, 'readonly']),
+      ),
+    },
+    rules: Object.fromEntries(javaScriptRules.map((name) => [name, 'error'])),
+  },
+  {
+    files: ['**/*.cjs'],
+    languageOptions: { sourceType: 'commonjs', globals: { require: 'readonly' } },
+    rules: { '@typescript-eslint/no-require-imports': 'off' },
+  },
   ...tseslint.configs.strictTypeChecked.map((config) => ({ ...config, files: ['**/*.{ts,tsx}'] })),
   {
     files: ['**/*.{ts,tsx}'],

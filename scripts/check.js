@@ -18,10 +18,12 @@ const steps = [
   ]),
 ];
 
+let passed = 0;
 let failed = 0;
 function report(name, ok) {
   console.log(`${ok ? 'ok    ' : 'FAILED'} ${name}`);
-  if (!ok) failed++;
+  if (ok) passed++;
+  else failed++;
 }
 
 for (const [name, command, args] of steps) {
@@ -36,4 +38,5 @@ const same = generated && spawnSync('diff', ['-r', saved, 'src/gen'], { stdio: '
 rmSync(saved, { recursive: true });
 report('generated code is up to date', same);
 
-process.exit(failed === 0 ? 0 : 1);
+console.log(`${passed} passed, ${failed} failed`);
+process.exitCode = failed === 0 ? 0 : 1;

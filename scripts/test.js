@@ -2,6 +2,7 @@
 // (in tests).
 //   node scripts/test.js            the quick tier: what one runs before each commit
 //   node scripts/test.js --all      everything, the quick tier first
+//   node scripts/test.js --long     only the second tier
 //   node scripts/test.js raft kv    the files of both tiers whose path holds one of the words
 // A file that ends with .long.test.ts belongs to the second tier.
 import { spawn } from 'node:child_process';
@@ -109,10 +110,13 @@ const isLong = (path) => path.endsWith('.long.test.js');
 /** These start servers, and take both cores. */
 const startsServers = (path) => /^dist\/test\/(cluster|cli|compatibility|examples)\//.test(path);
 
-const words = process.argv.slice(2).filter((word) => word !== '--all');
-const wanted = testFiles().filter((path) =>
-  words.length > 0 ? words.some((word) => path.includes(word)) : process.argv.includes('--all') || !isLong(path),
-);
+const words = process.argv.slice(2).filter((word) => !['--all', '--long'].includes(word));
+function isWanted(path) {
+  if (process.argv.includes('--long') && !isLong(path)) return false;
+  if (words.length > 0) return words.some((word) => path.includes(word));
+  return process.argv.includes('--all') || process.argv.includes('--long') || !isLong(path);
+}
+const wanted = testFiles().filter(isWanted);
 if (wanted.length === 0) {
   console.error(existsSync(root) ? `no test file matches ${words.join(' ')}` : 'nothing is built: run npm run build');
   process.exit(2);
@@ -139,4 +143,5 @@ for (const [seconds, name] of durations.slice(0, slowestShown))
 for (const skip of skips) console.log(`SKIPPED: ${skip}`);
 for (const failure of failures) console.log(`\nFAILED: ${failure}`);
 console.log(`${totals.passed} passed, ${totals.failed} failed`);
-process.exit(totals.failed === 0 ? 0 : 1);
+// Unlike process.exit(), this lets a slow pipe receive all output.
+process.exitCode = totals.failed === 0 ? 0 : 1;

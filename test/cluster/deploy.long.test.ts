@@ -142,13 +142,16 @@ t.test('the units of systemd run the sample configurations, with TLS', { skip: e
   });
 });
 
+/** Compose is a plugin of Docker, or a program of its own. Checking a file needs no daemon. */
+const compose = spawnSync('docker-compose', ['version']).status === 0 ? 'docker-compose' : 'docker compose';
+
 /** Each with a command that fails where the program cannot do it. */
 const programs = [
   [
     'systemd-analyze --version',
     'systemd-analyze verify deploy/systemd/skerry-placement.service deploy/systemd/skerry-store.service',
   ],
-  ['docker compose version', 'docker compose -f deploy/compose.yaml config --quiet'],
+  [`${compose} version`, `${compose} -f deploy/compose.yaml config --quiet`],
 ] as const;
 for (const [probe, command] of programs) {
   const skip = spawnSync(probe, { shell: true }).status === 0 ? false : `NOT TESTED: "${probe}" does not work here`;

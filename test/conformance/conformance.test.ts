@@ -32,9 +32,7 @@ runAll(must(findFolder('test/conformance/cases'), 'the own cases'));
 const folder = findFolder('../shared/raft-conformance');
 
 if (folder === null) {
-  const skipped = 'SKIPPED: there is no ../shared/raft-conformance beside this checkout; nothing was compared';
-  process.stderr.write(`\n!!! ${skipped}\n\n`);
-  t.pass(skipped);
+  t.pass("a peer project's cases", { skip: 'there is no folder raft-conformance beside this checkout' });
 } else {
   runAll(folder);
 }

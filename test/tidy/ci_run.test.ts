@@ -1,0 +1,58 @@
+import { spawnSync } from 'node:child_process';
+import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t, { type Test } from 'tap';
+import { packageRoot } from '../../src/config/package_root.js';
+
+/** Shell code that stands in for each stage of .ci/run. */
+const passing = {
+  tools: 'true',
+  ci: 'true',
+  test: 'echo "10 passed, 0 failed"',
+  check: 'echo "2 passed, 0 failed"',
+  long: 'echo "100 passed, 0 failed"',
+};
+
+/** Runs .ci/run with the real README, in a directory where npm, node and the installer are stand-ins. */
+function runCi(t: Test, changed: Partial<typeof passing>): { status: number | null; lines: string[] } {
+  const root = t.testdir();
+  const { tools, ci, test, check, long } = { ...passing, ...changed };
+  mkdirSync(join(root, 'bin'));
+  for (const file of ['.ci/run', 'README.md']) cpSync(join(packageRoot, file), join(root, file));
+  const scripts = {
+    '.ci/install_tools': tools,
+    'bin/npm': `case "$*" in ci) ${ci};; test) ${test};; "run check") ${check};; *) exit 9;; esac`,
+    'bin/node': `[ "$*" = "scripts/test.js --long" ] && ${long}`,
+  };
+  for (const [file, code] of Object.entries(scripts)) {
+    writeFileSync(join(root, file), `#!/bin/sh\n${code}\n`, { mode: 0o755 });
+  }
+  const env = { PATH: `${join(root, 'bin')}:${process.env['PATH']}` };
+  const { status, stdout } = spawnSync(join(root, '.ci/run'), { env, encoding: 'utf8' });
+  return { status, lines: stdout.trimEnd().split('\n') };
+}
+
+const cases: readonly (readonly [string, Partial<typeof passing>, total: string])[] = [
+  ['all stages pass', {}, '112 passed, 0 failed'],
+  ['tests fail', { test: 'echo "7 passed, 3 failed"; exit 1' }, '109 passed, 3 failed'],
+  ['the install fails', { ci: 'exit 1' }, '102 passed, 1 failed'],
+  ['a stage crashes after its counts', { check: 'echo "2 passed, 0 failed"; exit 134' }, '112 passed, 1 failed'],
+  ['a stage counts nothing', { long: 'true' }, '12 passed, 1 failed'],
+];
+for (const [title, changed, total] of cases) {
+  t.test(`CI ends with one total and a matching exit code if ${title}`, async (t) => {
+    const { status, lines } = runCi(t, changed);
+    t.equal(lines.at(-1), total);
+    t.same(
+      lines.filter((line) => /\d+ passed, \d+ failed/.test(line)),
+      [total],
+    );
+    t.equal(status, total.endsWith(' 0 failed') ? 0 : 1);
+  });
+}
+
+t.test('CI repeats all skips at the end', async (t) => {
+  const { status, lines } = runCi(t, { tools: 'echo "SKIPPED: helm"', test: `echo "SKIPPED: chart"; ${passing.test}` });
+  t.equal(status, 0);
+  t.match(lines.slice(-5, -2), [/^!!!! 2 SKIPPED/, 'SKIPPED: helm', 'SKIPPED: chart']);
+});
