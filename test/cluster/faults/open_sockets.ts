@@ -13,12 +13,13 @@ const states =
 
 /** The TCP sockets for which a process holds a file descriptor. It needs Linux. */
 export function openSockets(pid: number): OpenSocket[] {
-  const table = (name: string): string[][] =>
-    readFileSync(`/proc/${pid}/net/${name}`, 'utf8')
+  const table = (name: string, owner = pid): string[][] =>
+    readFileSync(`/proc/${owner}/net/${name}`, 'utf8')
       .split('\n')
       .map((line) => line.trim().split(/\s+/));
   const inodes = readdirSync(`/proc/${pid}/fd`).flatMap((fd) => socketInode(`/proc/${pid}/fd/${fd}`) ?? []);
-  const unix = new Set(table('unix').map((fields) => fields[6]));
+  // Its standard streams are Unix sockets in the network namespace of this process, which created them.
+  const unix = new Set([...table('unix'), ...table('unix', process.pid)].map((fields) => fields[6]));
   const tcp = new Map(table('tcp').map((fields) => [fields[9], fields]));
   return inodes
     .filter((inode) => !unix.has(inode))
