@@ -86,6 +86,7 @@ export class ServerProcess {
     );
     this.#child = child;
     const log = createWriteStream(this.logFile, { flags: 'a' });
+    log.on('error', ({ message }) => process.emitWarning(`the log of ${this.name} cannot be written: ${message}`));
     this.#exited = new Promise((resolve) => {
       child.once('close', () => {
         if (this.#child === child) this.#child = null;
