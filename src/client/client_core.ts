@@ -63,6 +63,7 @@ export class ClientCore implements RouterPort, TransactionPort {
     const deadlineMs = options.runtime.nowMs() + options.connectTimeoutMs;
     const placement = await PlacementClient.connect(options, deadlineMs);
     try {
+      await placement.checkWireVersion(deadlineMs);
       const keyspace = await placement.keyspace(options.keyspace, deadlineMs);
       const core = new ClientCore(options, placement, keyspace);
       await core.#ready(Math.min(readyWaitMs, deadlineMs - options.runtime.nowMs()));

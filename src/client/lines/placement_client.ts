@@ -1,9 +1,15 @@
 import { type Runtime, sleep, type TimerHandle } from '../../base/runtime.js';
 import type { Keyspace, ShardRoute, Store } from '../../gen/skerry/v1/meta.js';
-import { type ListRoutesResponse, PlacementService, type WatchRoutesResponse } from '../../gen/skerry/v1/placement.js';
+import {
+  type GetClusterInfoResponse,
+  type ListRoutesResponse,
+  PlacementService,
+  type WatchRoutesResponse,
+} from '../../gen/skerry/v1/placement.js';
 import type { Dial } from '../../rpc/channel.js';
 import { backoffMs } from '../../base/backoff.js';
 import { clusterMismatch } from '../../base/wire_errors.js';
+import { currentWireVersion, valuesWireVersion } from '../../wire/wire_version.js';
 import { SkerryError } from '../errors.js';
 import { routesPageMax, retryDelays } from '../limits.js';
 import { skerryErrorOf } from '../router/retry_table.js';
@@ -31,12 +37,14 @@ export class PlacementClient {
   readonly members: PlacementMembers;
   readonly clusterId: number;
   readonly #runtime: Runtime;
+  readonly #reportsVersion: boolean;
   #closed = false;
   #cancelWatch: (() => void) | null = null;
 
-  private constructor(members: PlacementMembers, clusterId: number, runtime: Runtime) {
+  private constructor(members: PlacementMembers, info: GetClusterInfoResponse, runtime: Runtime) {
     this.members = members;
-    this.clusterId = clusterId;
+    this.clusterId = info.clusterId;
+    this.#reportsVersion = info.clusterVersion !== undefined;
     this.#runtime = runtime;
   }
 
@@ -52,6 +60,23 @@ export class PlacementClient {
       members.close();
       throw error;
     }
+  }
+
+  /**
+   * Rejects a cluster whose stores use wire version 1. They announce no version, would ignore the checks of a
+   * write, and return values that this client would misread. Among the releases that report no cluster
+   * version, only theirs has ListStoreAddresses.
+   * @throws SkerryError FAILED_PRECONDITION
+   */
+  async checkWireVersion(deadlineMs: number): Promise<void> {
+    if (this.#reportsVersion) return;
+    // eslint-disable-next-line @typescript-eslint/no-deprecated -- its presence identifies the release
+    const probe = PlacementService.listStoreAddresses;
+    if ((await this.members.tryCall(probe, { clusterId: this.clusterId }, deadlineMs)) === null) return;
+    const versions = `the cluster uses wire version ${valuesWireVersion}, this client version ${currentWireVersion}`;
+    throw new SkerryError('FAILED_PRECONDITION', `${versions}: upgrade the cluster (docs/upgrading.md)`, {
+      details: { reason: 'VERSION_UNSUPPORTED' },
+    });
   }
 
   async keyspace(name: string, deadlineMs: number): Promise<Keyspace> {
@@ -150,13 +175,13 @@ async function findCluster(
   runtime: Runtime,
   deadlineMs: number,
   wantedId?: number,
-): Promise<number> {
+): Promise<GetClusterInfoResponse> {
   for (let attempt = 0; ; attempt++) {
     const info = await members.call(PlacementService.getClusterInfo, {}, { deadlineMs, repeatable: true });
     const isOther = wantedId !== undefined && info.clusterId !== wantedId;
     if (isOther) members.rotate(members.present);
     else members.learn(info.memberList);
-    if (info.clusterId !== 0 && !isOther) return info.clusterId;
+    if (info.clusterId !== 0 && !isOther) return info;
     const pauseMs = backoffMs(attempt, retryDelays, runtime.random());
     if (runtime.nowMs() + pauseMs >= deadlineMs) {
       if (isOther) throw skerryErrorOf(clusterMismatch(wantedId, info.clusterId));

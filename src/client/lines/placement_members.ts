@@ -105,6 +105,16 @@ export class PlacementMembers {
     throw unavailable(this.addresses, reasons);
   }
 
+  /** Makes one attempt at the current member. Returns null if it fails or does not know the method. */
+  async tryCall<Request, Reply>(
+    method: RpcMethod<Request, Reply>,
+    request: Request,
+    deadlineMs: number,
+  ): Promise<Reply | null> {
+    const timeoutMs = Math.max(1, Math.min(deadlineMs - this.#runtime.nowMs(), placementCallTimeoutMs));
+    return (await this.#attempt(this.present, method, request, timeoutMs)).reply;
+  }
+
   async #attempt<Request, Reply>(
     address: string,
     method: RpcMethod<Request, Reply>,
