@@ -1,68 +1,56 @@
-import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
 import t from 'tap';
-import { SkerryClient } from '../../src/client/index.js';
+import { must } from '../../src/base/assert.js';
+import { supportedVersions } from '../../src/base/cluster_version.js';
+import { connect } from '../../src/client/index.js';
 import { packageRoot } from '../../src/config/package_root.js';
-import { runSkerry } from '../cli/support/run_skerry.js';
-import { buildEarlierVersion, earlierRevision, hasEarlierVersion } from './earlier_version.js';
-import { clusterFor } from './support.js';
+import { buildRelease, importEntry, requiresRelease } from '../compatibility/support/releases.js';
+import { UpgradeSteps } from '../compatibility/support/upgrade.js';
+import { clusterFor, eventually } from './support.js';
+import { UpgradeLoad } from './upgrade_load.js';
 
 // Real processes take their time on a busy machine.
-t.setTimeout(480_000);
+t.setTimeout(540_000);
 
-const hasEarlier = await hasEarlierVersion();
-if (!hasEarlier) t.comment(`NOT TESTED: versions side by side, because this clone lacks revision ${earlierRevision}`);
-
-t.test('each server in turn is replaced by a newer one, and no operation fails', async (t) => {
-  const earlier = hasEarlier ? await buildEarlierVersion(t) : packageRoot;
-  let root = earlier;
+t.test('a rolling upgrade from 4643a14e under load fails no operation', requiresRelease('4643a14e'), async (t) => {
+  const released = await buildRelease('4643a14e');
+  let root = released;
   const cluster = await clusterFor(t, { stores: 3, placements: 3, root: () => root });
-  await cluster.createKeyspace('default', { shards: 8 });
-  const path = pathToFileURL(join(earlier, 'dist/src/client/index.js')).href;
-  const { SkerryClient: EarlierClient } = (await import(path)) as { SkerryClient: typeof SkerryClient };
-  let stopped = false;
-  let operations = 0;
-  /** One key on its own, and two that are always written together, in different shards. */
-  const work = async (client: SkerryClient, lane: string): Promise<void> => {
-    const pair = [`a-${lane}`, `b-${lane}`];
-    for (let i = 1; !stopped; i++) {
-      const value = String(i);
-      await client.set(`key-${lane}`, value);
-      await client.batchWrite(
-        pair.map((key) => ({ type: 'set', key, value })),
-        { atomic: true },
-      );
-      const read = await client.batchGet([`key-${lane}`, ...pair]);
-      const found = read.map((one) => one?.toString() ?? 'gone').join(' ');
-      if (found !== `${value} ${value} ${value}`) throw new Error(`lane ${lane} reads ${found}, not ${value}`);
-      operations += 3;
-    }
-  };
-  const lanes: Promise<void>[] = [];
-  for (const [name, Client] of Object.entries({ new: SkerryClient, earlier: EarlierClient })) {
-    const client = await Client.connect(cluster.connection);
-    t.teardown(() => client.close());
-    for (let lane = 0; lane < 4; lane++) lanes.push(work(client, `${name}-${lane}`));
-  }
-  const env = { SKERRY_PLACEMENT: cluster.placement };
-  const drain = async (...args: string[]): Promise<void> => {
-    const { code, stderr } = await runSkerry(['store', 'drain', ...args], { env });
-    if (code !== 0) throw new Error(stderr);
-  };
-  const replaceAll = async (): Promise<void> => {
+  await cluster.createKeyspace('default', { splitKeys: ['a/m', 'm', 'z/m'] });
+  const steps = new UpgradeSteps(cluster);
+  const options = { ...cluster.connection, timeoutMs: 60_000 };
+  const clients = { current: await connect(options), released: await (await importEntry(released)).connect(options) };
+  t.teardown(async () => void (await Promise.all(Object.values(clients).map((kv) => kv.close()))));
+
+  const heldLock = await clients.released.lock('held throughout', { ttl: 30_000 });
+  const load = new UpgradeLoad();
+  for (const [name, kv] of Object.entries(clients)) load.addClient(name, kv);
+
+  await load.during(async () => {
+    await load.advance(5);
     root = packageRoot;
-    for (const member of cluster.placements) await member.restart();
-    for (const store of cluster.stores) {
-      await drain(store.address, '--leaders-only', '--wait');
-      await store.restart();
-      await drain(store.address, '--cancel');
+    for (const member of cluster.placements) await steps.restartMember(member);
+    const [first, second, last] = cluster.stores;
+
+    // The new store gets its replicas as snapshots from stores of the old release.
+    const added = await cluster.addStore();
+    await eventually('a replica on the new store', async () => {
+      const shards = await steps.command.json<unknown[]>(`shard list --store ${added.ready.storeId ?? 0}`);
+      return shards.length > 0 ? true : null;
+    });
+    for (const store of [first, second]) {
+      await steps.restartStore(must(store, 'a store'));
+      await load.advance(5);
     }
-  };
-  try {
-    await Promise.race([replaceAll(), Promise.all(lanes)]);
-  } finally {
-    stopped = true;
-  }
-  await Promise.all(lanes);
-  t.ok(operations > 0, `${operations} operations, none failed`);
+    await t.resolves(steps.command.text('shard verify --all'), 'replicas on old and new stores are equal');
+    t.match(await steps.version(), { active: 1, required: 1, blockers: [/store 3 supports only cluster version 1/] });
+
+    await steps.restartStore(must(last, 'a store'));
+    await steps.waitForVersion(supportedVersions.max);
+    await load.advance(20);
+  });
+  t.pass(`no operation failed in these rounds: ${JSON.stringify(Object.fromEntries(load.rounds))}`);
+  t.match(await steps.command.json('cluster status'), { clusterVersion: { active: supportedVersions.max } });
+  t.notOk(heldLock.signal.aborted, 'a lock that was acquired before the upgrade is still held');
+  t.equal(await clients.current.lock('held throughout', { wait: false }), null);
+  await t.resolves(steps.command.text('shard verify --all'), 'all replicas are equal');
 });

@@ -1,0 +1,49 @@
+import type { LocalCluster } from '../../../src/cli/playground/local_cluster.js';
+import type { ServerProcess } from '../../../src/cli/playground/server_process.js';
+import { packageRoot } from '../../../src/config/package_root.js';
+import { eventually } from '../../cluster/support.js';
+import { SkerryCommand } from './command.js';
+
+export interface ReportedVersion {
+  readonly active: number;
+  readonly required: number;
+  readonly held: boolean;
+  readonly blockers: readonly string[];
+}
+
+/** The steps of docs/upgrading.md, carried out with the current command. */
+export class UpgradeSteps {
+  readonly command: SkerryCommand;
+
+  constructor(cluster: LocalCluster) {
+    this.command = new SkerryCommand(packageRoot, cluster.environment);
+  }
+
+  async restartMember(member: ServerProcess): Promise<void> {
+    await member.restart();
+    await this.waitUntilHealthy();
+  }
+
+  async restartStore(store: ServerProcess): Promise<void> {
+    await this.command.text(`store drain ${store.address} --leaders-only --wait`);
+    await store.restart();
+    await this.command.text(`store drain ${store.address} --cancel`);
+    await this.waitUntilHealthy();
+  }
+
+  async waitUntilHealthy(): Promise<void> {
+    await eventually('a healthy cluster', async () =>
+      (await this.command.run('cluster health')).code === 0 ? true : null,
+    );
+  }
+
+  version(): Promise<ReportedVersion> {
+    return this.command.json('cluster version');
+  }
+
+  async waitForVersion(version: number): Promise<void> {
+    await eventually(`cluster version ${version}`, async () =>
+      (await this.version()).active === version ? true : null,
+    );
+  }
+}
