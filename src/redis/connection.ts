@@ -1,4 +1,5 @@
 import type { Identity } from '../base/identity.js';
+import { redactSecrets } from '../base/redact.js';
 import { checkArity, type Command, keysOf, noKeys, type Waiting, wordOf } from './commands/command.js';
 import { sessionCommands } from './commands/session.js';
 import { areaOf, slotsOf } from './data/rows.js';
@@ -378,8 +379,8 @@ function notWhileListening(name: string): RedisError {
 }
 
 function unknownCommand(name: string, args: Request): RedisError {
-  const begin = args.map((arg) => `'${arg.toString('latin1').slice(0, 128)}' `).join('');
+  const begin = args.map((arg) => `'${redactSecrets(arg.toString('latin1', 0, 128))}' `).join('');
   return new RedisError(
-    `ERR unknown command '${name.slice(0, 128)}', with args beginning with: ${begin.slice(0, 128)}`,
+    `ERR unknown command '${redactSecrets(name.slice(0, 128))}', with args beginning with: ${begin.slice(0, 128)}`,
   );
 }

@@ -6,6 +6,7 @@ import { newToken } from '../../src/access/token.js';
 import { redactSecrets } from '../../src/base/redact.js';
 import { connect, type ConnectOptions } from '../../src/client/index.js';
 import { packageRoot } from '../../src/config/package_root.js';
+import { redisFor } from '../redis/support.js';
 
 const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 const pem = privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
@@ -60,6 +61,12 @@ t.test('the commands do not print a key or a token that is in the wrong place', 
     t.match(stderr.toString(), /\[redacted\]|The value is not shown/);
     t.same(leaksIn(stderr.toString()), []);
   }
+});
+
+t.test('the Redis port does not quote the token of a malformed login', async (t) => {
+  const redis = (await redisFor(t)).connect();
+  await t.rejects(redis.call('AUHT', token), { message: /unknown command .* '\[redacted\]' $/ });
+  await t.rejects(redis.call('HELLO', '2', token), { message: /HELLO option '\[redacted\]'$/ });
 });
 
 t.test('text without secrets is not changed', async (t) => {

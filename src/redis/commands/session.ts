@@ -1,4 +1,5 @@
 import { hashOfToken } from '../../access/token.js';
+import { redactSecrets } from '../../base/redact.js';
 import type { Session, SessionCommand, SessionCommands } from '../front.js';
 import { ok, Pairs, RedisError, Status, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
@@ -33,7 +34,7 @@ function hello(session: Session, args: Request): Reply {
     const word = options[at]?.toUpperCase();
     if (word === 'AUTH' && at + 2 < options.length) authenticate(session, options[(at += 2)] ?? '');
     else if (word === 'SETNAME' && at + 1 < options.length) session.name = options[++at] ?? '';
-    else throw new RedisError(`ERR Syntax error in HELLO option '${options[at] ?? ''}'`);
+    else throw new RedisError(`ERR Syntax error in HELLO option '${redactSecrets(options[at] ?? '')}'`);
   }
   session.rights();
   session.protocol = protocol;
