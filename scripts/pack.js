@@ -2,8 +2,8 @@
 // the directory that is named):
 //   skerry-client   the client with its adapters; it needs no other package
 //   skerry          the client, servers, command line and testing
-// Neither depends on the other. src/base/shared_class.ts lets a program use both. Plain `npm pack` also makes a
-// complete skerry, which differs in that it has source maps and installs the development engine.
+// Neither depends on the other. src/base/shared_class.ts lets a program use both. Plain `npm pack` also makes
+// a complete skerry, which differs in that it has source maps and installs the development engine.
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';

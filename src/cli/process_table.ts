@@ -16,8 +16,8 @@ export interface ProcessEntry {
 const hasProcFiles = existsSync('/proc/self/stat');
 
 /**
- * Lists the running processes; null if this system cannot. Zombies are omitted: in a container without an init
- * process they are never reaped.
+ * Lists the running processes; null if this system cannot. Zombies are omitted: in a container without an
+ * init process they are never reaped.
  */
 export function listProcesses(): ProcessEntry[] | null {
   return hasProcFiles ? listFromProc() : listFromPs();

@@ -61,8 +61,8 @@ t.test('a signal ends the command, and frees the lock', async (t) => {
 });
 
 /**
- * A shell script whose child outlives it. After a signal the child tries to take the lock, which must still be
- * held, and records the exit code of that attempt. With `signal`, the child sends it to skerry itself.
+ * A shell script whose child outlives it. After a signal the child tries to take the lock, which must still
+ * be held, and records the exit code of that attempt. With `signal`, the child sends it to skerry itself.
  */
 function slowJob(folder: string, name: string, signal: string): { script: string; result: () => string } {
   const [script, child, result] = ['job.sh', 'child.cjs', 'result'].map((file) => join(folder, file)) as [

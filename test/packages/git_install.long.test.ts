@@ -6,7 +6,9 @@ import { packageRoot } from '../../src/config/package_root.js';
 import { Projects } from './projects.js';
 import { checkExamples } from './readme_programs.js';
 
-/** npm installs a git URL by running `npm install` and `npm pack` in a clone, so this covers both commands. */
+/**
+ * npm installs a git URL by running `npm install` and `npm pack` in a clone, so this covers both commands.
+ */
 t.setTimeout(590_000);
 
 const projects = new Projects();

@@ -10,7 +10,9 @@ import { clusterFor } from '../cluster/support.js';
 import { Projects } from './projects.js';
 import { checkExamples, connectExample, testingExample, writeExamples } from './readme_programs.js';
 
-/** The tarballs, installed into empty projects, do what the README says. They are packed once for all tests. */
+/**
+ * The tarballs, installed into empty projects, do what the README says. They are packed once for all tests.
+ */
 t.setTimeout(590_000);
 
 const projects = new Projects();

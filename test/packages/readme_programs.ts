@@ -8,8 +8,8 @@ import type { Projects } from './projects.js';
 export const [connectExample = '', testingExample = ''] = blocks('README.md', 'ts');
 
 /**
- * Writes the examples of the README into a project. Only the address differs from the printed text, because the
- * playground moves to another port if its own is taken.
+ * Writes the examples of the README into a project. Only the address differs from the printed text, because
+ * the playground moves to another port if its own is taken.
  */
 export function writeExamples(directory: string): void {
   const connecting = connectExample.replace(`'127.0.0.1:${placementPort}'`, 'process.env.SKERRY_PLACEMENT');

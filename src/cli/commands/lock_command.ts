@@ -31,9 +31,9 @@ interface LockFlags {
  *   renewal ├────────── ... ──────────┤ SIGTERM ──┤ SIGKILL ─┤ others may have the lock
  *           0                        3/4         7/8       ttl
  *
- * The lock is held until the command and all processes that it started have exited. If this process is killed,
- * a watchdog terminates them. Nothing does while this process is paused, so the command also gets the lock's
- * fencing token for its writes.
+ * The lock is held until the command and all processes that it started have exited. If this process is
+ * killed, a watchdog terminates them. Nothing does while this process is paused, so the command also gets the
+ * lock's fencing token for its writes.
  */
 export function lockCommand(): Command {
   return new ClientCommand<Kv>('lock', withKv)

@@ -8,7 +8,9 @@ import { transferInFlightMax } from '../limits.js';
 import type { LocalCluster } from './local_cluster.js';
 import { keyOfCity, sampleCities } from './sample_cities.js';
 
-/** Without a command the playground imports sample data, reads some, moves a replica, and says what to try. */
+/**
+ * Without a command the playground imports sample data, reads some, moves a replica, and says what to try.
+ */
 export async function tour(cluster: LocalCluster, aborted: AbortSignal): Promise<void> {
   const client = await SkerryClient.connect({ ...cluster.connection, timeoutMs: 30_000 });
   const giveUp = (): void => client.close();
