@@ -19,6 +19,10 @@ export const wholeEntryBytes: number = commandBytesMax / wholeEntriesMax;
  * the shards' clocks. It allows for an election. All stores and clients of a cluster need the same value.
  */
 export const transactionMsMax: number = 5_000;
+/** Writes that may follow the first one in a write run: a quarter of what a shard remembers of a session. */
+export const followingWritesMax = 1_023;
+/** Bytes of a write run with more than one write. It is one Raft entry, whose usual limit this is. */
+export const writeRunBytesMax = 1024 * 1024;
 /** One gRPC frame, either way. Holds the largest command with its framing. */
 export const frameBytesMax = 64 * 1024 * 1024;
 /** Rows that one Scan page may hold. */

@@ -170,7 +170,7 @@ export function boundsOf(range: UserKeyRange): KeyBounds {
   return { start: bound('start'), end, prefix: bound('prefix'), fullScan: range.fullScan ?? false };
 }
 
-/** A deletion rejects null, which is more likely a missing value than a request to delete without that bound. */
+/** A deletion rejects null, which is more likely a missing value than a request for an open range. */
 export function deletionBoundsOf(range: UserKeyRange): KeyBounds {
   checkRange(range);
   for (const field of ['start', 'end', 'prefix'] as const) {

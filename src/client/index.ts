@@ -35,7 +35,8 @@
  *   returns what the asked replica has applied.
  * - Writes of one client to one key (set, delete, compareAndSwap, batches) take effect in the order of the
  *   calls, awaited or not. One that ended as UNDETERMINED took effect before the next one, or never will.
- *   They are sent one after the other (router/key_turns.ts), waiting sets and deletes together.
+ *   They are sent one after the other (router/key_turns.ts), waiting sets and deletes together
+ *   (router/write_run.ts). Each acknowledged write was applied and has its own revision.
  * - Nothing else has an order: a read, a deleteRange or a write to another key may overtake a write that was
  *   not awaited. Two clients have no common order.
  * - At most inFlightOps and inFlightBytes are outstanding; fewer at first, and while stores are slow. Others

@@ -65,6 +65,8 @@ export const timeoutMsDefault = 10_000;
 /** The longest timeout that a caller may name: a day. Longer ones are a mistake in units. */
 export const timeoutMsMax = 24 * 60 * 60 * 1000;
 
+/** An upper bound for the bytes that an encoded set or delete takes beside its key and value. */
+export const writeFramingBytesMax = 128;
 /** Slots for keys with unfinished writes, a power of two: as many as operations in flight. */
 export const keyTurnSlots = 4_096;
 

@@ -32,6 +32,11 @@ export interface Group {
    * from within this call. The bytes must stay as they are.
    */
   propose(command: Command, done: (outcome: ProposalOutcome) => void): void;
+  /**
+   * Proposes commands that are adjacent in one entry, so that all of them are applied or none. The `result`
+   * of an applied outcome is the array of their results.
+   */
+  proposeTogether(commands: readonly Command[], done: (outcome: ProposalOutcome) => void): void;
   proposeConfChange(change: ConfChange, done: (outcome: ProposalOutcome) => void): void;
   /**
    * Asks for a linearizable read point. After `done(null)`, every engine read from within the callback on

@@ -36,8 +36,8 @@ export class Budget {
     this.bytesMax = bytesMax;
   }
 
-  fits(bytes: number): boolean {
-    return this.count < this.countMax && this.bytes + bytes <= this.bytesMax;
+  fits(bytes: number, count = 1): boolean {
+    return this.count + count <= this.countMax && this.bytes + bytes <= this.bytesMax;
   }
 
   take(bytes: number): void {

@@ -13,6 +13,8 @@ export interface Command {
   content?: unknown;
   /** The bytes of its entry that it takes at least, since applying it is so much work. Never on the wire. */
   readonly weight?: number;
+  /** True: it must be in the same entry as the command before it. Never on the wire. */
+  readonly isJoined?: boolean;
 }
 
 const stampTag = (1 << 3) | 0;

@@ -52,6 +52,13 @@ export interface WireOp {
   readonly kind: OpKind;
   /** WriteCommand, key, key, KeyList, ScanOp, ScanOp, WatchMore or CopyOp: a view of the frame. */
   readonly body: Buffer;
+  /** The WriteCommands that follow `body` in a write run (docs/protocol.md). */
+  readonly followingWrites?: readonly Buffer[] | undefined;
+}
+
+/** The bytes of an operation's content, for limits. */
+export function contentBytesOf({ body, followingWrites }: WireOp): number {
+  return followingWrites?.reduce((sum, { length }) => sum + length, body.length) ?? body.length;
 }
 
 /** One result. */
@@ -148,6 +155,8 @@ const opVersionTag = (4 << 3) | 0;
 const opTimeoutTag = (5 << 3) | 0;
 const opConsistencyTag = (6 << 3) | 0;
 const opAllowForwardTag = (7 << 3) | 0;
+/** This tag takes two bytes. */
+const opFollowingWritesTag = (16 << 3) | 2;
 const opKinds = byTag(Object.values(OpKind));
 
 /** What a kind is, by the tag of its field if that has a length. */
@@ -166,7 +175,8 @@ function opSize(op: WireOp): number {
     numberFieldSize(op.timeoutMs) +
     numberFieldSize(op.consistency) +
     (op.allowForward ? 2 : 0) +
-    (op.kind === OpKind.unknown ? 0 : bytesFieldSize(op.body.length))
+    (op.kind === OpKind.unknown ? 0 : bytesFieldSize(op.body.length)) +
+    (op.followingWrites?.reduce((sum, { length }) => sum + 1 + bytesFieldSize(length), 0) ?? 0)
   );
 }
 
@@ -179,6 +189,12 @@ function writeOp(writer: Writer, op: WireOp): void {
   writer.numberField(opConsistencyTag, op.consistency);
   writer.boolField(opAllowForwardTag, op.allowForward);
   if (op.kind !== OpKind.unknown) writer.bytesField((op.kind << 3) | 2, op.body);
+  if (op.followingWrites === undefined) return;
+  for (const write of op.followingWrites) {
+    writer.varint(opFollowingWritesTag);
+    writer.varint(write.length);
+    writer.raw(write);
+  }
 }
 
 function readOp(reader: Reader): WireOp {
@@ -190,6 +206,7 @@ function readOp(reader: Reader): WireOp {
   let consistency = 0;
   let allowForward = false;
   let kind: OpKind = OpKind.unknown;
+  let followingWrites: Buffer[] | null = null;
   let body = emptyBytes;
   while (reader.more()) {
     const tag = reader.tag();
@@ -200,7 +217,10 @@ function readOp(reader: Reader): WireOp {
     else if (tag === opTimeoutTag) timeoutMs = reader.uint32();
     else if (tag === opConsistencyTag) consistency = reader.uint32();
     else if (tag === opAllowForwardTag) allowForward = reader.bool();
-    else {
+    else if (tag === opFollowingWritesTag) {
+      reader.countItem();
+      (followingWrites ??= []).push(reader.bytes());
+    } else {
       const known = opKinds[tag];
       if (known === undefined) reader.skip(tag);
       else {
@@ -209,7 +229,8 @@ function readOp(reader: Reader): WireOp {
       }
     }
   }
-  return { id, shardId, confVer, version, timeoutMs, consistency, allowForward, kind, body };
+  const op = { id, shardId, confVer, version, timeoutMs, consistency, allowForward, kind, body };
+  return followingWrites === null ? op : { ...op, followingWrites };
 }
 
 const resultsTag = (1 << 3) | 2;

@@ -105,6 +105,8 @@ export interface WriteResult {
   readonly findings: readonly Finding[];
   /** Only when a transaction's fate was asked for: the keys that it has locked in other shards. */
   readonly lockedKeys?: readonly Buffer[];
+  /** Only for a write run: the revisions of the following writes that took effect, in their order. */
+  readonly followingRevisions?: readonly number[];
 }
 
 /** Bytes of a counter. */
@@ -398,6 +400,8 @@ const writeFailedChecksTag = (4 << 3) | 2;
 const writeFailedChecksUnpackedTag = (4 << 3) | 0;
 const writeFindingsTag = (5 << 3) | 2;
 const writeLockedKeysTag = (6 << 3) | 2;
+const writeFollowingTag = (7 << 3) | 2;
+const writeFollowingUnpackedTag = (7 << 3) | 0;
 const findingFoundTag = (1 << 3) | 0;
 const findingCounterTag = (2 << 3) | 2;
 
@@ -406,12 +410,13 @@ function findingSize({ found, counter }: Finding): number {
 }
 
 export function encodeWriteResult(result: WriteResult): Buffer {
-  const { lockedKeys = noKeys } = result;
+  const { lockedKeys = noKeys, followingRevisions = noNumbers } = result;
   let size =
     (result.applied ? 2 : 0) +
     optionalBytesFieldSize(result.current) +
     numberFieldSize(result.revision) +
-    numbersFieldSize(result.failedChecks);
+    numbersFieldSize(result.failedChecks) +
+    numbersFieldSize(followingRevisions);
   for (const finding of result.findings) size += bytesFieldSize(findingSize(finding));
   for (const key of lockedKeys) size += bytesFieldSize(key.length);
   const writer = new Writer(size);
@@ -425,6 +430,7 @@ export function encodeWriteResult(result: WriteResult): Buffer {
     writer.plainBytesField(findingCounterTag, finding.counter);
   }
   for (const key of lockedKeys) writer.bytesField(writeLockedKeysTag, key);
+  writer.numbersField(writeFollowingTag, followingRevisions);
   return writer.finish();
 }
 
@@ -445,6 +451,7 @@ export function decodeWriteResult(body: Buffer): WriteResult {
   let failedChecks: number[] | null = null;
   let findings: Finding[] | null = null;
   let lockedKeys: Buffer[] | null = null;
+  let followingRevisions: number[] | null = null;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === writeAppliedTag) applied = reader.bool();
@@ -453,6 +460,8 @@ export function decodeWriteResult(body: Buffer): WriteResult {
     else if (tag === writeFailedChecksUnpackedTag || tag === writeFailedChecksTag)
       reader.numbers(tag, (failedChecks ??= []));
     else if (tag === writeFindingsTag) findings = added(findings ?? [], reader.nested(readFinding));
+    else if (tag === writeFollowingTag || tag === writeFollowingUnpackedTag)
+      reader.numbers(tag, (followingRevisions ??= []));
     else if (tag === writeLockedKeysTag) {
       reader.countItem();
       lockedKeys = added(lockedKeys ?? [], reader.bytes());
@@ -465,7 +474,8 @@ export function decodeWriteResult(body: Buffer): WriteResult {
     failedChecks: failedChecks ?? noNumbers,
     findings: findings ?? noFindings,
   };
-  return lockedKeys === null ? result : { ...result, lockedKeys };
+  const whole = lockedKeys === null ? result : { ...result, lockedKeys };
+  return followingRevisions === null ? whole : { ...whole, followingRevisions };
 }
 
 function readFinding(reader: Reader): Finding {

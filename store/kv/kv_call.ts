@@ -4,7 +4,7 @@ import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { TimingWheel, type WheelEntry } from '../../src/base/timing_wheel.js';
 import { deadlineExceeded, keyLocked, type TypedError, undetermined } from '../../src/base/wire_errors.js';
 import type { Group } from '../../src/multiraft/host.js';
-import { encodeErrorResult, OpKind, ResultKind, type WireOp } from '../../src/wire/kv_codec.js';
+import { contentBytesOf, encodeErrorResult, OpKind, ResultKind, type WireOp } from '../../src/wire/kv_codec.js';
 import type { Visitor } from '../access/store_access.js';
 import { lockWaitMs } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -131,7 +131,7 @@ export class KvCall implements Due {
     this.settled = true;
     const { op, caller, context } = this;
     context.deadlines.remove(this);
-    context.admission.release(caller.load, op.shardId, op.body.length);
+    context.admission.release(caller.load, op.shardId, contentBytesOf(op));
     caller.answer(op, kind, body, tail);
   }
 

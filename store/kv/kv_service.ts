@@ -17,9 +17,11 @@ import {
   undetermined,
 } from '../../src/base/wire_errors.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
-import type { Group } from '../../src/multiraft/host.js';
+import type { Group, ProposalOutcome } from '../../src/multiraft/host.js';
 import { ForwardError } from '../../src/multiraft/turn/forwarding.js';
+import type { Command } from '../../src/wire/entry_codec.js';
 import {
+  contentBytesOf,
   decodeCopyOp,
   decodeKeyList,
   decodeOp,
@@ -60,8 +62,10 @@ import { checkKeys, checkSpan, checkWrite, writeTooLarge } from './kv_checks.js'
 import { KvReads } from './kv_reads.js';
 import { ReadGatherer } from './read_gatherer.js';
 import { type Load, StoreAdmission } from './store_admission.js';
+import { followingCommands, revisionsOf } from './write_run.js';
 import { droppedError, epochError, leaderError, needsLeader, routedByEpoch } from './wrong_replica.js';
 
+const noCommands: readonly Command[] = [];
 const linearizableGet = { kind: OpKind.get, consistency: Consistency.LINEARIZABLE };
 
 /** The parts of a WriteResult that say nothing. */
@@ -244,9 +248,19 @@ export class KvService {
         const denied = rights === null ? null : refusalOfWrite(rights, machine, write, wallMs);
         const wrong = denied ?? checkWrite(shard, keys, write, wallMs) ?? this.checkSpace(write);
         if (wrong !== null) return wrong;
+        const following =
+          op.followingWrites === undefined
+            ? noCommands
+            : followingCommands(
+                op,
+                write,
+                keys,
+                (one) => (checkWrite(shard, keys, one, wallMs) ?? this.checkSpace(one)) === null,
+              );
+        if ('message' in following) return following;
         return this.admit(op, caller, machine, group, (call) => {
-          this.counters.writes++;
-          this.write(call, write);
+          this.counters.writes += 1 + following.length;
+          this.write(call, write, following);
         });
       }
       case OpKind.get:
@@ -295,7 +309,7 @@ export class KvService {
     group: Group,
     start: (call: KvCall) => void,
   ): TypedError | null {
-    const limit = this.admission.admit(caller.load, op.shardId, op.body.length);
+    const limit = this.admission.admit(caller.load, op.shardId, contentBytesOf(op));
     if (limit !== null) return serverIsBusy(limit, busyRetryAfterMs);
     const call = new KvCall(this, op, caller, machine, group);
     this.deadlines.add(call, timeoutOf(op));
@@ -303,28 +317,52 @@ export class KvService {
     return null;
   }
 
-  private write(call: KvCall, write: ShardWrite): void {
+  /** `following`: the other commands of a write run. */
+  private write(call: KvCall, write: ShardWrite, following: readonly Command[]): void {
     call.proposed = true;
     const { writes } = this.admission;
     const beganMs = this.runtime.nowMs();
     writes.enter();
     // Waiting writes are bounded by their bytes. Many small mutations take far more than that once decoded.
     const content = write.mutations.length <= 1 ? write : undefined;
-    call.group.propose({ kind: 1, bytes: call.op.body, content, weight: weightOf(write) }, (outcome) => {
+    const command: Command = { kind: 1, bytes: call.op.body, content, weight: weightOf(write) };
+    const done = (outcome: ProposalOutcome): void => {
       writes.leave();
       if (outcome.status === 'applied') {
         const nowMs = this.runtime.nowMs();
         writes.observe(beganMs, nowMs);
         this.load.writes.add(nowMs - beganMs);
-        this.finishWrite(call, write, outcome.result as WriteOutcome);
+        if (following.length === 0) this.finishWrite(call, write, following, outcome.result as WriteOutcome);
+        else this.finishRun(call, write, following, outcome.result as [WriteOutcome, ...WriteOutcome[]]);
       } else if (outcome.status === 'dropped') {
         // It says nothing about how long writes take.
         call.fail(droppedError(call, outcome.reason, outcome.leaderId));
       } else call.fail(undetermined(call.op.shardId, call.machine.hostOf(outcome.leaderId)));
-    });
+    };
+    if (following.length === 0) call.group.propose(command, done);
+    else call.group.proposeTogether([command, ...following], done);
   }
 
-  private finishWrite(call: KvCall, write: ShardWrite, result: WriteOutcome): void {
+  private finishRun(
+    call: KvCall,
+    write: ShardWrite,
+    following: readonly Command[],
+    [first, ...rest]: readonly [WriteOutcome, ...WriteOutcome[]],
+  ): void {
+    if (first.kind !== 'written') {
+      this.finishWrite(call, write, following, first);
+      return;
+    }
+    const result = {
+      ...nothingWritten,
+      applied: true,
+      revision: first.revision,
+      followingRevisions: revisionsOf(rest),
+    };
+    call.settle(ResultKind.write, encodeWriteResult(result));
+  }
+
+  private finishWrite(call: KvCall, write: ShardWrite, following: readonly Command[], result: WriteOutcome): void {
     const { machine } = call;
     if (result.kind === 'keyNotInShard') call.fail(epochError(this.replicas, machine));
     else if (result.kind === 'conflict') {
@@ -338,7 +376,7 @@ export class KvService {
       else this.gatherer.answer({ call, engineKeys: [], finish: () => this.answerWrite(call, result) });
     } else if (write.step === null) {
       call.proposed = false;
-      call.waitForLock(result, () => this.write(call, write));
+      call.waitForLock(result, () => this.write(call, write, following));
     } else {
       // A transaction has locks itself. It gives way, so that no two of them wait for each other.
       this.lockMet(machine, result);

@@ -35,7 +35,7 @@ interface LeftOversOptions extends Pick<
 /**
  * Resolves the locks and commit records that a crashed coordinator left behind. It gets the transaction's
  * status from the primary shard, then commits or rolls back the locks in the order of docs/protocol.md. It
- * runs when a request meets an old lock, and in the background (lock_sweeper.ts), which also retries failures.
+ * runs when a request meets an old lock, and in the background (lock_sweeper.ts), which retries failures.
  */
 export class LeftOvers {
   private readonly options: LeftOversOptions;
@@ -102,7 +102,7 @@ export class LeftOvers {
       if (one !== undefined) await take(Buffer.from(one.key), { $case: 'settle', value: { settlements } });
     };
     const locks = held.filter((one) => !isRecord(one));
-    // A read lock may belong to a commit that needed no record, or whose record is gone. Its shard then passes
+    // A read lock may belong to a commit that needed no record, or whose record is gone. Its shard passes
     // the commit deadline, so that the next write of the key gets a higher revision than that commit.
     const revisionOf = ({ write }: Lock): number => (isCommitted || write !== undefined ? fate.revision : clock);
     await settle(locks.map(({ key, lock }) => ({ id, key, revision: revisionOf(lock) })));

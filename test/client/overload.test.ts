@@ -15,7 +15,7 @@ import { Router } from '../../src/client/router/router.js';
 import { must } from '../../src/base/assert.js';
 import { serverIsBusy } from '../../src/base/wire_errors.js';
 import { Keyspace, Partitioning, ReplicaRole, ShardRoute } from '../../src/gen/skerry/v1/meta.js';
-import { encodeErrorResult, encodeWritten, ResultKind } from '../../src/wire/kv_codec.js';
+import { encodeErrorResult, encodeWriteResult, ResultKind } from '../../src/wire/kv_codec.js';
 
 interface Sent {
   readonly router: Router;
@@ -96,7 +96,7 @@ class World {
       },
     };
     const router = must(this.routers[this.submitted++ % this.routers.length], 'the next client');
-    router.submit(new WriteOperation(init, noKeys, [], () => ended('done')));
+    router.submit(new WriteOperation(init, noKeys, [{ kind: 'delete', key: init.key }], () => ended('done')));
   }
 
   count(outcome: string): number {
@@ -116,7 +116,10 @@ class World {
     this.queue.push(...this.flush());
     for (const { router, operation } of this.queue.splice(0, count)) {
       if (operation.done) this.inVain++;
-      router.answered(operation, ResultKind.write, encodeWritten(1));
+      const following = operation instanceof WriteOperation ? operation.followingWrites : undefined;
+      const followingRevisions = following?.map((_, at) => at + 2) ?? [];
+      const result = { applied: true, current: null, revision: 1, failedChecks: [], findings: [], followingRevisions };
+      router.answered(operation, ResultKind.write, encodeWriteResult(result));
     }
     this.pass();
   }

@@ -12,7 +12,7 @@ import { Router } from '../../src/client/router/router.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { Keyspace, Partitioning, ReplicaRole, ShardRoute } from '../../src/gen/skerry/v1/meta.js';
 import type { WriteCommand } from '../../src/wire/kv_codec.js';
-import { decodeWriteCommand, encodeErrorResult, encodeWritten, ResultKind } from '../../src/wire/kv_codec.js';
+import { decodeWriteCommand, encodeErrorResult, encodeWriteResult, ResultKind } from '../../src/wire/kv_codec.js';
 import { mergeSessions } from '../../store/shard/session_merge.js';
 import { SessionTable } from '../../store/shard/session_table.js';
 
@@ -22,14 +22,13 @@ function isOpen({ code, details }: SkerryError): boolean {
   return code === 'UNDETERMINED' || details['maybeApplied'] === true;
 }
 
-const applied = encodeWritten(1);
-
 /** What was sent once; it may arrive long after its client has given it up. */
 interface Attempt {
   readonly operation: Operation;
   readonly shardId: number;
   readonly version: number;
-  readonly command: WriteCommand;
+  /** More than one: a write run. */
+  readonly commands: readonly WriteCommand[];
 }
 
 interface HeldShard {
@@ -47,24 +46,30 @@ class World {
   nowMs = 0;
   settled = 0;
   calls = 0;
+  /** Writes that took effect behind another one in a run. */
+  followers = 0;
   readonly wrong: string[] = [];
   private readonly prng: Prng;
   private readonly router: Router;
   private readonly shards = new Map<number, HeldShard>();
   private readonly latest = new Map<string, number>();
-  /** By key and number, as in 'k1=7'. */
-  private readonly effects = new Set<string>();
+  /** The revision of each effect, by key and number, as in 'k1=7'. */
+  private readonly effects = new Map<string, number>();
+  private revision = 0;
   /** Of which the client said that they had no effect. */
   private readonly refused = new Set<string>();
   private readonly live: Operation[] = [];
   private gathered: { readonly storeId: number; readonly operation: Operation }[] = [];
   private network: Attempt[] = [];
+  /** The share of writes that go to one key, where they form runs. */
+  private readonly hotShare: number;
   private nextShardId = 2;
   private isLookingUp = false;
   private hasWeather = true;
 
   constructor(seed: number) {
     this.prng = new Prng(seed);
+    this.hotShare = this.prng.chance(0.5) ? 0.8 : 0;
     const port = {
       send: (storeId: number, operation: Operation): void => void this.gathered.push({ storeId, operation }),
       connect: (): void => undefined,
@@ -123,11 +128,11 @@ class World {
   }
 
   /** What the client says of a write, or of a part of one, must be so. */
-  private check(keys: readonly Buffer[], number: number, error: SkerryError | null): void {
+  private check(keys: readonly Buffer[], number: number, error: SkerryError | null, revision: number): void {
     for (const key of keys.map((one) => one.toString())) {
       const effect = `${key}=${number}`;
       if (error === null) {
-        if ((this.latest.get(key) ?? 0) < number) this.wrong.push(`${effect} is acknowledged, and lost`);
+        if (this.effects.get(effect) !== revision) this.wrong.push(`${effect} was not applied at ${revision}`);
       } else if (!isOpen(error)) {
         if (this.effects.has(effect)) this.wrong.push(`${effect} took effect, and ended as ${error.code}`);
         this.refused.add(effect);
@@ -138,8 +143,8 @@ class World {
   /** Writes one key, or several that need not lie in one shard. */
   private call(timeoutMs: number): Operation {
     const number = ++this.calls;
-    const first = this.prng.int(0, keyCount - 1);
-    const count = this.prng.chance(0.7) ? 1 : this.prng.int(2, keyCount);
+    const first = this.prng.chance(this.hotShare) ? 0 : this.prng.int(0, keyCount - 1);
+    const count = this.prng.chance(0.7 + this.hotShare / 3) ? 1 : this.prng.int(2, keyCount);
     const keys = Array.from({ length: count }, (_, i) => Buffer.from(`k${(first + i) % keyCount}`));
     const operation = this.write(keys, number, this.nowMs + timeoutMs, () => this.settled++);
     this.live.push(operation);
@@ -149,14 +154,14 @@ class World {
 
   private write(keys: readonly Buffer[], number: number, deadlineMs: number, ended: () => void): WriteOperation {
     const [key, ...moreKeys] = keys;
-    const end = (error: SkerryError | null): void => {
-      this.check(keys, number, error);
+    const end = (error: SkerryError | null, revision = 0): void => {
+      this.check(keys, number, error, revision);
       ended();
     };
     const init = { key: must(key, 'a key'), consistency: 0, deadlineMs, bytes: 10, reject: end };
     const value = Buffer.from(`${number}`);
     const mutations = keys.map((one) => ({ kind: 'set', key: one, value }) as const);
-    const operation = new WriteOperation(init, moreKeys, mutations, () => end(null));
+    const operation = new WriteOperation(init, moreKeys, mutations, ({ revision }) => end(null, revision));
     operation.divide = (groups) => {
       let left = groups.length;
       const partEnded = (): void => {
@@ -178,7 +183,10 @@ class World {
     for (const { storeId, operation } of this.gathered.splice(0)) {
       if (operation.storeId !== storeId || !this.router.prepare(operation, 1, this.nowMs)) continue;
       const { shardId, version, body } = operation;
-      this.network.push({ operation, shardId, version, command: decodeWriteCommand(Buffer.from(body)) });
+      // One of the stores is of a release that ignores the writes that follow.
+      const following = operation instanceof WriteOperation && storeId !== 3 ? operation.followingWrites : [];
+      const commands = [body, ...(following ?? [])].map((one) => decodeWriteCommand(Buffer.from(one)));
+      this.network.push({ operation, shardId, version, commands });
     }
   }
 
@@ -190,9 +198,9 @@ class World {
     const { operation, shardId } = attempt;
     const dice = this.hasWeather ? prng.int(0, 99) : 0;
     if (dice < 50) {
-      const error = this.apply(attempt);
-      if (error === null) router.answered(operation, ResultKind.write, applied);
-      else router.answered(operation, ResultKind.error, encodeErrorResult(error));
+      const result = this.apply(attempt);
+      if (Buffer.isBuffer(result)) router.answered(operation, ResultKind.write, result);
+      else router.answered(operation, ResultKind.error, encodeErrorResult(result));
     } else if (dice < 60) {
       router.answered(operation, ResultKind.error, encodeErrorResult(serverIsBusy('x', prng.int(1, 40))));
     } else if (dice < 70) {
@@ -210,14 +218,31 @@ class World {
   }
 
   /** As a shard's state machine does. */
-  private apply({ shardId, version, command }: Attempt): TypedError | null {
+  private apply({ shardId, version, commands }: Attempt): TypedError | Buffer {
     const held = this.shards.get(shardId);
     if (version !== held?.shard.epoch?.version) return epochNotMatch([...this.shards.values()].map((h) => h.shard));
+    const [revision = 0, ...rest] = commands.map((command) => this.applyCommand(held, command));
+    if (revision === 0) return sessionExpired(1);
+    const followingRevisions = rest.includes(0) ? rest.slice(0, rest.indexOf(0)) : rest;
+    this.followers += followingRevisions.length;
+    return encodeWriteResult({
+      applied: true,
+      current: null,
+      revision,
+      failedChecks: [],
+      findings: [],
+      followingRevisions,
+    });
+  }
+
+  /** Returns the revision, or 0 if the sequence has expired. */
+  private applyCommand(held: HeldShard, command: WriteCommand): number {
     const { sessions } = held;
     const verdict = sessions.judge(command);
-    if (verdict === 'duplicate') return null;
-    if (verdict !== 'apply') return sessionExpired(command.sessionId);
-    sessions.record(command, ++held.index, { revision: 1, findings: [] });
+    if (verdict === 'duplicate') return sessions.answerOf(command).revision;
+    if (verdict !== 'apply') return 0;
+    const revision = ++this.revision;
+    sessions.record(command, ++held.index, { revision, findings: [] });
     for (const mutation of command.mutations) {
       const key = mutation.key.toString();
       const number = mutation.kind === 'set' ? Number(mutation.value.toString()) : 0;
@@ -225,10 +250,10 @@ class World {
       if (number <= before) this.wrong.push(`${key}: ${number} after ${before}`);
       const effect = `${key}=${number}`;
       if (this.refused.has(effect)) this.wrong.push(`${effect} takes effect after all`);
-      this.effects.add(effect);
+      this.effects.set(effect, revision);
       this.latest.set(key, number);
     }
-    return null;
+    return revision;
   }
 
   private pass(ms: number): void {
@@ -280,15 +305,17 @@ class World {
 }
 
 t.test('writes to a key take effect in the order of the calls, whatever errors and delays come', async (t) => {
+  let followers = 0;
   fc.assert(
     fc.property(fc.integer(), (seed) => {
       const world = new World(seed);
       for (let i = 0; i < 600; i++) world.step();
       world.settle();
+      followers += world.followers;
       if (world.wrong.length > 0) throw new Error(world.wrong.join('; '));
       if (world.settled !== world.calls) throw new Error(`${world.settled} of ${world.calls} writes have ended`);
     }),
     { numRuns: 300 },
   );
-  t.pass();
+  t.ok(followers > 100, `${followers} writes were applied in runs`);
 });

@@ -235,3 +235,25 @@ t.test('options that contradict each other are refused', async (t) => {
   t.throws(() => completeOptions({ outcomeTimeoutTicks: 1 }), /outcomeTimeoutTicks/);
   t.equal(completeOptions({ electionTicks: 30 }).outcomeTimeoutTicks, 30, 'a long election timeout is none');
 });
+
+t.test('commands that are proposed together share one entry, or are all dropped', async (t) => {
+  const cluster = await loneGroup({ groupProposals: 10, entryBytes: 64 });
+  const group = cluster.group(1, 1);
+  const together = (count: number): Promise<ProposalOutcome> => {
+    const bytes = toyCommand({ op: 'set', key: 'key', value: 'value' });
+    return new Promise((resolve) =>
+      group.proposeTogether(
+        Array.from({ length: count }, () => ({ kind: 1, bytes })),
+        resolve,
+      ),
+    );
+  };
+  const outcomes = Promise.all([cluster.set(group, 'a', 'v'), together(6), together(4), cluster.set(group, 'b', 'v')]);
+  const [before, accepted, dropped, after] = await cluster.clock.resolve(outcomes);
+  const index = before.status === 'applied' ? before.index : 0;
+  t.match(accepted, { status: 'applied', result: { length: 6 } });
+  t.match(dropped, { status: 'dropped', reason: 'busy' });
+  t.ok(accepted.status === 'applied' && after.status === 'applied' && after.index === accepted.index + 1);
+  t.ok(accepted.status === 'applied' && accepted.index <= index + 1);
+  await cluster.close();
+});

@@ -1,5 +1,12 @@
 import type { Runtime } from '../../base/runtime.js';
-import { decodeBatchResponse, encodeBatchRequest, ResultKind, WireError, type WireOp } from '../../wire/kv_codec.js';
+import {
+  contentBytesOf,
+  decodeBatchResponse,
+  encodeBatchRequest,
+  ResultKind,
+  WireError,
+  type WireOp,
+} from '../../wire/kv_codec.js';
 import { KvService } from '../../gen/skerry/v1/kv.js';
 import type { RpcStream, StreamChannel } from '../../rpc/channel.js';
 import { batchBytesTarget, batchOpsMax, connectTimeoutMs } from '../limits.js';
@@ -113,7 +120,7 @@ export class StoreConnection {
       if (!this.#router.prepare(operation, this.#outstanding.nextId, nowMs)) continue;
       this.#outstanding.put(operation);
       batch.push(operation);
-      bytes += operation.body.length;
+      bytes += contentBytesOf(operation);
     }
     // prepare() may have handed over more in the meantime.
     this.#gathered = taken === this.#gathered.length ? [] : this.#gathered.slice(taken);

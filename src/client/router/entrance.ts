@@ -3,7 +3,6 @@ import type { TimingWheel } from '../../base/timing_wheel.js';
 import type { SkerryError } from '../errors.js';
 import { ClientAdmission } from '../load/client_admission.js';
 import type { LoadControl } from '../load/load_control.js';
-import { GatheredWrite } from './gathered_write.js';
 import { KeyTurns } from './key_turns.js';
 import { type Operation, WriteOperation } from './operation.js';
 import { overloadedError } from './operation_errors.js';
@@ -13,8 +12,6 @@ import type { RouterLimits } from './router_port.js';
 interface Inside {
   /** The operation has its room and its turn. */
   start(operation: Operation): void;
-  /** The operation was served. */
-  finish(operation: Operation): void;
   fail(operation: Operation, error: SkerryError): void;
 }
 
@@ -81,6 +78,11 @@ export class Entrance {
     if (whole.takesTurns) this.#turns.divide(whole, groups, parts);
   }
 
+  /** The writes that wait behind one at its key. */
+  behind(write: WriteOperation): Iterable<WriteOperation> {
+    return this.#turns.behind(write);
+  }
+
   /** Later writes to its keys may go. */
   endTurn(write: WriteOperation): void {
     this.#turns.leave(write);
@@ -103,7 +105,7 @@ export class Entrance {
       if (next === null) break;
       if (next.done || this.endsTooLate(next, nowMs)) continue;
       if (write === null) this.#begin(next);
-      else this.#inside.start(this.#gather(write));
+      else this.#inside.start(write);
     }
     this.#lettingIn = false;
     if (this.admission.waiting === 0) this.#load.waiting.end(nowMs);
@@ -118,22 +120,5 @@ export class Entrance {
     const waits = operation instanceof WriteOperation && operation.takesTurns && !this.#turns.enter(operation);
     if (waits) this.admission.stepAside(operation);
     else this.#inside.start(operation);
-  }
-
-  /** Sends a write whose turn has come. The writes right behind it go with it if they can be combined. */
-  #gather(write: WriteOperation): WriteOperation {
-    const members = this.#turns.run(write, (one) => one.isPlain);
-    if (members.length < 2) return write;
-    const gathered = new GatheredWrite(write.key, members, (member, error, revision) => {
-      if (error !== null) this.#inside.fail(member, error);
-      else {
-        member.settle({ applied: true, current: null, revision, failedChecks: [], findings: [] });
-        this.#inside.finish(member);
-      }
-    });
-    this.#turns.divide(write, [[0]], [gathered]);
-    for (const member of members) this.#turns.leave(member);
-    this.add(gathered);
-    return gathered;
   }
 }

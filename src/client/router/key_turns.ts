@@ -54,13 +54,9 @@ export class KeyTurns<T extends TurnTaker> {
     return this.#ready.pop() ?? null;
   }
 
-  /** A write to one key whose turn has come, and those right behind it that can be sent with it. */
-  run(write: T, isLike: (write: T) => boolean): T[] {
-    const run: T[] = [];
-    for (let place: KeyPlace | null = write; place !== null && isLike(place.holder as T); place = place.behind) {
-      run.push(place.holder as T);
-    }
-    return run;
+  /** The writes that wait behind one at its first key, in their order. */
+  *behind(write: T): Generator<T, void> {
+    for (let place = write.behind; place !== null; place = place.behind) yield place.holder as T;
   }
 
   /** A write is over and can no longer take effect. Idempotent. */

@@ -149,6 +149,15 @@ export function detached(value: Buffer): Buffer {
   return value.length * 2 >= value.buffer.byteLength ? value : Buffer.from(value);
 }
 
+/** The writes that are sent along with one attempt of a write: see write_run.ts. */
+export interface AttemptRun {
+  readonly followers: readonly WriteOperation[];
+  /** From the store's answer: the revisions of the followers that took effect. */
+  revisions: readonly number[];
+  end(isUncertain: boolean): void;
+  separate(): void;
+}
+
 export class WriteOperation extends Operation implements SequencedWrite, TurnTaker {
   readonly kind = OpKind.write;
   sequence = 0;
@@ -165,8 +174,12 @@ export class WriteOperation extends Operation implements SequencedWrite, TurnTak
   behind: KeyPlace | null = null;
   moreKeyPlaces: readonly KeyPlace[] | null = null;
   turnsMissing = 0;
-  /** The combined write that it is a part of, if it was sent together with others. */
-  gatheredIn: WriteOperation | null = null;
+  /** The writes that follow it in the attempt that is in flight. */
+  run: AttemptRun | null = null;
+  /** True while it is in flight in the run of an earlier write. */
+  isFollowing = false;
+  /** True: it begins no run. */
+  isSentAlone = false;
   /** It waits for the client's earlier writes to its keys. */
   readonly takesTurns: boolean = true;
   /** Begins a transaction for a write with keys in several shards: groups as for divide. null: it fails. */
@@ -200,10 +213,15 @@ export class WriteOperation extends Operation implements SequencedWrite, TurnTak
     return this.#conditions;
   }
 
-  /** True: of several such writes to its key in a row, only the last one has a visible effect. */
+  get followingWrites(): readonly Buffer[] | undefined {
+    return this.run?.followers.map(({ body }) => body);
+  }
+
+  /** True for a single unconditional set or delete, which may be a part of a run. */
   get isPlain(): boolean {
-    if (this.moreKeys.length > 0 || this.#conditions !== noConditions) return false;
-    return this.mutations.every(({ kind }) => kind === 'set' || kind === 'delete');
+    const { mutations } = this;
+    if (mutations.length !== 1 || this.#conditions !== noConditions || this.partOf.length > 0) return false;
+    return mutations[0]?.kind === 'set' || mutations[0]?.kind === 'delete';
   }
 
   override encode(session: Session): void {
@@ -223,6 +241,7 @@ export class WriteOperation extends Operation implements SequencedWrite, TurnTak
   override accept(kind: ResultKind, body: Buffer): boolean {
     if (kind !== ResultKind.write) return false;
     const result = decodeWriteResult(body);
+    if (this.run !== null) this.run.revisions = result.followingRevisions ?? [];
     this.settle(result.current === null ? result : { ...result, current: detached(result.current) });
     return true;
   }

@@ -20,8 +20,7 @@ function withoutStack(make: () => SkerryError): SkerryError {
 /** True when an attempt of a write was sent and its outcome is not certain. */
 export function isUncertain(operation: Operation): boolean {
   if (!(operation instanceof WriteOperation)) return false;
-  const { maybeApplied, written, gatheredIn } = operation;
-  return maybeApplied || written || (gatheredIn !== null && isUncertain(gatheredIn));
+  return operation.maybeApplied || operation.written || operation.isFollowing;
 }
 
 function causeOf(failure: LastFailure | null): SkerryError | undefined {

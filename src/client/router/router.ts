@@ -11,7 +11,7 @@ import { redirectsMax, retryDelays } from '../limits.js';
 import { LoadControl } from '../load/load_control.js';
 import type { OverloadRefusal } from '../load/overload_budget.js';
 import { LookUps } from './look_ups.js';
-import { type Operation, WriteOperation } from './operation.js';
+import { type AttemptRun, type Operation, WriteOperation } from './operation.js';
 import {
   busyError,
   closedError,
@@ -29,6 +29,7 @@ import type { SequencedWrite, Session } from './session.js';
 import { SessionWrites } from './session_writes.js';
 import { ShardCache } from './shard_cache.js';
 import { StoreChoice } from './store_choice.js';
+import { WriteRun } from './write_run.js';
 import { TimingWheel } from '../../base/timing_wheel.js';
 
 /**
@@ -68,7 +69,6 @@ export class Router {
     this.#wheel = new TimingWheel(runtime.nowMs());
     const inside = {
       start: (operation: Operation) => this.#start(operation),
-      finish: (operation: Operation) => this.#finish(operation),
       fail: (operation: Operation, error: SkerryError) => this.#fail(operation, error),
     };
     this.#entrance = new Entrance(inside, runtime, this.#load, this.#wheel, limits);
@@ -261,6 +261,9 @@ export class Router {
     operation.confVer = shard.confVer;
     operation.version = shard.version;
     operation.timeoutMs = Math.max(1, Math.ceil(operation.deadlineMs - nowMs));
+    if (operation instanceof WriteOperation && operation.behind !== null) {
+      operation.run = WriteRun.begin(operation, this.#entrance.behind(operation), this.#writes, nowMs);
+    }
     operation.encode(this.session);
     operation.written = true;
     operation.writtenMs = nowMs;
@@ -278,6 +281,7 @@ export class Router {
       else if (operation.accept(kind, body)) {
         this.#load.served(operation, this.#runtime.nowMs());
         this.#learnFromSuccess(operation);
+        this.#finishFollowers(operation);
         this.#finish(operation);
         return;
       }
@@ -287,6 +291,22 @@ export class Router {
     }
     if (reply === null) this.#handle(operation, 'unknown', null, problem);
     else this.#handle(operation, failureKindOf(reply), reply, reply.message);
+  }
+
+  /** Completes the writes that took effect in the run of a served operation. */
+  #finishFollowers(operation: Operation): void {
+    const run = takeRun(operation);
+    if (run === null) return;
+    const nowMs = this.#runtime.nowMs();
+    for (const [at, revision] of run.revisions.entries()) {
+      const follower = run.followers[at];
+      if (follower === undefined || follower.done) continue;
+      follower.settle({ applied: true, current: null, revision, failedChecks: [], findings: [] });
+      this.#load.waiting.answered(nowMs);
+      this.#finish(follower);
+    }
+    if (run.revisions.length === 0) run.separate();
+    run.end(false);
   }
 
   /** The attempt has no answer: the connection broke or could not be opened. */
@@ -307,6 +327,8 @@ export class Router {
     const { action, certain, code } = retryTable[kind];
     this.#failures[kind] = (this.#failures[kind] ?? 0) + 1;
     operation.lastFailure = { kind, storeId: operation.storeId, message };
+    const run = takeRun(operation);
+    run?.end(!certain);
     if (kind === 'sessionExpired' && operation instanceof WriteOperation && !operation.maybeApplied) {
       // No attempt can have taken effect, but the shard has forgotten the sequence: too many later writes
       // took effect meanwhile. A new sequence helps.
@@ -318,6 +340,7 @@ export class Router {
     learnRoutes(this.cache, this.#writes, operation, kind, reply);
     switch (action) {
       case 'fail':
+        run?.separate();
         this.#fail(operation, finalError(operation, code, reply, message));
         return;
       case 'redirect':
@@ -463,6 +486,7 @@ export class Router {
    */
   #finish(operation: Operation, isOpen = false): void {
     if (operation.written) this.#port.withdraw(operation.storeId, operation);
+    takeRun(operation)?.end(true);
     operation.state = 'done';
     operation.detach?.();
     this.#wheel.remove(operation);
@@ -477,4 +501,12 @@ export class Router {
     }
     this.#entrance.letIn();
   }
+}
+
+/** Detaches the run of the attempt that has just ended. */
+function takeRun(operation: Operation): AttemptRun | null {
+  if (!(operation instanceof WriteOperation)) return null;
+  const { run } = operation;
+  operation.run = null;
+  return run;
 }

@@ -122,6 +122,10 @@ export class Peer implements Group, Replica {
     this.proposalsFor(done)?.add(command, done);
   }
 
+  proposeTogether(commands: readonly Command[], done: ProposalDone): void {
+    this.proposalsFor(done)?.addTogether(commands, done);
+  }
+
   proposeConfChange(change: ConfChange, done: ProposalDone): void {
     this.proposalsFor(done)?.addChange(change, done);
   }

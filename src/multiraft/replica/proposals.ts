@@ -139,14 +139,35 @@ export class Proposals {
 
   /** Takes a command for this turn's entry, or refuses it as busy, in a later turn. */
   add(command: Command, done: ProposalDone): void {
-    const { budget, log } = this.host;
-    const size = command.bytes.length;
-    if (!this.accepted.fits(size) || !budget.fits(size) || log.nearlyFull) {
+    if (this.hasRoomFor(command.bytes.length, 1)) this.queue(command, done);
+    else this.refuseLater(done, 'busy');
+  }
+
+  /** Takes all of the commands for one entry, or none of them. */
+  addTogether(commands: readonly Command[], done: ProposalDone): void {
+    const size = commands.reduce((sum, { bytes }) => sum + bytes.length, 0);
+    if (!this.hasRoomFor(size, commands.length)) {
       this.refuseLater(done, 'busy');
       return;
     }
+    const results: unknown[] = [];
+    const collect: ProposalDone = (outcome) => {
+      // The commands share an entry, so they have the same status.
+      if (results.push(outcome.status === 'applied' ? outcome.result : null) < commands.length) return;
+      done(outcome.status === 'applied' ? { ...outcome, result: results } : outcome);
+    };
+    for (const [at, command] of commands.entries()) this.queue({ ...command, isJoined: at > 0 }, collect);
+  }
+
+  private hasRoomFor(bytes: number, count: number): boolean {
+    const { budget, log } = this.host;
+    return this.accepted.fits(bytes, count) && budget.fits(bytes, count) && !log.nearlyFull;
+  }
+
+  private queue(command: Command, done: ProposalDone): void {
+    const size = command.bytes.length;
     this.accepted.take(size);
-    budget.take(size);
+    this.host.budget.take(size);
     this.commands = added(this.commands, command);
     this.dones = added(this.dones, done);
     this.queuedBytes += size;
@@ -193,7 +214,7 @@ export class Proposals {
     let bytes = 0;
     let weight = 0;
     for (const [i, command] of commands.entries()) {
-      if (i > start && weight + weightOf(command) > entryBytesMax) {
+      if (i > start && command.isJoined !== true && weight + weightOf(command) > entryBytesMax) {
         this.propose(commands.slice(start, i), dones.slice(start, i), bytes);
         start = i;
         bytes = 0;

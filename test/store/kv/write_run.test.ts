@@ -1,0 +1,55 @@
+import t from 'tap';
+import { followingWritesMax } from '../../../src/base/limits.js';
+import type { Mutation, WriteCommand } from '../../../src/wire/kv_codec.js';
+import { del, delRange, set, write } from '../support/machine_driver.js';
+import { StoreWorld } from '../support/store_world.js';
+
+const world = await StoreWorld.withShard();
+t.teardown(() => world.close());
+const leader = await world.leaderOf(1);
+let sequence = 0;
+
+function following(mutation: Mutation, offset: number, change: Partial<WriteCommand> = {}): Buffer {
+  return write([mutation], { sessionId: 7, sequence: sequence + offset, ...change }).bytes;
+}
+
+async function run(followingWrites: readonly Buffer[], storeId = leader): Promise<unknown> {
+  const head = { sessionId: 7, sequence };
+  return world.write(storeId, [set('k', 'first')], head, { followingWrites, allowForward: true });
+}
+
+const valueOf = (): Promise<unknown> => world.get(leader, 'k');
+t.beforeEach(() => void (sequence += 10_000));
+
+await t.test('a run that breaks the rules is rejected, and none of it is applied', async (t) => {
+  const before = await valueOf();
+  const malformed = {
+    'another key': following(set('other', 'v'), 1),
+    'another session': following(set('k', 'v'), 1, { sessionId: 8 }),
+    'a repeated sequence': following(set('k', 'v'), 0),
+    'a check': following(set('k', 'v'), 1, { checks: [{ key: Buffer.from('other'), revision: 0 }] }),
+    'a report': following(del('k'), 1, { report: true }),
+    'a clock': following(set('k', 'v'), 1, { after: 5 }),
+    'a range': following(delRange('k', 'z'), 1),
+    'no mutation': Buffer.alloc(0),
+    'bytes that are no command': Buffer.of(0xff),
+  };
+  for (const [name, bytes] of Object.entries(malformed)) {
+    t.match(JSON.stringify(await run([bytes])), /MALFORMED/, name);
+  }
+  const many = Array.from({ length: followingWritesMax + 1 }, (_, i) => following(del('k'), i + 1));
+  t.match(JSON.stringify(await run(many)), /BATCH_TOO_LARGE/);
+  t.match(JSON.stringify(await run([following(set('k', 'v'.repeat(2 ** 20)), 1)])), /BATCH_TOO_LARGE/);
+  t.same(await valueOf(), before);
+});
+
+await t.test('a run ends before a write that the store cannot accept', async (t) => {
+  const invalid: Mutation = { kind: 'set', key: Buffer.from('k'), value: Buffer.from('v'), tag: 256 };
+  await run([following(set('k', 'second'), 1), following(invalid, 2), following(set('k', 'fourth'), 3)]);
+  t.match(await valueOf(), { value: 'second' });
+});
+
+await t.test('a follower forwards a run with all of its writes', async (t) => {
+  await run([following(del('k'), 1), following(set('k', 'forwarded'), 2)], (leader % 3) + 1);
+  t.match(await valueOf(), { value: 'forwarded' });
+});
