@@ -1,7 +1,12 @@
 /** What a `catch` was given, which may be anything. */
 
+/** Jest runs tests in a context of their own, where the errors of Node.js are no instances of Error. */
+function isError(thrown: unknown): thrown is Error {
+  return thrown instanceof Error || Object.prototype.toString.call(thrown) === '[object Error]';
+}
+
 export function toError(thrown: unknown): Error {
-  return thrown instanceof Error ? thrown : new Error(String(thrown));
+  return isError(thrown) ? thrown : new Error(String(thrown));
 }
 
 export function messageOf(thrown: unknown): string {
@@ -10,5 +15,5 @@ export function messageOf(thrown: unknown): string {
 
 /** Whether it is an error of the system with this code, as `ENOENT`. */
 export function hasCode(thrown: unknown, code: string): boolean {
-  return thrown instanceof Error && 'code' in thrown && thrown.code === code;
+  return isError(thrown) && 'code' in thrown && thrown.code === code;
 }
