@@ -9,7 +9,7 @@ import { clientSettings, runWorkload } from './workload.js';
 
 /** An application that uses the client library. It catches only a SkerryError from a promise that it awaits. */
 
-const { name, seed, root, placement, storeProtocol, tls } = clientSettings();
+const { name, seed, root, placement, storeProtocol, tls, movesReplicas = false } = clientSettings();
 const library = (await import(pathToFileURL(join(root, 'dist/src/client/index.js')).href)) as typeof Library;
 const random = new Prng(seed);
 const cluster = { placement, tls, timeoutMs: 5_000 };
@@ -29,11 +29,13 @@ async function retry<T>(attempt: () => Promise<T>): Promise<T> {
   }
 }
 
-const admin = await retry(() => library.AdminClient.connect(cluster));
-await retry(async () => {
-  if ((await admin.listKeyspaces()).some((keyspace) => keyspace.name === options.keyspace)) return;
-  await admin.createKeyspace(options.keyspace, { hash: true, shards: 4 });
-});
+const admin = await retry(() => library.AdminClient.connect({ ...cluster, waitMs: 15_000 }));
+
+async function ensureKeyspace(keyspace: string, shape: Library.CreateKeyspaceOptions): Promise<void> {
+  if (!(await admin.listKeyspaces()).some((one) => one.name === keyspace)) await admin.createKeyspace(keyspace, shape);
+}
+
+await retry(() => ensureKeyspace(options.keyspace, { hash: true, shards: 4 }));
 const kv = await retry(() => library.connect<number>(options));
 
 let counter = 0;
@@ -83,8 +85,24 @@ const activities = {
   },
 };
 
+/** The shard has one replica, so that there is always a store to which it can move. */
+async function moveReplica(): Promise<void> {
+  await sleep(1_000);
+  await ensureKeyspace('moving', { replicas: 1 });
+  const stores = await admin.listStores();
+  for await (const { route } of admin.listShards('moving')) {
+    const { shardId = 0, replicas = [] } = route?.shard ?? {};
+    const fromStoreId = replicas[0]?.storeId ?? 0;
+    const toStoreId = pick(
+      random,
+      stores.filter(({ storeId }) => storeId !== fromStoreId),
+    ).storeId;
+    await admin.moveReplica({ shardId, fromStoreId, toStoreId, wait: true });
+  }
+}
+
 runWorkload({
-  activities,
+  activities: movesReplicas ? { ...activities, 'move a replica': moveReplica } : activities,
   intervalMs: 300,
   isExpected,
   close: async () => {

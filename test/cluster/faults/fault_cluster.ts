@@ -77,7 +77,7 @@ export class FaultCluster {
 
   async startClient(
     program: 'application' | 'port_clients',
-    given: Pick<ClientSettings, 'name' | 'seed' | 'storeProtocol'>,
+    given: Pick<ClientSettings, 'name' | 'seed' | 'storeProtocol' | 'movesReplicas'>,
   ): Promise<TestProcess> {
     const { launcher } = await this.network.addHost(given.name, 'client');
     const settings: ClientSettings = { ...given, root, placement: this.placement, tls: this.tls, ports: this.ports };

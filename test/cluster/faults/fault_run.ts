@@ -49,6 +49,7 @@ async function runFaults(t: Test, network: FaultyNetwork, seed: number): Promise
       name: `${storeProtocol}-client`,
       seed: random.nextU32(),
       storeProtocol,
+      movesReplicas: storeProtocol === 'tcp',
     });
   }
   await cluster.startClient('port_clients', { name: 'port-clients', seed: random.nextU32(), storeProtocol: 'tcp' });

@@ -9,6 +9,8 @@ export interface ClientSettings {
   readonly root: string;
   readonly placement: readonly string[];
   readonly storeProtocol: 'tcp' | 'grpc';
+  /** Whether this application also moves replicas, which sends snapshots between the stores. */
+  readonly movesReplicas?: boolean;
   /** The paths of PEM files. */
   readonly tls?: { readonly ca: string; readonly cert: string; readonly key: string } | undefined;
   readonly ports: Readonly<Record<'redis' | 'denoKv' | 'dashboard' | 'metrics', readonly string[]>>;
