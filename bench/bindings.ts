@@ -6,7 +6,7 @@ import { UsageError, workload } from './support/workload.js';
 
 const specs = {
   runs: { kind: 'integer', about: 'runs of each binding', default: 5, min: 1, max: 1_000 },
-  rows: { kind: 'integer', about: 'rows of 256 bytes', default: 200_000, min: 1_000, max: 10_000_000 },
+  rows: { kind: 'integer', about: 'rows of 256 bytes', default: 100_000, min: 1_000, max: 10_000_000 },
 } as const;
 
 const program = fileURLToPath(new URL('./support/parts/binding_process.js', import.meta.url));
@@ -23,7 +23,8 @@ export const run = workload('bindings', specs, ({ runs, rows }, report) => {
       const child = spawnSync(process.execPath, [program, binding, String(rows)], { encoding: 'utf8' });
       const unsupported = /cannot load a RocksDB binding.*/.exec(child.stderr)?.[0];
       if (unsupported !== undefined) throw new UsageError(unsupported);
-      if (child.status !== 0) throw new Error(`the run of ${binding} failed: ${child.stderr}`);
+      if (child.status !== 0)
+        throw new Error(`the run of ${binding} ended with ${String(child.signal ?? child.status)}: ${child.stderr}`);
       figures = JSON.parse(child.stdout) as Figures;
       report.add(binding, figures);
     }

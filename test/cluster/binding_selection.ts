@@ -3,9 +3,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { z } from 'zod';
+import { versionHoldKey } from '../../src/base/cluster_version.js';
 import type { LocalCluster } from '../../src/cli/playground/local_cluster.js';
+import type { ServerProcess } from '../../src/cli/playground/server_process.js';
 import { connect } from '../../src/client/index.js';
 import { packageRoot } from '../../src/config/package_root.js';
+import { runSkerry } from '../cli/support/run_skerry.js';
 import { buildRelease, requiresRelease } from '../compatibility/support/releases.js';
 import { hidingPackages } from '../engine/hiding_packages.js';
 import { clusterFor } from './support.js';
@@ -17,6 +20,7 @@ t.setTimeout(300_000);
 /** The last release with only one production binding. */
 const release = '4643a14e';
 const hasNxtedition = ['linux-x64', 'darwin-arm64'].includes(`${process.platform}-${process.arch}`);
+const needsBoth = hasNxtedition ? requiresRelease(release) : { skip: 'nxtedition has no binary for this platform' };
 let root = packageRoot;
 
 /** Servers that start during `body` cannot load this package. */
@@ -29,23 +33,26 @@ async function without<T>(name: string, body: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Starts a placement member and a store, writes a key, and stops them. */
-async function stoppedCluster(t: Test): Promise<LocalCluster> {
-  root = packageRoot;
+/** Starts a placement member and a store from these roots, writes a key, and stops them. */
+async function stoppedCluster(t: Test, ...firstRoots: [placement: string, store: string]): Promise<LocalCluster> {
   const dataDir = mkdtempSync(join(tmpdir(), 'skerry-binding-'));
   t.teardown(() => rmSync(dataDir, { recursive: true }));
-  const cluster = await clusterFor(t, { dataDir, stores: 1, root: () => root });
+  const cluster = await clusterFor(t, { dataDir, stores: 1, root: () => firstRoots.shift() ?? root });
   await cluster.createKeyspace('default', { shards: 1, replicas: 1 });
   const kv = await connect(cluster.connection);
   await kv.set('key', 'kept');
   await kv.close();
+  // A rollback is possible only while the cluster version stays the same.
+  const hold = await runSkerry(['meta', 'set', versionHoldKey, 'held'], { env: cluster.environment });
+  t.equal(hold.code, 0, hold.stderr);
   for (const server of serversOf(cluster)) await server.kill('SIGTERM');
   return cluster;
 }
 
 const serversOf = ({ placements, stores }: LocalCluster) => [...placements, ...stores];
 
-async function valueAfterRestart(cluster: LocalCluster): Promise<unknown> {
+async function valueAfterRestart(cluster: LocalCluster, from: string): Promise<unknown> {
+  root = from;
   for (const server of serversOf(cluster)) await server.start();
   const kv = await connect(cluster.connection);
   const { value } = await kv.get('key');
@@ -61,39 +68,48 @@ function recordedBindings({ dataDir }: LocalCluster): (string | undefined)[] {
   );
 }
 
+async function assertRefused(t: Test, servers: readonly ServerProcess[], from: string, message: RegExp): Promise<void> {
+  root = from;
+  for (const server of servers) await t.rejects(server.start(), message);
+}
+
 void t.test('without nxtedition, servers select harper and keep it', async (t) => {
-  const cluster = await without('@nxtedition/rocksdb', () => stoppedCluster(t));
+  const cluster = await without('@nxtedition/rocksdb', () => stoppedCluster(t, packageRoot, packageRoot));
   t.same(recordedBindings(cluster), ['harper', 'harper']);
-  t.equal(await valueAfterRestart(cluster), 'kept');
+  await without('@harperfast/rocksdb-js', () =>
+    assertRefused(t, serversOf(cluster), packageRoot, /belongs to the RocksDB binding "harper".*is not installed/),
+  );
+  await t.test(`${release} refuses the member's directory`, requiresRelease(release), async (t) => {
+    const message = /not the identity of a placement member of this version/;
+    await assertRefused(t, cluster.placements, await buildRelease(release), message);
+  });
+  t.equal(await valueAfterRestart(cluster, packageRoot), 'kept');
   t.same(recordedBindings(cluster), ['harper', 'harper']);
-  await without('@harperfast/rocksdb-js', async () => {
-    for (const server of serversOf(cluster)) {
-      await t.rejects(server.start(), /belongs to the RocksDB binding "harper".*is not installed/);
-    }
-  });
-  await t.test('an earlier release refuses the directories', requiresRelease(release), async (t) => {
-    root = await buildRelease(release);
-    for (const server of serversOf(cluster)) {
-      await t.rejects(server.start(), /has format version 3|not the identity of a placement member of this version/);
-    }
-  });
-  root = packageRoot;
-  t.equal(await valueAfterRestart(cluster), 'kept', 'the refused starts did no harm');
 });
 
-void t.test('servers prefer nxtedition and keep it', { skip: !hasNxtedition && 'it has no binary here' }, async (t) => {
-  const cluster = await stoppedCluster(t);
-  t.same(recordedBindings(cluster), ['nxtedition', 'nxtedition']);
-  await t.test('an earlier release starts on the directories', requiresRelease(release), async (t) => {
-    root = await buildRelease(release);
-    for (const server of serversOf(cluster)) await t.resolves(server.start());
-    for (const server of serversOf(cluster)) await server.kill('SIGTERM');
-  });
-  root = packageRoot;
-  await without('@nxtedition/rocksdb', async () => {
-    for (const server of serversOf(cluster)) {
-      await t.rejects(server.start(), /belongs to the RocksDB binding "nxtedition"/);
-    }
-  });
-  t.equal(await valueAfterRestart(cluster), 'kept');
+void t.test(`directories of ${release} keep nxtedition, and can be rolled back`, needsBoth, async (t) => {
+  const old = await buildRelease(release);
+  const cluster = await stoppedCluster(t, old, old);
+  await without('@nxtedition/rocksdb', () =>
+    assertRefused(t, serversOf(cluster), packageRoot, /belongs to the RocksDB binding "nxtedition"/),
+  );
+  t.equal(await valueAfterRestart(cluster, packageRoot), 'kept');
+  t.equal(await valueAfterRestart(cluster, old), 'kept');
+});
+
+void t.test(`a new store prefers nxtedition, and can be rolled back to ${release}`, needsBoth, async (t) => {
+  const old = await buildRelease(release);
+  const cluster = await stoppedCluster(t, old, packageRoot);
+  t.same(recordedBindings(cluster), [undefined, 'nxtedition']);
+  t.equal(await valueAfterRestart(cluster, old), 'kept');
+});
+
+void t.test(`${release} refuses a store on harper even at its own cluster version`, needsBoth, async (t) => {
+  const old = await buildRelease(release);
+  process.env['SKERRY_STORE_ENGINE_BINDING'] = 'harper';
+  const cluster = await stoppedCluster(t, old, packageRoot).finally(
+    () => delete process.env['SKERRY_STORE_ENGINE_BINDING'],
+  );
+  await assertRefused(t, cluster.stores, old, /has format version 3/);
+  t.equal(await valueAfterRestart(cluster, packageRoot), 'kept');
 });
