@@ -3,7 +3,7 @@ import { createServer as createHttp2Server, type Http2Session } from 'node:http2
 import type { Socket } from 'node:net';
 import type { Readable, Writable } from 'node:stream';
 import { TLSSocket } from 'node:tls';
-import { nodeRuntime } from '../../base/node_runtime.js';
+import { libraryRuntime } from '../../base/node_runtime.js';
 import type { Runtime } from '../../base/runtime.js';
 import { flowControlWindowBytes, httpRequestMsMax, httpStreamsMax, lingerMs } from '../limits.js';
 import { readBeginning, SocketServer, type SocketServerOptions } from './socket_server.js';
@@ -69,7 +69,7 @@ export function startHttpExchanges(
   { address, tls, logger }: Pick<SocketServerOptions, 'address' | 'tls' | 'logger'>,
   handle: (exchange: HttpExchange) => void,
 ): Promise<SocketServer> {
-  const runtime = nodeRuntime();
+  const runtime = libraryRuntime();
   const http1 = httpOverSockets((request, response) => {
     const { method = '', url = '', headers, socket } = request;
     handle({

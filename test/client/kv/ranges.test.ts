@@ -124,7 +124,7 @@ await ordered.test(t, 'a Level database reads and clears only its own keys', asy
 
 await hashed.test(t, 'a cursor pages through a hash keyspace in both directions', async (t, kv) => {
   for (let i = 0; i < 7; i++) await kv.atomic().set(['{orders}', i], i).set(`user/${i}`, i).commit();
-  await using _lock = await kv.lock('migrate');
+  await kv.lock('migrate');
   const lists = [
     [kv.at('{orders}'), {}, 7],
     [kv, { prefix: 'user/', fullScan: true }, 7],
@@ -137,10 +137,10 @@ await hashed.test(t, 'a cursor pages through a hash keyspace in both directions'
     t.same(await paged(view, range, { limit: 2, reverse: true }), keys.toReversed());
   }
   const foreign = kv.list({ prefix: 'user/', fullScan: true });
-  for await (const _ of foreign) {
+  for await (const { key } of foreign) {
     for (const reverse of [false, true]) {
       const found = await all(kv.at('{orders}').list({}, { after: foreign.cursor, reverse }).keys());
-      t.ok([0, 7].includes(found.length), 'the cursor of another list does not widen the range');
+      t.ok([0, 7].includes(found.length), `the cursor after ${String(key)} does not widen another range`);
     }
   }
 });
