@@ -19,7 +19,7 @@ t.test('a rolling upgrade from 4643a14e under load fails no operation', requires
   const steps = new UpgradeSteps(cluster);
   const options = { ...cluster.connection, timeoutMs: 60_000 };
   const clients = { current: await connect(options), released: await (await importEntry(released)).connect(options) };
-  t.teardown(async () => void (await Promise.all(Object.values(clients).map((kv) => kv.close()))));
+  for (const kv of Object.values(clients)) t.teardown(() => kv.close());
 
   const heldLock = await clients.released.lock('held throughout', { ttl: 30_000 });
   const load = new UpgradeLoad();

@@ -52,13 +52,14 @@ export function metaCommand(): Command {
       if (wantsJson()) await printJson({ key, version });
       else message(`${key} has version ${version}`);
     });
-  const remove = writing('delete', 'remove a key (del is a deprecated alias)')
-    .alias('del')
-    .run(async (meta, key: string, flags: WriteFlags) => {
+  const removing = (name: string, description: string): Command =>
+    writing(name, description).run(async (meta, key: string, flags: WriteFlags) => {
       const existed = await meta.delete(key, flags);
       if (wantsJson()) await printJson({ key, existed });
       else message(existed ? `${key} is removed` : `${key} had no value`);
     });
+  const remove = removing('delete', 'remove a key');
+  const del = removing('del', 'deprecated: use delete');
   const exists = reading('exists', `check whether a key has a value; exit code ${exitCodes.notFound} if it has none`)
     .argument('<key>')
     .run(async (meta, key: string, flags: MetaReadFlags) => {
@@ -74,7 +75,7 @@ export function metaCommand(): Command {
       await print(entries.map(jsonOf), table(entries, entryColumns));
     });
   const description = 'read and write the metadata table: small values for configuration and service discovery';
-  return noun('meta', description, [get, set, remove, exists, list]);
+  return noun('meta', description, [get, set, remove, exists, list, del]);
 }
 
 function jsonOf({ key, value, version }: MetaEntry): object {
