@@ -2,7 +2,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
 import { EngineError } from '../../src/engine/engine.js';
-import { testedBinding } from './tested_binding.js';
+import { loadTestedBinding } from './tested_binding.js';
 
 /**
  * A process of its own for tests that end it or starve it:
@@ -24,9 +24,11 @@ async function code(promise: Promise<unknown>): Promise<string> {
   return promise.then(() => 'ok', codeOf);
 }
 
+// Servers load the binding in the main thread too, so its process-wide state outlives the storage thread.
+const { name: binding } = await loadTestedBinding();
 let fatals = 0;
 const engine = await openRocksdbEngine({
-  binding: testedBinding,
+  binding,
   path,
   cacheBytes: 1 << 20,
   onFatal: () => fatals++,
@@ -83,4 +85,6 @@ if (mode === 'fail') {
   ];
   say({ acknowledged, failure, later, fatals });
   await engine.close();
+  // Servers end this way too.
+  process.exit(0);
 }

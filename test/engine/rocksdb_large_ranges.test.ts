@@ -22,7 +22,7 @@ async function readAll(scan: (options: RangeScan) => Promise<RangePage>, reverse
   }
 }
 
-// The harper binding deletes such ranges in the background. Each check is issued directly behind the deletion.
+// The harper binding deletes such ranges in the background. The checks directly follow the deletion.
 void t.test('gets, scans, views and restarts see large ranges deleted, and later writes kept', async (t) => {
   const path = mkdtempSync(join(tmpdir(), 'skerry-ranges-'));
   const open = (): Promise<Engine> =>

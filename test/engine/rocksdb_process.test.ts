@@ -181,6 +181,16 @@ for (const valueBytes of [1_000, 5_000]) {
       const deletion = engine.newBatch();
       deletion.deleteRange(key(0), key(count));
       await engine.write(deletion);
+      if (valueBytes === 1_000 && (await loadTestedBinding()).name === 'harper') {
+        // This binding reads the range in the background. The next write reports the damage.
+        let failure: unknown = null;
+        while (failure === null)
+          failure = await engine.sync().then(
+            () => null,
+            (reason: unknown) => reason,
+          );
+        t.match(failure, { code: 'corruption', fatal: true });
+      }
       await engine.close();
       engine = await open(path);
       t.same(

@@ -28,9 +28,9 @@ const markerKey = ({ start }: RowRange): Buffer => Buffer.concat([markers.start,
 const isBefore = (a: Buffer, b: Buffer): boolean => Buffer.compare(a, b) < 0;
 
 /**
- * Emulates range tombstones. Deleting the keys of a large shard takes seconds, during which the storage thread
- * could serve nobody. So deleting a range only records it, readers skip recorded ranges, and step() removes
- * their rows in slices between other requests.
+ * Emulates range tombstones. Deleting the keys of a large shard would block the storage thread for seconds.
+ * So deleting a range only records it, readers skip recorded ranges, and step() removes their rows in slices
+ * between other requests.
  *
  * The invariant is that no live row lies in a recorded range. Before a write puts rows there, makeRoom()
  * deletes the span of those rows and takes it out of the range. Only add() changes what readers see, so a
@@ -39,7 +39,7 @@ const isBefore = (a: Buffer, b: Buffer): boolean => Buffer.compare(a, b) < 0;
 export class DeferredRanges {
   private readonly rows: StoredRows;
   private readonly limits: DeferredRangeLimits;
-  /** Sorted and disjoint. Never changed in place, because views keep the array of their moment. */
+  /** Sorted and disjoint. Never changed in place, because each view keeps the array that it saw. */
   private ranges: readonly RowRange[];
   private steps = 0;
 
@@ -139,7 +139,7 @@ export class DeferredRanges {
   }
 }
 
-/** The parts of a range that a reader may see, in ascending order: without deferred ranges and their markers. */
+/** The parts of a range outside the deferred ranges and their markers, in ascending order. */
 export function visibleParts(deferred: readonly RowRange[], range: RowRange): RowRange[] {
   const hidden = isBefore(range.start, markers.end) ? [markers, ...deferred] : deferred;
   const parts: RowRange[] = [];
