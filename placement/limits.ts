@@ -285,3 +285,5 @@ export const versionCheckMs = 500;
  * milliseconds.
  */
 export const versionQueryTimeoutMs = 2_000;
+/** How long the first store of a new cluster waits for the version to rise, in milliseconds. */
+export const firstVersionWaitMs = 1_000;

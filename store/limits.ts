@@ -34,6 +34,12 @@ export const sessionFindingsMax = 64 * commandOpsMax;
  */
 export const clockLeadUsMax: number = 60_000_000;
 /**
+ * From cluster version 2 on revisions do not decide expiry, and a write may raise them this far above the
+ * shard's time, in microseconds: 50 years. A restore needs that if the backup's cluster once had a wrong
+ * time.
+ */
+export const revisionLeadUsMax: number = 50 * 366 * 24 * 60 * 60 * 1_000_000;
+/**
  * Bytes of a write as it is encoded: its keys and values, the keys that a commit names in other shards, and
  * the framing of all. An entry that fits no frame between stores would stop its shard for good.
  */

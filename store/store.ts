@@ -1,5 +1,5 @@
 import { supportedVersions } from '../src/base/cluster_version.js';
-import { type TimerHandle, sleep } from '../src/base/runtime.js';
+import { type Runtime, type TimerHandle, sleep } from '../src/base/runtime.js';
 import { toError } from '../src/base/thrown.js';
 import { dataRange } from '../src/engine/keys.js';
 import { isDamage } from '../src/engine/engine.js';
@@ -9,6 +9,10 @@ import { successorOf } from '../src/multiraft/host.js';
 import { MultiRaft } from '../src/multiraft/multiraft.js';
 import { raftTimingOf } from '../src/multiraft/options.js';
 import { StoreAccess } from './access/store_access.js';
+import { ClusterClock, withClusterTime } from './clock/cluster_clock.js';
+import { clockCheckMs, shardClockScanMs } from './clock/limits.js';
+import { RepairPreparation } from './clock/repair_preparation.js';
+import { TimeRepair } from './clock/time_repair.js';
 import { Checksums } from './shard/checksums.js';
 import { CommandExecutor } from './placement/command_executor.js';
 import { DiskWatch } from './disk_watch.js';
@@ -44,6 +48,11 @@ export class Store {
   readonly session: PlacementSession;
   readonly checksums: Checksums;
   readonly access: StoreAccess;
+  readonly clock: ClusterClock;
+  /** The store's runtime, with the cluster time as its wall clock. */
+  readonly clusterRuntime: Runtime;
+  readonly timeRepair: TimeRepair;
+  private readonly repairs: RepairPreparation;
   private readonly parts: StoreParts;
   private readonly reports: ShardReports;
   private readonly addresses: KnownAddresses;
@@ -60,6 +69,7 @@ export class Store {
   static async open(parts: StoreParts): Promise<Store> {
     const store = new Store(parts);
     await store.addresses.load();
+    store.clock.update();
     await loadReplicas({ ...parts, replicas: store.replicas });
     const isNew = store.replicas.machines().next().done === true;
     await store.access.load(isNew || (parts.lostRows ?? null) !== null);
@@ -75,10 +85,20 @@ export class Store {
       report: (report) => this.session.checksumTaken(report),
       damaged: (shardId, replicaId) => this.replicas.damaged(shardId, replicaId),
     });
+    const clock = (this.clock = new ClusterClock(runtime, parts.uptimeMs, () => this.addresses.otherStoreIds()));
+    const clusterRuntime = (this.clusterRuntime = withClusterTime(runtime, clock));
     this.multi = this.makeHost(parts);
+    this.repairs = new RepairPreparation({
+      ...parts,
+      retryHeld: () => this.multi.retryHeld(),
+      damaged: (shardId, replicaId) => this.replicas.damaged(shardId, replicaId),
+      fatal,
+    });
     this.replicas = new Replicas({
       ...parts,
       multi: this.multi,
+      repairs: this.repairs,
+      time: { runtime, clock, clusterVersion: parts.clusterVersion },
       changed: (shardId) => {
         this.session.shardChanged(shardId);
         this.kv.watches.shardChanged(shardId);
@@ -89,28 +109,30 @@ export class Store {
       fatal,
     });
     const forward = this.multi.forward.bind(this.multi);
-    this.access = new StoreAccess(parts.engine, runtime, () => this.kv.watches.accessChanged());
+    this.access = new StoreAccess(parts.engine, clusterRuntime, () => this.kv.watches.accessChanged());
     const execute = (payload: Buffer): Promise<Buffer> => this.kv.forwarded(payload);
     const { replicas, multi, access } = this;
-    const leftOvers = new LeftOvers({ ...parts, replicas, execute, forward });
+    const leftOvers = new LeftOvers({ ...parts, runtime: clusterRuntime, replicas, execute, forward });
     this.lockSweeper = new LockSweeper(runtime, replicas, leftOvers);
     const lockMet = leftOvers.met.bind(leftOvers);
-    this.kv = new KvService({ ...parts, replicas, access, lockMet, forward, fatal });
+    this.kv = new KvService({ ...parts, clock, replicas, access, lockMet, forward, fatal });
     this.reports = new ShardReports(replicas, runtime);
-    this.addresses = new KnownAddresses(parts);
+    this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
     this.diskWatch = new DiskWatch(parts, (room) => {
       this.kv.diskFull = room !== 'enough';
       this.multi.setDiskRoom(room);
     });
     this.unwanted = new UnwantedReplicas({ ...parts, replicas, fatal });
     this.merges = new MergeDriver({ replicas, multi, runtime, logger });
-    this.expiry = new ExpirySweeper({ replicas, runtime, logger });
+    this.expiry = new ExpirySweeper({ replicas, runtime: clusterRuntime, logger });
+    this.timeRepair = new TimeRepair({ runtime, logger, clock, replicas, reportNow: () => this.session.reportNow() });
     const recovery = new ReplicaRecovery({ ...parts, replicas, multi });
     this.session = new PlacementSession({
       ...parts,
       reports: this.reports,
       executor: new CommandExecutor(replicas, {
         recovery,
+        timeRepair: this.timeRepair,
         merges: this.merges,
         unwanted: this.unwanted,
         surveyed: (parts) => this.session.replicasSurveyed(parts),
@@ -129,7 +151,10 @@ export class Store {
     this.session.start();
     this.expiry.start();
     const { runtime } = this.parts;
+    this.scanRevisions();
     this.timers = [
+      runtime.every(clockCheckMs, () => this.clock.tick()),
+      runtime.every(shardClockScanMs, () => this.scanRevisions()),
       runtime.every(staleReplicaMs / 4, () => this.unwanted.look()),
       runtime.every(staleReplicaMs / 2, () => this.unwanted.lookForDropped()),
       runtime.every(mergeLookMs, () => this.merges.look()),
@@ -155,12 +180,15 @@ export class Store {
     for (const timer of this.timers) timer.cancel();
     this.session.stop();
     this.access.stop();
+    this.timeRepair.stop();
+    const prepared = this.repairs.stop();
     this.diskWatch.stop();
     this.lockSweeper.stop();
     // Its writes settle when the host closes.
     const swept = this.expiry.stop();
     await this.multi.close();
     await swept;
+    await prepared;
     await this.checksums.stop();
     this.kv.deadlines.stop();
   }
@@ -172,6 +200,7 @@ export class Store {
       log: parts.raftLog,
       ...(parts.raft === undefined ? {} : { options: parts.raft }),
       callbacks: {
+        clock: this.clock,
         unknownGroup: (fromHost, groupId, message) => this.replicas.unknownGroup(fromHost, groupId, message),
         acceptSnapshot: (groupId, head, stagedBytes) =>
           this.diskWatch.hasRoomFor(stagedBytes) && this.replicas.acceptSnapshot(groupId, head),
@@ -206,10 +235,17 @@ export class Store {
       certificateExpiresAtMs: this.parts.certificateExpiresAtMs?.() ?? 0,
       raftTiming: raftTimingOf(raft ?? {}),
       wallMs: Math.floor(runtime.wallMs()),
+      clock: this.timeRepair.report(),
       supportedVersions,
       clusterVersion: this.parts.clusterVersion.current,
       load: this.kv.load.report(runtime.nowMs(), eventLoopLagP99Us ?? ((): number => 0)),
     };
+  }
+
+  private scanRevisions(): void {
+    const { clock } = this;
+    for (const { revision } of this.replicas.machines())
+      clock.highestRevision = Math.max(clock.highestRevision, revision);
   }
 
   /** Asks the engine for the sizes of the next few shards led here. A round takes many calls. */

@@ -21,6 +21,7 @@ export function storeMetrics(store: Store, raftLog: RaftLog, transport: StreamTr
   logMetrics(meter, raftLog);
   serviceMetrics(meter, store);
   diskMetrics(meter, store);
+  clockMetrics(meter, store);
   eventLoopLag(meter);
   peerMetrics(meter, transport);
   return registry;
@@ -109,6 +110,23 @@ function diskMetrics({ gauge }: Meter, { diskWatch, kv }: Store): void {
   gauge('disk_free_bytes', 'Free space of that disk.', () => diskWatch.freeBytes);
   gauge('disk_used_bytes', 'Bytes that this store uses.', () => diskWatch.usedBytes);
   gauge('disk_full', '1 while writes are refused because the disk is nearly full.', () => (kv.diskFull ? 1 : 0));
+}
+
+function clockMetrics({ counter, gauge }: Meter, { clock, timeRepair }: Store): void {
+  counter('clock_jumps_total', 'Jumps of the wall clock against the monotonic clock.', () => clock.trusted.jumps);
+  gauge(
+    'clock_error_seconds',
+    'How far the wall clock is ahead of the cluster time; negative: behind.',
+    () => clock.wallErrorMs / 1000,
+  );
+  gauge('clock_verified', '1 while a majority of the stores confirms the cluster time.', () =>
+    clock.isVerified ? 1 : 0,
+  );
+  gauge(
+    'shards_time_ahead',
+    'Shards led here whose time is ahead of the cluster time.',
+    () => timeRepair.report().shardsAhead,
+  );
 }
 
 /** Every second bound: these are enough for a graph. */

@@ -24,6 +24,8 @@ export interface StoreParts extends Pick<
   readonly clusterVersion: RecordedVersion;
   /** Rows that the engine lost to damage while the store was off: their replicas are given up. null: none. */
   readonly lostRows?: LostRows | null;
+  /** Monotonic milliseconds that include the time in which the machine was suspended. */
+  readonly uptimeMs: () => number;
   readonly dataDirectory: string;
   readonly reportIntervalMs: number;
   /** Capacity to report; 0: the disk's. */

@@ -1,3 +1,4 @@
+import { uptime } from 'node:os';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import type { Admission, Credentials } from '../src/access/doorkeeper.js';
 import { initialClusterVersion } from '../src/base/cluster_version.js';
@@ -157,6 +158,8 @@ export class StoreServer {
       members: this.members,
       registration: this.registration,
       clusterVersion: new RecordedVersion(clusterVersion, (version) => directory.recordClusterVersion(version)),
+      // Elsewhere the uptime has whole seconds only, and the monotonic clock includes suspensions.
+      uptimeMs: process.platform === 'linux' ? () => uptime() * 1000 : () => runtime.nowMs(),
       dataDirectory: directory.path,
       stagingDirectory: directory.stagingPath,
       reportIntervalMs: config.reportIntervalMs,
@@ -193,7 +196,7 @@ export class StoreServer {
     const cluster = { placement: this.members.addresses, clusterId, tls: clientTls, ownStore: store.kv };
     const tls = this.tls?.accepting ?? null;
     const admit = (caller: Credentials): Admission => store.access.admit(caller);
-    const common = { tls, admit, runtime: this.runtime, logger };
+    const common = { tls, admit, runtime: store.clusterRuntime, logger };
     if (redisAddress !== undefined) {
       this.redis = await RedisServer.start({
         ...common,
@@ -202,6 +205,7 @@ export class StoreServer {
         storeId: store.replicas.storeId,
         advertiseAddress: config.redisAdvertiseAddress ?? redisAddress,
         redirects: config.redisCluster,
+        clockVerified: store.clock.firstVerified,
       });
     }
     if (denoKvAddress !== undefined) {

@@ -32,6 +32,26 @@ groups:
         for: 10s
         labels: { severity: critical }
         annotations: { summary: '{{ $labels.instance }} does not sync and leads nothing' }
+      - alert: SkerryClockJumped
+        expr: increase(skerry_clock_jumps_total[10m]) > 0
+        labels: { severity: warning }
+        annotations: { summary: 'the wall clock of {{ $labels.instance }} jumped' }
+      - alert: SkerryClockWrong
+        expr: abs(skerry_clock_error_seconds) > 2
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          { summary: 'the wall clock of {{ $labels.instance }} differs from the cluster time by {{ $value }} s' }
+      - alert: SkerryClockUnverified
+        expr: skerry_clock_verified == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: '{{ $labels.instance }} cannot verify the time and rejects writes with an expiry' }
+      - alert: SkerryShardTimeAhead
+        expr: skerry_shards_time_ahead > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: 'shards have a time in the future; run `skerry cluster repair-time`' }
       - alert: SkerryReplicasQuarantined
         expr: max(skerry_placement_quarantined_replicas) > 0
         for: 5m

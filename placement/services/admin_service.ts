@@ -32,6 +32,7 @@ import { atLeader, type LeaderContext, local } from './unary.js';
 import { checkPolicy, policyOf, setPolicy } from './policy_service.js';
 import { decisionsToWire, drainStatus, verifyShard } from './admin_answers.js';
 import { explainShard, explainStore } from '../planning/explain.js';
+import { repairTime } from './time_service.js';
 
 /** The service for operators and tools. Only the leader knows what stores report: it answers most calls. */
 export function adminService(member: PlacementMember): AdminServer {
@@ -113,6 +114,7 @@ export function adminService(member: PlacementMember): AdminServer {
     setKeyspacePolicy: atLeader(member, methods.setKeyspacePolicy, (request, ctx) => setPolicy(ctx, request)),
     getKeyspacePolicy: atLeader(member, methods.getKeyspacePolicy, ({ keyspace }) => policyOf(member, keyspace)),
     getClusterStatus: getClusterStatus(member),
+    repairTime: atLeader(member, methods.repairTime, ({ acceptClocks }, ctx) => repairTime(ctx, acceptClocks)),
   };
 }
 

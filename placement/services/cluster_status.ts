@@ -7,6 +7,7 @@ import { differenceLine } from '../scrub/verdict.js';
 import type { ShardRecord } from '../state/state_records.js';
 import { backupReports } from '../view/backup_reports.js';
 import { keyspaceToWire, storeToWire } from './convert.js';
+import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
 
 /** Findings of one kind that are named. The others are counted. */
 const namedFindingsMax = 5;
@@ -180,11 +181,32 @@ function storeFindings({ state }: PlacementMember, work: LeaderWork | null): Fin
     const clockErrorS = view.clockErrorS(storeId);
     const isAhead = clockErrorS > 0 ? 'ahead of' : 'behind';
     if (clockErrorS !== 0) add(`has a clock that is ${Math.abs(clockErrorS)} s ${isAhead} the others`, 'timedatectl');
+    if (report.clock !== undefined && view.isConnected(storeId)) found.push(...clockFindings(storeId, report.clock));
     if (report.certificateExpiresAtMs !== 0) found.push(expiry(`store ${storeId}`, report.certificateExpiresAtMs));
     if (report.quarantinedCount > 0) {
       const replicas = report.quarantinedCount === 1 ? '1 replica' : `${report.quarantinedCount} replicas`;
       add(`has ${replicas} that lost data`, 'skerry operator list');
     }
+  }
+  return found;
+}
+
+function clockFindings(storeId: number, { jumpMs, unverified, shardsAhead, leadMsMax }: ClockReport): Finding[] {
+  const found: Finding[] = [];
+  const seconds = (ms: number): number => Math.round(Math.abs(ms) / 1_000);
+  if (jumpMs !== 0) {
+    const jump = `the wall clock of store ${storeId} jumped ${seconds(jumpMs)} s ${jumpMs > 0 ? 'forward' : 'back'}`;
+    const text = `${jump} and is not trusted: correct it, or accept it if it is right now`;
+    found.push({ text, cure: 'skerry cluster repair-time --accept-clocks' });
+  }
+  if (unverified) {
+    const problem = `store ${storeId} rejects writes with an expiry because no majority of the stores agrees on the time`;
+    found.push({ text: `${problem}: correct their clocks, or start the missing stores`, cure: 'skerry store list' });
+  }
+  if (shardsAhead > 0) {
+    const count = shardsAhead === 1 ? '1 shard' : `${shardsAhead} shards`;
+    const text = `store ${storeId} leads ${count} whose time is up to ${seconds(leadMsMax)} s ahead of the cluster time`;
+    found.push({ text, cure: 'skerry cluster repair-time' });
   }
   return found;
 }

@@ -32,6 +32,7 @@ import { isWildcard, wildcardProblem } from '../../src/transport/port/host_port.
 import { isVersion1Alias, version1Alias } from '../../src/wire/wire_version.js';
 import {
   addressBytesMax,
+  firstVersionWaitMs,
   idsPerCallMax,
   labelBytesMax,
   labelsPerStoreMax,
@@ -76,6 +77,11 @@ export function placementService(member: PlacementMember): PlacementServer {
     bootstrap: atLeader(member, methods.bootstrap, async (_request, ctx) => {
       await member.waiters.wait(() => member.state.clusterId !== 0, ctx.remainingMs());
       if (member.state.clusterId === 0) throw new TypedFailure(placementUnavailable(member.leaderAddress()));
+      // A new cluster gets the latest version before its first store, so that all features work from the
+      // start.
+      const isReady = (): boolean =>
+        member.state.metaRecord.nextStoreId > 1 || member.state.clusterVersion.active >= supportedVersions.max;
+      await member.waiters.wait(isReady, Math.min(ctx.remainingMs() / 2, firstVersionWaitMs));
       return { clusterId: member.state.clusterId, clusterVersion: member.state.clusterVersion };
     }),
     registerStore: atLeader(member, methods.registerStore, async (request, { work }) => {

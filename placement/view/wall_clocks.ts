@@ -4,8 +4,8 @@ import { clockToleranceMs } from '../limits.js';
 const storesMin = 3;
 
 /**
- * How the wall clocks of stores differ. Entries expire by the clock of the store that leads their shard. One
- * that was ahead keeps the shard's time standing still for as long. So such a store should not lead.
+ * How the wall clocks of the stores differ. A store whose clock is wrong should not lead: a store of cluster
+ * version 1 expires entries by its own clock, and any store checks certificates with it.
  */
 export class WallClocks {
   /** Milliseconds by which each store's clock is ahead of a clock that is common to all. */

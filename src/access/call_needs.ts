@@ -36,7 +36,7 @@ const services: Readonly<Record<string, Readonly<Partial<Record<Need, string>>>>
       'ListKeyspaces ListShards GetShard WhyShard ListStores GetDrain WhyStore ListSchedules ListOperators GetClusterStatus',
     cluster:
       'SplitShard MergeShards VerifyShard AddReplica MoveReplica RemoveReplica PromoteLearner TransferLeader ' +
-      'DrainStore RemoveStore CancelOperator',
+      'DrainStore RemoveStore CancelOperator RepairTime',
     keyspace: 'GetKeyspacePolicy',
     keyspaceAdmin: 'CreateKeyspace DropKeyspace SetKeyspacePolicy',
   },

@@ -90,7 +90,7 @@ async function restoreChunk(
   });
   const [first] = entries;
   if (first === undefined) return 0;
-  const written = await client.write({ mutations: [first] }, { timeoutMs: writeTimeoutMs });
+  const written = await client.write({ mutations: [first], after: revision }, { timeoutMs: writeTimeoutMs });
   if (!written.ok) throw new Error('a write without checks has failed');
   if (written.revision <= revision) {
     const behindMs = Math.ceil((revision - written.revision) / 1000);

@@ -22,3 +22,5 @@ export const jobScanMs = 1_000;
 export const backupParallelDefault = 4;
 /** How often a command looks whether a store is empty, milliseconds: placement tells nobody. */
 export const drainLookMs = 500;
+/** How often `cluster repair-time` repeats the repair while shards are still ahead. */
+export const timeRepairAttemptsMax = 5;

@@ -8,6 +8,7 @@ import {
   type GetDrainResponse,
   type Operator,
   type PlacementPolicy,
+  type RepairTimeResponse,
   type Schedule,
   type ShardStatus,
   type VerifyShardResponse,
@@ -336,6 +337,18 @@ export class AdminClient {
 
   async recoveryStatus(): Promise<ShardRecoveryStatus[]> {
     return (await this.#read(RecoverService.status, {})).shards;
+  }
+
+  /**
+   * Sets back every shard whose time is ahead of the cluster time, and returns what is left. With
+   * `acceptClocks`, each store first accepts its wall clock as it is now, which expires entries immediately
+   * if it jumped forward. The call is idempotent.
+   */
+  async repairTime(
+    options: { readonly acceptClocks?: boolean | undefined } = {},
+  ): Promise<Omit<RepairTimeResponse, 'error'>> {
+    const request = { acceptClocks: options.acceptClocks ?? false };
+    return this.#call(AdminService.repairTime, request, this.#limits(true, true));
   }
 
   close(): void {

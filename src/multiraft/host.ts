@@ -3,7 +3,8 @@ import type { ConfChange } from '../raft/confchange/conf_change.js';
 import type { ConfState, Message, SnapshotMeta } from '../raft/message.js';
 import type { PeerStatus, RaftStatus } from '../raft/status.js';
 import type { SnapshotHeadInfo } from '../transport/transport.js';
-import type { Command } from '../wire/entry_codec.js';
+import type { Command, EntryStamp } from '../wire/entry_codec.js';
+import type { ClockSample } from '../gen/skerry/v1/raft.js';
 
 export interface GroupSpec {
   readonly groupId: number;
@@ -146,6 +147,8 @@ export interface StateMachine {
    * that need one write per batch and not one per entry: sessions and the applied position.
    */
   finishBatch(ctx: ApplyContext): void;
+  /** Returns the stamp for an entry that this replica proposes now. Absent: the host's wall clock. */
+  stamp?(): EntryStamp;
   /** Host id of a replica; 0 if not known. */
   hostOf(replicaId: number): number;
   /** The group hibernates: frees memory that is quickly filled again. Ten thousand groups do this. */
@@ -166,8 +169,8 @@ export interface StateMachine {
 
 export interface ApplyContext {
   readonly batch: EngineBatch;
-  /** The clock of the leader that proposed the entry, milliseconds since the Unix epoch; 0: it has none. */
-  readonly stampMs: number;
+  /** What the leader stamped on the entry. */
+  readonly stamp: EntryStamp;
   /** The value of a key from keysToRead, with all that is in `batch` so far. Null: there is none. */
   read(key: Buffer): Buffer | null;
   /** Runs effects in order, once the engine was given the batch. For instance: make the peer of a split. */
@@ -198,8 +201,16 @@ export interface StagedForInstall {
   readonly staged: StagedSnapshot;
 }
 
+/** Exchanges clock samples with the other hosts. The samples travel in the heartbeats. */
+export interface ClockExchange {
+  sample(toHost: number): ClockSample;
+  /** `sample` is undefined if the other host sends none. */
+  receive(fromHost: number, sample: ClockSample | undefined): void;
+}
+
 /** What the host asks of the server around it. */
 export interface HostCallbacks {
+  readonly clock?: ClockExchange;
   /**
    * A MsgApp, MsgHeartbeat or MsgSnap came for a group that is not here, or for a newer replica than the one
    * here, which then was removed from the group while this host was away. The store may remove that one and

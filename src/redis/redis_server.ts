@@ -37,7 +37,10 @@ export interface RedisServerOptions {
   /** Answer MOVED, as a Redis Cluster does, for slots that other stores lead. */
   readonly redirects: boolean;
   readonly admit: (caller: Credentials) => Admission;
+  /** Expiry times are computed with its wall clock, which must be the cluster time. */
   readonly runtime: Runtime;
+  /** Resolves when that time is known. Clients wait until then. */
+  readonly clockVerified?: Promise<void>;
   readonly logger: Logger;
 }
 
@@ -123,6 +126,7 @@ export class RedisServer {
 
   private async open(): Promise<Front> {
     const { tls, cluster, runtime, logger, admit, storeId, advertiseAddress, redirects } = this.options;
+    await this.options.clockVerified;
     const client = await this.keyspace.opened;
     const address = withPort(advertiseAddress, this.port);
     const nodes = new Nodes({ storeId, address }, client, runtime, logger);

@@ -1,5 +1,13 @@
+import type { ClockSample } from '../gen/skerry/v1/raft.js';
 import { emptyBytes, type Reader } from './reader.js';
-import { numberFieldSize, numbersFieldSize, plainBytesFieldSize, varintSize, Writer } from './writer.js';
+import {
+  bytesFieldSize,
+  numberFieldSize,
+  numbersFieldSize,
+  plainBytesFieldSize,
+  varintSize,
+  Writer,
+} from './writer.js';
 import { WireError } from './wire_error.js';
 
 /**
@@ -12,6 +20,8 @@ export interface Beat {
   readonly sequence: number;
   readonly syncAgeMs: number;
   readonly diskFull: boolean;
+  /** Absent in the beats of placement members and of stores of cluster version 1. */
+  readonly clock?: ClockSample | undefined;
   /** MsgHeartbeat only. */
   readonly heartbeats: readonly GroupHeartbeat[];
   /** MsgHeartbeatResp only. */
@@ -44,22 +54,64 @@ const syncAgeTag = (2 << 3) | 0;
 const heartbeatsTag = (3 << 3) | 2;
 const responsesTag = (4 << 3) | 2;
 const diskFullTag = (5 << 3) | 0;
+const clockTag = (6 << 3) | 2;
+/** The fields of a ClockSample in the order of their numbers, from 1 on. All are varints. */
+const clockFields = [
+  'timeMs',
+  'generation',
+  'clusterTimeMs',
+  'highestRevision',
+  'sentMs',
+  'echoMs',
+  'echoGeneration',
+] as const;
+const clockBytesMax = 2 + 9 * clockFields.length;
 
 /** Bytes that a beat takes at most. */
 export function beatBytesMax({ heartbeats, responses }: Beat): number {
-  return beatHeadBytesMax + (heartbeats.length + responses.length) * rowBytesMax;
+  return beatHeadBytesMax + clockBytesMax + (heartbeats.length + responses.length) * rowBytesMax;
 }
 
-export function encodeBeat({ sequence, syncAgeMs, diskFull, heartbeats, responses }: Beat): Buffer {
+export function encodeBeat({ sequence, syncAgeMs, diskFull, clock, heartbeats, responses }: Beat): Buffer {
   const lists = [heartbeats, responses].map((rows) => (rows.length === 0 ? emptyBytes : encodeColumns(rows)));
   let size = numberFieldSize(sequence) + numberFieldSize(syncAgeMs) + (diskFull ? 2 : 0);
   for (const list of lists) size += plainBytesFieldSize(list);
+  if (clock !== undefined) size += bytesFieldSize(clockSize(clock));
   const writer = new Writer(size);
   writer.numberField(sequenceTag, sequence);
   writer.numberField(syncAgeTag, syncAgeMs);
   for (const [at, list] of lists.entries()) writer.plainBytesField(at === 0 ? heartbeatsTag : responsesTag, list);
   writer.boolField(diskFullTag, diskFull);
+  if (clock !== undefined) {
+    writer.messageHead(clockTag, clockSize(clock));
+    for (const [at, name] of clockFields.entries()) writer.numberField((at + 1) << 3, clock[name]);
+  }
   return writer.finish();
+}
+
+function clockSize(clock: ClockSample): number {
+  let size = 0;
+  for (const name of clockFields) size += numberFieldSize(clock[name]);
+  return size;
+}
+
+function readClock(reader: Reader): ClockSample {
+  const clock = {
+    timeMs: 0,
+    generation: 0,
+    clusterTimeMs: 0,
+    highestRevision: 0,
+    sentMs: 0,
+    echoMs: 0,
+    echoGeneration: 0,
+  };
+  while (reader.more()) {
+    const tag = reader.tag();
+    const name = (tag & 7) === 0 ? clockFields[(tag >>> 3) - 1] : undefined;
+    if (name === undefined) reader.skip(tag);
+    else clock[name] = reader.varint();
+  }
+  return clock;
 }
 
 /** Reads up to the reader's present end. */
@@ -69,6 +121,7 @@ export function readBeat(reader: Reader): Beat {
   let heartbeats: GroupHeartbeat[] = [];
   let responses: GroupHeartbeat[] = [];
   let diskFull = false;
+  let clock: ClockSample | undefined;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === sequenceTag) sequence = reader.varint();
@@ -76,9 +129,10 @@ export function readBeat(reader: Reader): Beat {
     else if (tag === heartbeatsTag) heartbeats = reader.nested(readColumns);
     else if (tag === responsesTag) responses = reader.nested(readColumns);
     else if (tag === diskFullTag) diskFull = reader.bool();
+    else if (tag === clockTag) clock = reader.nested(readClock);
     else reader.skip(tag);
   }
-  return { sequence, syncAgeMs, diskFull, heartbeats, responses };
+  return { sequence, syncAgeMs, diskFull, clock, heartbeats, responses };
 }
 
 type BeatColumn = (row: GroupHeartbeat) => number;

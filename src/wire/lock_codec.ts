@@ -24,6 +24,7 @@ export function encodeKeyLocks({ locks, records }: Content): Buffer {
     if (lock.primaryKey.length > 0) writer.bytesField((2 << 3) | 2, lock.primaryKey);
     writer.numberField((3 << 3) | 0, lock.revision);
     if (lock.write !== undefined) writePrepared(writer, lock.write);
+    writer.numberField((5 << 3) | 0, lock.timeMs);
   }
   for (const record of records) {
     writer.messageHead(recordsTag, recordSize(record));
@@ -34,11 +35,12 @@ export function encodeKeyLocks({ locks, records }: Content): Buffer {
   return writer.finish();
 }
 
-function lockSize({ id, primaryKey, revision, write }: Lock): number {
+function lockSize({ id, primaryKey, revision, write, timeMs }: Lock): number {
   return (
     idFieldSize(id) +
     (primaryKey.length === 0 ? 0 : bytesFieldSize(primaryKey.length)) +
     numberFieldSize(revision) +
+    numberFieldSize(timeMs) +
     (write === undefined ? 0 : bytesFieldSize(preparedSize(write)))
   );
 }

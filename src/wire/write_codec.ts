@@ -90,6 +90,8 @@ export interface WriteCommand {
 export interface Finding {
   readonly found: boolean;
   readonly counter: Buffer;
+  /** When the entry that a set wrote expires, if the store reports it (Finding in kv.proto). */
+  readonly expiresAtMs?: number | undefined;
 }
 
 export interface WriteResult {
@@ -404,9 +406,10 @@ const writeFollowingTag = (7 << 3) | 2;
 const writeFollowingUnpackedTag = (7 << 3) | 0;
 const findingFoundTag = (1 << 3) | 0;
 const findingCounterTag = (2 << 3) | 2;
+const findingExpiryTag = (3 << 3) | 0;
 
-function findingSize({ found, counter }: Finding): number {
-  return (found ? 2 : 0) + plainBytesFieldSize(counter);
+function findingSize({ found, counter, expiresAtMs = 0 }: Finding): number {
+  return (found ? 2 : 0) + plainBytesFieldSize(counter) + numberFieldSize(expiresAtMs);
 }
 
 export function encodeWriteResult(result: WriteResult): Buffer {
@@ -428,6 +431,7 @@ export function encodeWriteResult(result: WriteResult): Buffer {
     writer.messageHead(writeFindingsTag, findingSize(finding));
     writer.boolField(findingFoundTag, finding.found);
     writer.plainBytesField(findingCounterTag, finding.counter);
+    writer.numberField(findingExpiryTag, finding.expiresAtMs ?? 0);
   }
   for (const key of lockedKeys) writer.bytesField(writeLockedKeysTag, key);
   writer.numbersField(writeFollowingTag, followingRevisions);
@@ -481,11 +485,13 @@ export function decodeWriteResult(body: Buffer): WriteResult {
 function readFinding(reader: Reader): Finding {
   let found = false;
   let counter = emptyBytes;
+  let expiresAtMs = 0;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === findingFoundTag) found = reader.bool();
     else if (tag === findingCounterTag) counter = reader.bytes();
+    else if (tag === findingExpiryTag) expiresAtMs = reader.varint();
     else reader.skip(tag);
   }
-  return { found, counter };
+  return expiresAtMs === 0 ? { found, counter } : { found, counter, expiresAtMs };
 }

@@ -9,6 +9,7 @@ import { decodeCopyOp, decodeKeyList, decodeScanOp, decodeWriteCommand, OpKind }
 import { guestClockAheadMsMax } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { clockOf, type KeyedStep, ShardWrite } from '../shard/shard_write.js';
+import type { RevisionBounds } from '../clock/revision_bounds.js';
 
 /**
  * Whether a user may carry out an operation, by every key and range that it touches. null: it may. One key
@@ -25,12 +26,12 @@ export function refusalOfOp(
   rights: Rights,
   machine: ShardStateMachine,
   { kind, body }: WireOp,
-  wallMs: number,
+  revisions: Pick<RevisionBounds, 'allows'>,
 ): TypedError | null {
   const { shard, shardKeys } = machine;
   switch (kind) {
     case OpKind.write:
-      return refusalOfWrite(rights, machine, new ShardWrite(decodeWriteCommand(body), shardKeys), wallMs);
+      return refusalOfWrite(rights, machine, new ShardWrite(decodeWriteCommand(body), shardKeys), revisions);
     case OpKind.get:
     case OpKind.exists:
       return refusalOfReads(rights, shard, [body]);
@@ -68,12 +69,11 @@ export function refusalOfRoutes(rights: Rights | null, shard: Shard): TypedError
   return rights === null || rights.in(shard.keyspaceId).any ? null : denied(rights, 'read', shard);
 }
 
-/** wallMs: the store's clock. */
 export function refusalOfWrite(
   rights: Rights,
   { shard }: ShardStateMachine,
   write: ShardWrite,
-  wallMs: number,
+  revisions: Pick<RevisionBounds, 'allows'>,
 ): TypedError | null {
   const there = rights.in(shard.keyspaceId);
   const { mutations, step, command } = write;
@@ -92,9 +92,9 @@ export function refusalOfWrite(
     (checks.every(({ key }) => there.read.has(key)) &&
       mutations.every((one) => !isRead(one) || there.read.has(one.key)));
   if (!mayRead) return denied(rights, 'read', shard);
-  // It moves the shard's clock, and with it the time at which entries expire.
+  // It raises the shard's revision, which makes the commits of other users miss their deadline.
   const clock = Math.max(command.after ?? 0, step === null ? 0 : clockOf(step));
-  if (clock > (wallMs + guestClockAheadMsMax) * 1000 && !there.admin) {
+  if (!there.admin && !revisions.allows(clock, guestClockAheadMsMax)) {
     return invalidArgument('revision', 'REVISION_TOO_LATE', 'a revision is too far ahead of the clock');
   }
   if (step === null) return null;

@@ -81,11 +81,13 @@ export class ExpirySweeper {
     await this.round;
   }
 
-  /** By this store's clock, or by that of a shard whose leader's clock is ahead. */
+  /** The cluster time, or the time of a shard that is ahead of it. */
   private nowSecond(): number {
-    let nowUs = this.options.runtime.wallMs() * 1000;
-    for (const { clock } of this.options.replicas.machines()) nowUs = Math.max(nowUs, clock);
-    return Math.floor(nowUs / 1_000_000);
+    let nowMs = this.options.runtime.wallMs();
+    for (const machine of this.options.replicas.machines()) {
+      if (machine.mayExpire) nowMs = Math.max(nowMs, machine.nextTimeMs());
+    }
+    return Math.floor(nowMs / 1000);
   }
 
   private async sweep(fromSecond: number, nowSecond: number): Promise<void> {
@@ -111,13 +113,12 @@ export class ExpirySweeper {
 
   /** Moves the clocks of shards that are led here, if they are behind what is due. */
   private async moveClocks(due: readonly Due[]): Promise<void> {
-    const { replicas, runtime } = this.options;
-    const nowUs = runtime.wallMs() * 1000;
+    const { replicas } = this.options;
     const groups = new Set<Group>();
     for (const { key, second } of due) {
       const machine = this.machineOf(key);
       const dueUs = second * 1_000_000;
-      if (machine === undefined || machine.clock >= dueUs || nowUs < dueUs) continue;
+      if (machine === undefined || machine.timeUs >= dueUs || machine.nextTimeMs() * 1000 < dueUs) continue;
       const group = replicas.group(machine.shardId);
       if (group?.isLeader() === true) groups.add(group);
     }
@@ -159,7 +160,7 @@ export class ExpirySweeper {
     }
     const machine = this.machineOf(key);
     const expiresAtMs = row === null ? 0 : expiresAtMsOf(row);
-    const isOver = machine !== undefined && row !== null && isExpired(row, machine.clock);
+    const isOver = machine !== undefined && row !== null && isExpired(row, machine.timeUs);
     const isLater = expiresAtMs === 0 || hintSecondOf(expiresAtMs) > second;
     const mayGo = isOver ? machine.locks.inWayOfWriter(key, null) === null : isLater;
     if (!mayGo || machine?.unwritten?.has(name) !== true) {
@@ -169,7 +170,7 @@ export class ExpirySweeper {
     batch.delete(hint);
     if (isOver) {
       batch.delete(key);
-      machine.watcher?.gone(key, 'expire', machine.clock);
+      machine.watcher?.gone(key, 'expire', machine.revision);
       if (replicas.group(machine.shardId)?.isLeader() === true) this.removed++;
     } else if (expiresAtMs > 0) replicas.hints.add(batch, key, expiresAtMs);
     return isOver;

@@ -15,16 +15,22 @@ import { type Mutation, takesEntry } from '../../src/wire/kv_codec.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import { clockOf, endsOrAsks, type KeyedStep, type ShardWrite } from '../shard/shard_write.js';
 import { clockAheadMsMax, deletedRangesMax, sessionSequencesMax, writeBytesMax } from '../limits.js';
+import type { RevisionBounds } from '../clock/revision_bounds.js';
 
 /** Checks the key range, then the sizes. A write refused here can never succeed, or only in another shard. */
-export function checkWrite(shard: Shard, keys: ShardKeys, write: ShardWrite, wallMs: number): TypedError | null {
+export function checkWrite(
+  shard: Shard,
+  keys: ShardKeys,
+  write: ShardWrite,
+  revisions: Pick<RevisionBounds, 'allows'>,
+): TypedError | null {
   const { mutations, step } = write;
   const { checks = [], partOf } = write.command;
   if (partOf.length > sessionSequencesMax) {
     return invalidArgument('part_of', 'BATCH_TOO_LARGE', `a write is part of at most ${sessionSequencesMax} others`);
   }
   if (step !== null) {
-    const wrongStep = checkStep(shard, keys, write, step, wallMs);
+    const wrongStep = checkStep(shard, keys, write, step, revisions);
     if (wrongStep !== null) return wrongStep;
     // What is not judged below must not get into the log.
     if (endsOrAsks(step)) {
@@ -97,7 +103,7 @@ function checkStep(
   keys: ShardKeys,
   { mutations }: ShardWrite,
   step: KeyedStep,
-  wallMs: number,
+  revisions: Pick<RevisionBounds, 'allows'>,
 ): TypedError | null {
   const outside = step.keys.find((key) => !keys.contains(key));
   if (outside !== undefined) return keyNotInShard(shard, keys.userKey(outside));
@@ -111,7 +117,7 @@ function checkStep(
     const wrongKey = checkKey(key);
     if (wrongKey !== null) return wrongKey;
   }
-  if (clockOf(step) > (wallMs + clockAheadMsMax) * 1000) {
+  if (!revisions.allows(clockOf(step), clockAheadMsMax)) {
     return invalidArgument('transaction', 'REVISION_TOO_LATE', 'a revision is more than a year ahead of the clock');
   }
   if (content.$case !== 'prepare' || mutations.every(({ kind }) => kind !== 'deleteRange')) return null;

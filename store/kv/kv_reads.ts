@@ -25,7 +25,6 @@ import { droppedError, epochError, needsLeader, type OpDemand } from './wrong_re
 
 /** Answers reads that the KV service has checked. The gatherer gets them a read point and the rows. */
 export class KvReads {
-  private readonly runtime: Runtime;
   private readonly replicas: Replicas;
   private readonly context: KvCallContext;
   private readonly gatherer: ReadGatherer;
@@ -34,7 +33,6 @@ export class KvReads {
   private readonly clockWaits = new Map<Group, ShardRead[]>();
 
   constructor(runtime: Runtime, replicas: Replicas, context: KvCallContext, gatherer: ReadGatherer) {
-    this.runtime = runtime;
     this.replicas = replicas;
     this.context = context;
     this.gatherer = gatherer;
@@ -70,12 +68,12 @@ export class KvReads {
     const found = this.replicas.engine.getNow(engineKeys, fetchBytesMax);
     if (found === null) return null;
     if (!machine.locks.isEmpty && op.consistency !== Consistency.STALE) {
-      const met = lockOnKeys(machine, engineKeys) ?? lockOnExpired(machine, engineKeys, found, machine.clock);
+      const met = lockOnKeys(machine, engineKeys) ?? lockOnExpired(machine, engineKeys, found, machine.timeUs);
       if (met !== null) return null;
     }
     let values: Rows = found;
     if (anyMayExpire(found)) {
-      const judge = new RowJudge(machine.clock, this.wallMsFor(op));
+      const judge = new RowJudge(machine.timeUs, leaderTimeFor(op, machine));
       values = judge.live(found);
       if (judge.isClockBehind) return null;
     }
@@ -102,9 +100,11 @@ export class KvReads {
   scan(call: KvCall, scan: ScanOp): void {
     this.context.counters.scans++;
     const { op, machine } = call;
-    const { shard } = machine;
+    const { shard, timeEpoch } = machine;
     const unchanged = (): boolean =>
-      machine.phase === 'normal' && epochOf(machine.shard).version === epochOf(shard).version;
+      machine.phase === 'normal' &&
+      epochOf(machine.shard).version === epochOf(shard).version &&
+      machine.timeEpoch === timeEpoch;
     const locks = op.consistency === Consistency.STALE ? null : machine.locks;
     this.startRead(call, [], async (_found, judge, again) => {
       const result = unchanged() ? await scanShard(this.replicas.engine, shard, judge, scan, locks) : null;
@@ -137,16 +137,20 @@ export class KvReads {
     engineKeys: readonly Buffer[],
     answer: (found: Rows, judge: RowJudge, again: (met?: LockMet) => void) => void | Promise<void>,
   ): void {
-    let wallMs = this.wallMsFor(call.op);
+    let leaderTimeMs = leaderTimeFor(call.op, call.machine);
     const again = (met?: LockMet): void => {
       if (met !== undefined) this.gatherer.waitForLock(read, met);
       else {
         // The second time the shard's clock alone decides.
-        wallMs = null;
+        leaderTimeMs = null;
         this.moveClock(call.group, [read]);
       }
     };
-    const finish: ShardRead['finish'] = (found, clockUs) => answer(found, new RowJudge(clockUs, wallMs), again);
+    const finish: ShardRead['finish'] = (found, timeUs) => {
+      // A repair has set the time back during the read, so the rows and the time may not belong together.
+      if (call.machine.timeUs < timeUs) return this.gatherer.run(read);
+      return answer(found, new RowJudge(timeUs, leaderTimeMs), again);
+    };
     const read = { call, engineKeys, finish };
     this.countConsistency(call.op);
     if (call.op.consistency === Consistency.STALE) this.gatherer.run(read);
@@ -178,15 +182,15 @@ export class KvReads {
     });
   }
 
-  /** The clock that counts beside the shard's own one, for reads that ask the leader. */
-  private wallMsFor(op: OpDemand): (() => number) | null {
-    return needsLeader(op) ? () => this.runtime.wallMs() : null;
-  }
-
   private countConsistency({ consistency }: OpDemand): void {
     if (consistency === Consistency.STALE) this.context.counters.staleReads++;
     else if (consistency === Consistency.FOLLOWER) this.context.counters.followerReads++;
   }
+}
+
+/** The time that counts beside the shard's own, for reads that go to the leader. */
+function leaderTimeFor(op: OpDemand, machine: ShardStateMachine): (() => number) | null {
+  return needsLeader(op) ? () => machine.nextTimeMs() : null;
 }
 
 /** As many of the rows as were read. */

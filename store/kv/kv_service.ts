@@ -64,6 +64,9 @@ import { ReadGatherer } from './read_gatherer.js';
 import { type Load, StoreAdmission } from './store_admission.js';
 import { followingCommands, revisionsOf } from './write_run.js';
 import { droppedError, epochError, leaderError, needsLeader, routedByEpoch } from './wrong_replica.js';
+import type { ClusterClock } from '../clock/cluster_clock.js';
+import { RevisionBounds } from '../clock/revision_bounds.js';
+import { checkTime } from './time_checks.js';
 
 const noCommands: readonly Command[] = [];
 const linearizableGet = { kind: OpKind.get, consistency: Consistency.LINEARIZABLE };
@@ -80,7 +83,8 @@ const foldErrors = {
 /** Who asks for what another store has passed on. That store has judged the client. */
 const otherStore: Identity = Object.freeze({ kind: 'server', role: 'store' });
 
-export interface KvServiceOptions extends Pick<StoreParts, 'clusterId' | 'storeId' | 'runtime'> {
+export interface KvServiceOptions extends Pick<StoreParts, 'clusterId' | 'storeId' | 'runtime' | 'clusterVersion'> {
+  readonly clock: ClusterClock;
   readonly replicas: Replicas;
   readonly access: StoreAccess;
   readonly lockMet: LockListener;
@@ -117,6 +121,7 @@ export class KvService {
   private readonly access: StoreAccess;
   private readonly gatherer: ReadGatherer;
   private readonly reads: KvReads;
+  private readonly revisionBounds: RevisionBounds;
   /** For what happens seldom. */
   private readonly options: KvServiceOptions;
 
@@ -133,6 +138,7 @@ export class KvService {
     this.gatherer = new ReadGatherer(replicas, options.fatal);
     this.watches = new Watches(replicas, access, this.admission);
     this.reads = new KvReads(runtime, replicas, this, this.gatherer);
+    this.revisionBounds = new RevisionBounds(options.clock, options.clusterVersion);
     this.options = options;
   }
 
@@ -244,19 +250,13 @@ export class KvService {
         if (waitMs > 0) return serverIsBusy('write_delay', waitMs);
         if (op.body.length > writeBytesMax) return writeTooLarge();
         const write = new ShardWrite(decodeWriteCommand(op.body), keys);
-        const wallMs = this.runtime.wallMs();
-        const denied = rights === null ? null : refusalOfWrite(rights, machine, write, wallMs);
-        const wrong = denied ?? checkWrite(shard, keys, write, wallMs) ?? this.checkSpace(write);
+        const denied = rights === null ? null : refusalOfWrite(rights, machine, write, this.revisionBounds);
+        const wrong = denied ?? this.checkProposal(machine, write);
         if (wrong !== null) return wrong;
         const following =
           op.followingWrites === undefined
             ? noCommands
-            : followingCommands(
-                op,
-                write,
-                keys,
-                (one) => (checkWrite(shard, keys, one, wallMs) ?? this.checkSpace(one)) === null,
-              );
+            : followingCommands(op, write, keys, (one) => this.checkProposal(machine, one) === null);
         if ('message' in following) return following;
         return this.admit(op, caller, machine, group, (call) => {
           this.counters.writes += 1 + following.length;
@@ -403,7 +403,7 @@ export class KvService {
     const refusal = leaderError(machine, group);
     if (!op.allowForward || op.kind === OpKind.watch || storeId === 0 || storeId === this.storeId) return refusal;
     // The leader does not know who asks.
-    const denied = rights === null ? null : refusalOfOp(rights, machine, op, this.runtime.wallMs());
+    const denied = rights === null ? null : refusalOfOp(rights, machine, op, this.revisionBounds);
     if (denied !== null) return denied;
     return this.admit(op, caller, machine, group, (call) => {
       this.counters.forwards++;
@@ -423,6 +423,14 @@ export class KvService {
           },
         );
     });
+  }
+
+  private checkProposal(machine: ShardStateMachine, write: ShardWrite): TypedError | null {
+    return (
+      checkWrite(machine.shard, machine.shardKeys, write, this.revisionBounds) ??
+      checkTime(this.options.clock, machine, write) ??
+      this.checkSpace(write)
+    );
   }
 
   private checkSpace(write: ShardWrite): TypedError | null {
@@ -469,8 +477,6 @@ function writeAnswerOf(
       return failedPrecondition(result.reason, foldErrors[result.reason]);
     case 'sessionExpired':
       return sessionExpired(result.sessionId);
-    case 'malformed':
-      return invalidArgument('op', 'MALFORMED');
     case 'removed':
       // An earlier entry removed this replica. The others apply the write.
       return undetermined(shardId, 0);
@@ -478,6 +484,7 @@ function writeAnswerOf(
     case 'refused':
     case 'changed':
     case 'checksum':
+    case 'repairTime':
       return null;
   }
 }

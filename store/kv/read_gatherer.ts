@@ -24,9 +24,9 @@ export interface ShardRead {
   readonly engineKeys: readonly Buffer[];
   /**
    * Gets the values of engineKeys, or only of the first ones when all are too large for one answer. A scan
-   * does its reading here. `clockUs`: the shard's clock from right before they were read.
+   * does its reading here. `timeUs`: the shard's clock from right before they were read.
    */
-  finish(values: Rows, clockUs: number): void | Promise<void>;
+  finish(values: Rows, timeUs: number): void | Promise<void>;
 }
 
 /** Reads that go to the engine together. */
@@ -140,7 +140,7 @@ export class ReadGatherer {
   private readonly answers = new FetchQueue({
     underWayMax: 1,
     keysMax: 1,
-    begin: async ([read]) => read?.finish([], read.call.machine.clock),
+    begin: async ([read]) => read?.finish([], read.call.machine.timeUs),
   });
 
   constructor(replicas: Pick<Replicas, 'engine' | 'damaged'>, fatal: (error: unknown) => void) {
@@ -180,7 +180,7 @@ export class ReadGatherer {
     const atHand =
       engineKeys.length > 0 && call.hasRoom ? this.replicas.engine.getNow(engineKeys, fetchBytesMax) : null;
     if (atHand !== null) {
-      void this.finish(read, atHand, call.machine.clock);
+      void this.finish(read, atHand, call.machine.timeUs);
       return;
     }
     this.queueFor(read).add(read);
@@ -188,7 +188,7 @@ export class ReadGatherer {
 
   /** Gives an answer that is in memory and may be large, once its client has room for it. */
   answer(read: ShardRead): void {
-    if (read.call.hasRoom) void read.finish([], read.call.machine.clock);
+    if (read.call.hasRoom) void read.finish([], read.call.machine.timeUs);
     else this.answers.add(read);
   }
 
@@ -211,7 +211,7 @@ export class ReadGatherer {
     const reads = fetched.filter((read) => this.mayRead(read));
     const keys = reads.flatMap((read) => read.engineKeys);
     const bytesMax = reads[0]?.call.op.kind === OpKind.exists ? existsBytesMax : fetchBytesMax;
-    const clocks = reads.map(({ call }) => call.machine.clock);
+    const clocks = reads.map(({ call }) => call.machine.timeUs);
     try {
       const values = keys.length === 0 ? [] : await this.replicas.engine.getMany(keys, bytesMax);
       let at = 0;
@@ -237,9 +237,9 @@ export class ReadGatherer {
     return refusal === null && met === null;
   }
 
-  private finish(read: ShardRead, values: Rows, clockUs: number): void | Promise<void> {
-    const met = seesLocks(read) ? lockOnExpired(read.call.machine, read.engineKeys, values, clockUs) : null;
-    if (met === null) return read.finish(values, clockUs);
+  private finish(read: ShardRead, values: Rows, timeUs: number): void | Promise<void> {
+    const met = seesLocks(read) ? lockOnExpired(read.call.machine, read.engineKeys, values, timeUs) : null;
+    if (met === null) return read.finish(values, timeUs);
     this.waitForLock(read, met);
   }
 
@@ -267,11 +267,11 @@ export class ReadGatherer {
   private async readHead(read: ShardRead): Promise<void> {
     const start = must(read.engineKeys[0], 'a key');
     if (!this.mayRead(read)) return;
-    const { clock } = read.call.machine;
+    const { timeUs } = read.call.machine;
     try {
       const bounds = { limit: 1, maxBytes: 1, valueBytesMax: rowHeadBytesMax };
       const { rows } = await this.replicas.engine.scan({ start, end: keyAfter(start), reverse: false, ...bounds });
-      await this.finish(read, [rows[0]?.value ?? null], clock);
+      await this.finish(read, [rows[0]?.value ?? null], timeUs);
     } catch (error) {
       this.fail([read], error);
     }
@@ -313,12 +313,12 @@ export function lockOnExpired(
   { locks }: ShardStateMachine,
   engineKeys: readonly Buffer[],
   rows: Rows,
-  clockUs: number,
+  timeUs: number,
 ): LockMet | null {
   if (locks.isEmpty) return null;
   for (const [at, row] of rows.entries()) {
     const key = engineKeys[at];
-    const met = key === undefined ? null : expiredMeanwhile(key, row, clockUs, locks);
+    const met = key === undefined ? null : expiredMeanwhile(key, row, timeUs, locks);
     if (met !== null) return met;
   }
   return null;

@@ -14,22 +14,22 @@ export type Rows = readonly (Buffer | null)[];
 export class RowJudge {
   /** The leader's clock is past the expiry of a row that the shard's clock still lets live. */
   isClockBehind = false;
-  private readonly clockUs: number;
-  private readonly wallMs: (() => number) | null;
+  private readonly timeUs: number;
+  private readonly leaderTimeMs: (() => number) | null;
 
   /**
-   * `clockUs`: the shard's clock from before the rows were read. With a later one, an entry that was renewed
-   * in between would be missing. `wallMs`: the leader's clock; null: it does not count.
+   * `timeUs`: the shard's clock from before the rows were read. With a later one, an entry that was renewed
+   * in between would be missing. `leaderTimeMs`: the leader's clock; null: it does not count.
    */
-  constructor(clockUs: number, wallMs: (() => number) | null) {
-    this.clockUs = clockUs;
-    this.wallMs = wallMs;
+  constructor(timeUs: number, leaderTimeMs: (() => number) | null) {
+    this.timeUs = timeUs;
+    this.leaderTimeMs = leaderTimeMs;
   }
 
   hasExpired(row: Buffer): boolean {
     if (!mayExpire(row)) return false;
-    if (isExpired(row, this.clockUs)) return true;
-    if (this.wallMs !== null && isExpired(row, this.wallMs() * 1000)) this.isClockBehind = true;
+    if (isExpired(row, this.timeUs)) return true;
+    if (this.leaderTimeMs !== null && isExpired(row, this.leaderTimeMs() * 1000)) this.isClockBehind = true;
     return false;
   }
 

@@ -9,7 +9,7 @@ import { scanBytesMax, scanRowsDefault, scanRowsMax } from '../../src/base/limit
 import type { RowJudge } from './row_judge.js';
 import { scanStepRowsMax, scanVisitedRowsMax } from '../limits.js';
 import { ShardKeys } from '../shard/shard_keys.js';
-import type { LockMet, LockTable } from '../transactions/lock_table.js';
+import { type LockMet, type LockTable, prepareTimeUs } from '../transactions/lock_table.js';
 
 /**
  * One page of a scan, limited to the shard, without entries that have expired. Bounds are encoded keys.
@@ -92,5 +92,5 @@ function isInWay(
   if (isPast && (more || isCutShort)) return false;
   if (lock.write !== undefined) return true;
   const row = rows.find((one) => one.key.equals(key))?.value;
-  return row !== undefined && judge.hasExpired(row) && !isExpired(row, lock.revision);
+  return row !== undefined && judge.hasExpired(row) && !isExpired(row, prepareTimeUs(lock));
 }

@@ -104,12 +104,12 @@ export class ShardCopies {
   private async open(machine: ShardStateMachine): Promise<number | null> {
     if (this.copies.size + this.opening >= copiesMax) return null;
     // The view is of this moment: of all that was applied until now.
-    const { shard, clock } = machine;
+    const { shard, revision } = machine;
     this.opening++;
     try {
       const view = await this.engine.openView();
       const id = ++this.lastId;
-      this.copies.set(id, { shard, revision: clock, view, idle: { ...notInWheel, expire: () => this.close(id) } });
+      this.copies.set(id, { shard, revision, view, idle: { ...notInWheel, expire: () => this.close(id) } });
       return id;
     } finally {
       this.opening--;

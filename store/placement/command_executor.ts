@@ -34,11 +34,15 @@ import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { leaderError } from '../kv/wrong_replica.js';
 import { isSplitKey, middleKey, splitShard } from '../shard/split_shard.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
+import { clockAgreementMs } from '../clock/limits.js';
+import type { TimeRepair } from '../clock/time_repair.js';
+import { shardTimeAhead } from '../kv/time_checks.js';
 
 /** Who carries out the longer commands. */
 interface CommandHelpers {
   readonly recovery: Pick<ReplicaRecovery, 'survey' | 'force'>;
   readonly merges: Pick<MergeDriver, 'cancel'>;
+  readonly timeRepair: Pick<TimeRepair, 'run'>;
   readonly unwanted: Pick<UnwantedReplicas, 'dropKeyspace'>;
   /** Takes the parts of the answer to SurveyReplicas. */
   readonly surveyed: (parts: readonly ReplicaSurvey[]) => void;
@@ -71,6 +75,9 @@ export class CommandExecutor {
         return null;
       case 'surveyReplicas':
         this.helpers.surveyed(this.helpers.recovery.survey(command.value.surveyId, command.value.deadStoreIds));
+        return null;
+      case 'repairTime':
+        await this.helpers.timeRepair.run(command.value);
         return null;
       case 'forceReplica':
         return this.helpers.recovery.force(command.value);
@@ -151,6 +158,12 @@ export class CommandExecutor {
     const refusal = mergeRefusal(machine.shard, target.shard);
     if (refusal !== null)
       return failedPrecondition(mergeReasons[refusal], `shard ${shardId} cannot be merged into shard ${targetShardId}`);
+    // The merged shard gets the later time, which would expire the entries of the other one early.
+    if (!this.replicas.time.clock.isVerified) {
+      return failedPrecondition('CLOCK_UNVERIFIED', 'the store cannot merge shards until it has verified its clock');
+    }
+    const ahead = [machine, target].find((one) => one.leadMs() > clockAgreementMs);
+    if (ahead !== undefined) return shardTimeAhead(ahead.shardId, ahead.leadMs());
     const { progress, lastIndex } = group.status();
     if (progress.some(({ match, recentActive }) => !recentActive || lastIndex - match > pendingEntries)) {
       return failedPrecondition('MERGE_REPLICA_BEHIND', `a replica of shard ${shardId} is not up to date`);

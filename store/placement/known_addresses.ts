@@ -9,6 +9,8 @@ const storesKey = storeKey('peer_addresses');
 
 interface KnownAddressesOptions extends Pick<StoreParts, 'storeId' | 'engine' | 'logger' | 'members' | 'registration'> {
   readonly transport: Pick<StreamTransport, 'setPeer' | 'removePeer'>;
+  /** Called after the list of stores has changed, with the stores that were removed or replaced. */
+  readonly storesChanged: (removedIds: readonly number[]) => void;
 }
 
 /**
@@ -21,9 +23,17 @@ export class KnownAddresses {
   membersVersion = 0;
   private readonly options: KnownAddressesOptions;
   private readonly stores = new Map<number, string>();
+  private isListed = false;
+  /** Stores whose address another store has taken. Usually that is the same machine with a new disk. */
+  private readonly replaced = new Set<number>();
 
   constructor(options: KnownAddressesOptions) {
     this.options = options;
+  }
+
+  /** The ids of the other stores; null until placement has listed them for the first time. */
+  otherStoreIds(): number[] | null {
+    return this.isListed ? [...this.stores.keys()].filter((storeId) => !this.replaced.has(storeId)) : null;
   }
 
   async load(): Promise<void> {
@@ -34,6 +44,7 @@ export class KnownAddresses {
       this.membersVersion = list.version;
     }
     if (stores === null) return;
+    this.isListed = true;
     for (const [storeId, address] of JSON.parse(stores.toString()) as [number, string][]) this.set(storeId, address);
   }
 
@@ -51,8 +62,11 @@ export class KnownAddresses {
 
   /** Takes the addresses of stores. Rejects only when the engine has failed. */
   async updateStores(stores: readonly Store[]): Promise<void> {
-    let changed = false;
+    let changed = !this.isListed;
+    this.isListed = true;
     for (const { storeId, address, state } of stores) {
+      if (address === '' && state !== StoreState.TOMBSTONE) this.replaced.add(storeId);
+      else this.replaced.delete(storeId);
       if (storeId === this.options.storeId) this.options.registration.recorded(address);
       else if (state !== StoreState.TOMBSTONE) changed = (address !== '' && this.set(storeId, address)) || changed;
       else if (this.stores.delete(storeId)) {
@@ -60,6 +74,8 @@ export class KnownAddresses {
         changed = true;
       }
     }
+    const gone = stores.filter(({ address, state }) => address === '' || state === StoreState.TOMBSTONE);
+    this.options.storesChanged(gone.map(({ storeId }) => storeId));
     if (!changed) return;
     const batch = this.options.engine.newBatch();
     batch.put(storesKey, Buffer.from(JSON.stringify([...this.stores])));

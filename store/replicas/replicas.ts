@@ -24,7 +24,8 @@ import { ExpiryHints } from '../expiry/expiry_hints.js';
 import { HeldRanges } from './held_ranges.js';
 import { addReplica, dropReplica, encodeReplicaRecord, initialPosition } from '../shard/replica_records.js';
 import { SessionTable } from '../shard/session_table.js';
-import { type ShardHost, ShardStateMachine, type SplitChild } from '../shard/shard_state_machine.js';
+import type { TimeSource } from '../clock/leader_clock.js';
+import { type RepairHost, type ShardHost, ShardStateMachine, type SplitChild } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 
 type ReplicaEntry =
@@ -68,6 +69,8 @@ interface Arrival {
 
 interface ReplicasOptions extends Pick<StoreParts, 'storeId' | 'engine' | 'runtime' | 'logger'> {
   readonly multi: MultiRaft;
+  readonly repairs: RepairHost;
+  readonly time: TimeSource;
   /** The shard's descriptor or leader changed, or its replica is new or gone. */
   readonly changed: (shardId: number) => void;
   readonly locksChanged: (shardId: number) => void;
@@ -104,6 +107,8 @@ export class Replicas implements ShardHost {
   readonly hints = new ExpiryHints();
   readonly loading = pLimit(snapshotsLoadingMax);
   readonly merges = new Merges(this);
+  readonly repairs: RepairHost;
+  readonly time: TimeSource;
   readonly fail: (error: unknown) => void;
   readonly takeChecksum: (request: ChecksumRequest) => void;
   readonly locksChanged: (shardId: number) => void;
@@ -128,6 +133,8 @@ export class Replicas implements ShardHost {
     this.takeChecksum = options.checksumWanted;
     this.locksChanged = options.locksChanged;
     this.multi = options.multi;
+    this.repairs = options.repairs;
+    this.time = options.time;
   }
 
   /** All running replicas. */

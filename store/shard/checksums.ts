@@ -22,7 +22,7 @@ export interface ChecksumRequest {
   /** Log index of the command. */
   readonly index: number;
   /** The shard's clock as of the command. */
-  readonly clockUs: number;
+  readonly timeUs: number;
   /** What the batch in progress did before the command; null: not known. */
   readonly changes: RowChanges | null;
 }
@@ -193,7 +193,7 @@ export class RowChanges {
  */
 async function sumShard(
   view: EngineView,
-  { shard, clockUs }: ChecksumRequest,
+  { shard, timeUs }: ChecksumRequest,
   changes: RowChanges,
   pace: (bytes: number) => Promise<void>,
 ): Promise<Pick<ReplicaChecksum, 'checksum' | 'rows' | 'bytes'>> {
@@ -210,7 +210,7 @@ async function sumShard(
     sum.bytes += key.length + row.length;
   };
   const addLive = (key: Buffer, row: Buffer): void => {
-    if (!isExpired(row, clockUs)) add(key, row);
+    if (!isExpired(row, timeUs)) add(key, row);
   };
   const [values, locks] = keyedRanges(keyspaceId, startKey, endKey);
   await sumRange(view, sessionRange(shardId), changes, add, pace);

@@ -1,6 +1,7 @@
 import { AdminCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { Group, ProposalOutcome } from '../../src/multiraft/host.js';
 import { encodeWriteCommand, type Mutation } from '../../src/wire/kv_codec.js';
+import { UnknownCommandError } from './unknown_command.js';
 
 /** What a store proposes by itself. `done` is called as Group.propose() says. */
 type Done = (outcome: ProposalOutcome) => void;
@@ -15,9 +16,11 @@ export function proposeWrite(group: Group, mutations: readonly Mutation[], done:
   group.propose({ kind: 1, bytes: encodeWriteCommand(command) }, done);
 }
 
-/** undefined: malformed, or a command of a later version. */
-export function decodeAdmin(bytes: Buffer): AdminCommand['command'] {
-  return decoded(AdminCommand, bytes)?.command;
+/** @throws UnknownCommandError */
+export function decodeAdmin(bytes: Buffer): NonNullable<AdminCommand['command']> {
+  const command = decoded(AdminCommand, bytes)?.command;
+  if (command === undefined) throw new UnknownCommandError('an unknown administrative command');
+  return command;
 }
 
 /** undefined: malformed bytes. Every replica answers them alike, or refuses their change. */

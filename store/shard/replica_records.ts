@@ -79,7 +79,9 @@ export function encodeSessionRecord(record: SessionRecord): Buffer {
       numbersFieldSize(revisions) +
       numberFieldSize(clock) +
       numberFieldSize(mayExpire ? 1 : 0) +
-      numbersFieldSize(droppedUpTo),
+      numbersFieldSize(droppedUpTo) +
+      numberFieldSize(record.timeMs) +
+      numberFieldSize(record.timeEpoch),
   );
   writer.numberField((1 << 3) | 0, ackedBelow);
   writer.numbersField((2 << 3) | 2, applied);
@@ -90,5 +92,7 @@ export function encodeSessionRecord(record: SessionRecord): Buffer {
   writer.numberField((8 << 3) | 0, clock);
   writer.boolField((9 << 3) | 0, mayExpire);
   writer.numbersField((10 << 3) | 2, droppedUpTo);
+  writer.numberField((11 << 3) | 0, record.timeMs);
+  writer.numberField((12 << 3) | 0, record.timeEpoch);
   return writer.finish();
 }

@@ -1,5 +1,6 @@
 import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import { SessionOwners, tableRecord, tableRecordId } from './session_table.js';
+import { initialClock, mergeClocks } from './shard_clock.js';
 
 type Rows = Iterable<readonly [sessionId: number, record: SessionRecord]>;
 
@@ -15,8 +16,6 @@ type Rows = Iterable<readonly [sessionId: number, record: SessionRecord]>;
  *
  * A session that only one shard knows has no record in the other. If the other may have dropped it, which its
  * id tells (session_table.ts), it counts as dropped in both.
- *
- * The later clock counts, so that revisions grow for the keys of both.
  */
 export function mergeSessions(target: Rows, source: Rows, index: number): Map<number, SessionRecord> {
   const ours = new Map(target);
@@ -36,14 +35,14 @@ export function mergeSessions(target: Rows, source: Rows, index: number): Map<nu
     else if (other !== undefined) merged.set(sessionId, { ...mergeSession(mine ?? other, other), lastIndex: index });
     else if (mine !== undefined) merged.set(sessionId, mine);
   }
-  const clock = Math.max(own.clock, theirOwn.clock);
+  const clock = mergeClocks(own, theirOwn);
   const mayExpire = own.mayExpire || theirOwn.mayExpire;
   return merged.set(tableRecordId, tableRecord(new SessionOwners(lost).droppedIds(), clock, mayExpire));
 }
 
 /** Removes the table's own record from its rows. */
 function takeTableRecord(rows: Map<number, SessionRecord>): SessionRecord {
-  const record = rows.get(tableRecordId) ?? tableRecord([], 0, false);
+  const record = rows.get(tableRecordId) ?? tableRecord([], initialClock, false);
   rows.delete(tableRecordId);
   return record;
 }

@@ -1,9 +1,10 @@
 import { ownerOf } from '../../src/access/session_owner.js';
 import { assert, must } from '../../src/base/assert.js';
 import { added } from '../../src/base/short_list.js';
-import { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import { type Finding as StoredFinding, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Finding, WriteCommand } from '../../src/wire/kv_codec.js';
 import { sessionFindingsMax, sessionSequencesMax, shardSessionsMax } from '../limits.js';
+import { type ClockRecord, ShardClock } from './shard_clock.js';
 
 /**
  * The client sessions of one shard: which writes took effect, so that a retried one takes effect once
@@ -39,8 +40,8 @@ import { sessionFindingsMax, sessionSequencesMax, shardSessionsMax } from '../li
  * casts doubt only on its own sessions.
  *
  * The answer to a retry is that of the first attempt. So the table keeps the revision of each applied write,
- * and what it found if its client asked. It also keeps the shard's clock, from which revisions come: the
- * clock goes wherever the table goes, into snapshots, splits and merges, and never back.
+ * and what it found if its client asked. The table's own row also stores the shard's clock (shard_clock.ts),
+ * so the clock follows the table into snapshots, splits and merges.
  *
  * Assumption: an attempt without `retry` is the first to arrive. The network could break it: it would have to
  * hold a first attempt back while a retry is answered and more sessions come by than the table holds. Then
@@ -52,7 +53,7 @@ type WriteVerdict = 'apply' | 'duplicate' | 'refused' | 'expired';
 export const tableRecordId = 0;
 
 /** A session's row without the fields of the table's own record: there may be 100,000s of sessions. */
-interface Session extends Omit<SessionRecord, 'clock' | 'mayExpire' | 'droppedUpTo'> {
+interface Session extends Omit<SessionRecord, keyof ClockRecord | 'mayExpire' | 'droppedUpTo'> {
   reports: { readonly sequence: number; readonly findings: Finding[] }[];
 }
 
@@ -86,7 +87,7 @@ export class SessionTable {
   private readonly limits: Readonly<typeof defaultLimits>;
   /** null: there are no sessions, and there were none. */
   private owners: SessionOwners | null = null;
-  private clockUs = 0;
+  private shardClock = new ShardClock();
   private hasExpiry = false;
 
   constructor(limits: Readonly<typeof defaultLimits> = defaultLimits) {
@@ -103,7 +104,7 @@ export class SessionTable {
     for (const [sessionId, record] of sorted) {
       if (sessionId === tableRecordId) {
         if (record.droppedUpTo.length > 0) table.owners = new SessionOwners(record.droppedUpTo);
-        table.clockUs = record.clock;
+        table.shardClock = new ShardClock(record);
         table.hasExpiry = record.mayExpire;
       } else table.begin(sessionId, record);
     }
@@ -116,16 +117,13 @@ export class SessionTable {
     return SessionTable.load(rows, this.limits);
   }
 
-  /** The last revision: microseconds since the Unix epoch, by the clocks of the shard's leaders. */
-  get clock(): number {
-    return this.clockUs;
+  /** The shard's clock. Call clockChanged() after changing it. */
+  get clock(): ShardClock {
+    return this.shardClock;
   }
 
-  /** Moves the clock and returns the next revision. `stampMs` is on the entry; 0: it has none. */
-  tick(stampMs: number): number {
-    this.clockUs = Math.max(this.clockUs + 1, stampMs * 1000);
+  clockChanged(): void {
     this.changed(tableRecordId);
-    return this.clockUs;
   }
 
   /** Whether the shard may have an entry with an expiry: it has had one. */
@@ -137,12 +135,6 @@ export class SessionTable {
     if (this.hasExpiry) return;
     this.hasExpiry = true;
     this.changed(tableRecordId);
-  }
-
-  /** Moves the clock past a revision of another shard, and returns the next revision. */
-  pass(revision: number): number {
-    if (revision >= this.clockUs) this.clockUs = revision + 1;
-    return this.clockUs;
   }
 
   /** Whether a write should take effect. Writes of session 0, which is no session, always do. */
@@ -256,7 +248,7 @@ export class SessionTable {
   }
 
   private ownRecord(): SessionRecord {
-    return tableRecord(this.owners?.droppedIds() ?? [], this.clockUs, this.hasExpiry);
+    return tableRecord(this.owners?.droppedIds() ?? [], this.shardClock.toRecord(), this.hasExpiry);
   }
 
   private mayHaveDropped(sessionId: number): boolean {
@@ -335,18 +327,38 @@ export class SessionOwners {
 /** Its lists change with the session. With `...session` each write would take microseconds more. */
 function recordOf(session: Session): SessionRecord {
   const { ackedBelow, applied, revisions, refused, reports, lastIndex, droppedBefore } = session;
-  const { clock, mayExpire, droppedUpTo } = blank;
-  return { ackedBelow, applied, revisions, refused, reports, lastIndex, droppedBefore, clock, mayExpire, droppedUpTo };
+  const { clock, timeMs, timeEpoch, mayExpire, droppedUpTo } = blank;
+  return {
+    ackedBelow,
+    applied,
+    revisions,
+    refused,
+    reports,
+    lastIndex,
+    droppedBefore,
+    clock,
+    timeMs,
+    timeEpoch,
+    mayExpire,
+    droppedUpTo,
+  };
 }
 
 /** Copies, because a counter may be a view of its log entry or row and would keep that in memory. */
-function copiesOf(findings: readonly { readonly found: boolean; readonly counter: Uint8Array }[]): Finding[] {
-  return findings.map(({ found, counter }) => ({ found, counter: Buffer.from(counter) }));
+function copiesOf(findings: readonly StoredFinding[]): Finding[] {
+  return findings.map(({ found, counter, expiresAtMs }) => {
+    const copy = { found, counter: Buffer.from(counter) };
+    return expiresAtMs === undefined ? copy : { ...copy, expiresAtMs };
+  });
 }
 
 /** The table's own row: which sessions may have been dropped, the clock, and whether entries may expire. */
-export function tableRecord(droppedUpTo: number[], clock: number, mayExpire: boolean): SessionRecord {
-  return { ...blank, droppedUpTo, clock, mayExpire };
+export function tableRecord(
+  droppedUpTo: number[],
+  { clock, timeMs, timeEpoch }: ClockRecord,
+  mayExpire: boolean,
+): SessionRecord {
+  return { ...blank, droppedUpTo, clock, timeMs, timeEpoch, mayExpire };
 }
 
 function judgeIn(session: Session, sequence: number, retry: boolean): WriteVerdict {

@@ -1,6 +1,14 @@
 import { assert, must } from '../../src/base/assert.js';
+import { describeVersionRange, supportedVersions } from '../../src/base/cluster_version.js';
+import type { Row } from '../../src/engine/engine.js';
 import { lockKey, replicaKey, type RowRange, sessionKey } from '../../src/engine/keys.js';
-import type { ChecksumCommand, CommitMergeCommand, SessionRecord, SplitCommand } from '../../src/gen/skerry/v1/kv.js';
+import type {
+  ChecksumCommand,
+  CommitMergeCommand,
+  RepairTimeCommand,
+  SessionRecord,
+  SplitCommand,
+} from '../../src/gen/skerry/v1/kv.js';
 import { ConfChangeContext, ReplicaState } from '../../src/gen/skerry/v1/kv.js';
 import { type MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type {
@@ -11,11 +19,11 @@ import type {
   StateMachine,
   StateSnapshot,
 } from '../../src/multiraft/host.js';
-import type { Command } from '../../src/wire/entry_codec.js';
+import type { Command, EntryStamp } from '../../src/wire/entry_codec.js';
 import type { Finding } from '../../src/wire/kv_codec.js';
 import type { ConfChange } from '../../src/raft/confchange/conf_change.js';
 import type { ConfState, SnapshotMeta } from '../../src/raft/message.js';
-import { expiresAtMsOf, isExpired, mayExpire } from '../../src/wire/row_codec.js';
+import { decodeRow, expiresAtMsOf, isExpired, mayExpire, rowHead } from '../../src/wire/row_codec.js';
 import { type ChecksumRequest, RowChanges } from './checksums.js';
 import { acceptableChange, epochOf, replicasOf, sameEpoch } from './descriptor.js';
 import { commitMerge, forbidMerge, type MergeRefusal, prepareMerge, rollbackMerge } from './merge_rules.js';
@@ -32,7 +40,10 @@ import type { SnapshotHost } from '../snapshots/shard_snapshot.js';
 import { splitShard } from './split_shard.js';
 import { conclude, hindranceOf, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
 import { LockTable } from '../transactions/lock_table.js';
-import { clockLeadUsMax } from '../limits.js';
+import { LeaderClock, type TimeSource } from '../clock/leader_clock.js';
+import type { ShardInstant } from './shard_clock.js';
+import { UnknownCommandError } from './unknown_command.js';
+import { clockLeadUsMax, revisionLeadUsMax } from '../limits.js';
 import type { WriteOutcome } from './write_outcome.js';
 
 const noKey: Buffer = Buffer.alloc(0);
@@ -71,6 +82,8 @@ export interface ShardHost extends SnapshotHost {
   /** The batch with the child's record was handed to the engine. Starts the child's peer. */
   splitDone(child: SplitChild): void;
   readonly merges: MergeHost;
+  readonly repairs: RepairHost;
+  readonly time: TimeSource;
   /** The shard has a new descriptor, and perhaps a new range. */
   descriptorChanged(replica: ShardStateMachine): void;
   leaderChanged(replica: ShardStateMachine, leaderId: number): void;
@@ -92,6 +105,16 @@ export interface MergeHost {
   takeMerged(shard: Shard): readonly ShardStateMachine[];
   /** The snapshot is installed, and with it the tombstones of these replicas. */
   installed(taken: readonly ShardStateMachine[]): void;
+}
+
+/** What a shard needs from its store to set its time back (store/clock/repair_preparation.ts). */
+export interface RepairHost {
+  /**
+   * Whether the replica's expired rows are deleted. If not, this starts the work, and the entry is retried.
+   */
+  isPrepared(machine: ShardStateMachine, timeMs: number): boolean;
+  /** Returns the rows whose expiry must move back; null if the replica is not prepared. */
+  takeRows(machine: ShardStateMachine): readonly Row[] | null;
 }
 
 export interface SplitChild extends Required<Omit<ShardState, 'phase' | 'applied'>> {
@@ -118,7 +141,11 @@ export class ShardStateMachine implements StateMachine {
    * taken out; null: there are none, or the shard has other rows now.
    */
   unwritten: Set<string> | null = null;
+  /** True while the leader keeps new transactions out, so that it can repair the shard's time. */
+  isAwaitingRepair = false;
   private readonly host: ShardHost;
+  /** null: this replica does not lead. */
+  private leaderClock: LeaderClock | null = null;
   private current: Shard;
   private currentPhase: Exclude<ReplicaPhase, 'leaving'>;
   private isMember: boolean;
@@ -177,8 +204,46 @@ export class ShardStateMachine implements StateMachine {
   }
 
   /** The last revision: microseconds since the Unix epoch. */
-  get clock(): number {
-    return this.sessions.clock;
+  get revision(): number {
+    return this.sessions.clock.revision;
+  }
+
+  /** The time that decides what has expired: microseconds since the Unix epoch. */
+  get timeUs(): number {
+    return this.sessions.clock.timeUs;
+  }
+
+  /** How often the time has been set back. */
+  get timeEpoch(): number {
+    return this.sessions.clock.epoch;
+  }
+
+  /** True if the engine has the shard's rows as of the applied position. */
+  get hasRows(): boolean {
+    return this.currentPhase === 'normal';
+  }
+
+  /**
+   * The time that the next write would give the shard, in milliseconds. A follower knows only the current
+   * one.
+   */
+  nextTimeMs(): number {
+    const { clock } = this.sessions;
+    return this.leaderClock?.nowMs(clock) ?? clock.timeMs;
+  }
+
+  /**
+   * How far the shard's time is ahead of the cluster time, in milliseconds; 0 if it is not, or that is
+   * unknown.
+   */
+  leadMs(): number {
+    const { clock } = this.host.time;
+    return clock.isVerified ? Math.max(0, this.nextTimeMs() - clock.nowMs()) : 0;
+  }
+
+  stamp(): EntryStamp {
+    const { clock } = this.sessions;
+    return (this.leaderClock ?? new LeaderClock(this.host.time, clock)).stamp(clock);
   }
 
   /** What transactions over several shards have in this one, as of the last applied entry. */
@@ -191,19 +256,22 @@ export class ShardStateMachine implements StateMachine {
   }
 
   readiness(commands: readonly Command[]): Readiness {
+    const repair = this.repairIn(commands);
+    if (repair !== null && !this.host.repairs.isPrepared(this, repair.timeMs)) return 'later';
     for (const { kind, bytes } of commands) {
       const command = kind === 2 ? decodeAdmin(bytes) : undefined;
       if (command?.$case !== 'commitMerge') continue;
       const merge = commitMerge(this.current, command.value);
       return typeof merge === 'string' ? 'alone' : this.host.merges.readiness(merge.source, merge.into);
     }
-    return 'any';
+    // Whether a repair has an effect can depend on the entries before it, so it never shares their batch.
+    return commands.some(isRepair) ? 'alone' : 'any';
   }
 
   keysToRead(commands: readonly Command[], isWhole = false): readonly Buffer[] | null {
     const keys: Buffer[] = [];
     for (const command of commands) {
-      if (command.kind === 2 && decodeAdmin(command.bytes)?.$case === 'checksum')
+      if (command.kind === 2 && decodeAdmin(command.bytes).$case === 'checksum')
         this.changes ??= new RowChanges(this.appliedIndex);
       const write = ShardWrite.of(command, this.shardKeys);
       if (write !== null) addKeysToRead(write, keys, isWhole);
@@ -213,11 +281,18 @@ export class ShardStateMachine implements StateMachine {
 
   apply(index: number, term: number, commands: readonly Command[], ctx: ApplyContext): readonly WriteOutcome[] {
     if (this.currentPhase === 'removed') return commands.map(() => ({ kind: 'removed' }));
+    const { clusterVersion } = ctx.stamp;
+    if (clusterVersion > supportedVersions.max) {
+      const supported = describeVersionRange(supportedVersions);
+      throw new UnknownCommandError(`an entry of cluster version ${clusterVersion}, and it supports ${supported}`);
+    }
     this.moveTo(index, term);
+    // The repair goes first, because the rows were prepared for the state before this entry.
+    const repair = this.repairIn(commands);
+    if (repair !== null) this.repairTime(repair.timeMs, ctx);
     return commands.map((command) => {
-      if (command.kind === 2) return this.applyAdmin(command.bytes, ctx);
       const write = ShardWrite.of(command, this.shardKeys);
-      return write === null ? { kind: 'malformed' } : this.applyWrite(index, write, ctx);
+      return write === null ? this.applyAdmin(command.bytes, ctx) : this.applyWrite(index, write, ctx);
     });
   }
 
@@ -283,7 +358,8 @@ export class ShardStateMachine implements StateMachine {
     this.host.descriptorChanged(this);
   }
 
-  leaderChanged(leaderId: number): void {
+  leaderChanged(leaderId: number, _term: number, isLeader: boolean): void {
+    this.leaderClock = isLeader ? new LeaderClock(this.host.time, this.sessions.clock) : null;
     this.host.leaderChanged(this, leaderId);
   }
 
@@ -318,43 +394,43 @@ export class ShardStateMachine implements StateMachine {
     this.writesTaken++;
     // Its clock stands still, too: stores take the shard in at different points of its log (INV-46).
     if (this.isMerging) return { kind: 'keyNotInShard', key: noKey };
-    let revision = this.sessions.tick(ctx.stampMs);
+    const { clock } = this.sessions;
+    clock.tick(ctx.stamp);
+    this.sessions.clockChanged();
     const ranges = write.rangesIn(this.shardKeys);
     if ('kind' in ranges) return ranges;
     if (step !== null) {
-      revision = this.sessions.pass(clockOf(step));
-      if (endsOrAsks(step)) return conclude(step, revision, ctx, this.stepTarget(ctx));
-    } else if (command.after !== undefined && command.after - revision <= clockLeadUsMax) {
-      revision = this.sessions.pass(command.after);
-    }
+      clock.pass(clockOf(step));
+      if (endsOrAsks(step)) return conclude(step, clock, ctx, this.stepTarget(ctx));
+    } else if (command.after !== undefined && mayPass(clock, command.after)) clock.pass(command.after);
     const verdict = this.sessions.judge(command);
     if (verdict === 'duplicate') return { kind: 'written', ...this.sessions.answerOf(command) };
     if (verdict === 'expired') return { kind: 'sessionExpired', sessionId: command.sessionId };
     if (step !== null || !this.lockTable.isEmpty) {
-      const hindrance = hindranceOf(write, ranges, revision, this.lockTable, ctx);
+      const hindrance = hindranceOf(write, ranges, clock, this.lockTable, ctx);
       if (hindrance !== null) return hindrance;
     }
-    const refusal = refusalOf(write, revision, ctx);
+    const refusal = refusalOf(write, clock.timeUs, ctx);
     if (refusal !== null) {
       this.sessions.record(command, index, null);
       return refusal;
     }
     // Its client may know that it had no effect.
     if (verdict === 'refused') return { kind: 'sessionExpired', sessionId: command.sessionId };
-    const written = { kind: 'written', revision, findings: this.takeEffect(write, ranges, revision, ctx) } as const;
+    const written = {
+      kind: 'written',
+      revision: clock.revision,
+      findings: this.takeEffect(write, ranges, ctx),
+    } as const;
     this.sessions.record(command, index, written);
     return written;
   }
 
-  private takeEffect(
-    write: ShardWrite,
-    ranges: readonly RowRange[],
-    revision: number,
-    ctx: ApplyContext,
-  ): readonly Finding[] {
+  private takeEffect(write: ShardWrite, ranges: readonly RowRange[], ctx: ApplyContext): readonly Finding[] {
+    const { clock } = this.sessions;
+    const { revision } = clock;
     const { mutations, step } = write;
-    if (step?.content.$case === 'prepare')
-      return prepare(write, step.content.value, revision, ctx, this.stepTarget(ctx));
+    if (step?.content.$case === 'prepare') return prepare(write, step.content.value, clock, ctx, this.stepTarget(ctx));
     const { report = false } = write.command;
     const findings: Finding[] = [];
     const rows = this.rowWriter(revision, ctx);
@@ -363,7 +439,7 @@ export class ShardStateMachine implements StateMachine {
       const mutation = must(mutations[at], 'a mutation');
       if (mutation.kind === 'deleteRange') this.deleteRows(must(ranges[range++], 'a range'), ctx);
       else {
-        const finding = applyToRow(mutation, write.keyAt(at), revision, report, ctx, rows);
+        const finding = applyToRow(mutation, write.keyAt(at), clock, report, ctx, rows);
         if (report) findings.push(finding);
       }
     }
@@ -376,10 +452,11 @@ export class ShardStateMachine implements StateMachine {
     return {
       put: (key, value, head, earlierMs = 0) => {
         this.writeRow(key, value, ctx, head);
-        if (mayExpire(head)) this.hint(key, expiresAtMsOf(head), earlierMs, revision, ctx);
+        if (mayExpire(head)) this.hint(key, expiresAtMsOf(head), earlierMs, ctx);
         if (this.watcher === null) return;
         // The clock may stand still until the row is removed. Then watchers would take that for old news.
-        if (isExpired(head, revision)) this.watcher.gone(key, 'expire', revision);
+        if (isExpired(head, this.sessions.clock.hasOwnTime ? this.timeUs : revision))
+          this.watcher.gone(key, 'expire', revision);
         else this.watcher.set(key, head, value, revision);
       },
       delete: (key) => {
@@ -390,10 +467,10 @@ export class ShardStateMachine implements StateMachine {
   }
 
   /** An entry that expires later than before is found by the hint that it has (INV-50). */
-  private hint(key: Buffer, expiresAtMs: number, earlierMs: number, revision: number, ctx: ApplyContext): void {
+  private hint(key: Buffer, expiresAtMs: number, earlierMs: number, ctx: ApplyContext): void {
     if (earlierMs > 0 && earlierMs <= expiresAtMs) return;
     this.sessions.noteExpiry();
-    this.host.hints.add(ctx.batch, key, expiresAtMs, expiresAtMs - revision / 1000);
+    this.host.hints.add(ctx.batch, key, expiresAtMs, expiresAtMs - this.timeUs / 1000);
   }
 
   private stepTarget(ctx: ApplyContext): StepTarget {
@@ -428,7 +505,7 @@ export class ShardStateMachine implements StateMachine {
 
   private applyAdmin(bytes: Buffer, ctx: ApplyContext): WriteOutcome {
     const command = decodeAdmin(bytes);
-    switch (command?.$case) {
+    switch (command.$case) {
       case 'split':
         return this.applySplit(command.value, ctx);
       case 'checksum':
@@ -441,17 +518,46 @@ export class ShardStateMachine implements StateMachine {
         return this.changeTo(forbidMerge(this.current, command.value.epoch));
       case 'rollbackMerge':
         return this.changeTo(rollbackMerge(this.current, command.value.epoch));
-      case undefined:
-        return { kind: 'malformed' };
+      case 'repairTime':
+        return { kind: 'repairTime' };
+    }
+  }
+
+  /**
+   * Returns the repair among the commands of the next entry, if it has an effect. It has none while a
+   * transaction holds locks, because those depend on which entries were alive when they were taken.
+   */
+  private repairIn(commands: readonly Command[]): RepairTimeCommand | null {
+    for (const { kind, bytes } of commands) {
+      const command = kind === 2 ? decodeAdmin(bytes) : undefined;
+      if (command?.$case !== 'repairTime') continue;
+      const { timeMs, timeEpoch } = command.value;
+      const { clock } = this.sessions;
+      const isAhead = timeEpoch === clock.epoch && timeMs > 0 && timeMs < clock.timeMs;
+      return isAhead && !this.isMerging && !this.lockTable.hasLocks ? command.value : null;
+    }
+    return null;
+  }
+
+  /** Sets the time back. Entries that were written under the wrong time keep their remaining lifetime. */
+  private repairTime(timeMs: number, ctx: ApplyContext): void {
+    const { clock } = this.sessions;
+    const leadMs = clock.timeMs - timeMs;
+    clock.setBack(timeMs);
+    this.sessions.clockChanged();
+    const rows = this.rowWriter(clock.revision, ctx);
+    for (const row of must(this.host.repairs.takeRows(this), 'a replica is prepared before it applies a repair')) {
+      const { tag, revision, expiresAtMs, value } = decodeRow(row.value);
+      rows.put(row.key, value, rowHead(tag, revision, expiresAtMs - leadMs));
     }
   }
 
   /** Writes the sessions now, so that `changes` has them. The end of the batch would write them anyway. */
   private applyChecksum({ checkId, bytesPerSecond }: ChecksumCommand, ctx: ApplyContext): WriteOutcome {
     this.writeSessions(ctx);
-    const { replicaId, current: shard, appliedIndex: index, clock: clockUs } = this;
+    const { replicaId, current: shard, appliedIndex: index, timeUs } = this;
     const changes = this.changes?.copy() ?? null;
-    this.host.takeChecksum({ checkId, bytesPerSecond, shard, replicaId, index, clockUs, changes });
+    this.host.takeChecksum({ checkId, bytesPerSecond, shard, replicaId, index, timeUs, changes });
     return { kind: 'checksum' };
   }
 
@@ -496,6 +602,15 @@ export class ShardStateMachine implements StateMachine {
     this.host.descriptorChanged(this);
     return split;
   }
+}
+
+function isRepair({ kind, bytes }: Command): boolean {
+  return kind === 2 && decodeAdmin(bytes).$case === 'repairTime';
+}
+
+/** Whether a write may raise the shard's revision above `after`. */
+function mayPass({ revision, timeUs, hasOwnTime }: ShardInstant, after: number): boolean {
+  return after - revision <= clockLeadUsMax || (hasOwnTime && after - timeUs <= revisionLeadUsMax);
 }
 
 function isMemberOf(shard: Shard, replicaId: number): boolean {

@@ -11,6 +11,8 @@ import { decoded } from '../../src/wire/rare_messages.js';
 import { type Cause, decodeRow, expiresAtMsOf, isExpired, rowHead } from '../../src/wire/row_codec.js';
 import type { ShardKeys } from './shard_keys.js';
 import type { WriteOutcome } from './write_outcome.js';
+import type { ShardInstant } from './shard_clock.js';
+import { UnknownCommandError } from './unknown_command.js';
 
 const noChecks: readonly Check[] = [];
 const noKeys: readonly Buffer[] = [];
@@ -40,11 +42,11 @@ export class ShardWrite {
     this.step = command.transaction === undefined ? null : decodeStep(command.transaction, keys);
   }
 
-  /** null: an administrative command, or malformed bytes. Those are committed, so all replicas skip them. */
+  /** Returns null for an administrative command. @throws UnknownCommandError */
   static of(command: Command, keys: ShardKeys): ShardWrite | null {
     if (command.kind !== 1) return null;
-    if (command.content === undefined) command.content = decode(command.bytes, keys);
-    return command.content as ShardWrite | null;
+    command.content ??= decode(command.bytes, keys);
+    return command.content as ShardWrite;
   }
 
   get mutations(): readonly Mutation[] {
@@ -73,11 +75,11 @@ export class ShardWrite {
   }
 }
 
-function decode(bytes: Buffer, keys: ShardKeys): ShardWrite | null {
+function decode(bytes: Buffer, keys: ShardKeys): ShardWrite {
   try {
     return new ShardWrite(decodeWriteCommand(bytes), keys);
   } catch (error) {
-    if (error instanceof WireError) return null;
+    if (error instanceof WireError) throw new UnknownCommandError(`a write that it cannot decode (${error.message})`);
     throw error;
   }
 }
@@ -124,8 +126,8 @@ export function endsOrAsks({ content }: KeyedStep): boolean {
 }
 
 /**
- * What a client's write does to the rows of its shard. It depends only on the rows and on the write's
- * revision, so every replica comes to the same end.
+ * What a client's write does to the rows of its shard. It depends only on the rows and on the shard's
+ * clock, so every replica computes the same result.
  */
 
 /** How the value of a counter is tagged (Mutation.tag in kv.proto). */
@@ -172,19 +174,19 @@ export function weightOf({ mutations }: ShardWrite): number {
 }
 
 /** Why the write must not take effect; null: nothing stands against it. */
-export function refusalOf(write: ShardWrite, revision: number, ctx: ApplyContext): WriteOutcome | null {
-  const failedChecks = write.checkKeys.length === 0 ? noPlaces : failedChecksOf(write, revision, ctx);
+export function refusalOf(write: ShardWrite, timeUs: number, ctx: ApplyContext): WriteOutcome | null {
+  const failedChecks = write.checkKeys.length === 0 ? noPlaces : failedChecksOf(write, timeUs, ctx);
   if (failedChecks.length > 0) return { kind: 'conflict', failedChecks, current: null };
   for (let at = 0; at < write.mutations.length; at++) {
     const mutation = write.mutations[at];
     if (mutation?.kind === 'swap') {
-      const row = liveRow(write.keyAt(at), revision, ctx);
+      const row = liveRow(write.keyAt(at), timeUs, ctx);
       const current = row === null ? null : decodeRow(row).value;
       const { expected } = mutation;
       const equal = current === null || expected === null ? current === expected : current.equals(expected);
       if (!equal) return { kind: 'conflict', failedChecks, current };
     } else if (mutation?.kind === 'fold') {
-      const folded = fold(mutation, liveRow(write.keyAt(at), revision, ctx));
+      const folded = fold(mutation, liveRow(write.keyAt(at), timeUs, ctx));
       if (typeof folded === 'string') return { kind: 'notFoldable', key: mutation.key, reason: folded };
     }
   }
@@ -192,10 +194,10 @@ export function refusalOf(write: ShardWrite, revision: number, ctx: ApplyContext
 }
 
 /** Places of the checks that do not hold. */
-function failedChecksOf({ checkKeys, command }: ShardWrite, revision: number, ctx: ApplyContext): readonly number[] {
+function failedChecksOf({ checkKeys, command }: ShardWrite, timeUs: number, ctx: ApplyContext): readonly number[] {
   return checkKeys.flatMap((key, at) => {
     const wanted = command.checks?.[at]?.revision;
-    const row = liveRow(key, revision, ctx);
+    const row = liveRow(key, timeUs, ctx);
     return wanted === anyRevision || (row === null ? 0 : decodeRow(row).revision) === wanted ? [] : [at];
   });
 }
@@ -204,55 +206,57 @@ function failedChecksOf({ checkKeys, command }: ShardWrite, revision: number, ct
 export function applyToRow(
   mutation: Exclude<Mutation, { kind: 'deleteRange' }>,
   key: Buffer,
-  revision: number,
+  { revision, timeUs, hasOwnTime }: ShardInstant,
   report: boolean,
   ctx: ApplyContext,
   rows: RowWriter,
 ): Finding {
   switch (mutation.kind) {
-    case 'set':
-      rows.put(key, mutation.value, rowHead(mutation.tag ?? 0, revision, expiryOf(mutation, revision)));
-      return nothingFound;
+    case 'set': {
+      const expiresAtMs = expiryOf(mutation, timeUs);
+      rows.put(key, mutation.value, rowHead(mutation.tag ?? 0, revision, expiresAtMs));
+      return report && hasOwnTime && expiresAtMs > 0 ? { ...nothingFound, expiresAtMs } : nothingFound;
+    }
     case 'swap':
       if (mutation.value === null) rows.delete(key);
       else rows.put(key, mutation.value, rowHead(0, revision, 0));
       return nothingFound;
     case 'delete': {
-      const found = report && liveRow(key, revision, ctx) !== null;
+      const found = report && liveRow(key, timeUs, ctx) !== null;
       rows.delete(key);
       return found ? { found, counter: none } : nothingFound;
     }
     case 'touch': {
-      const row = liveRow(key, revision, ctx);
+      const row = liveRow(key, timeUs, ctx);
       if (row === null) return nothingFound;
       const entry = decodeRow(row);
-      rows.put(key, entry.value, rowHead(entry.tag, entry.revision, expiryOf(mutation, revision)), entry.expiresAtMs);
+      rows.put(key, entry.value, rowHead(entry.tag, entry.revision, expiryOf(mutation, timeUs)), entry.expiresAtMs);
       return { found: true, counter: none };
     }
     case 'fold': {
-      const row = liveRow(key, revision, ctx);
+      const row = liveRow(key, timeUs, ctx);
       const counter = fold(mutation, row);
       if (typeof counter === 'string') throw new Error(`a write that cannot take effect was let through: ${counter}`);
       // Like a set, it replaces the expiry if it names one. Otherwise a counter keeps its own.
       const earlierMs = row === null ? 0 : expiresAtMsOf(row);
-      const expiresAtMs = expiryOf(mutation, revision) || earlierMs;
+      const expiresAtMs = expiryOf(mutation, timeUs) || earlierMs;
       rows.put(key, counter, rowHead(counterTag, revision, expiresAtMs), earlierMs);
       return { found: row !== null, counter };
     }
   }
 }
 
-export function liveRow(key: Buffer, clockUs: number, ctx: ApplyContext): Buffer | null {
+export function liveRow(key: Buffer, timeUs: number, ctx: ApplyContext): Buffer | null {
   const row = ctx.read(key);
-  return row === null || isExpired(row, clockUs) ? null : row;
+  return row === null || isExpired(row, timeUs) ? null : row;
 }
 
 /** Milliseconds since the Unix epoch; 0: never. */
 export function expiryOf(
   { expireInMs = 0, expiresAtMs = 0 }: { readonly expireInMs?: number; readonly expiresAtMs?: number },
-  revision: number,
+  timeUs: number,
 ): number {
-  return expireInMs === 0 ? expiresAtMs : Math.floor(revision / 1000) + expireInMs;
+  return expireInMs === 0 ? expiresAtMs : Math.floor(timeUs / 1000) + expireInMs;
 }
 
 /** The new counter, or why there is none. */

@@ -26,12 +26,12 @@ export type WriteOutcome =
       /** Those of the record: they may have megabytes, and many may ask at a time. */
       readonly keys: readonly Uint8Array[];
     }
-  /** Malformed bytes. Every replica skips them alike. */
-  | { readonly kind: 'malformed' }
   /** The shard was split. */
   | { readonly kind: 'split'; readonly left: Shard; readonly right: Shard }
   /** The checksum of the state as of this entry is being computed. */
   | { readonly kind: 'checksum' }
+  /** A RepairTimeCommand was applied, or had no effect. The shard's time epoch shows which. */
+  | { readonly kind: 'repairTime' }
   /** An administrative command was meant for another epoch, or does not fit the shard. */
   | { readonly kind: 'refused'; readonly reason: 'epoch' | 'joint' | 'splitKey' | 'replicas' | MergeRefusal }
   /** The membership changed, or the shard's part in a merge. */

@@ -1,4 +1,4 @@
-import { must } from '../../src/base/assert.js';
+import { assert, must } from '../../src/base/assert.js';
 import { transactionMsMax } from '../../src/base/limits.js';
 import type {
   CommitStep,
@@ -21,8 +21,9 @@ import {
   type RowWriter,
   type ShardWrite,
 } from '../shard/shard_write.js';
+import type { ShardInstant } from '../shard/shard_clock.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
-import type { LockMet, LockTable } from './lock_table.js';
+import { type LockMet, type LockTable, prepareTimeUs } from './lock_table.js';
 
 /**
  * What the steps of a transaction do to a shard, and what keeps writes from taking effect meanwhile. Like the
@@ -42,28 +43,28 @@ export interface StepTarget {
 export function hindranceOf(
   write: ShardWrite,
   ranges: readonly RowRange[],
-  clockUs: number,
+  { revision, timeUs }: ShardInstant,
   locks: LockTable,
   ctx: ApplyContext,
 ): WriteOutcome | null {
   const { step } = write;
-  if (step?.content.$case === 'commit' && isPast(step.content.value.earliest, clockUs)) {
-    return { kind: 'late', clock: clockUs };
+  if (step?.content.$case === 'commit' && isPast(step.content.value.earliest, revision)) {
+    return { kind: 'late', clock: revision };
   }
   const met =
-    lockMet(write, ranges, clockUs, locks, ctx) ?? (hasRoom(write, clockUs, locks, ctx) ? null : locks.oldest());
+    lockMet(write, ranges, timeUs, locks, ctx) ?? (hasRoom(write, timeUs, locks, ctx) ? null : locks.oldest());
   return met === null ? null : { kind: 'locked', ...met };
 }
 
 /** A commit has so long after the first prepare step. After that it can never take effect any more. */
-function isPast(revision: number, clockUs: number): boolean {
-  return clockUs > revision + transactionMsMax * 1000;
+function isPast(prepareRevision: number, revision: number): boolean {
+  return revision > prepareRevision + transactionMsMax * 1000;
 }
 
 function lockMet(
   write: ShardWrite,
   ranges: readonly RowRange[],
-  clockUs: number,
+  timeUs: number,
   locks: LockTable,
   ctx: ApplyContext,
 ): LockMet | null {
@@ -81,7 +82,7 @@ function lockMet(
     if (met !== undefined) return met;
   }
   for (const key of write.checkKeys) {
-    const met = locks.inWayOfReader(key) ?? expiredMeanwhile(key, ctx.read(key), clockUs, locks, own);
+    const met = locks.inWayOfReader(key) ?? expiredMeanwhile(key, ctx.read(key), timeUs, locks, own);
     if (met !== null) return met;
     const crowd = content?.$case === 'prepare' ? locks.crowdAt(key) : null;
     if (crowd !== null) return crowd;
@@ -97,16 +98,16 @@ function lockMet(
 export function expiredMeanwhile(
   key: Buffer,
   row: Buffer | null,
-  clockUs: number,
+  timeUs: number,
   locks: LockTable,
   except: TransactionId | null = null,
 ): LockMet | null {
-  if (row === null || !isExpired(row, clockUs)) return null;
+  if (row === null || !isExpired(row, timeUs)) return null;
   const met = locks.inWayOfWriter(key, except);
-  return met === null || isExpired(row, met.lock.revision) ? null : met;
+  return met === null || isExpired(row, prepareTimeUs(met.lock)) ? null : met;
 }
 
-function hasRoom(write: ShardWrite, clockUs: number, locks: LockTable, ctx: ApplyContext): boolean {
+function hasRoom(write: ShardWrite, timeUs: number, locks: LockTable, ctx: ApplyContext): boolean {
   const { command, step, mutations } = write;
   if (step?.content.$case === 'commit') {
     const { keys } = step.content.value;
@@ -116,7 +117,7 @@ function hasRoom(write: ShardWrite, clockUs: number, locks: LockTable, ctx: Appl
   const keys = [...mutations, ...(command.checks ?? [])].map(({ key }) => key);
   let valueBytes = 0;
   for (const [at, mutation] of mutations.entries()) {
-    if (mutation.kind === 'touch') valueBytes += liveRow(write.keyAt(at), clockUs, ctx)?.length ?? 0;
+    if (mutation.kind === 'touch') valueBytes += liveRow(write.keyAt(at), timeUs, ctx)?.length ?? 0;
     else if ('value' in mutation) valueBytes += mutation.value?.length ?? 0;
   }
   return locks.hasRoomFor(keys.length, bytesOf(keys) + valueBytes);
@@ -130,10 +131,12 @@ function bytesOf(parts: readonly Uint8Array[]): number {
 export function prepare(
   write: ShardWrite,
   { id, primaryKey }: PrepareStep,
-  revision: number,
+  now: ShardInstant,
   ctx: ApplyContext,
   target: StepTarget,
 ): readonly Finding[] {
+  const { revision } = now;
+  const timeMs = now.hasOwnTime ? now.timeUs / 1000 : 0;
   const report = write.command.report ?? false;
   const findings: Finding[] = [];
   const writes = new Map<string, { readonly key: Buffer; readonly write: PreparedWrite | undefined }>();
@@ -144,7 +147,7 @@ export function prepare(
     const expireInMs = 'expireInMs' in mutation ? (mutation.expireInMs ?? 0) : 0;
     /** What a commit will do to the entry; undefined: nothing. */
     let prepared: PreparedWrite | undefined;
-    const finding = applyToRow(mutation, key, revision, report, ctx, {
+    const finding = applyToRow(mutation, key, now, report, ctx, {
       put: (_key, value, head) => {
         const entry = decodeRow(head);
         prepared = {
@@ -161,10 +164,11 @@ export function prepare(
       },
     });
     writes.set(key.toString('latin1'), { key, write: prepared });
-    if (report) findings.push(finding);
+    // The expiry is not known before the commit.
+    if (report) findings.push({ found: finding.found, counter: finding.counter });
   }
   for (const { key, write: kept } of writes.values()) {
-    const lock: Lock = { id, primaryKey: Buffer.from(primaryKey), revision, write: kept };
+    const lock: Lock = { id, primaryKey: Buffer.from(primaryKey), revision, write: kept, timeMs };
     target.writeLocks(key, target.locks.lock(key, lock));
   }
   return findings;
@@ -180,34 +184,43 @@ export function recordCommit({ id, keys }: CommitStep, key: Buffer, revision: nu
 /** Carries out a step that ends something or asks for it. It can be repeated, so it needs no session. */
 export function conclude(
   { content, keys }: KeyedStep,
-  clockUs: number,
+  now: ShardInstant,
   ctx: ApplyContext,
   target: StepTarget,
 ): WriteOutcome {
   if (content.$case === 'settle') {
     for (const [at, settlement] of content.value.settlements.entries()) {
-      settle(must(keys[at], 'every settlement has its key'), settlement, target);
+      settle(must(keys[at], 'every settlement has its key'), settlement, now, target);
     }
     ctx.after(() => target.locks.settled());
-    return { kind: 'written', revision: clockUs, findings: [] };
+    return { kind: 'written', revision: now.revision, findings: [] };
   }
-  if (content.$case !== 'ask' || content.value.id === undefined) return { kind: 'malformed' };
+  assert(content.$case === 'ask' && content.value.id !== undefined, 'the step was checked when it was decoded');
   const record = target.locks.recordOf(must(keys[0], 'the primary key'), content.value.id);
   if (record !== null) return { kind: 'fate', fate: 'committed', revision: record.revision, keys: record.keys };
-  return { kind: 'fate', fate: isPast(content.value.revision, clockUs) ? 'undone' : 'open', revision: 0, keys: [] };
+  return {
+    kind: 'fate',
+    fate: isPast(content.value.revision, now.revision) ? 'undone' : 'open',
+    revision: 0,
+    keys: [],
+  };
 }
 
-function settle(key: Buffer, { id, revision }: Settlement, target: StepTarget): void {
+function settle(key: Buffer, { id, revision }: Settlement, now: ShardInstant, target: StepTarget): void {
   const removed = id === undefined ? null : target.locks.remove(key, id);
   if (removed === null) return;
   target.writeLocks(key, removed.row);
-  const write = removed.lock?.write;
-  if (write === undefined || revision === 0) return;
+  const { lock } = removed;
+  if (lock?.write === undefined || revision === 0) return;
+  const { write } = lock;
   const rows = target.rowsAt(revision);
   if (write.value === undefined) {
     rows.delete(key);
     return;
   }
-  const head = rowHead(write.tag, write.revision === 0 ? revision : write.revision, expiryOf(write, revision));
+  // A lifetime begins at the commit, which lies between the prepare step and now. The commit revision says
+  // when, unless it has run ahead of the time.
+  const commitTimeUs = now.hasOwnTime ? Math.min(Math.max(revision, prepareTimeUs(lock)), now.timeUs) : revision;
+  const head = rowHead(write.tag, write.revision === 0 ? revision : write.revision, expiryOf(write, commitTimeUs));
   rows.put(key, Buffer.from(write.value), head);
 }

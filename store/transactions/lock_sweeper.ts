@@ -61,9 +61,9 @@ export class LockSweeper {
     for (const [shardId, checkpoint] of this.tracked) {
       const machine = this.replicas.machine(shardId);
       if (machine === undefined || machine.locks.isEmpty) this.tracked.delete(shardId);
-      else if (checkpoint === null) this.tracked.set(shardId, { revision: machine.clock, atMs: nowMs });
+      else if (checkpoint === null) this.tracked.set(shardId, { revision: machine.revision, atMs: nowMs });
       else if (nowMs - checkpoint.atMs >= transactionMsMax && this.canResolve(machine)) {
-        this.tracked.set(shardId, { revision: machine.clock, atMs: nowMs });
+        this.tracked.set(shardId, { revision: machine.revision, atMs: nowMs });
         void this.resolve(machine, checkpoint.revision, unavailable);
       }
     }

@@ -57,6 +57,11 @@ export class LockTable {
     return this.held.size === 0;
   }
 
+  /** Whether a transaction has locked a key. Commit records do not count. */
+  get hasLocks(): boolean {
+    return [...this.held.values()].some(({ locks }) => locks.length > 0);
+  }
+
   get size(): number {
     return this.count;
   }
@@ -126,7 +131,7 @@ export class LockTable {
     for (const { key, locks, records } of this.held.values()) {
       for (const lock of locks) yield { key, lock };
       for (const { id, revision } of records) {
-        yield { key, lock: { id, revision, primaryKey: Buffer.alloc(0), write: undefined } };
+        yield { key, lock: { id, revision, primaryKey: Buffer.alloc(0), write: undefined, timeMs: 0 } };
       }
     }
   }
@@ -214,6 +219,11 @@ export class LockTable {
     this.bytes -= held.bytes;
     if (this.held.size === 0) this.held = nothingHeld;
   }
+}
+
+/** The shard's time when the lock was taken, in microseconds since the Unix epoch. */
+export function prepareTimeUs({ timeMs, revision }: Lock): number {
+  return timeMs > 0 ? timeMs * 1000 : revision;
 }
 
 function isSame(one: TransactionId | undefined, other: TransactionId | null | undefined): boolean {

@@ -78,7 +78,7 @@ export class Watches {
       },
       end: () => this.end(watch),
     });
-    call.settle(ResultKind.watch, encodeWatchResult({ changes: [], sinceRevision: machine.clock }));
+    call.settle(ResultKind.watch, encodeWatchResult({ changes: [], sinceRevision: machine.revision }));
   }
 
   /** Clients took answers. */
@@ -176,7 +176,7 @@ export class Watches {
         break;
       }
       watch.allowed--;
-      watch.caller.answer(watch, ResultKind.watch, watch.take(machine.clock));
+      watch.caller.answer(watch, ResultKind.watch, watch.take(machine.revision));
     }
     if (this.countedBytes - watch.countedBytes + watch.bytes > this.limits.bytes) watch.readAgain();
     this.countedBytes += watch.bytes - watch.countedBytes;

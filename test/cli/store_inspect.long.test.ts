@@ -8,7 +8,7 @@ import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { exitCodes } from '../../src/cli/command_errors.js';
 import { NodeDisk } from '../../src/raftlog/node_disk.js';
 import { openRaftLog } from '../../src/raftlog/raft_log.js';
-import { encodeEntryPayload } from '../../src/wire/entry_codec.js';
+import { encodeEntryPayload, plainStamp } from '../../src/wire/entry_codec.js';
 import { encodeWriteCommand } from '../../src/wire/write_codec.js';
 import { StoreDirectory } from '../../store/store_directory.js';
 import { runSkerry } from './support/run_skerry.js';
@@ -69,7 +69,7 @@ async function makeStore(name: string, o: { killed: boolean }): Promise<string> 
       { kind: 'swap', key: Buffer.from([0, 255]), expected: null, value: Buffer.from('new') },
     ],
   });
-  const data6 = encodeEntryPayload([{ kind: 1, bytes: command }], 1);
+  const data6 = encodeEntryPayload([{ kind: 1, bytes: command }], plainStamp(1));
   await log.write([
     {
       kind: 'append',

@@ -16,7 +16,7 @@ import {
   recognize,
 } from '../../src/transport/frames/frame_format.js';
 import * as wire from '../../src/wire/index.js';
-import { entryStampMs } from '../../src/wire/entry_codec.js';
+import { decodeEntryStamp } from '../../src/wire/entry_codec.js';
 import { causeOf, revisionOf, rowHead, rowHeadOf } from '../../src/wire/row_codec.js';
 import { decoders, samples } from '../wire/samples.js';
 import type { Decoder } from './decoder.js';
@@ -29,7 +29,7 @@ const known = Object.values(samples) as [Buffer, ...Buffer[]];
  * Each decoder of a message, with the samples of all: a field with a wrong message in it is one kind of
  * fault.
  */
-const frames = Object.entries({ ...decoders, entryStampMs }).map(([name, decode]): Decoder => {
+const frames = Object.entries({ ...decoders, decodeEntryStamp }).map(([name, decode]): Decoder => {
   const own = samples[name];
   return {
     name,

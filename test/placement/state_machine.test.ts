@@ -6,6 +6,7 @@ import type { ConfState } from '../../src/raft/message.js';
 import { PlacementStateMachine, placementCommandKind } from '../../placement/group/placement_state_machine.js';
 import { encodeCommand } from '../../placement/state/command_codec.js';
 import type { PlacementCommand } from '../../placement/state/commands.js';
+import { plainStamp } from '../../src/wire/entry_codec.js';
 
 const confState: ConfState = {
   voters: [1, 2, 3],
@@ -23,7 +24,12 @@ async function applyAll(
 ): Promise<readonly unknown[]> {
   const batch: EngineBatch = engine.newBatch();
   const effects: (() => void)[] = [];
-  const ctx = { batch, stampMs: 0, read: () => null, after: (effect: () => void) => void effects.push(effect) };
+  const ctx = {
+    batch,
+    stamp: plainStamp(0),
+    read: () => null,
+    after: (effect: () => void) => void effects.push(effect),
+  };
   const encoded = commands.map((c) => ({ kind: placementCommandKind, bytes: encodeCommand(c) }) as const);
   const results = machine.apply(index, 6, encoded);
   machine.finishBatch(ctx);

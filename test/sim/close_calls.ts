@@ -28,7 +28,7 @@ interface Stage {
   readonly leader: StoreMachine;
 }
 
-const closeCalls = [writesBehindSplit, expiryUnderFastClock, moveToHungStore];
+const closeCalls = [writesBehindSplit, repairAfterWrongTime, moveToHungStore];
 
 /** @throws SafetyError, LivenessError */
 export async function playCloseCall(cluster: SimCluster, seed: number): Promise<void> {
@@ -70,16 +70,53 @@ async function writesBehindSplit({ cluster, admin, client, kv, shard, leader }: 
   if (doubled >= 0) throw new SafetyError(`n-${doubled} was incremented once, and counts more`);
 }
 
-/** A leader whose clock is ahead finds an entry expired, and dies before anybody writes (INV-48). */
-async function expiryUnderFastClock({ cluster, kv, leader }: Stage): Promise<void> {
+/**
+ * All stores restart with their clocks a year ahead, find an entry expired, and restart with the right time.
+ * An operator then repairs the time while a store is killed (INV-48).
+ */
+async function repairAfterWrongTime({ cluster, admin, client, kv, leader }: Stage): Promise<void> {
   const { clock } = cluster;
-  await clock.resolve(kv.set('brief', 1, { expireIn: patienceMs }));
-  leader.runtime?.stepWall(2 * patienceMs);
-  const before = await clock.resolve(kv.get('brief'));
-  leader.kill();
-  leader.boot();
-  const after = await clock.resolve(kv.get('brief'));
-  if (before.value === null && after.value !== null) throw new SafetyError('an entry that had expired came back');
+  const restartAll = (errorMs: number): void => {
+    for (const machine of cluster.stores) {
+      machine.kill();
+      machine.setClockError(errorMs);
+      machine.boot();
+    }
+  };
+  const isThere = async (key: string): Promise<boolean> => (await clock.resolve(kv.get(key))).value !== null;
+  await clock.resolve(kv.set('brief', 1, { expireIn: 60 * patienceMs }));
+  restartAll(366 * 24 * 3_600_000);
+  const wasThere = await isThere('brief');
+  restartAll(0);
+  if (!wasThere && (await isThere('brief'))) throw new SafetyError('an entry that had expired came back');
+  if (wasThere) return;
+  const before = await clock.resolve(kv.set('late', 1, { expireIn: 3 * patienceMs }));
+  const isReported = async (): Promise<boolean> => {
+    await clock.advance(2_000);
+    const status = await clock.resolve(orNull(admin.clusterStatus()));
+    return (
+      status === null ||
+      status.storesUnheard ||
+      status.shardsWithoutLeader > 0 ||
+      status.cures.includes('skerry cluster repair-time')
+    );
+  };
+  if (!(await isReported())) throw new SafetyError('health does not report a shard that is a year ahead');
+  clock.addTimer(client.prng.int(0, 60), () => {
+    leader.powerCut();
+    leader.boot();
+  });
+  const until = clock.nowMs + 2 * patienceMs;
+  do {
+    if (clock.nowMs >= until) throw new LivenessError('the time is not repaired');
+    await clock.resolve(orNull(admin.repairTime()));
+    await clock.advance(3_000);
+  } while (await isReported());
+  if (await isThere('brief')) throw new SafetyError('an entry that had expired came back after the repair');
+  if ((await clock.resolve(kv.set('first', 1))) <= before) throw new SafetyError('a revision decreased');
+  if (!(await isThere('late'))) throw new SafetyError('the repair shortened the lifetime of an entry');
+  await clock.advance(4 * patienceMs);
+  if (await isThere('late')) throw new SafetyError('an entry that was written under the wrong time does not expire');
 }
 
 /** A replica is to move to a store that has just hung for good. The move must not hold its shard. */

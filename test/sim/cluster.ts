@@ -9,7 +9,6 @@ import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { RpcError } from '../../src/rpc/channel.js';
 import type { PlacementMember } from '../../placement/group/placement_member.js';
 import { RpcPlacementConnector } from '../../store/placement/placement_calls.js';
-import { VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
 import { MachineCluster } from '../../src/testing/machines/machine_cluster.js';
 import { PlacementMachine } from '../../src/testing/machines/placement_machine.js';
 import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
@@ -20,8 +19,6 @@ import { supportedVersions } from '../../src/base/cluster_version.js';
 export class SimCluster extends MachineCluster {
   private readonly placementPrng = new Prng(this.prng.nextU32());
   private strangers = 0;
-  /** How often somebody set a clock. */
-  clockSteps = 0;
 
   /** All that anything can happen to: a placement member that was removed is none of them. */
   get machines(): (StoreMachine | PlacementMachine)[] {
@@ -42,13 +39,6 @@ export class SimCluster extends MachineCluster {
     for (const machine of this.machines) machine.boot();
     await this.clock.until(() => this.machines.every((m) => m.state === 'running'), 'the cluster starts');
     await this.createKeyspace(keyspaceName, { ...keyspace, replicas: 3 });
-  }
-
-  /** No store's wall clock will show less, unless it jumps. */
-  earliestWallMs(): number {
-    const { clock, around } = this;
-    const slowest = new VirtualRuntime(clock, 0, { rate: 1 - around.clockDrift, offsetMs: 0 });
-    return Math.min(slowest.wallMs(), ...this.stores.map(({ runtime }) => runtime?.wallMs() ?? Infinity));
   }
 
   /** From now on only who has the token is served, by every store and at any time. */

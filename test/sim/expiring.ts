@@ -4,6 +4,7 @@ import type { SkerryClient } from '../../src/client/index.js';
 import { SkerryError } from '../../src/client/index.js';
 import { dataRange, hintRange, lastHintSecond } from '../../src/engine/keys.js';
 import { type Entry, mayExpire } from '../../src/wire/row_codec.js';
+import type { ClockFaults } from './clock_faults.js';
 import type { SimCluster } from './cluster.js';
 import type { Plan } from './plan.js';
 import { LivenessError, SafetyError } from './verdict.js';
@@ -13,8 +14,6 @@ import { SimClient } from './workload.js';
 const lifeMs = { least: 300, most: 6_000 };
 /** Between two operations of a client, in ms, at most. */
 const pauseMs = 300;
-/** By how much what is known of the stores' clocks may be off, in ms: a store may have ended since. */
-const clockSlackMs = 500;
 /** How long the stores may take to remove everything when all is well, in ms: two looks at old hints. */
 const removalMs = 150_000;
 /** Numbers beyond those of other clients. */
@@ -40,17 +39,19 @@ interface Known {
  * its own and reads all of them.
  *
  * - An entry that one read found gone is shown by no later one.
- * - It is gone as soon as the clocks of all stores are past its expiry, and not before the shard's clock is.
+ * - Its expiry is its lifetime after the true time of the write, and it is gone at that time, not before.
  * - In the end no replica has anything left of it.
  */
 export class ExpiringKeys {
   private readonly cluster: SimCluster;
   private readonly keys: readonly Known[];
   private readonly prng: Prng;
+  private readonly clocks: ClockFaults;
   private stopped = false;
   private clients = 0;
 
-  constructor(cluster: SimCluster, plan: Plan) {
+  constructor(cluster: SimCluster, plan: Plan, clocks: ClockFaults) {
+    this.clocks = clocks;
     this.cluster = cluster;
     this.prng = new Prng(plan.expiringSeed);
     this.keys = Array.from({ length: plan.expiring }, (_, at) => ({
@@ -125,12 +126,20 @@ export class ExpiringKeys {
 
   private async write(skerry: SkerryClient, own: Known, expireInMs: number): Promise<void> {
     begin(own);
-    const revision = await givenUp(skerry.set(own.key, `${own.writes}`, { expireInMs }));
-    if (revision === 'givenUp') return;
+    const sentMs = this.clocks.trueTimeMs;
+    const mutation = { type: 'set', key: own.key, value: `${own.writes}`, expireInMs } as const;
+    const answer = await givenUp(skerry.write({ mutations: [mutation], report: true }));
+    if (answer === 'givenUp' || !answer.ok) return;
+    const { revision, findings } = answer;
     own.revision = Math.max(own.revision, revision);
     // An earlier write that was given up has no effect any more.
     own.isOpen = false;
-    own.expiresAtMs = Math.floor(revision / 1000) + expireInMs;
+    own.expiresAtMs = findings[0]?.expiresAtMs ?? Math.floor(revision / 1000) + expireInMs;
+    const { trueTimeMs, slackMs } = this.clocks;
+    const beganMs = own.expiresAtMs - expireInMs;
+    if (beganMs < sentMs - slackMs || beganMs > trueTimeMs + slackMs) {
+      throw new SafetyError(`the lifetime of ${own.key} begins at ${beganMs}, and it was written at ${sentMs}`);
+    }
     this.cluster.around.note(`${own.key} at ${revision} expires at ${own.expiresAtMs}`);
   }
 
@@ -141,28 +150,34 @@ export class ExpiringKeys {
     this.cluster.around.note(`${own.key} is renewed for ${expireInMs}`);
   }
 
-  /** An entry with this expiry is gone. So its shard's clock, which every write tells, is past it. */
-  private async checkClock(skerry: SkerryClient, key: string, expiresAtMs: number): Promise<void> {
-    const answer = await givenUp(skerry.write({ checks: [{ key, revision: 0 }], mutations: [] }));
-    if (answer === 'givenUp' || !answer.ok || answer.revision >= expiresAtMs * 1000) return;
-    throw new SafetyError(`${key} went before it expired at ${expiresAtMs}: it is only ${answer.revision}`);
+  /**
+   * Identifies the running stores if all have verified their clocks. An unverified leader expires entries
+   * late.
+   */
+  private verifiedStores(): string | null {
+    const running = this.cluster.running();
+    if (!running.every(({ store }) => store.clock.isVerified)) return null;
+    return running.map(({ store }) => store.clock.trusted.generation).join();
   }
 
   private async read(client: SimClient, skerry: SkerryClient, known: Known): Promise<void> {
     const { goneUpTo, revision, expiresAtMs, isOpen, writes } = known;
     const isFollowers = client.prng.chance(0.2);
-    const earliestMs = this.cluster.earliestWallMs() - clockSlackMs;
-    const { clockSteps } = this.cluster;
+    const earliestMs = this.clocks.trueTimeMs - this.clocks.slackMs;
+    const stores = this.verifiedStores();
     const entry = await givenUp(skerry.getEntry(known.key, isFollowers ? { consistency: 'follower' } : {}));
     if (entry === 'givenUp') return;
     this.cluster.around.note(`${client.name} ${known.key} -> ${entry?.revision ?? 'gone'}`);
     if (entry === null) {
       known.goneUpTo = Math.max(known.goneUpTo, revision);
-      if (writes === known.writes && expiresAtMs !== null) await this.checkClock(skerry, known.key, expiresAtMs);
+      const { trueTimeMs, slackMs } = this.clocks;
+      if (writes === known.writes && expiresAtMs !== null && trueTimeMs + slackMs < expiresAtMs) {
+        throw new SafetyError(`${known.key} is gone at ${trueTimeMs}, and expires at ${expiresAtMs}`);
+      }
       return;
     }
     if (entry.revision <= goneUpTo) throw new SafetyError(`${known.key} came back with revision ${entry.revision}`);
-    if (!isFollowers && clockSteps === this.cluster.clockSteps && isPast(entry, earliestMs)) {
+    if (!isFollowers && stores !== null && stores === this.verifiedStores() && isPast(entry, earliestMs)) {
       throw new SafetyError(`${known.key} is there at ${earliestMs}, and expired at ${entry.expiresAtMs}`);
     }
     known.goneUpTo = Math.max(known.goneUpTo, entry.revision - 1);

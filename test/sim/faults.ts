@@ -3,6 +3,7 @@ import type { AdminClient } from '../../src/client/index.js';
 import { SkerryError } from '../../src/client/index.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { isMerge } from '../../placement/operators/operator.js';
+import type { ClockFaults } from './clock_faults.js';
 import type { SimCluster } from './cluster.js';
 import { flipBit } from './flip_bit.js';
 import { mayLoseOne } from './harm_guard.js';
@@ -29,6 +30,7 @@ export class Faults {
   private lateKeyspaces = 0;
   private readonly sleepPrng: Prng;
   private readonly clockPrng: Prng;
+  private readonly clocks: ClockFaults;
   /** Operators that somebody wants to see the end of. */
   private readonly givenUp = new Set<number>();
   private readonly placement: PlacementChanges;
@@ -37,7 +39,8 @@ export class Faults {
   private adminAsOf = 0;
   private over = false;
 
-  constructor(cluster: SimCluster, plan: Plan, workload: Workload, prng: Prng) {
+  constructor(cluster: SimCluster, plan: Plan, workload: Workload, clocks: ClockFaults, prng: Prng) {
+    this.clocks = clocks;
     this.cluster = cluster;
     this.plan = plan;
     this.workload = workload;
@@ -195,15 +198,8 @@ export class Faults {
     return true;
   }
 
-  /** Somebody sets a store's wall clock. It is what it was when the process starts again. */
   private stepClock(): boolean {
-    const { name, runtime } = this.anyOf(this.cluster.stores, this.clockPrng);
-    if (runtime === null) return false;
-    const ms = this.clockPrng.int(-10_000, 10_000);
-    runtime.stepWall(ms);
-    this.cluster.clockSteps++;
-    this.note(`the clock of ${name} jumps by ${ms} ms`);
-    return true;
+    return this.clocks.step();
   }
 
   private slowSync(): boolean {

@@ -45,6 +45,7 @@ export interface Plan {
   readonly expiringSeed: number;
   /** For whose clock jumps when, and how far. */
   readonly clockSeed: number;
+  readonly clockFault: ClockFault;
   /** Clients that want a lock. */
   readonly lockers: number;
   readonly lockerSeed: number;
@@ -52,6 +53,16 @@ export interface Plan {
   readonly redisFronts: number;
   readonly redisSeed: number;
 }
+
+/**
+ * How wall clocks go wrong in a run:
+ *
+ * - minority: the clocks of a minority of the stores are off by any amount, from the start and across
+ *   restarts.
+ * - allJump: the clocks of all running stores jump together by minutes to years. A restart corrects a clock.
+ * - smallSteps: any store's clock steps by a few seconds, which the store follows gradually.
+ */
+export type ClockFault = 'none' | 'minority' | 'allJump' | 'smallSteps';
 
 /** Faults and changes that the driver in faults.ts knows. */
 export const faultNames = [
@@ -172,7 +183,9 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
   const transactors = new Prng(seed * 48_271 + 34);
   const expiring = new Prng(seed * 69_621 + 63);
   const clients = expiring.chance(0.6) ? expiring.int(1, 3) : 0;
-  rates.stepClock = clients === 0 || expiring.chance(0.3) ? 0 : fullRates.stepClock;
+  const clockFaults = ['none', 'minority', 'minority', 'allJump', 'smallSteps'] as const;
+  const clockFault = clockFaults[expiring.int(0, clockFaults.length - 1)] ?? 'none';
+  rates.stepClock = clockFault === 'none' ? 0 : fullRates.stepClock;
   const lockers = new Prng(seed * 39_373 + 396);
   const redis = new Prng(seed * 742_938_285 + 1);
   const isOrdered = new Prng(seed * 134_775_813 + 7).chance(0.5);
@@ -201,8 +214,10 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
     expiring: clients,
     expiringSeed: expiring.nextU32(),
     clockSeed: expiring.nextU32(),
-    // A holder can only know in time that it lost its lock while the clocks of the stores do not differ much.
-    lockers: lockers.chance(0.7) && rates.stepClock === 0 ? lockers.int(2, 4) : 0,
+    clockFault,
+    // If a majority has followed a wrong clock, their restarts step the cluster time, and no lock is safe
+    // from that.
+    lockers: lockers.chance(0.7) && clockFault !== 'smallSteps' ? lockers.int(2, 4) : 0,
     lockerSeed: lockers.nextU32(),
     // Their keyspace is an ordered one.
     redisFronts: isOrdered && redis.chance(0.6) ? redis.int(2, 3) : 0,

@@ -8,6 +8,7 @@ import { decodeReplicaRecord } from '../../store/shard/replica_records.js';
 import { tableRecordId } from '../../store/shard/session_table.js';
 import type { Store } from '../../store/store.js';
 import { SafetyError } from './verdict.js';
+import { ShardClock } from '../../store/shard/shard_clock.js';
 
 /** Checksums kept per shard; older positions are not compared any more. */
 const positionsMax = 4_096;
@@ -79,10 +80,10 @@ export class ShardOracle {
       for (const { key, value } of page.rows) if (counts(value)) hash.update(key).update('=').update(value).update(';');
     };
     const table = contents.get(sessionKey(shardId, tableRecordId));
-    const clockUs = table === null ? 0 : SessionRecord.decode(table).clock;
+    const timeUs = table === null ? 0 : new ShardClock(SessionRecord.decode(table)).timeUs;
     const [values, locks] = keyedRanges(shard.keyspaceId, shard.startKey, shard.endKey);
     // Each replica removes what has expired when it suits it.
-    add(values, (row) => !isExpired(row, clockUs));
+    add(values, (row) => !isExpired(row, timeUs));
     add(locks);
     add(sessionRange(shardId));
     const { confVer = 0, version = 0 } = shard.epoch ?? {};

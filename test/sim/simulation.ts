@@ -5,6 +5,7 @@ import { Prng } from '../../src/base/prng.js';
 import { anonymous } from '../../src/base/identity.js';
 import { checkHistory } from '../linearizability/check_history.js';
 import type { Store } from '../../store/store.js';
+import { ClockFaults } from './clock_faults.js';
 import { playCloseCall } from './close_calls.js';
 import { SimCluster } from './cluster.js';
 import { Faults } from './faults.js';
@@ -33,6 +34,8 @@ import { keyspaceOf, Workload } from './workload.js';
  *                  the network, and machines with a disk and a process
  *   faults.ts      the driver of faults, and of operators' commands: moves, drains, splits, merges,
  *                  transfers
+ *   clock_faults.ts
+ *                  wrong wall clocks, and the check that the cluster time stays right
  *   harm_guard.ts  when a disk may fail: every shard must keep a majority
  *   placement_changes.ts
  *                  members of placement that are added and removed, and the death of their leader while an
@@ -122,6 +125,7 @@ class Simulation {
   private readonly lockers: Lockers;
   private readonly redis: RedisFronts;
   private readonly faults: Faults;
+  private readonly clocks: ClockFaults;
   private readonly storeRaft = new RaftOracle();
   private readonly placementRaft = new RaftOracle();
   private readonly shards = new ShardOracle();
@@ -143,14 +147,16 @@ class Simulation {
     this.workload = new Workload(this.cluster.around, plan, this.prng.nextU32());
     this.watchers = new Watchers(this.cluster.around, plan, this.workload.keys());
     this.transactors = new Transactors(this.cluster.around, plan);
-    this.expiring = new ExpiringKeys(this.cluster, plan);
+    this.clocks = new ClockFaults(this.cluster, plan);
+    this.expiring = new ExpiringKeys(this.cluster, plan, this.clocks);
     this.lockers = new Lockers(this.cluster.around, plan);
     this.redis = new RedisFronts(this.cluster, plan);
-    this.faults = new Faults(this.cluster, plan, this.workload, new Prng(this.prng.nextU32()));
+    this.faults = new Faults(this.cluster, plan, this.workload, this.clocks, new Prng(this.prng.nextU32()));
     this.note(`plan ${JSON.stringify(plan)}`);
   }
 
   async run(): Promise<void> {
+    this.clocks.begin();
     await this.cluster.begin(keyspaceOf(planOf(this.seed, this.options)));
     // The others show that nothing needs it.
     if (this.seed % 4 === 3) await this.cluster.requireAccess();
@@ -165,9 +171,11 @@ class Simulation {
       this.faults.step();
       await this.clock.advance(this.prng.int(5, 150));
       this.observe(step % shardLookSteps === 0);
+      this.clocks.observe();
     }
     await this.converge();
     await this.judge();
+    this.clocks.observe();
     await playCloseCall(this.cluster, this.seed);
     this.observe(true);
   }

@@ -67,14 +67,19 @@ t.test('what has expired is soon removed from every replica, with its hints, and
 
 t.test('an entry that is set again and again has few hints, and goes in time', async (t) => {
   const world = await StoreWorld.withShard();
+  const suspend = async (ms: number): Promise<void> => {
+    for (const { runtime } of world.stores.values()) runtime.sleep();
+    await world.clock.advance(ms);
+    for (const { runtime } of world.stores.values()) runtime.resume();
+  };
   const pass = async (ms: number): Promise<void> => {
-    for (const { runtime } of world.stores.values()) runtime.stepWall(ms);
+    await suspend(ms);
     await world.clock.advance(2_000);
   };
   const expireInMs = 6_000_000;
   for (let set = 0; set < 400; set++) {
     await world.write(1, [setFor('a', expireInMs)]);
-    for (const { runtime } of world.stores.values()) runtime.stepWall(10_000);
+    await suspend(10_000);
   }
   t.ok(Math.max(...hints(world)) <= 32, `hints: ${hints(world).join()}`);
   await pass(expireInMs - 15_000);
@@ -86,15 +91,11 @@ t.test('an entry that is set again and again has few hints, and goes in time', a
   await world.close();
 });
 
-t.test('a shard whose leader is behind keeps what has expired until it has a leader that is not', async (t) => {
+t.test('entries expire in time although the wall clock of the leader was set back', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [setFor('a', 2_000)]);
-  // The leader's clock stands still, nearly: it finds nothing due.
   world.store(1).runtime.stepWall(-3_600_000);
-  await world.clock.advance(10_000);
-  t.same(rows(world), ['a', 'a', 'a']);
-  await lead(world, 2);
-  await world.clock.advance(2_000);
+  await world.clock.advance(5_000);
   t.same(rows(world), ['', '', '']);
   t.same(hints(world), [0, 0, 0]);
   await world.close();

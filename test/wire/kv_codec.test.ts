@@ -342,10 +342,11 @@ t.test('bodies of results read back as they were written', (t) => {
 t.test('entries keep the common order of client and administrative commands', (t) => {
   const command = record({ kind: fc.constantFrom(1 as const, 2 as const), bytes, content: fc.constant(undefined) });
   const entry = fc.array(command);
+  const stamps = record({ timeMs: id, clusterVersion: fc.constantFrom(1, 2), shardTimeMs: id, timeEpoch: uint32 });
   fc.assert(
-    fc.property(entry, id, (commands, stampMs) => {
-      const ours = wire.encodeEntryPayload(commands, stampMs);
-      alike(wire.entryStampMs(ours), stampMs);
+    fc.property(entry, stamps, (commands, stamp) => {
+      const ours = wire.encodeEntryPayload(commands, stamp);
+      alike(wire.decodeEntryStamp(ours), stamp);
       alike(wire.decodeEntryPayload(ours), commands);
       const theirs = gen.EntryPayload.decode(ours);
       alike(
@@ -353,9 +354,13 @@ t.test('entries keep the common order of client and administrative commands', (t
         commands.filter((c) => c.kind === 1).map((c) => c.bytes),
       );
       const sorted = [...commands].sort((a, b) => a.kind - b.kind);
-      same(wire.encodeEntryPayload(sorted, stampMs), gen.EntryPayload.encode(theirs).finish());
+      alike([theirs.stampMs, theirs.shardTimeMs, theirs.timeEpoch], [stamp.timeMs, stamp.shardTimeMs, stamp.timeEpoch]);
+      // An entry of cluster version 1 has exactly the bytes that a store of that version writes.
+      const plain = gen.EntryPayload.encode({ ...theirs, clusterVersion: 0, shardTimeMs: 0, timeEpoch: 0 }).finish();
+      same(wire.encodeEntryPayload(sorted, wire.plainStamp(stamp.timeMs)), plain);
     }),
   );
+  t.throws(() => wire.decodeEntryPayload(Buffer.from([9 << 3, 1])), /unknown field 9/);
   t.same(wire.decodeEntryPayload(Buffer.alloc(0)), [], 'an entry without data has no commands');
   t.end();
 });

@@ -13,7 +13,7 @@ const write = record({
   expiresAtMs: id,
 });
 const locks = fc.array(
-  record({ id: name, primaryKey: bytes, revision: id, write: fc.option(write, { nil: undefined }) }),
+  record({ id: name, primaryKey: bytes, revision: id, timeMs: id, write: fc.option(write, { nil: undefined }) }),
   { maxLength: 3 },
 );
 const records = fc.array(record({ id: name, revision: id, keys: fc.array(bytes, { maxLength: 3 }) }), { maxLength: 2 });

@@ -106,6 +106,20 @@ const beat: fc.Arbitrary<wire.Beat> = record({
   sequence: id,
   syncAgeMs: uint32,
   diskFull: fc.boolean(),
+  clock: fc.option(
+    record({
+      timeMs: id,
+      generation: uint32,
+      clusterTimeMs: id,
+      highestRevision: id,
+      sentMs: id,
+      echoMs: id,
+      echoGeneration: uint32,
+    }),
+    {
+      nil: undefined,
+    },
+  ),
   heartbeats: fc.array(heartbeat, { maxLength: 5 }),
   responses: fc.array(heartbeat, { maxLength: 5 }),
 });
@@ -156,6 +170,7 @@ function toGenEnvelope(e: wire.Envelope): gen.Envelope {
             sequence: e.beat.sequence,
             syncAgeMs: e.beat.syncAgeMs,
             diskFull: e.beat.diskFull,
+            clock: e.beat.clock,
             heartbeats: toGenColumns(e.beat.heartbeats),
             responses: toGenColumns(e.beat.responses),
           },

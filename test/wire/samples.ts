@@ -71,7 +71,10 @@ export const samples: Readonly<Record<string, Buffer>> = {
     changes: [{ key: Buffer.from('a'), row: wire.goneMark('expire', 2 ** 50) }],
     sinceRevision: 300,
   }),
-  decodeEntryPayload: wire.encodeEntryPayload([{ kind: 1, bytes: wire.encodeWriteCommand(command) }], 1),
+  decodeEntryPayload: wire.encodeEntryPayload(
+    [{ kind: 1, bytes: wire.encodeWriteCommand(command) }],
+    wire.plainStamp(1),
+  ),
   decodeEnvelope: wire.encodeEnvelope({
     hello: { clusterId: 1, fromId: 2, toId: 3, incarnation: 2 ** 41, protocolVersion: 1 },
     messages: [
@@ -88,6 +91,15 @@ export const samples: Readonly<Record<string, Buffer>> = {
       sequence: 1,
       syncAgeMs: 2,
       diskFull: true,
+      clock: {
+        timeMs: 1,
+        generation: 2,
+        clusterTimeMs: 3,
+        highestRevision: 4,
+        sentMs: 5,
+        echoMs: 6,
+        echoGeneration: 7,
+      },
       heartbeats: [{ groupId: 1, from: 2, to: 3, term: 4, commit: 5, context: 6, sleep: 0 }],
       responses: [],
     },

@@ -14,7 +14,7 @@ import type { PlanningContext } from '../planning_context.js';
  * - stores being drained, before their replicas go, so that requests leave early;
  * - stores in maintenance, which keep their replicas;
  * - stores with a slow disk;
- * - stores whose clock is wrong, since entries expire by it.
+ * - stores whose clock is wrong (view/wall_clocks.ts).
  */
 export function evictLeaders({ view, operators, limits, loads }: PlanningContext): OperatorPlan[] {
   const plans: OperatorPlan[] = [];

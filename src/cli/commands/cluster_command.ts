@@ -6,6 +6,7 @@ import { keyspaceView } from './keyspace_command.js';
 import { type Column, message, print, table } from '../output.js';
 import { storeColumns, storeView } from './store_command.js';
 import { versionCommand, versionSummary, versionView } from './version_command.js';
+import { repairTimeCommand } from './repair_time_command.js';
 
 export type ClusterReport = ReturnType<typeof clusterView>;
 
@@ -104,5 +105,10 @@ export function clusterCommand(): Command {
         message('not all stores have reported to the placement leader yet: ask again in a few seconds');
       process.exitCode = healthCodes[health];
     });
-  return noun('cluster', 'show the status, health and version of the cluster', [status, health, versionCommand()]);
+  return noun('cluster', 'show the status, health and version of the cluster, and repair its time', [
+    status,
+    health,
+    versionCommand(),
+    repairTimeCommand(),
+  ]);
 }

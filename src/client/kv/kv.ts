@@ -28,7 +28,7 @@ import {
 import { connectOptionNames, SkerryClient, type ConnectOptions, type WriteAnswer } from '../skerry_client.js';
 import { Atomic, expiryNames, expiryOf, type Expiry } from './atomic.js';
 import { codecs, type Codec } from './codecs.js';
-import { maybeEntryOf, noEntry, revisionNumber, type MaybeEntry, type Revision, type Scope } from './entry.js';
+import { maybeEntryOf, noEntry, type MaybeEntry, type Revision, type Scope } from './entry.js';
 import { isInRange, KeyCodec, type Key, type KeyPart, type KeyRange } from './key_codec.js';
 import { List, type ListOptions } from './list.js';
 import { ValueCodec, type Schema } from './value_codec.js';
@@ -153,13 +153,15 @@ export class Kv<V = unknown> implements AsyncDisposable {
       const write = this.atomic().check(old);
       if (value === null) write.delete(key);
       else write.set(key, value, { expireIn, lease });
-      const result = await write.commit(call());
+      const lifeMs = expireIn ?? lease?.ttl;
+      const result = await write.write(lifeMs !== undefined, call());
       if (!result.ok) continue;
       if (value === null) return noEntry(key);
-      const { revision } = result;
-      const lifeMs = expireIn ?? lease?.ttl;
-      const expiresAt = lifeMs === undefined ? null : Math.floor(revisionNumber(revision) / 1000) + lifeMs;
-      return { key, value, revision, expiresAt };
+      const { revision, findings } = result;
+      // A store of cluster version 1 reports no expiry. There it follows from the revision.
+      const expiresAt =
+        lifeMs === undefined ? null : (findings[0]?.expiresAtMs ?? Math.floor(revision / 1000) + lifeMs);
+      return { key, value, revision: revisionText(revision), expiresAt };
     }
   }
 

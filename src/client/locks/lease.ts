@@ -65,8 +65,7 @@ export interface LeaseHost {
  *              0          1/4        2/4          3/4
  *
  * A renewal counts from when it was sent, so the store's time always ends later than the time here. The last
- * quarter is for the clocks: the stores' wall clocks may differ by so much, because an expiry goes by the
- * clock of whoever leads the shard.
+ * quarter is the margin for the cluster time, which may run slightly fast while a store adjusts its clock.
  *
  * After a stall of the event loop no timer has run yet when other code goes on. So the signal looks at the
  * clock whenever somebody looks at the signal. A machine that was suspended shows in the wall clock. Who sets

@@ -109,7 +109,11 @@ export function keysInSeveralShardsError(operation: Operation): SkerryError {
 
 /** A store is overloaded; the operation did not take effect. */
 export function busyError(operation: Operation, { limit, retryAfterMs }: OverloadRefusal): SkerryError {
-  const message = `a store has reached its limit ${limit}: try again in ${retryAfterMs} ms; it did not take effect`;
+  const cause =
+    limit === 'clock_unverified'
+      ? 'a store writes no expiry until a majority of the stores agrees on the time (see `skerry cluster health`)'
+      : `a store has reached its limit ${limit}`;
+  const message = `${cause}: try again in ${retryAfterMs} ms; it did not take effect`;
   const details = { kind: 'serverIsBusy', limit, retryAfterMs, attempts: operation.attempts };
   return withoutStack(() => new SkerryError('SERVER_BUSY', message, { retryable: true, details }));
 }

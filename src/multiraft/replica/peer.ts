@@ -132,7 +132,7 @@ export class Peer implements Group, Replica {
 
   /** Null: the replica has stopped, and the proposal is refused. */
   private proposalsFor(done: ProposalDone): Proposals | null {
-    this.proposals ??= new Proposals(this.host, this.core);
+    this.proposals ??= new Proposals(this.host, this.core, this.stateMachine);
     if (this.isOpen()) {
       this.use();
       return this.proposals;

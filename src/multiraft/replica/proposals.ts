@@ -1,12 +1,12 @@
 import { firstIndex } from '../../base/first_index.js';
 import { added } from '../../base/short_list.js';
-import { encodeEntryPayload, type Command } from '../../wire/entry_codec.js';
+import { encodeEntryPayload, plainStamp, type Command } from '../../wire/entry_codec.js';
 import type { ConfChange } from '../../raft/confchange/conf_change.js';
 import type { RawNode } from '../../raft/raw_node.js';
 import type { ProposeResult } from '../../raft/ready.js';
 import { EntryType, type Entry } from '../../raft/message.js';
 import { Budget, type HostContext } from '../host_context.js';
-import type { DropReason, ProposalOutcome } from '../host.js';
+import type { DropReason, ProposalOutcome, StateMachine } from '../host.js';
 
 export type ProposalDone = (outcome: ProposalOutcome) => void;
 
@@ -116,6 +116,7 @@ export interface Settlement {
 export class Proposals {
   private readonly host: HostContext;
   private readonly core: RawNode;
+  private readonly stateMachine: Pick<StateMachine, 'stamp'>;
   private readonly waiters = new ProposalWaiters();
   private commands: Command[] = [];
   private dones: ProposalDone[] = [];
@@ -125,7 +126,8 @@ export class Proposals {
   /** Accepted and not settled, both queued and proposed. */
   private readonly accepted: Budget;
 
-  constructor(host: HostContext, core: RawNode) {
+  constructor(host: HostContext, core: RawNode, stateMachine: Pick<StateMachine, 'stamp'>) {
+    this.stateMachine = stateMachine;
     this.host = host;
     this.core = core;
     const { groupProposals, groupProposalBytes } = host.options.limits;
@@ -227,7 +229,8 @@ export class Proposals {
   }
 
   private propose(commands: readonly Command[], dones: readonly ProposalDone[], bytes: number): void {
-    const payload = encodeEntryPayload(commands, Math.floor(this.host.runtime.wallMs()));
+    const stamp = this.stateMachine.stamp?.() ?? plainStamp(Math.floor(this.host.runtime.wallMs()));
+    const payload = encodeEntryPayload(commands, stamp);
     this.follow(this.core.propose(payload), commands, dones, bytes);
   }
 

@@ -2,7 +2,13 @@ import { assert, must } from '../../base/assert.js';
 import { added } from '../../base/short_list.js';
 import { type EngineBatch, isDamage } from '../../engine/engine.js';
 import { entriesBytes, type Entry, EntryType } from '../../raft/message.js';
-import { decodeEntryPayload, entryStampMs, hasAdminCommand, type Command } from '../../wire/entry_codec.js';
+import {
+  decodeEntryPayload,
+  decodeEntryStamp,
+  noStamp,
+  hasAdminCommand,
+  type Command,
+} from '../../wire/entry_codec.js';
 import { ApplyPass, overlayKey, type Overlay, readHeads, readKeys } from './apply_pass.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import type { Readiness } from '../host.js';
@@ -374,7 +380,7 @@ export class ApplyLoop {
       assert(entry !== undefined && commands !== undefined, 'a job has commands for each entry');
       // Entries behind a replica's own removal do not concern it, and its data may already be gone.
       if (peer.removed) return;
-      pass.stampMs = entry.type === EntryType.EntryNormal ? entryStampMs(entry.data) : 0;
+      pass.stamp = entry.type === EntryType.EntryNormal ? decodeEntryStamp(entry.data) : noStamp;
       peer.applyEntry(entry, commands, pass);
       this.host.counters.entriesApplied++;
     }

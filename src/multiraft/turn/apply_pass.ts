@@ -5,6 +5,7 @@ import type { ApplyContext } from '../host.js';
 import type { HostContext } from '../host_context.js';
 import { prefetchKeysMax, prefetchRetryMs, valueHeadBytes } from '../limits.js';
 import type { Settlement } from '../replica/proposals.js';
+import { noStamp } from '../../wire/entry_codec.js';
 
 /** Values of the keys that the state machines asked for, as of the entries evaluated so far. */
 export type Overlay = Map<string, Buffer | null>;
@@ -12,7 +13,7 @@ export type Overlay = Map<string, Buffer | null>;
 /** One evaluation of committed entries of many groups into one engine batch. */
 export class ApplyPass implements ApplyContext {
   readonly batch: EngineBatch;
-  stampMs = 0;
+  stamp = noStamp;
   readonly settlements: Settlement[] = [];
   private readonly overlay: Overlay | null;
   private readonly effects: (() => void)[] = [];

@@ -85,6 +85,7 @@ export class Inbound implements TransportHandlers {
   }
 
   private takeBeat(fromHost: number, beat: Beat): void {
+    this.host.callbacks.clock?.receive(fromHost, beat.clock);
     if (this.parts.liveness.heard(fromHost, beat)) this.parts.campaigns.hostLost(fromHost);
     const heartbeats = this.parts.liveness.isSuspect(fromHost) ? [] : beat.heartbeats;
     for (const column of heartbeats) {

@@ -116,6 +116,7 @@ export class Outbox {
       sequence: this.sequence,
       syncAgeMs: Math.min(Math.round(this.host.syncAgeMs), 0xffff_ffff),
       diskFull: this.host.diskRoom !== 'enough',
+      clock: this.host.callbacks.clock?.sample(beat.hostId),
       ...takeRows(beat),
     });
   }

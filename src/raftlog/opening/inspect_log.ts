@@ -4,7 +4,7 @@ import { messageOf } from '../../base/thrown.js';
 import { AdminCommand } from '../../gen/skerry/v1/kv.js';
 import { ConfChangeType, decodeConfChange } from '../../raft/confchange/conf_change.js';
 import { type Entry, EntryType } from '../../raft/message.js';
-import { decodeEntryPayload, entryStampMs } from '../../wire/entry_codec.js';
+import { decodeEntryPayload, decodeEntryStamp } from '../../wire/entry_codec.js';
 import { decodeWriteCommand } from '../../wire/write_codec.js';
 import { formatVersion, identityName, parseSegmentName, segmentName } from '../format.js';
 import { inspectEntriesMax } from '../limits.js';
@@ -164,7 +164,7 @@ function contentOf(entry: Entry) {
   try {
     const commands = decodeEntryPayload(entry.data).map(({ kind, bytes }) => commandOf(kind, bytes));
     // The leader's clock, milliseconds since the Unix epoch. Revisions begin there or later.
-    const stampMs = entryStampMs(entry.data);
+    const stampMs = decodeEntryStamp(entry.data).timeMs;
     return { kind: 'commands', stampMs, commands } as const;
   } catch (error) {
     return { kind: 'malformed', reason: messageOf(error) } as const;

@@ -57,6 +57,10 @@ export abstract class Machine {
   readonly excuses = new Set<'failedSync' | 'fullDisk' | 'damage' | 'joining'>();
   /** How long each sync takes at least, in ms. */
   slowSyncMs = 0;
+  /**
+   * How far the machine's wall clock is ahead. Unlike a step of the runtime's clock, it survives a restart.
+   */
+  private clockErrorMs = 0;
   private failSyncs = false;
   /** Called when the process serves, or has ended. */
   private readonly waiting: (() => void)[] = [];
@@ -76,6 +80,7 @@ export abstract class Machine {
     const { clockDrift, clock } = this.around;
     const rate = 1 + clockDrift * (2 * this.prng.random() - 1);
     const runtime = new VirtualRuntime(clock, this.prng.nextU32(), { rate, offsetMs: this.prng.int(1, 1_000_000) });
+    runtime.stepWall(this.clockErrorMs);
     this.runtime = runtime;
     this.around.note(`${this.name} boots`);
     this.startProcess(runtime).then(
@@ -123,6 +128,13 @@ export abstract class Machine {
     if (this.runtime?.isPaused !== true) return;
     this.around.note(`${this.name} goes on`);
     this.runtime.resume();
+  }
+
+  /** Sets the wall clock so many milliseconds ahead of the true time, for this process and for later ones. */
+  setClockError(errorMs: number): void {
+    this.runtime?.stepWall(errorMs - this.clockErrorMs);
+    this.clockErrorMs = errorMs;
+    this.around.note(`the clock of ${this.name} is off by ${errorMs} ms`);
   }
 
   /** The next sync fails; the process must end itself rather than go on. */

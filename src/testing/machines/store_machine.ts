@@ -60,6 +60,7 @@ export class StoreMachine extends Machine {
       members,
       registration,
       clusterVersion: new RecordedVersion(this.clusterVersion, (version) => (this.clusterVersion = version)),
+      uptimeMs: () => runtime.uptimeMs(),
       dataDirectory: '/',
       reportIntervalMs: 1_000,
       capacityBytes: 0,

@@ -158,6 +158,11 @@ export class VirtualRuntime implements Runtime {
     return this.offsetMs + (this.asleepSinceMs ?? this.clock.nowMs) * this.rate - this.sleptMs;
   }
 
+  /** Like the monotonic clock, but it includes the time in which the machine was suspended. */
+  uptimeMs(): number {
+    return this.offsetMs + this.clock.nowMs * this.rate;
+  }
+
   /** As fast as the monotonic clock: one oscillator drives both. */
   wallMs(): number {
     return this.clock.wallOriginMs + Math.floor(this.clock.nowMs * this.rate) + this.wallStepMs;

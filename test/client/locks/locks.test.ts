@@ -210,6 +210,8 @@ await world.test(t, 'terms of office come one after the other', async (t, kv) =>
       t.match((await kv.locks.get('office')).value, { value: name });
       leaders.push(name);
       if (leaders.length >= 4) break;
+      // Lets the other candidate join the wait queue.
+      await world.pass(200);
       await term.resign();
       t.equal(term.signal.aborted, true);
     }

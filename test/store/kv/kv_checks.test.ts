@@ -15,7 +15,7 @@ function judge(mutations: readonly Mutation[], more: Partial<WriteCommand> = {})
   const shard = testShard();
   const keys = new ShardKeys(shard);
   const head = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [] };
-  return checkWrite(shard, keys, new ShardWrite({ ...head, mutations, ...more }, keys), 0);
+  return checkWrite(shard, keys, new ShardWrite({ ...head, mutations, ...more }, keys), { allows: () => true });
 }
 
 t.test('a step that settles brings no writes or checks past their limits into the log', async (t) => {

@@ -71,7 +71,7 @@ t.test('a scan in several steps waits for a committed entry behind its last row,
   const locks = new LockTable();
   const id = { sessionId: 7, number: 1 };
   const write = { value: none, tag: 0, revision: 0, expireInMs: 0, expiresAtMs: 0 };
-  locks.lock(must(second, 'a key'), { id, primaryKey: Buffer.from('a'), revision: 5, write });
+  locks.lock(must(second, 'a key'), { id, primaryKey: Buffer.from('a'), revision: 5, write, timeMs: 0 });
   const bounds = { startKey: none, endKey: none, reverse: false, keysOnly: false };
   const request = { ...bounds, limit: 10, prefix: Buffer.from('p/') };
   t.match(await scanShard(engine, shard, new RowJudge(0, null), request, locks), { lock: { id } });

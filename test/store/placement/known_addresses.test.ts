@@ -18,7 +18,15 @@ t.test('a removed store is forgotten for good', async (t) => {
   };
   const members = new PlacementCalls(['p:1'], nodeRuntime());
   const open = (): KnownAddresses =>
-    new KnownAddresses({ storeId: 1, engine, transport, logger: silentLogger, members, registration });
+    new KnownAddresses({
+      storeId: 1,
+      engine,
+      transport,
+      logger: silentLogger,
+      members,
+      registration,
+      storesChanged: () => undefined,
+    });
   const addresses = open();
   await addresses.updateStores(
     [2, 3].map((storeId) => Store.create({ storeId, address: `s${storeId}:1`, state: StoreState.UP })),
@@ -35,7 +43,15 @@ t.test('a store that starts again knows placement members that its configuration
   const start = async () => {
     const members = new PlacementCalls(['removed:1'], nodeRuntime());
     const transport = { setPeer: () => undefined, removePeer: () => undefined };
-    const known = new KnownAddresses({ storeId: 1, engine, transport, logger: silentLogger, members, registration });
+    const known = new KnownAddresses({
+      storeId: 1,
+      engine,
+      transport,
+      logger: silentLogger,
+      members,
+      registration,
+      storesChanged: () => undefined,
+    });
     await known.load();
     return { members, known };
   };

@@ -44,6 +44,7 @@ function sessionOf(
 ): PlacementSession {
   const transport = { setPeer: nobody, removePeer: nobody };
   const known = new KnownAddresses({
+    storesChanged: () => undefined,
     storeId: 7,
     engine: new MemoryEngine(),
     transport,

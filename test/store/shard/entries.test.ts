@@ -7,9 +7,9 @@ import type { WriteOutcome } from '../../../store/shard/write_outcome.js';
 import { del, MachineDriver, set, swap, write } from '../support/machine_driver.js';
 
 async function entryOf(driver: MachineDriver, key: string): Promise<Entry | null> {
-  const { clock, shardKeys } = driver.machine;
+  const { timeUs, shardKeys } = driver.machine;
   const found = await driver.engine.getMany([shardKeys.engineKey(Buffer.from(key))]);
-  const [row] = new RowJudge(clock, null).live(found);
+  const [row] = new RowJudge(timeUs, null).live(found);
   return row === null || row === undefined ? null : decodeRow(row);
 }
 
@@ -37,7 +37,7 @@ t.test('revisions follow the clock of the leaders, and grow when it goes back', 
   t.equal(await at(1_000), 1_000_000);
   t.equal(await at(500), 1_000_001, 'another leader’s clock is behind');
   const restarted = await driver.restarted();
-  t.equal(restarted.machine.clock, 1_000_001);
+  t.equal(restarted.machine.revision, 1_000_001);
   t.equal(await at(2_000), 2_000_000);
   t.equal((await entryOf(driver, 'a'))?.revision, 2_000_000);
 });

@@ -79,10 +79,10 @@ t.test('a source that waits takes no write, no split and no membership change, u
   const epoch = { confVer: 1, version: 1 };
   await driver.entry(admin({ $case: 'prepareMerge', value: { epoch, target: right } }));
   t.equal(driver.machine.isMerging, true);
-  const { clock } = driver.machine;
+  const { revision: clock } = driver.machine;
   driver.stampMs = 1_000;
   t.match(await driver.entry(write([set('a', '1')])), [{ kind: 'keyNotInShard' }]);
-  t.equal(driver.machine.clock, clock, 'stores take it in at different points of its log, and must find the same');
+  t.equal(driver.machine.revision, clock, 'stores take it in at different points of its log, and must find the same');
   const value = { epoch: { confVer: 1, version: 2 }, splitKey: Buffer.from('c'), newShard: { ...left, shardId: 9 } };
   t.match(await driver.entry(admin({ $case: 'split', value })), [{ kind: 'refused', reason: 'merging' }]);
   const restarted = await driver.restarted();

@@ -15,7 +15,10 @@ const number = fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER });
 t.test('a session’s row has every field of its message, in the bytes that generated code writes', async () => {
   const plain = { noNullPrototype: true };
   const counter = fc.uint8Array({ minLength: 1 }).map((bytes) => Buffer.from(bytes));
-  const finding = fc.record({ found: fc.boolean(), counter }, plain);
+  const finding = fc.record(
+    { found: fc.boolean(), counter, expiresAtMs: fc.option(number, { nil: undefined }) },
+    plain,
+  );
   const report = fc.record({ sequence: number, findings: fc.array(finding) }, plain);
   const record = fc.record({
     ackedBelow: number,
@@ -26,6 +29,8 @@ t.test('a session’s row has every field of its message, in the bytes that gene
     revisions: fc.array(number, { maxLength: 5 }),
     reports: fc.array(report, { maxLength: 2 }),
     clock: number,
+    timeMs: number,
+    timeEpoch: fc.nat(),
     mayExpire: fc.boolean(),
     droppedUpTo: fc.array(number, { maxLength: 5 }),
   });

@@ -7,7 +7,7 @@ import type { ReplicaChecksum } from '../../../src/gen/skerry/v1/placement.js';
 import type { Command } from '../../../src/wire/entry_codec.js';
 import { EntryType } from '../../../src/raft/message.js';
 import { decodeInspected } from '../../../src/raftlog/opening/inspect_log.js';
-import { encodeEntryPayload } from '../../../src/wire/entry_codec.js';
+import { encodeEntryPayload, plainStamp } from '../../../src/wire/entry_codec.js';
 import { Checksums } from '../../../store/shard/checksums.js';
 import { checksumReportsMax } from '../../../store/limits.js';
 import { PlacementSession } from '../../../store/placement/placement_session.js';
@@ -146,20 +146,8 @@ t.test('a checksum leaves out what has expired, because not every replica still 
   t.same(sums[0], sums[1]);
 });
 
-t.test('an administrative command of a later version is passed over by every replica alike', async (t) => {
-  const replica = new Replica();
-  // Field 15, which nothing has.
-  const unknown: Command = { kind: 2, bytes: Buffer.from([(15 << 3) | 2, 1, 0]) };
-  const outcomes = await replica.driver.entry(unknown, write([set('a', '1')]), { kind: 2, bytes: Buffer.from([0xff]) });
-  t.same(
-    outcomes.map((o) => o.kind),
-    ['malformed', 'written', 'malformed'],
-  );
-  t.equal(await replica.driver.get('a'), '1');
-});
-
 t.test('a checksum command in the log is shown as one', async (t) => {
-  const data = encodeEntryPayload([checksum(99)], 1);
+  const data = encodeEntryPayload([checksum(99)], plainStamp(1));
   const entry = { index: 7, term: 6, type: EntryType.EntryNormal, data };
   t.match(decodeInspected({ index: 7, entry }), {
     content: { kind: 'commands', commands: [{ kind: 'checksum', checkId: 99 }] },

@@ -7,7 +7,7 @@ import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import type { ConfChange } from '../../../src/raft/confchange/conf_change.js';
 import { ConfChangeTransition, ConfChangeType } from '../../../src/raft/confchange/conf_change.js';
 import type { ConfState } from '../../../src/raft/message.js';
-import { clockLeadUsMax } from '../../../store/limits.js';
+import { revisionLeadUsMax, clockLeadUsMax } from '../../../store/limits.js';
 import { confStateOf } from '../../../store/shard/descriptor.js';
 import {
   del,
@@ -78,18 +78,30 @@ t.test('a key outside of the shard’s present range fails its command and nothi
   t.equal(await driver.get('c'), null);
 });
 
-t.test('bytes that are no command are passed over', async (t) => {
-  const driver = new MachineDriver(new MemoryEngine());
+t.test('a replica stops at a command that it does not know, and writes nothing of that entry', async (t) => {
   const junk = Buffer.from([0x2a, 0xff]);
-  t.match(await driver.entry({ kind: 1, bytes: junk }, { kind: 2, bytes: junk }, write([set('a', '1')])), [
-    { kind: 'malformed' },
-    { kind: 'malformed' },
-    written,
-  ]);
+  const laterAdminCommand = Buffer.from([(15 << 3) | 2, 1, 0]);
+  const unknown = [
+    { kind: 1, bytes: junk },
+    { kind: 2, bytes: junk },
+    { kind: 2, bytes: laterAdminCommand },
+  ] as const;
+  for (const command of unknown) {
+    const driver = new MachineDriver(new MemoryEngine());
+    await t.rejects(driver.entry(write([set('a', '1')]), command), { name: 'UnknownCommandError' });
+    t.equal(await driver.get('a'), null);
+  }
+});
+
+t.test('a replica stops at an entry of a later cluster version', async (t) => {
+  const driver = new MachineDriver(new MemoryEngine());
+  driver.clusterVersion = 3;
+  await t.rejects(driver.entry(write([set('a', '1')])), /cluster version 3, and it supports cluster versions 1 to 2/);
 });
 
 t.test('a revision follows one that the write names, unless that is far ahead of the shard', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
+  driver.clusterVersion = 1;
   const revisionAfter = async (after: number): Promise<number> => {
     const [outcome] = await driver.entry(write([set('a', '1')], { after }));
     return outcome?.kind === 'written' ? outcome.revision : 0;
@@ -98,6 +110,9 @@ t.test('a revision follows one that the write names, unless that is far ahead of
   t.equal(await revisionAfter(5), 1_000_002, 'clocks never go back');
   t.equal(await revisionAfter(1_000_003 + clockLeadUsMax + 1), 1_000_003);
   t.equal(await revisionAfter(1_000_004 + clockLeadUsMax), 1_000_005 + clockLeadUsMax);
+  driver.clusterVersion = 2;
+  t.equal(await revisionAfter(revisionLeadUsMax), revisionLeadUsMax + 1, 'revisions no longer decide expiry');
+  t.equal(await revisionAfter(2 * revisionLeadUsMax), revisionLeadUsMax + 2);
 });
 
 t.test('a retried write takes effect once, in memory and after a restart', async (t) => {
@@ -164,8 +179,8 @@ t.test('a session is written once per batch, however many writes it has in it', 
   t.match(
     [...table.rows()],
     [
-      [0, { clock: 3 }],
-      [5, { ackedBelow: 0, applied: [1, 2, 3], revisions: [1, 2, 3], refused: [], lastIndex: 8 }],
+      [0, { clock: 1_002 }],
+      [5, { ackedBelow: 0, applied: [1, 2, 3], revisions: [1_000, 1_001, 1_002], refused: [], lastIndex: 8 }],
     ],
   );
 });

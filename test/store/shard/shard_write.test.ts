@@ -4,15 +4,14 @@ import { ShardKeys } from '../../../store/shard/shard_keys.js';
 import { ShardWrite } from '../../../store/shard/shard_write.js';
 import { delRange, set, testShard, write } from '../support/machine_driver.js';
 
-t.test('a command is decoded once, also when its bytes are malformed', async (t) => {
+t.test('a command is decoded once, and malformed bytes are not skipped', async (t) => {
   const keys = new ShardKeys(testShard());
   const good: Command = write([set('a', '1'), delRange('b', 'c')]);
   const decoded = ShardWrite.of(good, keys);
   t.same(decoded?.keys, [keys.engineKey(Buffer.from('a')), keys.engineKey(Buffer.from('b'))]);
   t.equal(ShardWrite.of(good, keys), decoded);
   const bad: Command = { kind: 1, bytes: Buffer.from([0xff]) };
-  t.equal(ShardWrite.of(bad, keys), null);
-  t.equal(bad.content, null);
+  t.throws(() => ShardWrite.of(bad, keys), { name: 'UnknownCommandError' });
 });
 
 t.test('a shard contains the keys from its start up to its end, in the order of their bytes', async (t) => {

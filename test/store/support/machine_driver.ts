@@ -8,7 +8,7 @@ import { AdminCommand, SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
 import type { ReplicaRecord, SplitCommand } from '../../../src/gen/skerry/v1/kv.js';
 import { ReplicaRole, Shard } from '../../../src/gen/skerry/v1/meta.js';
 import type { Readiness } from '../../../src/multiraft/host.js';
-import type { Command } from '../../../src/wire/entry_codec.js';
+import { type Command, plainStamp } from '../../../src/wire/entry_codec.js';
 import { ApplyPass, overlayKey } from '../../../src/multiraft/turn/apply_pass.js';
 import type { ConfChange } from '../../../src/raft/confchange/conf_change.js';
 import type { ConfState } from '../../../src/raft/message.js';
@@ -22,6 +22,7 @@ import type { MergeHost, ShardHost, SplitChild } from '../../../store/shard/shar
 import { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
 import { LockTable } from '../../../store/transactions/lock_table.js';
 import type { WriteOutcome } from '../../../store/shard/write_outcome.js';
+import { supportedVersions } from '../../../src/base/cluster_version.js';
 
 /** Shard 1 of keyspace 1 by range ['', ''), with replicas 11, 12, 13 on stores 1, 2, 3. */
 export function testShard(change: Partial<Shard> = {}): Shard {
@@ -44,6 +45,12 @@ export class TestShardHost implements ShardHost {
   readonly loading = pLimit(1);
   readonly children: SplitChild[] = [];
   readonly merges = new TestMergeHost();
+  readonly repairs = { isPrepared: () => true, takeRows: () => [] };
+  readonly time = {
+    runtime: { nowMs: () => 0 },
+    clock: { isVerified: true, nowMs: () => 0 },
+    clusterVersion: { current: { active: supportedVersions.max } },
+  };
   onChecksum: (request: ChecksumRequest) => void = () => undefined;
   allowChildren = true;
 
@@ -139,6 +146,8 @@ export class MachineDriver {
   machine: ShardStateMachine;
   /** The clock of the leader that proposes, milliseconds. */
   stampMs = 0;
+  /** The cluster version that the leader puts on its entries. */
+  clusterVersion = supportedVersions.max;
   private index: number = initialPosition.index;
   private readonly term: number = 6;
 
@@ -166,7 +175,7 @@ export class MachineDriver {
     const overlay = new Map(keys.map((key, at) => [overlayKey(key), values[at] ?? null]));
     const batch = this.engine.newBatch();
     const pass = new ApplyPass(batch, keys.length === 0 ? null : overlay);
-    pass.stampMs = this.stampMs;
+    pass.stamp = { ...plainStamp(this.stampMs), clusterVersion: this.clusterVersion };
     const results = entries.map((commands) => [...this.machine.apply(++this.index, this.term, commands, pass)]);
     this.machine.finishBatch(pass);
     await this.engine.write(batch);

@@ -112,6 +112,11 @@ export class FakePlacement {
     return commandId;
   }
 
+  raiseVersion(storeId: number, version: number): void {
+    const session = must(this.sessions.get(storeId), `a session of store ${storeId}`);
+    session.frame({ ...StoreSessionResponse.create(), clusterVersion: { active: version, required: version } });
+  }
+
   private hear(request: StoreSessionRequest): void {
     this.frames.push(request);
     for (const report of request.shards) {
@@ -355,6 +360,7 @@ export class StoreWorld {
       lostRows,
       clusterVersion: new RecordedVersion({ active: version, required: version }, () => undefined),
       registration: { address, recorded: () => undefined },
+      uptimeMs: () => runtime.uptimeMs(),
       dataDirectory: '/',
       stagingDirectory: '/staging',
       reportIntervalMs: 1_000,

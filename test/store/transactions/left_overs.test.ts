@@ -44,7 +44,7 @@ t.test('what a client left behind is ended in the right order, and in time', asy
   const { keyspaceId } = machine.shard;
   const id = { sessionId: 9, number: 1 };
   const met = async (key: string, primaryKey: string): Promise<string[]> => {
-    const lock = { id, revision: 1, primaryKey: Buffer.from(primaryKey), write: undefined };
+    const lock = { id, revision: 1, primaryKey: Buffer.from(primaryKey), write: undefined, timeMs: 0 };
     leftOvers.met(machine, { key: dataKey(keyspaceId, Buffer.from(key)), lock });
     await world.clock.advance(10);
     return settled.splice(0);
@@ -55,7 +55,13 @@ t.test('what a client left behind is ended in the right order, and in time', asy
   t.same(await met('checked', 'a'), ['checked', 'b', 'c', 'a']);
 
   // Set back by less than a transaction may take: from the middle on the lock is no longer from the future.
-  const lock = { id, revision: (runtime.wallMs() + 3_000) * 1000, primaryKey: Buffer.alloc(0), write: undefined };
+  const lock = {
+    id,
+    revision: (runtime.wallMs() + 3_000) * 1000,
+    primaryKey: Buffer.alloc(0),
+    write: undefined,
+    timeMs: 0,
+  };
   const endedAfter = async (): Promise<number> => {
     const begun = world.clock.nowMs;
     while (settled.length === 0) {

@@ -57,7 +57,7 @@ t.test('what is prepared takes effect when it is settled, with the revision of t
   t.equal(await driver.get('b'), null);
   const [row] = await driver.engine.getMany([driver.machine.shardKeys.engineKey(Buffer.from('a'))]);
   t.equal(row === null || row === undefined ? 0 : decodeRow(row).revision, revision);
-  t.ok(driver.machine.clock >= revision, 'later writes have later revisions');
+  t.ok(driver.machine.revision >= revision, 'later writes have later revisions');
   t.ok(driver.machine.locks.isEmpty);
   t.ok((await locksOf(driver.engine)).isEmpty, 'no row is left');
 });

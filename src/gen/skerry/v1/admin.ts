@@ -577,6 +577,24 @@ export interface GetClusterStatusResponse {
   versionBlockers: string[];
 }
 
+/** RepairTimeRequest starts a repair on all connected stores and waits for it. */
+export interface RepairTimeRequest {
+  clusterId: number;
+  /** True: each store first accepts its wall clock as it is now, including any jump. */
+  acceptClocks: boolean;
+}
+
+/** RepairTimeResponse says what is left to repair. */
+export interface RepairTimeResponse {
+  error: Error | undefined;
+  /** Shards that are still ahead, for example because their leader changed during the repair. */
+  shardsAhead: number;
+  /** Stores that were not connected, or did not finish in time. */
+  unfinishedStoreIds: number[];
+  /** Stores that have not verified their clock and so could not repair their shards. */
+  unverifiedStoreIds: number[];
+}
+
 function createBaseOperator(): Operator {
   return {
     operatorId: 0,
@@ -5516,6 +5534,192 @@ export const GetClusterStatusResponse: MessageFns<GetClusterStatusResponse> = {
   },
 };
 
+function createBaseRepairTimeRequest(): RepairTimeRequest {
+  return { clusterId: 0, acceptClocks: false };
+}
+
+export const RepairTimeRequest: MessageFns<RepairTimeRequest> = {
+  encode(message: RepairTimeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.acceptClocks !== false) {
+      writer.uint32(16).bool(message.acceptClocks);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RepairTimeRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRepairTimeRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.acceptClocks = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RepairTimeRequest>): RepairTimeRequest {
+    return RepairTimeRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RepairTimeRequest>): RepairTimeRequest {
+    const message = createBaseRepairTimeRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.acceptClocks = object.acceptClocks ?? false;
+    return message;
+  },
+};
+
+function createBaseRepairTimeResponse(): RepairTimeResponse {
+  return { error: undefined, shardsAhead: 0, unfinishedStoreIds: [], unverifiedStoreIds: [] };
+}
+
+export const RepairTimeResponse: MessageFns<RepairTimeResponse> = {
+  encode(message: RepairTimeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    if (message.shardsAhead !== 0) {
+      writer.uint32(16).uint32(message.shardsAhead);
+    }
+    if (message.unfinishedStoreIds.length !== 0) {
+      writer.uint32(26).fork();
+      for (const v of message.unfinishedStoreIds) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    if (message.unverifiedStoreIds.length !== 0) {
+      writer.uint32(34).fork();
+      for (const v of message.unverifiedStoreIds) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RepairTimeResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRepairTimeResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.shardsAhead = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag === 24) {
+              message.unfinishedStoreIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 26) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.unfinishedStoreIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 4: {
+            if (tag === 32) {
+              message.unverifiedStoreIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 34) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.unverifiedStoreIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RepairTimeResponse>): RepairTimeResponse {
+    return RepairTimeResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RepairTimeResponse>): RepairTimeResponse {
+    const message = createBaseRepairTimeResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.shardsAhead = object.shardsAhead ?? 0;
+    message.unfinishedStoreIds = object.unfinishedStoreIds?.map((e) => e) || [];
+    message.unverifiedStoreIds = object.unverifiedStoreIds?.map((e) => e) || [];
+    return message;
+  },
+};
+
 /** Admin serves operators and their tools, at every placement member. */
 export type AdminService = typeof AdminService;
 export const AdminService = {
@@ -5791,6 +5995,16 @@ export const AdminService = {
       Buffer.from(GetClusterStatusResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetClusterStatusResponse => GetClusterStatusResponse.decode(value),
   },
+  /** RepairTime sets back every shard whose time is ahead of the cluster time. It is idempotent. */
+  repairTime: {
+    path: '/skerry.v1.Admin/RepairTime' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RepairTimeRequest): Buffer => Buffer.from(RepairTimeRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RepairTimeRequest => RepairTimeRequest.decode(value),
+    responseSerialize: (value: RepairTimeResponse): Buffer => Buffer.from(RepairTimeResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RepairTimeResponse => RepairTimeResponse.decode(value),
+  },
 } as const;
 
 export interface AdminServer extends UntypedServiceImplementation {
@@ -5847,6 +6061,8 @@ export interface AdminServer extends UntypedServiceImplementation {
   getKeyspacePolicy: handleUnaryCall<GetKeyspacePolicyRequest, GetKeyspacePolicyResponse>;
   /** GetClusterStatus summarizes the cluster. */
   getClusterStatus: handleUnaryCall<GetClusterStatusRequest, GetClusterStatusResponse>;
+  /** RepairTime sets back every shard whose time is ahead of the cluster time. It is idempotent. */
+  repairTime: handleUnaryCall<RepairTimeRequest, RepairTimeResponse>;
 }
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | undefined;

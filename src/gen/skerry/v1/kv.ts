@@ -381,6 +381,8 @@ export interface Lock {
   revision: number;
   /** Absent: the transaction only checks the key. */
   write: PreparedWrite | undefined;
+  /** The shard's time at the prepare step, in milliseconds since the Unix epoch; 0: it equals the revision. */
+  timeMs: number;
 }
 
 /** PreparedWrite is what a commit will do to an entry. */
@@ -406,14 +408,23 @@ export interface CommitRecord {
 /** EntryPayload is the content of a normal Raft entry: the proposals of one shard in one turn. */
 export interface EntryPayload {
   /**
-   * The proposing leader's clock, in milliseconds since the Unix epoch. It moves the shard's clock, which never
-   * goes back.
+   * The cluster time at the proposing leader, in milliseconds since the Unix epoch; 0: it has not verified its
+   * clock. It advances the shard's revision and the shard's time.
    */
   stampMs: number;
   /** Commands of clients, in order: WriteCommand each (stores), or the placement service's own. */
   commands: Uint8Array[];
   /** AdminCommand each; in order with the commands around them. */
   adminCommands: Uint8Array[];
+  /**
+   * The cluster version whose rules apply to this entry; 0 stands for version 1. A replica that does not support
+   * it stops.
+   */
+  clusterVersion: number;
+  /** Set if the shard's time is ahead of stamp_ms: the time that the leader has counted on from there. */
+  shardTimeMs: number;
+  /** shard_time_ms is ignored unless the shard still has this number of time repairs. */
+  timeEpoch: number;
 }
 
 /** AdminCommand changes the shard itself; proposed by stores, never by clients. */
@@ -425,7 +436,19 @@ export interface AdminCommand {
     | { $case: 'commitMerge'; value: CommitMergeCommand }
     | { $case: 'forbidMerge'; value: ForbidMergeCommand }
     | { $case: 'rollbackMerge'; value: RollbackMergeCommand }
+    | { $case: 'repairTime'; value: RepairTimeCommand }
     | undefined;
+}
+
+/**
+ * RepairTimeCommand sets back the time of a shard that is ahead of the cluster time (cluster version 2). Each
+ * replica first deletes the entries that have expired. It is applied before the other commands of its entry.
+ */
+export interface RepairTimeCommand {
+  /** The new time of the shard, in milliseconds since the Unix epoch. */
+  timeMs: number;
+  /** The command has no effect unless the shard still has this number of time repairs. */
+  timeEpoch: number;
 }
 
 /**
@@ -531,6 +554,13 @@ export interface SessionRecord {
   mayExpire: boolean;
   /** Session 0: the highest id of the dropped sessions of each user who lost one, ascending. */
   droppedUpTo: number[];
+  /**
+   * Session 0: the time that decides expiry, in milliseconds since the Unix epoch; 0: `clock` decides, as in
+   * cluster version 1.
+   */
+  timeMs: number;
+  /** Session 0: how often time_ms has been set back by a repair. */
+  timeEpoch: number;
 }
 
 /** KeptReport is what a write found, kept for its retries. */
@@ -539,12 +569,17 @@ export interface KeptReport {
   findings: Finding[];
 }
 
-/** Finding is what one mutation found. Set, compare_and_swap and delete_range find nothing. */
+/** Finding is the result of one mutation. It is empty for compare_and_swap and delete_range. */
 export interface Finding {
   /** delete, touch: whether there was an entry. */
   found: boolean;
   /** fold: the counter after it. */
   counter: Uint8Array;
+  /**
+   * set: when the entry expires, in milliseconds since the Unix epoch. Absent if it does not expire, in a write
+   * over several shards, and in cluster version 1, where the expiry follows from the revision.
+   */
+  expiresAtMs?: number | undefined;
 }
 
 /** BatchWriteRequest applies mutations to one shard atomically. */
@@ -3323,7 +3358,7 @@ export const KeyLocks: MessageFns<KeyLocks> = {
 };
 
 function createBaseLock(): Lock {
-  return { id: undefined, primaryKey: new Uint8Array(0), revision: 0, write: undefined };
+  return { id: undefined, primaryKey: new Uint8Array(0), revision: 0, write: undefined, timeMs: 0 };
 }
 
 export const Lock: MessageFns<Lock> = {
@@ -3339,6 +3374,9 @@ export const Lock: MessageFns<Lock> = {
     }
     if (message.write !== undefined) {
       PreparedWrite.encode(message.write, writer.uint32(34).fork()).join();
+    }
+    if (message.timeMs !== 0) {
+      writer.uint32(40).uint64(message.timeMs);
     }
     return writer;
   },
@@ -3388,6 +3426,14 @@ export const Lock: MessageFns<Lock> = {
             message.write = PreparedWrite.decode(reader, reader.uint32());
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.timeMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3410,6 +3456,7 @@ export const Lock: MessageFns<Lock> = {
     message.revision = object.revision ?? 0;
     message.write =
       object.write !== undefined && object.write !== null ? PreparedWrite.fromPartial(object.write) : undefined;
+    message.timeMs = object.timeMs ?? 0;
     return message;
   },
 };
@@ -3597,7 +3644,7 @@ export const CommitRecord: MessageFns<CommitRecord> = {
 };
 
 function createBaseEntryPayload(): EntryPayload {
-  return { stampMs: 0, commands: [], adminCommands: [] };
+  return { stampMs: 0, commands: [], adminCommands: [], clusterVersion: 0, shardTimeMs: 0, timeEpoch: 0 };
 }
 
 export const EntryPayload: MessageFns<EntryPayload> = {
@@ -3610,6 +3657,15 @@ export const EntryPayload: MessageFns<EntryPayload> = {
     }
     for (const v of message.adminCommands) {
       writer.uint32(26).bytes(v!);
+    }
+    if (message.clusterVersion !== 0) {
+      writer.uint32(32).uint32(message.clusterVersion);
+    }
+    if (message.shardTimeMs !== 0) {
+      writer.uint32(40).uint64(message.shardTimeMs);
+    }
+    if (message.timeEpoch !== 0) {
+      writer.uint32(48).uint32(message.timeEpoch);
     }
     return writer;
   },
@@ -3651,6 +3707,30 @@ export const EntryPayload: MessageFns<EntryPayload> = {
             message.adminCommands.push(reader.bytes());
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.clusterVersion = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.shardTimeMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.timeEpoch = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3671,6 +3751,9 @@ export const EntryPayload: MessageFns<EntryPayload> = {
     message.stampMs = object.stampMs ?? 0;
     message.commands = object.commands?.map((e) => e) || [];
     message.adminCommands = object.adminCommands?.map((e) => e) || [];
+    message.clusterVersion = object.clusterVersion ?? 0;
+    message.shardTimeMs = object.shardTimeMs ?? 0;
+    message.timeEpoch = object.timeEpoch ?? 0;
     return message;
   },
 };
@@ -3699,6 +3782,9 @@ export const AdminCommand: MessageFns<AdminCommand> = {
         break;
       case 'rollbackMerge':
         RollbackMergeCommand.encode(message.command.value, writer.uint32(50).fork()).join();
+        break;
+      case 'repairTime':
+        RepairTimeCommand.encode(message.command.value, writer.uint32(58).fork()).join();
         break;
     }
     return writer;
@@ -3765,6 +3851,14 @@ export const AdminCommand: MessageFns<AdminCommand> = {
             message.command = { $case: 'rollbackMerge', value: RollbackMergeCommand.decode(reader, reader.uint32()) };
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.command = { $case: 'repairTime', value: RepairTimeCommand.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3819,7 +3913,80 @@ export const AdminCommand: MessageFns<AdminCommand> = {
         }
         break;
       }
+      case 'repairTime': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'repairTime', value: RepairTimeCommand.fromPartial(object.command.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBaseRepairTimeCommand(): RepairTimeCommand {
+  return { timeMs: 0, timeEpoch: 0 };
+}
+
+export const RepairTimeCommand: MessageFns<RepairTimeCommand> = {
+  encode(message: RepairTimeCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.timeMs !== 0) {
+      writer.uint32(8).uint64(message.timeMs);
+    }
+    if (message.timeEpoch !== 0) {
+      writer.uint32(16).uint32(message.timeEpoch);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RepairTimeCommand {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRepairTimeCommand();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.timeMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.timeEpoch = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RepairTimeCommand>): RepairTimeCommand {
+    return RepairTimeCommand.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RepairTimeCommand>): RepairTimeCommand {
+    const message = createBaseRepairTimeCommand();
+    message.timeMs = object.timeMs ?? 0;
+    message.timeEpoch = object.timeEpoch ?? 0;
     return message;
   },
 };
@@ -4419,6 +4586,8 @@ function createBaseSessionRecord(): SessionRecord {
     clock: 0,
     mayExpire: false,
     droppedUpTo: [],
+    timeMs: 0,
+    timeEpoch: 0,
   };
 }
 
@@ -4469,6 +4638,12 @@ export const SessionRecord: MessageFns<SessionRecord> = {
         writer.uint64(v);
       }
       writer.join();
+    }
+    if (message.timeMs !== 0) {
+      writer.uint32(88).uint64(message.timeMs);
+    }
+    if (message.timeEpoch !== 0) {
+      writer.uint32(96).uint32(message.timeEpoch);
     }
     return writer;
   },
@@ -4606,6 +4781,22 @@ export const SessionRecord: MessageFns<SessionRecord> = {
 
             break;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.timeMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.timeEpoch = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4633,6 +4824,8 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     message.clock = object.clock ?? 0;
     message.mayExpire = object.mayExpire ?? false;
     message.droppedUpTo = object.droppedUpTo?.map((e) => e) || [];
+    message.timeMs = object.timeMs ?? 0;
+    message.timeEpoch = object.timeEpoch ?? 0;
     return message;
   },
 };
@@ -4705,7 +4898,7 @@ export const KeptReport: MessageFns<KeptReport> = {
 };
 
 function createBaseFinding(): Finding {
-  return { found: false, counter: new Uint8Array(0) };
+  return { found: false, counter: new Uint8Array(0), expiresAtMs: undefined };
 }
 
 export const Finding: MessageFns<Finding> = {
@@ -4715,6 +4908,9 @@ export const Finding: MessageFns<Finding> = {
     }
     if (message.counter.length !== 0) {
       writer.uint32(18).bytes(message.counter);
+    }
+    if (message.expiresAtMs !== undefined) {
+      writer.uint32(24).uint64(message.expiresAtMs);
     }
     return writer;
   },
@@ -4748,6 +4944,14 @@ export const Finding: MessageFns<Finding> = {
             message.counter = reader.bytes();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.expiresAtMs = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4767,6 +4971,7 @@ export const Finding: MessageFns<Finding> = {
     const message = createBaseFinding();
     message.found = object.found ?? false;
     message.counter = object.counter ?? new Uint8Array(0);
+    message.expiresAtMs = object.expiresAtMs ?? undefined;
     return message;
   },
 };

@@ -127,6 +127,21 @@ export interface StoreReport {
   supportedVersions: VersionRange | undefined;
   /** The cluster version that the store has recorded in its data directory. */
   clusterVersion: ClusterVersion | undefined;
+  /** Absent: the store is of version 1. */
+  clock: ClockReport | undefined;
+}
+
+/** ClockReport describes the clock of a store and the time of the shards that it leads. */
+export interface ClockReport {
+  /** How far the wall clock has jumped without the store following it, in milliseconds; negative: backward. */
+  jumpMs: number;
+  /** True: the store has not been able to confirm the time with the other stores, and rejects writes with an expiry. */
+  unverified: boolean;
+  /** The number of shards whose time is ahead of the cluster time, and the largest lead in milliseconds. */
+  shardsAhead: number;
+  leadMsMax: number;
+  /** The id of the last RepairTime command that the store has completed. */
+  repairId: number;
 }
 
 /** StoreLoad is what a store did since its last report. */
@@ -356,6 +371,16 @@ export interface VerifyShard {
   bytesPerSecond: number;
 }
 
+/**
+ * RepairTime tells a store to set back the shards that it leads and whose time is ahead. The store then sends a
+ * report with the repair_id.
+ */
+export interface RepairTime {
+  repairId: number;
+  /** True: the store first accepts its wall clock as it is now. */
+  acceptClock: boolean;
+}
+
 /** StoreCommand is an instruction to a store. */
 export interface StoreCommand {
   commandId: number;
@@ -371,6 +396,7 @@ export interface StoreCommand {
     | { $case: 'forceReplica'; value: ForceReplica }
     | { $case: 'cancelMerge'; value: CancelMerge }
     | { $case: 'dropKeyspace'; value: DropKeyspace }
+    | { $case: 'repairTime'; value: RepairTime }
     | undefined;
 }
 
@@ -1161,6 +1187,7 @@ function createBaseStoreReport(): StoreReport {
     wallMs: 0,
     supportedVersions: undefined,
     clusterVersion: undefined,
+    clock: undefined,
   };
 }
 
@@ -1225,6 +1252,9 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.clusterVersion !== undefined) {
       ClusterVersion.encode(message.clusterVersion, writer.uint32(170).fork()).join();
+    }
+    if (message.clock !== undefined) {
+      ClockReport.encode(message.clock, writer.uint32(178).fork()).join();
     }
     return writer;
   },
@@ -1402,6 +1432,14 @@ export const StoreReport: MessageFns<StoreReport> = {
             message.clusterVersion = ClusterVersion.decode(reader, reader.uint32());
             continue;
           }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.clock = ClockReport.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1448,6 +1486,111 @@ export const StoreReport: MessageFns<StoreReport> = {
       object.clusterVersion !== undefined && object.clusterVersion !== null
         ? ClusterVersion.fromPartial(object.clusterVersion)
         : undefined;
+    message.clock =
+      object.clock !== undefined && object.clock !== null ? ClockReport.fromPartial(object.clock) : undefined;
+    return message;
+  },
+};
+
+function createBaseClockReport(): ClockReport {
+  return { jumpMs: 0, unverified: false, shardsAhead: 0, leadMsMax: 0, repairId: 0 };
+}
+
+export const ClockReport: MessageFns<ClockReport> = {
+  encode(message: ClockReport, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.jumpMs !== 0) {
+      writer.uint32(8).sint64(message.jumpMs);
+    }
+    if (message.unverified !== false) {
+      writer.uint32(16).bool(message.unverified);
+    }
+    if (message.shardsAhead !== 0) {
+      writer.uint32(24).uint32(message.shardsAhead);
+    }
+    if (message.leadMsMax !== 0) {
+      writer.uint32(32).uint64(message.leadMsMax);
+    }
+    if (message.repairId !== 0) {
+      writer.uint32(40).uint64(message.repairId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ClockReport {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseClockReport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.jumpMs = longToNumber(reader.sint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.unverified = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.shardsAhead = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.leadMsMax = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.repairId = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ClockReport>): ClockReport {
+    return ClockReport.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ClockReport>): ClockReport {
+    const message = createBaseClockReport();
+    message.jumpMs = object.jumpMs ?? 0;
+    message.unverified = object.unverified ?? false;
+    message.shardsAhead = object.shardsAhead ?? 0;
+    message.leadMsMax = object.leadMsMax ?? 0;
+    message.repairId = object.repairId ?? 0;
     return message;
   },
 };
@@ -3556,6 +3699,73 @@ export const VerifyShard: MessageFns<VerifyShard> = {
   },
 };
 
+function createBaseRepairTime(): RepairTime {
+  return { repairId: 0, acceptClock: false };
+}
+
+export const RepairTime: MessageFns<RepairTime> = {
+  encode(message: RepairTime, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.repairId !== 0) {
+      writer.uint32(8).uint64(message.repairId);
+    }
+    if (message.acceptClock !== false) {
+      writer.uint32(16).bool(message.acceptClock);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RepairTime {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRepairTime();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.repairId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.acceptClock = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RepairTime>): RepairTime {
+    return RepairTime.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RepairTime>): RepairTime {
+    const message = createBaseRepairTime();
+    message.repairId = object.repairId ?? 0;
+    message.acceptClock = object.acceptClock ?? false;
+    return message;
+  },
+};
+
 function createBaseStoreCommand(): StoreCommand {
   return { commandId: 0, command: undefined };
 }
@@ -3598,6 +3808,9 @@ export const StoreCommand: MessageFns<StoreCommand> = {
         break;
       case 'dropKeyspace':
         DropKeyspace.encode(message.command.value, writer.uint32(98).fork()).join();
+        break;
+      case 'repairTime':
+        RepairTime.encode(message.command.value, writer.uint32(106).fork()).join();
         break;
     }
     return writer;
@@ -3712,6 +3925,14 @@ export const StoreCommand: MessageFns<StoreCommand> = {
             message.command = { $case: 'dropKeyspace', value: DropKeyspace.decode(reader, reader.uint32()) };
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.command = { $case: 'repairTime', value: RepairTime.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3794,6 +4015,12 @@ export const StoreCommand: MessageFns<StoreCommand> = {
       case 'dropKeyspace': {
         if (object.command?.value !== undefined && object.command?.value !== null) {
           message.command = { $case: 'dropKeyspace', value: DropKeyspace.fromPartial(object.command.value) };
+        }
+        break;
+      }
+      case 'repairTime': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'repairTime', value: RepairTime.fromPartial(object.command.value) };
         }
         break;
       }

@@ -105,6 +105,28 @@ export interface StoreBeat {
   responses: HeartbeatColumns | undefined;
   /** The sender's disk is full: it should get no leaderships. */
   diskFull: boolean;
+  /** Absent: the sender is a placement member, or a store of cluster version 1. */
+  clock: ClockSample | undefined;
+}
+
+/** ClockSample is a store's contribution to the cluster time. Times are milliseconds since the Unix epoch. */
+export interface ClockSample {
+  /** The sender's own clock, without the jumps of its wall clock that it has not accepted. */
+  timeMs: number;
+  /** Changes whenever time_ms may have stepped: at a restart, and when a jump is accepted. */
+  generation: number;
+  /** The cluster time, if a majority of three or more stores has confirmed it; otherwise 0. */
+  clusterTimeMs: number;
+  /** The highest revision of the sender's replicas. */
+  highestRevision: number;
+  /** The sender's monotonic clock, in milliseconds from any origin. */
+  sentMs: number;
+  /**
+   * The last sent_ms that the sender received from this receiver, plus the time since then, and the generation
+   * that came with it; 0: none. The receiver computes the round-trip time from them.
+   */
+  echoMs: number;
+  echoGeneration: number;
 }
 
 /** HeartbeatColumns are MsgHeartbeat or MsgHeartbeatResp of many groups. */
@@ -875,7 +897,7 @@ export const Hello: MessageFns<Hello> = {
 };
 
 function createBaseStoreBeat(): StoreBeat {
-  return { sequence: 0, syncAgeMs: 0, heartbeats: undefined, responses: undefined, diskFull: false };
+  return { sequence: 0, syncAgeMs: 0, heartbeats: undefined, responses: undefined, diskFull: false, clock: undefined };
 }
 
 export const StoreBeat: MessageFns<StoreBeat> = {
@@ -894,6 +916,9 @@ export const StoreBeat: MessageFns<StoreBeat> = {
     }
     if (message.diskFull !== false) {
       writer.uint32(40).bool(message.diskFull);
+    }
+    if (message.clock !== undefined) {
+      ClockSample.encode(message.clock, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -951,6 +976,14 @@ export const StoreBeat: MessageFns<StoreBeat> = {
             message.diskFull = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.clock = ClockSample.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -979,6 +1012,135 @@ export const StoreBeat: MessageFns<StoreBeat> = {
         ? HeartbeatColumns.fromPartial(object.responses)
         : undefined;
     message.diskFull = object.diskFull ?? false;
+    message.clock =
+      object.clock !== undefined && object.clock !== null ? ClockSample.fromPartial(object.clock) : undefined;
+    return message;
+  },
+};
+
+function createBaseClockSample(): ClockSample {
+  return { timeMs: 0, generation: 0, clusterTimeMs: 0, highestRevision: 0, sentMs: 0, echoMs: 0, echoGeneration: 0 };
+}
+
+export const ClockSample: MessageFns<ClockSample> = {
+  encode(message: ClockSample, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.timeMs !== 0) {
+      writer.uint32(8).uint64(message.timeMs);
+    }
+    if (message.generation !== 0) {
+      writer.uint32(16).uint32(message.generation);
+    }
+    if (message.clusterTimeMs !== 0) {
+      writer.uint32(24).uint64(message.clusterTimeMs);
+    }
+    if (message.highestRevision !== 0) {
+      writer.uint32(32).uint64(message.highestRevision);
+    }
+    if (message.sentMs !== 0) {
+      writer.uint32(40).uint64(message.sentMs);
+    }
+    if (message.echoMs !== 0) {
+      writer.uint32(48).uint64(message.echoMs);
+    }
+    if (message.echoGeneration !== 0) {
+      writer.uint32(56).uint32(message.echoGeneration);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ClockSample {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseClockSample();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.timeMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.generation = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.clusterTimeMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.highestRevision = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.sentMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.echoMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.echoGeneration = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ClockSample>): ClockSample {
+    return ClockSample.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ClockSample>): ClockSample {
+    const message = createBaseClockSample();
+    message.timeMs = object.timeMs ?? 0;
+    message.generation = object.generation ?? 0;
+    message.clusterTimeMs = object.clusterTimeMs ?? 0;
+    message.highestRevision = object.highestRevision ?? 0;
+    message.sentMs = object.sentMs ?? 0;
+    message.echoMs = object.echoMs ?? 0;
+    message.echoGeneration = object.echoGeneration ?? 0;
     return message;
   },
 };

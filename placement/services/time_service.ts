@@ -1,0 +1,30 @@
+import { shardTimeVersion } from '../../src/base/cluster_version.js';
+import type { RepairTimeResponse } from '../../src/gen/skerry/v1/admin.js';
+import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
+import { refuseState } from '../typed_failure.js';
+import type { LeaderContext } from './unary.js';
+
+/** Has every connected store repair the shards that it leads, and waits for their reports. */
+export async function repairTime(ctx: LeaderContext, acceptClock: boolean): Promise<Omit<RepairTimeResponse, 'error'>> {
+  const { member, work } = ctx;
+  const { active } = member.state.clusterVersion;
+  if (active < shardTimeVersion) {
+    const problem = `a time repair needs cluster version ${shardTimeVersion}, but the cluster has version ${active}`;
+    refuseState('VERSION_TOO_LOW', `${problem}: see \`skerry cluster version\``);
+  }
+  await ctx.until(() => work.view.isSettled());
+  const repairId = 1 + Math.floor(member.options.runtime.random() * 2 ** 51);
+  const storeIds = [...member.state.stores.all()].filter((s) => s.state !== 'tombstone').map((s) => s.storeId);
+  const connected = storeIds.filter((storeId) => work.sessions.has(storeId));
+  const command = { $case: 'repairTime', value: { repairId, acceptClock } } as const;
+  for (const storeId of connected) work.sessions.send(storeId, { commandId: repairId, command });
+  const reportOf = (storeId: number): ClockReport | undefined => work.view.report(storeId)?.clock;
+  const isFinished = (storeId: number): boolean => reportOf(storeId)?.repairId === repairId;
+  await ctx.until(() => connected.every((storeId) => isFinished(storeId) || !work.view.isConnected(storeId)));
+  const finished = connected.filter(isFinished);
+  return {
+    shardsAhead: finished.reduce((sum, storeId) => sum + (reportOf(storeId)?.shardsAhead ?? 0), 0),
+    unfinishedStoreIds: storeIds.filter((storeId) => !isFinished(storeId)),
+    unverifiedStoreIds: finished.filter((storeId) => reportOf(storeId)?.unverified === true),
+  };
+}

@@ -1,0 +1,33 @@
+import type { Command } from 'commander';
+import { adminCommand } from '../command_context.js';
+import { CommandError, exitCodes } from '../command_errors.js';
+import { timeRepairAttemptsMax } from '../limits.js';
+import { message, print } from '../output.js';
+
+/** `skerry cluster repair-time`. */
+export function repairTimeCommand(): Command {
+  return adminCommand('repair-time')
+    .description('set back the shards whose time is ahead of the cluster time; expired entries stay expired')
+    .option('--accept-clocks', 'first let every store trust its wall clock as it is now; check the clocks before')
+    .run(async (admin, flags: { readonly acceptClocks?: boolean }) => {
+      let result = await admin.repairTime(flags);
+      // A shard whose leader changed during the repair is still ahead.
+      for (let attempts = 1; result.shardsAhead > 0 && attempts < timeRepairAttemptsMax; attempts++) {
+        result = await admin.repairTime();
+      }
+      const { shardsAhead, unfinishedStoreIds, unverifiedStoreIds } = result;
+      const problems = [
+        shardsAhead > 0 && `${shardsAhead} shards are still ahead`,
+        unfinishedStoreIds.length > 0 && `these stores are down or did not finish: ${unfinishedStoreIds.join(', ')}`,
+        unverifiedStoreIds.length > 0 && `these stores cannot verify the time: ${unverifiedStoreIds.join(', ')}`,
+      ].filter((problem) => problem !== false);
+      await print({ shardsAhead, unfinishedStoreIds, unverifiedStoreIds }, '');
+      if (problems.length > 0) {
+        throw new CommandError(
+          exitCodes.failure,
+          `${problems.join('; ')}; see \`skerry cluster health\`, then run this again`,
+        );
+      }
+      message('no shard is ahead of the cluster time');
+    });
+}

@@ -1,0 +1,239 @@
+/**
+ * Time in a store.
+ *
+ *   wall clock ──▶ TrustedClock ──▶ ClusterClock ──▶ stamp on a log entry ──▶ ShardClock
+ *                  no jumps         median of all                             replicated; decides expiry
+ *                                   stores
+ *
+ * Each stage keeps one kind of fault away from the data (INV-48). The trusted clock ignores jumps of the wall
+ * clock, even on all stores together. The cluster time ignores a minority of stores whose clocks are wrong.
+ * The shard's time (store/shard/shard_clock.ts) never goes back, so an expired entry stays expired under
+ * every leader. If a wrong time reaches a shard anyway, time_repair.ts sets it back.
+ *
+ * Limitation: a starting store has only its wall clock to go by. If a majority restarts with wrong clocks,
+ * the cluster time steps to that time.
+ */
+import { must } from '../../src/base/assert.js';
+import type { Runtime } from '../../src/base/runtime.js';
+import type { ClockSample } from '../../src/gen/skerry/v1/raft.js';
+import type { ClockExchange } from '../../src/multiraft/host.js';
+import {
+  clockAgreementMs,
+  clockQuorumWaitMs,
+  echoAgeMsMax,
+  sampleRoundTripMsMax,
+  slewRate,
+  wrongClocksAssumedMax,
+} from './limits.js';
+import { TrustedClock } from './trusted_clock.js';
+
+/** The last known clock of another store. Offsets are relative to this store's TrustedClock.elapsedMs(). */
+interface PeerClock {
+  offsetMs: number;
+  heardAtMs: number;
+  sample: ClockSample;
+}
+
+/** The smallest cluster in which a majority can outvote a wrong clock. */
+const storesForMajority = 3;
+/** How fast the offset of a peer may fall. It is above the rate at which that peer slews its clock. */
+const offsetDecayRate = 2 * slewRate;
+
+/**
+ * The cluster time as this store sees it: the median of the trusted clocks of all stores. Stores exchange
+ * samples in their heartbeats. The sample of a store that is down keeps counting, advanced by the local
+ * monotonic clock, so the loss of a store does not give a wrong clock more weight.
+ */
+export class ClusterClock implements ClockExchange {
+  readonly trusted: TrustedClock;
+  /** The highest revision of this store's replicas, as of the last scan. */
+  highestRevision = 0;
+  private readonly otherStoreIds: () => readonly number[] | null;
+  private readonly startedMs: number;
+  /** By store id. null: the store is of cluster version 1 and sends no samples. */
+  private readonly peers = new Map<number, PeerClock | null>();
+  /** The last sample from each store, to be echoed. */
+  private readonly lastReceived = new Map<number, { sentMs: number; generation: number; atMs: number }>();
+  /** The cluster time minus elapsedMs(); null: it has not been verified. */
+  private offsetMs: number | null = null;
+  /** True if the offset goes back to a majority of three or more stores. */
+  private isConfirmed = false;
+  private highestOfPeers = 0;
+  private markVerified: () => void = () => undefined;
+  /** Resolves when the clock is verified for the first time. */
+  readonly firstVerified = new Promise<void>((resolve) => (this.markVerified = resolve));
+
+  /** `otherStoreIds` returns null until placement has listed the stores for the first time. */
+  constructor(runtime: Runtime, uptimeMs: () => number, otherStoreIds: () => readonly number[] | null) {
+    this.trusted = new TrustedClock(runtime, uptimeMs);
+    this.otherStoreIds = otherStoreIds;
+    this.startedMs = this.trusted.elapsedMs();
+  }
+
+  /** False until enough stores have confirmed the time. Until then nowMs() must not decide any expiry. */
+  get isVerified(): boolean {
+    return this.offsetMs !== null;
+  }
+
+  /** True once the clock has been unverified for longer than a normal start takes. */
+  get isOverdue(): boolean {
+    return !this.isVerified && this.hasWaited;
+  }
+
+  /**
+   * The cluster time in milliseconds since the Unix epoch, or this store's own clock while it is unverified.
+   */
+  nowMs(): number {
+    return Math.round(this.trusted.elapsedMs() + (this.offsetMs ?? this.trusted.offsetMs));
+  }
+
+  /** How far the wall clock is ahead of the cluster time; negative if it is behind. */
+  get wallErrorMs(): number {
+    const { offsetMs, deviationMs } = this.trusted;
+    return offsetMs + deviationMs - (this.offsetMs ?? offsetMs);
+  }
+
+  /** The highest revision of any store, as far as this store has heard. */
+  get highestKnownRevision(): number {
+    return Math.max(this.highestRevision, this.highestOfPeers);
+  }
+
+  sample(toStoreId: number): ClockSample {
+    const { trusted, offsetMs, highestRevision } = this;
+    const elapsedMs = trusted.elapsedMs();
+    const last = this.lastReceived.get(toStoreId);
+    const heldMs = elapsedMs - (last?.atMs ?? -Infinity);
+    return {
+      timeMs: toWireMs(elapsedMs + trusted.offsetMs),
+      generation: trusted.generation,
+      clusterTimeMs: this.isConfirmed && offsetMs !== null ? toWireMs(elapsedMs + offsetMs) : 0,
+      highestRevision,
+      sentMs: toWireMs(elapsedMs - this.startedMs),
+      echoMs: last !== undefined && heldMs <= echoAgeMsMax ? toWireMs(last.sentMs + heldMs) : 0,
+      echoGeneration: last?.generation ?? 0,
+    };
+  }
+
+  /**
+   * A sample is late by at most its round-trip time, and counts only if that is short. Of the samples that
+   * count, the highest recent offset is the most accurate one, so the offset rises immediately and falls
+   * slowly.
+   */
+  receive(storeId: number, sample: ClockSample | undefined): void {
+    const peer = this.peers.get(storeId);
+    if (sample === undefined) {
+      this.peers.set(storeId, null);
+      if (peer !== null) this.update();
+      return;
+    }
+    this.highestOfPeers = Math.max(this.highestOfPeers, sample.highestRevision);
+    const heardAtMs = this.trusted.elapsedMs();
+    this.lastReceived.set(storeId, { sentMs: sample.sentMs, generation: sample.generation, atMs: heardAtMs });
+    const isEchoed = sample.echoMs > 0 && sample.echoGeneration === this.trusted.generation;
+    if (!isEchoed || heardAtMs - this.startedMs - sample.echoMs > sampleRoundTripMsMax) return;
+    const offsetMs = sample.timeMs - heardAtMs;
+    if (peer?.sample.generation !== sample.generation) {
+      this.peers.set(storeId, { offsetMs, heardAtMs, sample });
+      this.update();
+      return;
+    }
+    const decayMs = offsetDecayRate * (heardAtMs - peer.heardAtMs);
+    peer.offsetMs = Math.max(offsetMs, peer.offsetMs - decayMs);
+    peer.heardAtMs = heardAtMs;
+    peer.sample = sample;
+  }
+
+  /** Call it when the list of stores has changed. */
+  storesChanged(removedIds: readonly number[]): void {
+    for (const storeId of removedIds) {
+      this.peers.delete(storeId);
+      this.lastReceived.delete(storeId);
+    }
+    this.update();
+  }
+
+  /** Call it every `clockCheckMs`. */
+  tick(): void {
+    this.trusted.slew();
+    this.update();
+    // The other stores confirm the jump: the wall clock was wrong and has been corrected.
+    const hasJumped = Math.abs(this.trusted.deviationMs) > 2 * clockAgreementMs;
+    if (hasJumped && this.isConfirmed && Math.abs(this.wallErrorMs) <= clockAgreementMs) this.trusted.accept();
+  }
+
+  /** Follows the wall clock because an operator says that it is right. Old samples would outvote it. */
+  acceptWallClock(): void {
+    this.trusted.accept();
+    this.peers.clear();
+    this.offsetMs = null;
+    this.isConfirmed = false;
+    this.update();
+  }
+
+  /** Recomputes the cluster time from the samples. */
+  update(): void {
+    this.computeOffset();
+    if (this.isVerified) this.markVerified();
+  }
+
+  private computeOffset(): void {
+    const listed = this.otherStoreIds();
+    const heard = [...this.peers.values()].filter((peer) => peer !== null);
+    const unheard = (listed ?? []).filter((storeId) => !this.peers.has(storeId)).length;
+    const offsets = [this.trusted.offsetMs, ...heard.map((peer) => peer.offsetMs)].sort((a, b) => a - b);
+    const voters = offsets.length + unheard;
+    if (voters < storesForMajority) {
+      // No majority can tell which clock is wrong. The slower one expires nothing early.
+      const isAlone = listed !== null || this.hasWaited;
+      const adopted = listed === null ? confirmedOffset(heard) : null;
+      this.offsetMs = adopted ?? (isAlone ? must(offsets[0], 'the own clock') : null);
+      this.isConfirmed = false;
+      return;
+    }
+    const wrongMax = (voters - 1) >> 1;
+    const assumed = this.hasWaited ? Math.min(wrongMax, wrongClocksAssumedMax) : wrongMax;
+    const agreed = unheard === 0 ? offsets[wrongMax] : agreedOffset(offsets, assumed);
+    // Without a majority now, one that this store or a peer saw earlier still holds.
+    this.offsetMs = agreed ?? (this.isConfirmed ? this.offsetMs : confirmedOffset(heard));
+    this.isConfirmed = this.offsetMs !== null;
+  }
+
+  private get hasWaited(): boolean {
+    return this.trusted.elapsedMs() - this.startedMs >= clockQuorumWaitMs;
+  }
+}
+
+/**
+ * If at most `wrongMax` of the sorted offsets are wrong, a right one is at or below `offsets[wrongMax]`, and
+ * a right one is at or above its counterpart at the other end. Returns the lower of the two if they agree.
+ */
+function agreedOffset(offsets: readonly number[], wrongMax: number): number | null {
+  const [one, other] = [offsets[wrongMax], offsets[offsets.length - 1 - wrongMax]];
+  if (one === undefined || other === undefined || Math.abs(one - other) > clockAgreementMs) return null;
+  return Math.min(one, other);
+}
+
+/** The lowest cluster time that a peer has had confirmed by a majority; null if none has. */
+function confirmedOffset(peers: readonly PeerClock[]): number | null {
+  const offsets = peers
+    .filter(({ sample }) => sample.clusterTimeMs > 0)
+    .map(({ offsetMs, sample }) => offsetMs + sample.clusterTimeMs - sample.timeMs);
+  return offsets.length === 0 ? null : Math.min(...offsets);
+}
+
+/** A wall clock may be set to before 1970, which an unsigned field cannot hold. */
+function toWireMs(timeMs: number): number {
+  return Math.max(1, Math.round(timeMs));
+}
+
+/** A runtime whose wall clock is the cluster time, for code that computes or compares expiry times. */
+export function withClusterTime(runtime: Runtime, clock: Pick<ClusterClock, 'nowMs'>): Runtime {
+  return {
+    nowMs: () => runtime.nowMs(),
+    wallMs: () => clock.nowMs(),
+    nextTurn: (fn) => runtime.nextTurn(fn),
+    after: (delayMs, fn) => runtime.after(delayMs, fn),
+    every: (periodMs, fn) => runtime.every(periodMs, fn),
+    random: () => runtime.random(),
+  };
+}

@@ -1,0 +1,62 @@
+import { shardTimeVersion } from '../../src/base/cluster_version.js';
+import type { Runtime } from '../../src/base/runtime.js';
+import { type EntryStamp, plainStamp } from '../../src/wire/entry_codec.js';
+import type { ShardClock } from '../shard/shard_clock.js';
+import type { ClusterClock } from './cluster_clock.js';
+import { slewRate } from './limits.js';
+
+/** What a leader needs from its store to stamp log entries. */
+export interface TimeSource {
+  readonly runtime: Pick<Runtime, 'nowMs'>;
+  readonly clock: Pick<ClusterClock, 'isVerified' | 'nowMs'>;
+  readonly clusterVersion: { readonly current: { readonly active: number } };
+}
+
+/**
+ * The time that the leader of a shard puts on its log entries. It is not replicated and lasts for one term.
+ *
+ * Normally it is the cluster time. If that is unverified, or behind the shard's time, the leader counts on
+ * from the shard's time with its monotonic clock, so that entries still expire. It counts slightly too
+ * slowly, which lets the cluster time catch up. It starts counting when its term begins, because an earlier
+ * leader may have written entries whose lifetime began only then.
+ */
+export class LeaderClock {
+  private readonly source: TimeSource;
+  /** The counted time minus the slowed monotonic clock. */
+  private baseMs = -Infinity;
+  private epoch = 0;
+
+  constructor(source: TimeSource, shard: ShardClock) {
+    this.source = source;
+    this.count(shard);
+  }
+
+  stamp(shard: ShardClock): EntryStamp {
+    const { clock, clusterVersion } = this.source;
+    const timeMs = clock.isVerified ? Math.max(0, clock.nowMs()) : 0;
+    const version = Math.max(clusterVersion.current.active, shard.hasOwnTime ? shardTimeVersion : 1);
+    if (version < shardTimeVersion) return plainStamp(timeMs);
+    const countedMs = this.count(shard);
+    const isAhead = countedMs > timeMs;
+    return {
+      timeMs,
+      clusterVersion: version,
+      shardTimeMs: isAhead ? countedMs : 0,
+      timeEpoch: isAhead ? shard.epoch : 0,
+    };
+  }
+
+  /** The time that the shard would have after a write now, in milliseconds since the Unix epoch. */
+  nowMs(shard: ShardClock): number {
+    const { timeMs, shardTimeMs } = this.stamp(shard);
+    return Math.max(shard.timeMs, timeMs, shardTimeMs);
+  }
+
+  private count(shard: ShardClock): number {
+    const slowedMs = (1 - slewRate) * this.source.runtime.nowMs();
+    if (shard.epoch !== this.epoch) this.baseMs = -Infinity;
+    this.epoch = shard.epoch;
+    this.baseMs = Math.max(this.baseMs, shard.timeMs - slowedMs);
+    return Math.floor(this.baseMs + slowedMs);
+  }
+}

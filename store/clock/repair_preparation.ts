@@ -1,0 +1,121 @@
+import pLimit from 'p-limit';
+import { scanBytesMax } from '../../src/base/limits.js';
+import { sleep } from '../../src/base/runtime.js';
+import { EngineError, isDamage, type Row } from '../../src/engine/engine.js';
+import { nextStart } from '../../src/engine/packed_rows.js';
+import { isExpired, mayExpire, revisionOf } from '../../src/wire/row_codec.js';
+import { pageRowsMax } from '../limits.js';
+import type { RepairHost, ShardStateMachine } from '../shard/shard_state_machine.js';
+import type { StoreParts } from '../store_parts.js';
+import { repairRetryMs, repairRewriteBytesMax, repairsAtOnceMax } from './limits.js';
+
+interface RepairPreparationOptions extends Pick<StoreParts, 'engine' | 'runtime' | 'logger'> {
+  /** Asks the replicas whose next entry was held back again. */
+  readonly retryHeld: () => void;
+  readonly damaged: (shardId: number, replicaId: number) => void;
+  readonly fatal: (error: unknown) => void;
+}
+
+interface Preparation {
+  /** The applied index for which it holds. */
+  readonly index: number;
+  /** null: the scan is still running. */
+  rows: readonly Row[] | null;
+}
+
+/**
+ * Prepares replicas for a RepairTimeCommand while their log waits at that command.
+ *
+ * Replicas delete expired rows independently, so each still has different ones, and these would come back
+ * when the time is set back. The preparation deletes them all. Like the sweeper's deletions this changes
+ * nothing that anyone can read, so it can be repeated after a crash. It also collects the live rows that were
+ * written under the wrong time, whose expiry the command then moves back. Those are the same on every
+ * replica.
+ */
+export class RepairPreparation implements RepairHost {
+  private readonly options: RepairPreparationOptions;
+  private readonly preparations = new WeakMap<ShardStateMachine, Preparation>();
+  private readonly running = new Set<Promise<void>>();
+  private readonly limit = pLimit(repairsAtOnceMax);
+  private isStopped = false;
+
+  constructor(options: RepairPreparationOptions) {
+    this.options = options;
+  }
+
+  isPrepared(machine: ShardStateMachine, timeMs: number): boolean {
+    const { index } = machine.applied;
+    const known = this.preparations.get(machine);
+    if (known?.index === index) return known.rows !== null;
+    const preparation: Preparation = { index, rows: null };
+    this.preparations.set(machine, preparation);
+    const run = this.limit(() => this.prepare(machine, preparation, timeMs))
+      .catch(this.options.fatal)
+      .finally(() => this.running.delete(run));
+    this.running.add(run);
+    return false;
+  }
+
+  takeRows(machine: ShardStateMachine): readonly Row[] | null {
+    const rows = this.preparations.get(machine)?.rows ?? null;
+    this.preparations.delete(machine);
+    return rows;
+  }
+
+  /** Resolves when the engine is no longer in use. */
+  async stop(): Promise<void> {
+    this.isStopped = true;
+    await Promise.all(this.running);
+  }
+
+  private async prepare(machine: ShardStateMachine, preparation: Preparation, timeMs: number): Promise<void> {
+    const { runtime, retryHeld, damaged } = this.options;
+    try {
+      preparation.rows = await this.scan(machine, preparation.index, timeMs);
+    } catch (error) {
+      if (isDamage(error)) damaged(machine.shardId, machine.replicaId);
+      else if (error instanceof EngineError && error.code === 'busy') await sleep(runtime, repairRetryMs);
+      else throw error;
+    }
+    const isCurrent = this.preparations.get(machine) === preparation;
+    if (isCurrent && preparation.rows === null) this.preparations.delete(machine);
+    if (!this.isStopped) retryHeld();
+  }
+
+  /** Returns null if the replica has moved on, for example because it received a snapshot. */
+  private async scan(machine: ShardStateMachine, index: number, timeMs: number): Promise<Row[] | null> {
+    const { engine, logger } = this.options;
+    const isWaiting = (): boolean => !this.isStopped && machine.hasRows && machine.applied.index === index;
+    const { start, end } = machine.shardKeys;
+    const rows: Row[] = [];
+    let bytes = 0;
+    let skipped = 0;
+    for (let next: Buffer | null = start; next !== null;) {
+      if (!isWaiting()) return null;
+      engine.writeHeld();
+      const page = await engine.scan({ start: next, end, limit: pageRowsMax, maxBytes: scanBytesMax, reverse: false });
+      if (!isWaiting()) return null;
+      const batch = engine.newBatch();
+      batch.keep = false;
+      for (const { key, value } of page.rows) {
+        if (isExpired(value, machine.timeUs)) {
+          batch.delete(key);
+          machine.watcher?.gone(key, 'expire', machine.revision);
+        } else if (mayExpire(value) && revisionOf(value) > timeMs * 1000) {
+          bytes += key.length + value.length;
+          if (bytes > repairRewriteBytesMax) skipped++;
+          else rows.push({ key: Buffer.from(key), value: Buffer.from(value) });
+        }
+      }
+      next = nextStart(page);
+      if (batch.count > 0) await engine.write(batch);
+    }
+    if (skipped > 0) {
+      logger.warn(
+        { shardId: machine.shardId, entries: skipped },
+        'these entries keep their late expiry after the repair',
+      );
+    }
+    return rows;
+  }
+}

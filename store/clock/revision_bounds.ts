@@ -1,0 +1,33 @@
+import { shardTimeVersion } from '../../src/base/cluster_version.js';
+import { guestClockAheadMsMax } from '../limits.js';
+import type { ClusterClock } from './cluster_clock.js';
+import type { TimeSource } from './leader_clock.js';
+import { revisionSlackMs } from './limits.js';
+
+/** Decides whether a revision in a request is plausible, so that a client cannot exhaust the revisions. */
+export class RevisionBounds {
+  private readonly clock: Pick<ClusterClock, 'nowMs' | 'highestKnownRevision'>;
+  private readonly version: TimeSource['clusterVersion'];
+
+  constructor(clock: RevisionBounds['clock'], version: TimeSource['clusterVersion']) {
+    this.clock = clock;
+    this.version = version;
+  }
+
+  /**
+   * Allows revisions up to `aheadMs` after the cluster time. After a wrong time the revisions of a cluster
+   * stay in the future, and transactions must still pass them between shards, so those that exist are allowed
+   * too. That is not so in cluster version 1, where revisions decide expiry.
+   */
+  allows(revision: number, aheadMs: number): boolean {
+    if (revision === 0) return true;
+    const nowMs = this.clock.nowMs();
+    if (revision <= (nowMs + aheadMs) * 1000) return true;
+    const highest = this.clock.highestKnownRevision;
+    // The margin keeps a user from raising the highest revision step by step in a healthy cluster.
+    const isInFuture = highest > (nowMs + guestClockAheadMsMax + 1_000) * 1000;
+    return (
+      isInFuture && this.version.current.active >= shardTimeVersion && revision <= highest + revisionSlackMs * 1000
+    );
+  }
+}

@@ -1,0 +1,34 @@
+import { failedPrecondition, keyLocked, serverIsBusy, type TypedError } from '../../src/base/wire_errors.js';
+import type { ClusterClock } from '../clock/cluster_clock.js';
+import { clockCheckMs, clockProblemMs } from '../clock/limits.js';
+import type { ShardStateMachine } from '../shard/shard_state_machine.js';
+import type { ShardWrite } from '../shard/shard_write.js';
+
+/** The share of an entry's lifetime that a shard's lead may take before the write is rejected. */
+const lifetimeLossMax = 0.25;
+
+/** Rejects a write whose entries would expire early because the time is unknown or wrong. */
+export function checkTime(clock: ClusterClock, machine: ShardStateMachine, write: ShardWrite): TypedError | null {
+  if (machine.isAwaitingRepair && write.step?.content.$case === 'prepare') return keyLocked();
+  for (const mutation of write.mutations) {
+    if (!clock.isVerified) {
+      if ('expireInMs' in mutation && (mutation.expireInMs ?? 0) > 0) return clockUnverified();
+    } else if ('expiresAtMs' in mutation && (mutation.expiresAtMs ?? 0) > 0) {
+      const leadMs = machine.leadMs();
+      if (leadMs <= clockProblemMs) return null;
+      const lifetimeMs = (mutation.expiresAtMs ?? 0) - clock.nowMs();
+      if (lifetimeMs > 0 && leadMs > lifetimeMs * lifetimeLossMax) return shardTimeAhead(machine.shardId, leadMs);
+    }
+  }
+  return null;
+}
+
+function clockUnverified(): TypedError {
+  const problem = 'the store cannot write an entry with an expiry until a majority of the stores agrees on the time';
+  return { ...serverIsBusy('clock_unverified', clockCheckMs), message: `${problem}; see \`skerry cluster health\`` };
+}
+
+export function shardTimeAhead(shardId: number, leadMs: number): TypedError {
+  const problem = `the time of shard ${shardId} is ${Math.ceil(leadMs / 1000)} s ahead of the cluster time`;
+  return failedPrecondition('SHARD_TIME_AHEAD', `${problem}: run \`skerry cluster repair-time\``);
+}

@@ -1,0 +1,107 @@
+import { must } from '../../src/base/assert.js';
+import { Prng } from '../../src/base/prng.js';
+import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
+import { clockAgreementMs, slewRate } from '../../store/clock/limits.js';
+import type { SimCluster } from './cluster.js';
+import type { Plan } from './plan.js';
+import { SafetyError } from './verdict.js';
+
+const minuteMs = 60_000;
+const errorMsMax = 2 * 366 * 24 * 60 * minuteMs;
+/** The longest network delay of a sample, with room to spare. */
+const sampleDelayMs = 200;
+
+/**
+ * Sets wall clocks wrong as the plan says (plan.ts, ClockFault), and checks that the cluster time stays
+ * right.
+ */
+export class ClockFaults {
+  private readonly cluster: SimCluster;
+  private readonly plan: Plan;
+  private readonly prng: Prng;
+  private readonly faulty: readonly StoreMachine[];
+  /** How far the clocks have jumped together, by process. */
+  private readonly jumped = new WeakMap<object, number>();
+
+  constructor(cluster: SimCluster, plan: Plan) {
+    this.cluster = cluster;
+    this.plan = plan;
+    this.prng = new Prng(plan.clockSeed + 1);
+    // Two of five are a minority only while no store leaves the cluster.
+    const keepsStores = plan.rates.drain + plan.rates.loseDisk + plan.rates.flipBit === 0;
+    const count = plan.stores >= 5 && keepsStores ? 2 : 1;
+    const first = this.prng.int(0, plan.stores - count);
+    this.faulty = plan.clockFault === 'minority' ? cluster.stores.slice(first, first + count) : [];
+  }
+
+  /** Call it before the first store starts. */
+  begin(): void {
+    for (const machine of this.faulty) if (this.prng.chance(0.5)) machine.setClockError(this.drawError(1));
+  }
+
+  step(): boolean {
+    const { cluster, prng } = this;
+    switch (this.plan.clockFault) {
+      case 'none':
+        return false;
+      case 'minority': {
+        // Both get the same error at times, so that they confirm each other.
+        const errorMs = prng.chance(0.2) ? 0 : this.drawError(1);
+        for (const machine of this.faulty) if (prng.chance(0.7)) machine.setClockError(errorMs);
+        return true;
+      }
+      case 'allJump': {
+        const errorMs = prng.chance(0.3) ? 0 : this.drawError(2 * minuteMs);
+        for (const { runtime, state } of cluster.stores) {
+          if (runtime === null || state !== 'running') continue;
+          runtime.stepWall(errorMs - (this.jumped.get(runtime) ?? 0));
+          this.jumped.set(runtime, errorMs);
+        }
+        cluster.around.note(`all clocks jump to an error of ${errorMs} ms`);
+        return true;
+      }
+      case 'smallSteps': {
+        const { name, runtime, state } = must(cluster.stores[prng.int(0, cluster.stores.length - 1)], 'a store');
+        // A store that is starting would take the wrong clock for its own, which only a minority may do.
+        if (state !== 'running') return false;
+        const ms = prng.int(-10_000, 10_000);
+        runtime?.stepWall(ms);
+        cluster.around.note(`the clock of ${name} jumps by ${ms} ms`);
+        return true;
+      }
+    }
+  }
+
+  get trueTimeMs(): number {
+    return this.cluster.clock.wallOriginMs + this.cluster.clock.nowMs;
+  }
+
+  /** How far the cluster time may be from the true time by now, given the drift of the right clocks. */
+  get slackMs(): number {
+    const { clockDrift, clockFault } = this.plan;
+    const rate = 2 * clockDrift + (clockFault === 'smallSteps' ? slewRate : 0);
+    return clockAgreementMs + sampleDelayMs + rate * this.cluster.clock.nowMs;
+  }
+
+  /** No shard's time is ahead of the true time, and every verified store knows the true time. */
+  observe(): void {
+    const { trueTimeMs, slackMs } = this;
+    for (const { machine, store } of this.cluster.running()) {
+      if (machine.runtime?.isPaused !== false) continue;
+      const errorMs = store.clock.nowMs() - trueTimeMs;
+      if (store.clock.isVerified && Math.abs(errorMs) > slackMs) {
+        throw new SafetyError(`the cluster time at ${machine.name} is off by ${Math.round(errorMs)} ms`);
+      }
+      for (const { shardId, timeUs } of store.replicas.machines()) {
+        const leadMs = Math.round(timeUs / 1000 - trueTimeMs);
+        if (leadMs > slackMs) throw new SafetyError(`shard ${shardId} is ${leadMs} ms ahead at ${machine.name}`);
+      }
+    }
+  }
+
+  /** Every order of magnitude is equally likely, in both directions. */
+  private drawError(leastMs: number): number {
+    const errorMs = Math.round(leastMs * (errorMsMax / leastMs) ** this.prng.random());
+    return this.prng.chance(0.5) ? errorMs : -errorMs;
+  }
+}

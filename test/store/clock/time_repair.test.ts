@@ -1,0 +1,105 @@
+import t, { type Test } from 'tap';
+import { must } from '../../../src/base/assert.js';
+import { plainStamp } from '../../../src/wire/entry_codec.js';
+import { type Mutation, OpKind } from '../../../src/wire/kv_codec.js';
+import { proposeAdmin } from '../../../store/shard/own_proposals.js';
+import { mergeClocks, ShardClock } from '../../../store/shard/shard_clock.js';
+import { set, write } from '../support/machine_driver.js';
+import { StoreWorld } from '../support/store_world.js';
+
+const hourMs = 3_600_000;
+const stale = { consistency: 3 };
+
+const setFor = (key: string, expireInMs: number): Mutation => ({
+  kind: 'set',
+  key: Buffer.from(key),
+  value: Buffer.from('v'),
+  expireInMs,
+});
+
+t.test('the revision is the time until the first entry of cluster version 2', async (t) => {
+  const clock = new ShardClock();
+  clock.tick(plainStamp(1_000));
+  clock.pass(5_000_000);
+  t.match(clock, { revision: 5_000_001, timeUs: 5_000_001 });
+  clock.tick({ ...plainStamp(2_000), clusterVersion: 2 });
+  clock.pass(9_000_000);
+  t.match(clock, { revision: 9_000_001, timeUs: 5_000_000 });
+  clock.tick(plainStamp(3_000));
+  t.equal(clock.timeUs, 5_000_000, 'a leader that has not heard of version 2 does not join them again');
+  const legacy = { clock: 7_000_000, timeMs: 0, timeEpoch: 0 };
+  t.same(mergeClocks(clock.toRecord(), legacy), { clock: 9_000_002, timeMs: 7_000, timeEpoch: 0 });
+  t.same(mergeClocks(legacy, legacy), legacy);
+});
+
+t.test('a stamp from before a repair does not undo it', async (t) => {
+  const clock = new ShardClock({ clock: 9_000_000, timeMs: 9_000, timeEpoch: 0 });
+  clock.setBack(1_000);
+  clock.tick({ timeMs: 1_100, clusterVersion: 2, shardTimeMs: 9_100, timeEpoch: 0 });
+  t.match(clock, { timeMs: 1_100, revision: 9_000_002 });
+});
+
+/**
+ * A shard of cluster version 1 whose clock is 50 s ahead, with 3,000 entries that expired because of it. No
+ * replica has removed their rows.
+ */
+async function shardAhead(t: Test): Promise<StoreWorld> {
+  const world = await StoreWorld.withShard(3, 1, { clusterVersion: 1 });
+  for (const { store } of world.stores.values()) await world.clock.resolve(store.expiry.stop());
+  await world.write(
+    1,
+    Array.from({ length: 3_000 }, (_, at) => setFor(`gone-${at}`, 40_000)),
+  );
+  await world.write(1, [setFor('kept', hourMs), set('plain', 'v')]);
+  const { store, runtime } = world.store(1);
+  await world.write(1, [setFor('late', 10_000)], { after: (runtime.wallMs() + 50_000) * 1000 });
+  t.match(store.timeRepair.report(), { shardsAhead: 1 });
+  for (const storeId of world.stores.keys()) world.placement.raiseVersion(storeId, 2);
+  return world;
+}
+
+async function verifyRepaired(t: Test, world: StoreWorld): Promise<void> {
+  await world.write(await world.leaderOf(1), [set('next', 'v')]);
+  await world.clock.advance(1_000);
+  for (const { storeId, store, fatals } of world.stores.values()) {
+    t.match(store.replicas.machine(1), { timeEpoch: 1 });
+    t.equal(store.replicas.machine(1)?.leadMs(), 0);
+    const values = [];
+    for (const key of ['gone-0', 'gone-2999', 'kept', 'plain', 'late'])
+      values.push(await world.get(storeId, key, stale));
+    t.same(
+      values,
+      [null, null, 'v', 'v', 'v'].map((value) => ({ value })),
+    );
+    t.same(fatals, []);
+  }
+}
+
+t.test('a time that cluster version 1 wrote is repaired, and no replica shows an expired entry again', async (t) => {
+  const world = await shardAhead(t);
+  world.placement.command(1, { $case: 'repairTime', value: { repairId: 7, acceptClock: false } });
+  await world.clock.until(() => world.store(1).store.timeRepair.report().repairId === 7, 'the repair is complete');
+  await verifyRepaired(t, world);
+  await world.clock.advance(10_000);
+  t.same(await world.get(1, 'late'), { value: null });
+  await world.close();
+});
+
+t.test(
+  'a repair that shares its entry with writes, and a replica that crashes during it, come out the same',
+  async (t) => {
+    const world = await shardAhead(t);
+    const { store } = world.store(1);
+    const group = must(store.multi.group(1), 'the group');
+    const written = world.submit(1, OpKind.write, write([setFor('same-entry', 5_000)]).bytes);
+    const repair = { $case: 'repairTime', value: { timeMs: store.clock.nowMs(), timeEpoch: 0 } } as const;
+    for (let repeat = 0; repeat < 2; repeat++) proposeAdmin(group, repair, () => undefined);
+    await world.clock.resolve(written);
+    await world.crashStore(3);
+    await world.startStore(3);
+    await verifyRepaired(t, world);
+    await world.clock.advance(5_000);
+    t.same(await world.get(1, 'same-entry'), { value: null });
+    await world.close();
+  },
+);
