@@ -85,6 +85,4 @@ if (mode === 'fail') {
   ];
   say({ acknowledged, failure, later, fatals });
   await engine.close();
-  // Servers end this way too.
-  process.exit(0);
 }

@@ -1,4 +1,5 @@
-import { writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import type { Engine } from '../../src/engine/engine.js';
@@ -35,9 +36,11 @@ async function numbersAt(engine: Engine, ...keys: string[]): Promise<number[]> {
   return (await engine.getMany(keys.map((key) => Buffer.from(key)))).map(Number);
 }
 
-testOnDisk('after a full disk the engine stays failed although space is freed', 128 * mib, async (t, disk) => {
+testOnDisk('after a full disk the engine stays failed although space is freed', 512 * mib, async (t, disk) => {
   const path = join(disk.path, 'engine');
-  writeFileSync(join(disk.path, 'ballast'), Buffer.alloc(90 * mib, 1), { flush: true });
+  // Removing the ballast must leave room for recovery and for the logs that RocksDB preallocates.
+  const { bavail, bsize } = statfsSync(disk.path);
+  execFileSync('fallocate', ['--length', String(bavail * bsize - 8 * mib), join(disk.path, 'ballast')]);
   const child = start('fail', path);
   const reports: unknown[] = [];
   for await (const report of linesOf(child)) reports.push(report);

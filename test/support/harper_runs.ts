@@ -1,4 +1,5 @@
-import { execFile } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { copyFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
@@ -50,5 +51,12 @@ export const withHarper = {
 /** Runs a file below test/ as a subtest. */
 export function runFile(name: string, env: NodeJS.ProcessEnv): void {
   const args = ['--import', './scripts/test_setup.js', join('dist/test', name.replace(/\.ts$/, '.js'))];
-  void t.spawn(node, args, { cwd: packageRoot, env, timeout: 600_000 }, name);
+  // t.spawn() would record coverage in all descendants, which is slow and exceeds file size limits in tests.
+  void t.test(name, { timeout: 600_000 }, async (t) => {
+    const child = spawn(node, args, { cwd: packageRoot, env, stdio: ['ignore', 'pipe', 'inherit'] });
+    t.teardown(() => void child.kill());
+    const exit = once(child, 'exit');
+    await t.stdin('on Node.js 24', { tapStream: child.stdout });
+    t.same(await exit, [0, null], 'the process exits normally');
+  });
 }
