@@ -156,9 +156,10 @@ const op = record({
   timeoutMs: uint32,
   consistency: fc.constantFrom(0 as const, 1 as const, 2 as const, 3 as const),
   allowForward: flag,
-}).map(({ content: { kind, body, op: genOp }, ...head }) => ({
-  ours: { ...head, kind, body },
-  theirs: { ...head, op: genOp },
+  followingWrites: fc.array(bytes, { maxLength: 3 }),
+}).map(({ content: { kind, body, op: genOp }, followingWrites, ...head }) => ({
+  ours: { ...head, kind, body, ...(followingWrites.length === 0 ? {} : { followingWrites }) },
+  theirs: { ...head, op: genOp, followingWrites },
 }));
 
 t.test('batch requests are byte for byte those of the generated code, both ways', (t) => {
@@ -221,8 +222,10 @@ const writeResult: fc.Arbitrary<wire.WriteResult> = record({
   failedChecks: fc.array(uint32, { maxLength: 3 }),
   findings: fc.array(record({ found: flag, counter }), { maxLength: 3 }),
   lockedKeys: fc.array(bytes, { maxLength: 3 }),
-}).map(({ lockedKeys, ...rest }) => ({
+  followingRevisions: fc.array(id, { maxLength: 3 }),
+}).map(({ lockedKeys, followingRevisions, ...rest }) => ({
   ...rest,
+  ...(followingRevisions.length === 0 ? {} : { followingRevisions }),
   ...(lockedKeys.length === 0 ? {} : { lockedKeys }),
 }));
 const errorMessage: fc.Arbitrary<ErrorMessage> = record({
@@ -255,6 +258,7 @@ const result = record({
           failedChecks: [...value.failedChecks],
           findings: [...value.findings],
           lockedKeys: [...(value.lockedKeys ?? [])],
+          followingRevisions: [...(value.followingRevisions ?? [])],
         },
       },
     })),

@@ -449,7 +449,7 @@ function rowOf(value: Buffer | undefined): Buffer | undefined {
 
 const written = {
   $case: 'write' as const,
-  value: { applied: true, revision: 1, failedChecks: [], findings: [], lockedKeys: [] },
+  value: { applied: true, revision: 1, failedChecks: [], findings: [], lockedKeys: [], followingRevisions: [] },
 };
 
 export function failure(message: string, detail: NonNullable<ErrorReply['detail']>): ErrorReply {

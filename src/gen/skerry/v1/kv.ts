@@ -666,6 +666,8 @@ export interface BatchOp {
     | { $case: 'watchMore'; value: WatchMore }
     | { $case: 'copy'; value: CopyOp }
     | undefined;
+  /** With `write`: the later writes of a write run, each an encoded WriteCommand. See docs/protocol.md. */
+  followingWrites: Uint8Array[];
 }
 
 /**
@@ -757,6 +759,8 @@ export interface WriteResult {
   findings: Finding[];
   /** To an AskStep: the keys that the transaction has locked in other shards. */
   lockedKeys: Uint8Array[];
+  /** To a write run: the revisions of the following writes that took effect, in their order. */
+  followingRevisions: number[];
 }
 
 /**
@@ -5493,6 +5497,7 @@ function createBaseBatchOp(): BatchOp {
     consistency: 0,
     allowForward: false,
     op: undefined,
+    followingWrites: [],
   };
 }
 
@@ -5544,6 +5549,9 @@ export const BatchOp: MessageFns<BatchOp> = {
       case 'copy':
         CopyOp.encode(message.op.value, writer.uint32(122).fork()).join();
         break;
+    }
+    for (const v of message.followingWrites) {
+      writer.uint32(130).bytes(v!);
     }
     return writer;
   },
@@ -5681,6 +5689,14 @@ export const BatchOp: MessageFns<BatchOp> = {
             message.op = { $case: 'copy', value: CopyOp.decode(reader, reader.uint32()) };
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.followingWrites.push(reader.bytes());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5755,6 +5771,7 @@ export const BatchOp: MessageFns<BatchOp> = {
         break;
       }
     }
+    message.followingWrites = object.followingWrites?.map((e) => e) || [];
     return message;
   },
 };
@@ -6450,7 +6467,15 @@ export const CopyPage: MessageFns<CopyPage> = {
 };
 
 function createBaseWriteResult(): WriteResult {
-  return { applied: false, current: undefined, revision: 0, failedChecks: [], findings: [], lockedKeys: [] };
+  return {
+    applied: false,
+    current: undefined,
+    revision: 0,
+    failedChecks: [],
+    findings: [],
+    lockedKeys: [],
+    followingRevisions: [],
+  };
 }
 
 export const WriteResult: MessageFns<WriteResult> = {
@@ -6476,6 +6501,13 @@ export const WriteResult: MessageFns<WriteResult> = {
     }
     for (const v of message.lockedKeys) {
       writer.uint32(50).bytes(v!);
+    }
+    if (message.followingRevisions.length !== 0) {
+      writer.uint32(58).fork();
+      for (const v of message.followingRevisions) {
+        writer.uint64(v);
+      }
+      writer.join();
     }
     return writer;
   },
@@ -6551,6 +6583,24 @@ export const WriteResult: MessageFns<WriteResult> = {
             message.lockedKeys.push(reader.bytes());
             continue;
           }
+          case 7: {
+            if (tag === 56) {
+              message.followingRevisions.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 58) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.followingRevisions.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6574,6 +6624,7 @@ export const WriteResult: MessageFns<WriteResult> = {
     message.failedChecks = object.failedChecks?.map((e) => e) || [];
     message.findings = object.findings?.map((e) => Finding.fromPartial(e)) || [];
     message.lockedKeys = object.lockedKeys?.map((e) => e) || [];
+    message.followingRevisions = object.followingRevisions?.map((e) => e) || [];
     return message;
   },
 };
