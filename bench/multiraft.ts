@@ -66,7 +66,7 @@ async function proposals(
   let outstanding = clients;
   const ended = new Promise<void>((resolve, reject) => {
     const propose = (leader: Group): void => {
-      leader.propose({ kind: 1, bytes: value }, (outcome) => {
+      leader.propose({ kind: 'write', bytes: value }, (outcome) => {
         if (outcome.status !== 'applied') {
           reject(new Error(outcome.status));
           return;

@@ -50,7 +50,7 @@
  *
  * What a keyspace wants of its replicas are rules (planning/rules/): how many voters, on stores with which
  * labels, kept apart by which label, where the leader belongs, and learners. What holds a decision back is
- * data (planning/obstacle.ts). planning/explain.ts asks the same functions about one shard or store.
+ * data (planning/blocking_reason.ts). planning/explain.ts asks the same functions about one shard or store.
  *
  * Operators outlive their leader: the log keeps what the next one needs of them
  * (operators/operator_journal.ts).

@@ -86,7 +86,7 @@ export const stepTimeoutMsShort = 60_000;
 /** A merge that has not ended this long after its step began is taken back, milliseconds. */
 export const mergeTimeoutMs = stepTimeoutMsShort / 2;
 /** How long taking a merge back may take, milliseconds. Later the stores end it, once the target is back. */
-export const takeBackTimeoutMs = stepTimeoutMsShort - mergeTimeoutMs;
+export const rollbackTimeoutMs = stepTimeoutMsShort - mergeTimeoutMs;
 /** How long a leader transfer may take, milliseconds. Longer: the successor lags or is gone. */
 export const stepTimeoutMsTransfer = 15_000;
 /** How long a step that copies a shard's data may take, milliseconds. */
@@ -121,7 +121,7 @@ export const clockToleranceMs = 10_000;
 export const slowSyncUs = 1_000_000;
 export const slowAfterMs = 30_000;
 /** It counts as sound again when they took less than half of that for this many milliseconds. */
-export const soundAfterMs = 2 * 60_000;
+export const healthyAfterMs = 2 * 60_000;
 /** A store that came back from silence this often within this many milliseconds gets no leaders. */
 export const flapsMax = 3;
 export const flapsWithinMs = 10 * 60_000;
@@ -144,7 +144,7 @@ export const scrubShardsInFlightMax = 2;
 /** Requested comparisons that wait for their turn. Past it callers get ServerIsBusy. */
 export const scrubRequestsMax = 256;
 /** Shards with differing replicas that the log remembers. With more, something else is wrong. */
-export const scrubFindingsMax = 1_024;
+export const inconsistenciesMax = 1_024;
 /** Findings of one command. A finding names the shard's replicas, so this is about 100 KiB. */
 export const findingsPerCommandMax: number = 128;
 /** How long a comparison looks for a leader that accepts the command, milliseconds. */
@@ -230,11 +230,11 @@ export const engineCacheBytes = 8 * 1024 * 1024;
 export const engineWriteBufferBytes = 32 * 1024 * 1024;
 
 assert(shardsPerCreateMax <= shardsCreatingMax, 'a whole command of shards may be created at a time');
-assert(findingsPerCommandMax <= scrubFindingsMax, 'what the group remembers fits into a few commands');
+assert(findingsPerCommandMax <= inconsistenciesMax, 'what the group remembers fits into a few commands');
 assert(drainSampleMs < drainMeasureMs && drainMeasureMs < drainWindowMs, 'a rate comes of several looks');
 assert(recordsPerCommandMax <= journalBacklogMax, 'what waits fits into a few commands');
 assert(shardsPerCommandMax <= hashShardsMax, 'a keyspace is made of several commands');
-assert(soundAfterMs > slowAfterMs, 'a store is slow for longer than it takes to become slow');
+assert(healthyAfterMs > slowAfterMs, 'a store is slow for longer than it takes to become slow');
 assert(idPoolLowWater < idPoolSize && idPoolSize <= idsPerCallMax, 'the id pool is filled by one call');
 assert(routesPerPageDefault <= routesPerPageMax && shardsPerPageDefault <= shardsPerPageMax, 'pages fit');
 assert(accessWaitMs < placementCallTimeoutMs, 'the answer arrives in time');

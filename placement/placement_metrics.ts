@@ -1,7 +1,7 @@
 import { Registry } from 'prom-client';
 import type { BackupReport } from '../src/base/backup_report.js';
 import { ReplicaRole } from '../src/gen/skerry/v1/meta.js';
-import { type LabelledValues, meterOf } from '../src/transport/port/metrics.js';
+import { type LabelledValues, createMeter } from '../src/transport/port/metrics.js';
 import type { PlacementMember } from './group/placement_member.js';
 import type { LeaderWork } from './leader/leader_work.js';
 import { backupReports } from './view/backup_reports.js';
@@ -9,7 +9,7 @@ import { backupReports } from './view/backup_reports.js';
 /** The member's metrics. They are read when a scrape asks for them. */
 export function placementRegistry(member: PlacementMember): Registry {
   const registry = new Registry();
-  const { counter, gauge } = meterOf(registry, 'skerry_placement');
+  const { counter, gauge } = createMeter(registry, 'skerry_placement');
   gauge('is_leader', '1 while this member leads.', () => (member.leading === null ? 0 : 1));
   gauge('term', 'Raft term of the placement group.', () => member.term);
   gauge('applied_index', 'Index of the last applied entry.', () => member.appliedIndex);

@@ -37,7 +37,7 @@ import {
 import { findCluster } from './group/join_cluster.js';
 import type { LeaderWorkSettings } from './leader/leader_work.js';
 import { engineCacheBytes, engineWriteBufferBytes, introductionMs, introductionPauseMs } from './limits.js';
-import { MemberLines } from './members/member_lines.js';
+import { MemberConnections } from './members/member_connections.js';
 import type { SocketServer } from '../src/transport/port/socket_server.js';
 import { startMetricsServer } from '../src/transport/port/metrics.js';
 import { placementRegistry } from './placement_metrics.js';
@@ -76,7 +76,7 @@ export class PlacementServer {
   private readonly runtime = nodeRuntime();
   private readonly tls: TlsOfServer | null;
   private readonly dial: Dial;
-  private readonly lines: MemberLines;
+  private readonly lines: MemberConnections;
   private identity: MemberIdentity | null = null;
   private boundAddress = '';
 
@@ -88,7 +88,7 @@ export class PlacementServer {
     this.tls = tlsOfServer(options.config, 'placement', this.runtime, options.logger);
     requireName(this.tls, ownAddress(options.config));
     this.dial = dialGrpc(this.runtime, this.tls?.dialling('placement'));
-    this.lines = new MemberLines(options.config.members, this.dial);
+    this.lines = new MemberConnections(options.config.members, this.dial);
   }
 
   get memberId(): number {

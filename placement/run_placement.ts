@@ -19,7 +19,7 @@ export function main(argv: readonly string[]): Promise<void> {
       ready: ({ memberId, address, metricsAddress: metrics, dashboardUrl: dashboard }) => ({
         ...{ memberId, address, metrics, dashboard },
       }),
-      exitCodeOf: (error) => (error instanceof MemberDirectoryError ? exitCodes.usage : null),
+      chooseExitCode: (error) => (error instanceof MemberDirectoryError ? exitCodes.usage : null),
     },
     argv,
   );

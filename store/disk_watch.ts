@@ -1,4 +1,4 @@
-import type { DiskRoom } from '../src/base/disk.js';
+import type { DiskSpaceLevel } from '../src/base/disk.js';
 import type { TimerHandle } from '../src/base/runtime.js';
 import { diskWatchMs, reclaimSpaceMs, snapshotPauseMs } from './limits.js';
 import type { StoreParts } from './store_parts.js';
@@ -13,13 +13,13 @@ export class DiskWatch {
   /** By this store. */
   usedBytes = 0;
   private readonly parts: StoreParts;
-  private readonly setRoom: (room: DiskRoom) => void;
+  private readonly setRoom: (room: DiskSpaceLevel) => void;
   private timer: TimerHandle | null = null;
   private reclaimTimer: TimerHandle | null = null;
-  private room: DiskRoom = 'enough';
+  private room: DiskSpaceLevel = 'enough';
   private pausedUntilMs = 0;
 
-  constructor(parts: StoreParts, setRoom: (room: DiskRoom) => void) {
+  constructor(parts: StoreParts, setRoom: (room: DiskSpaceLevel) => void) {
     this.parts = parts;
     this.setRoom = setRoom;
   }
@@ -83,7 +83,7 @@ export class DiskWatch {
   }
 
   /** Hysteresis: a disk at a limit must not change its state at every look. */
-  private limit(share: number, room: DiskRoom): number {
+  private limit(share: number, room: DiskSpaceLevel): number {
     const within = this.room === room || this.room === 'critical';
     return within ? share * 1.1 : share;
   }

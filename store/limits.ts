@@ -26,7 +26,7 @@ export const sessionSequencesMax = 4_096;
  * What the writes of a session found, as far as it is kept for retries: so many findings of at most 16 bytes.
  * Past it the floor rises, too. The session's row must fit a chunk of a snapshot, also after a merge.
  */
-export const sessionFindingsMax = 64 * commandOpsMax;
+export const sessionResultsMax = 64 * commandOpsMax;
 
 /**
  * How far a write may move the clock of its shard ahead, microseconds. A clock that is far ahead ends entries
@@ -57,7 +57,7 @@ export const lockOverheadBytes = 64;
 /** How long an operation waits for a lock to go, milliseconds: several times what a transaction takes. */
 export const lockWaitMs = 100;
 /** Transactions whose clients are gone that a store ends at a time. */
-export const leftOversMax = 16;
+export const lockResolutionsMax = 16;
 /** How often a store checks its shards that have locks for orphaned ones, in milliseconds. */
 export const lockSweepMs = 500;
 /** Locks that seem to come from the future, of which a store remembers since when it knows them. */
@@ -68,9 +68,9 @@ export const clockAheadMsMax: number = 366 * 24 * 60 * 60 * 1000;
  * The same for users without admin of the keyspace: such a revision moves the shard's clock, and entries
  * expire by it. Far more than the clocks of servers differ.
  */
-export const guestClockAheadMsMax = 5_000;
+export const nonAdminRevisionLeadMsMax = 5_000;
 /** The longest wait until expired tokens are looked for again, milliseconds: timers have a limit. */
-export const tokenLookMs: number = 24 * 60 * 60 * 1000;
+export const tokenCheckMs: number = 24 * 60 * 60 * 1000;
 
 /** Clients that are connected by TCP for frames of operations. More are refused. */
 export const clientStreamsMax = 10_000;
@@ -195,7 +195,7 @@ export const pendingEntries = 1_024;
 /** Shards led here whose replicas' progress is checked per report. */
 export const progressShardsMax = 1_024;
 /** How often shards with replicas that catch up are checked, milliseconds: moves wait for them. */
-export const catchingUpLookMs = 100;
+export const catchUpCheckMs = 100;
 /** How many such shards are checked at a time. */
 export const catchingUpShardsMax: number = 256;
 /** Shard reports of one frame to the placement service. */
@@ -208,9 +208,9 @@ export const quarantinedReportedMax = 1_024;
 export const startingGroupsMax = 512;
 /** How often a store looks after each of these, milliseconds. */
 export const diskWatchMs = 1_000;
-export const expiryLookMs = 1_000;
+export const expiryCheckMs = 1_000;
 export const sizeRefreshMs = 1_000;
-export const mergeLookMs = 100;
+export const mergeCheckMs = 100;
 /** How often the engine is asked to free the space of deleted rows, milliseconds. */
 export const reclaimSpaceMs = 5_000;
 /** How long a stopping store waits until others have taken over its leaderships, milliseconds. */
@@ -245,7 +245,7 @@ export const checksumReportsMax = 256;
 /** Merged shards that a shard remembers. Past it the oldest are forgotten. */
 export const mergedShardsMax = 16;
 /** After how long a merge is given up if a replica of the source lacks its last entry, milliseconds. */
-export const mergePatienceMs = 5_000;
+export const mergeRollbackAfterMs = 5_000;
 /** After how long without a target here the leader of a source hands over, milliseconds. */
 export const mergeBlindMs = 2_000;
 /** Keys kept as samples of the shard. When there are more, every second one is dropped. */

@@ -26,7 +26,7 @@ export function main(argv: readonly string[]): Promise<void> {
       schema: storeConfigSchema,
       create: (options) => new StoreServer(options),
       ready: (server) => server.ready(),
-      exitCodeOf: (error) => {
+      chooseExitCode: (error) => {
         if (error instanceof StoreDirectoryInUseError) return exitCodes.conflict;
         return error instanceof StoreDirectoryError || error instanceof PlacementRefusal ? exitCodes.usage : null;
       },

@@ -5,7 +5,7 @@ import { dataRange } from '../src/engine/keys.js';
 import { isDamage } from '../src/engine/engine.js';
 import type { Shard } from '../src/gen/skerry/v1/meta.js';
 import type { StoreReport } from '../src/gen/skerry/v1/placement.js';
-import { successorOf } from '../src/multiraft/host.js';
+import { chooseTransferTarget } from '../src/multiraft/host.js';
 import { MultiRaft } from '../src/multiraft/multiraft.js';
 import { raftTimingOf } from '../src/multiraft/options.js';
 import { StoreAccess } from './access/store_access.js';
@@ -18,11 +18,11 @@ import { CommandExecutor } from './placement/command_executor.js';
 import { DiskWatch } from './disk_watch.js';
 import { ExpirySweeper } from './expiry/expiry_sweeper.js';
 import { KvService } from './kv/kv_service.js';
-import { LeftOvers } from './transactions/left_overs.js';
+import { LockResolver } from './transactions/lock_resolver.js';
 import { LockSweeper } from './transactions/lock_sweeper.js';
 import {
   leaveTimeoutMs,
-  mergeLookMs,
+  mergeCheckMs,
   partialSizeMin,
   pollMs,
   sizeRefreshMs,
@@ -112,15 +112,15 @@ export class Store {
     this.access = new StoreAccess(parts.engine, clusterRuntime, () => this.kv.watches.accessChanged());
     const execute = (payload: Buffer): Promise<Buffer> => this.kv.forwarded(payload);
     const { replicas, multi, access } = this;
-    const leftOvers = new LeftOvers({ ...parts, runtime: clusterRuntime, replicas, execute, forward });
-    this.lockSweeper = new LockSweeper(runtime, replicas, leftOvers);
-    const lockMet = leftOvers.met.bind(leftOvers);
-    this.kv = new KvService({ ...parts, clock, replicas, access, lockMet, forward, fatal });
+    const lockResolver = new LockResolver({ ...parts, runtime: clusterRuntime, replicas, execute, forward });
+    this.lockSweeper = new LockSweeper(runtime, replicas, lockResolver);
+    const lockConflict = lockResolver.met.bind(lockResolver);
+    this.kv = new KvService({ ...parts, clock, replicas, access, lockConflict, forward, fatal });
     this.reports = new ShardReports(replicas, runtime);
     this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
     this.diskWatch = new DiskWatch(parts, (room) => {
       this.kv.diskFull = room !== 'enough';
-      this.multi.setDiskRoom(room);
+      this.multi.setDiskSpaceLevel(room);
     });
     this.unwanted = new UnwantedReplicas({ ...parts, replicas, fatal });
     this.merges = new MergeDriver({ replicas, multi, runtime, logger });
@@ -156,8 +156,8 @@ export class Store {
       runtime.every(clockCheckMs, () => this.clock.tick()),
       runtime.every(shardClockScanMs, () => this.scanRevisions()),
       runtime.every(staleReplicaMs / 4, () => this.unwanted.look()),
-      runtime.every(staleReplicaMs / 2, () => this.unwanted.lookForDropped()),
-      runtime.every(mergeLookMs, () => this.merges.look()),
+      runtime.every(staleReplicaMs / 2, () => this.unwanted.checkDroppedKeyspaces()),
+      runtime.every(mergeCheckMs, () => this.merges.look()),
       runtime.every(sizeRefreshMs, () => this.refreshSizes()),
     ];
   }
@@ -166,7 +166,7 @@ export class Store {
   async leave(): Promise<void> {
     const { runtime } = this.parts;
     const leaving = [...this.multi.groups()].filter((group) => {
-      const successor = group.isLeader() ? successorOf(group.status()) : null;
+      const successor = group.isLeader() ? chooseTransferTarget(group.status()) : null;
       if (successor !== null) group.transferLeader(successor);
       return successor !== null;
     });

@@ -8,7 +8,7 @@ import {
   type HistogramCounts,
   type LabelledValues,
   type Meter,
-  meterOf,
+  createMeter,
 } from '../src/transport/port/metrics.js';
 import type { StreamTransport } from '../src/transport/stream_transport.js';
 import type { Store } from './store.js';
@@ -16,7 +16,7 @@ import type { Store } from './store.js';
 /** What a store tells Prometheus: figures per store and peer, never per shard, read when a scrape asks. */
 export function storeMetrics(store: Store, raftLog: RaftLog, transport: StreamTransport): Registry {
   const registry = new Registry();
-  const meter = meterOf(registry);
+  const meter = createMeter(registry);
   hostMetrics(meter, store);
   logMetrics(meter, raftLog);
   serviceMetrics(meter, store);

@@ -1,6 +1,6 @@
 import { uptime } from 'node:os';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
-import type { Admission, Credentials } from '../src/access/doorkeeper.js';
+import type { Admission, Credentials } from '../src/access/authenticator.js';
 import { initialClusterVersion } from '../src/base/cluster_version.js';
 import { ConfigError } from '../src/base/config_schema.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
@@ -9,7 +9,7 @@ import { raftTimingOf } from '../src/multiraft/options.js';
 import { NodeDisk } from '../src/raftlog/node_disk.js';
 import { openRaftLog, type RaftLog } from '../src/raftlog/raft_log.js';
 import { openEngine, selectBinding } from '../src/engine/open_engine.js';
-import { forgetLostRows, lostRowsOf } from '../src/engine/rocksdb/rebuild.js';
+import { forgetLostRows, readLostRows } from '../src/engine/rocksdb/rebuild.js';
 import { packageVersion } from '../src/config/package_root.js';
 import type { OwnProcess } from '../src/config/run_server.js';
 import { requireName, tlsOfServer, type TlsOfServer } from '../src/config/tls_settings.js';
@@ -165,7 +165,7 @@ export class StoreServer {
       reportIntervalMs: config.reportIntervalMs,
       capacityBytes: config.capacityBytes,
       diskReserveBytes: config.diskReserveBytes,
-      lostRows: lostRowsOf(directory.enginePath),
+      lostRows: readLostRows(directory.enginePath),
       raft: diskStallMs === undefined ? raft : { ...raft, diskStallMs },
       eventLoopLagP99Us: eventLoopLag(),
       certificateExpiresAtMs: () => this.tls?.accepting.files.overdueMs() ?? 0,

@@ -1,5 +1,5 @@
 import { keyspaceNotFound } from '../../src/base/wire_errors.js';
-import type { KeyMap, KeyRow, KeyspaceChoice, KeyText, ShardRow } from '../../src/dashboard/answers.js';
+import type { KeyMap, KeyListRow, KeyspaceChoice, KeyText, ShardRow } from '../../src/dashboard/answers.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { hottestShownMax, keyBytesShownMax, keyRowsShownMax, rowsShownMax } from '../limits.js';
 import type { LeaderWork } from '../leader/leader_work.js';
@@ -55,7 +55,7 @@ function mapOf(
   const { state } = view;
   const shardsPerRow = Math.ceil(state.shards.countOf(keyspaceId) / keyRowsShownMax);
   const starts: Buffer[] = [];
-  const rows: Pick<KeyRow, 'shards' | 'hottestShardId'>[] = [];
+  const rows: Pick<KeyListRow, 'shards' | 'hottestShardId'>[] = [];
   const hottest: { readonly shard: ShardRecord; readonly value: number }[] = [];
   let row = { shards: 0, hottestShardId: 0 };
   let most = -1;

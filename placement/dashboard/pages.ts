@@ -16,7 +16,7 @@ import { rowsShownMax } from '../limits.js';
 import { isFinished, shardsOf, type Operator } from '../operators/operator.js';
 import { describeStep } from '../operators/step.js';
 import { type Decision, explainShard, explainStore } from '../planning/explain.js';
-import { describeObstacle } from '../planning/obstacle.js';
+import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { examineCluster } from '../services/cluster_status.js';
 import type { LeaderContext } from '../services/unary.js';
 import type { StoreRecord } from '../state/state_records.js';
@@ -131,7 +131,7 @@ function wishesOf({ view }: Seen['work'], decisions: readonly Decision[]): Wish[
   return said.slice(0, rowsShownMax).map(({ by, wants, obstacle }) => ({
     by,
     wants,
-    heldBy: obstacle === null ? '' : describeObstacle(obstacle, view.nowMs),
+    heldBy: obstacle === null ? '' : describeBlockingReason(obstacle, view.nowMs),
   }));
 }
 

@@ -2,7 +2,7 @@ import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { type ClusterVersion, supportedVersions, versionConflict } from '../../src/base/cluster_version.js';
 import { probeUnreportedVersion } from '../../src/rpc/version_probe.js';
 import { MemberDirectoryError } from './member_directory.js';
-import { answerTo, callOnce } from '../members/member_lines.js';
+import { answerTo, callOnce } from '../members/member_connections.js';
 import type { Dial } from '../../src/rpc/channel.js';
 import { type Runtime, sleep } from '../../src/base/runtime.js';
 import { joinAttemptMs, joinAttemptsMax, joinPauseMs } from '../limits.js';

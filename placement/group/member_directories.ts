@@ -1,7 +1,7 @@
 import { supportedVersions } from '../../src/base/cluster_version.js';
 import { failedPrecondition, type TypedError } from '../../src/base/wire_errors.js';
 import type { MembersMeetRequest, MembersMeetResponse } from '../../src/gen/skerry/v1/members.js';
-import { answerTo } from '../members/member_lines.js';
+import { answerTo } from '../members/member_connections.js';
 import { type FirstDirectory, MemberDirectoryError, type MemberIdentity } from './member_directory.js';
 
 /**

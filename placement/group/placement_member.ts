@@ -1,4 +1,4 @@
-import { Doorkeeper } from '../../src/access/doorkeeper.js';
+import { Authenticator } from '../../src/access/authenticator.js';
 import type { Disk } from '../../src/base/disk.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
@@ -20,7 +20,7 @@ import { VersionUpgrade } from '../leader/version_upgrade.js';
 import { leadRetryMs } from '../limits.js';
 import type { MemberChange } from '../members/member_changes.js';
 import { MemberNotices } from '../members/member_notices.js';
-import type { MemberLines } from '../members/member_lines.js';
+import type { MemberConnections } from '../members/member_connections.js';
 import { Membership } from '../members/placement_membership.js';
 import { PlacementStateMachine } from './placement_state_machine.js';
 import { Proposer } from './proposer.js';
@@ -57,7 +57,7 @@ export interface PlacementMemberOptions {
   /** Set when this member joined a running cluster; null: it is one of the first members. */
   readonly joined: { readonly clusterId: number } | null;
   readonly settings: LeaderWorkSettings;
-  readonly lines: MemberLines;
+  readonly lines: MemberConnections;
   readonly log: RaftLog;
   readonly engine: Engine;
   readonly transport: StreamTransport;
@@ -87,7 +87,7 @@ export class PlacementMember {
   readonly options: PlacementMemberOptions;
   /** Where this member really listens, if the configuration left the port open. */
   ownAddress = '';
-  private readonly doorkeeper = new Doorkeeper();
+  private readonly authenticator = new Authenticator();
   /** The group's host, also for checks. */
   readonly multi: MultiRaft;
   private readonly group: Group;
@@ -262,10 +262,10 @@ export class PlacementMember {
   }
 
   /** Who may do what, as of this member's state. */
-  get access(): Doorkeeper {
+  get access(): Authenticator {
     const { rules } = this.state.access;
-    if (this.doorkeeper.rules !== rules) this.doorkeeper.take(rules);
-    return this.doorkeeper;
+    if (this.authenticator.rules !== rules) this.authenticator.take(rules);
+    return this.authenticator;
   }
 
   /** The leader's work, once this member leads and has applied all from before its term; otherwise null. */

@@ -16,7 +16,7 @@ import { appliedKey, changedRows, isAppliedKey, restoreRow, rowRange } from '../
 import type { StateChanges } from '../state/state_changes.js';
 
 /** Administrative commands are the only kind in the placement group. */
-export const placementCommandKind = 2;
+export const placementCommandKind = 'admin';
 const snapshotFormatVersion = 1;
 
 /**

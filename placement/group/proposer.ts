@@ -24,7 +24,7 @@ export class Proposer {
   }
 
   /** The outcome, perhaps a refusal by the state. @throws TypedFailure when it may not have been applied */
-  async tryPropose(command: PlacementCommand, unknownFate: TypedError | null = null): Promise<CommandOutcome> {
+  async tryPropose(command: PlacementCommand, unknownOutcomeError: TypedError | null = null): Promise<CommandOutcome> {
     if (this.inFlight >= proposalsInFlightMax) {
       throw new TypedFailure(serverIsBusy('placement.proposals_in_flight', busyRetryMs));
     }
@@ -33,15 +33,15 @@ export class Proposer {
       const outcome = await new Promise<ProposalOutcome>((resolve) =>
         this.group.propose({ kind: placementCommandKind, bytes: encodeCommand(command) }, resolve),
       );
-      return this.resultOf(outcome, unknownFate);
+      return this.resultOf(outcome, unknownOutcomeError);
     } finally {
       this.inFlight--;
     }
   }
 
   /** Like tryPropose(), but also throws a refusal. Returns the command's result. */
-  async propose(command: PlacementCommand, unknownFate: TypedError | null = null): Promise<number> {
-    const outcome = await this.tryPropose(command, unknownFate);
+  async propose(command: PlacementCommand, unknownOutcomeError: TypedError | null = null): Promise<number> {
+    const outcome = await this.tryPropose(command, unknownOutcomeError);
     if (outcome.ok) return outcome.value;
     throw new TypedFailure(outcome.error);
   }
@@ -51,7 +51,7 @@ export class Proposer {
     return this.propose(command, undetermined(0, 0));
   }
 
-  private resultOf(outcome: ProposalOutcome, unknownFate: TypedError | null): CommandOutcome {
+  private resultOf(outcome: ProposalOutcome, unknownOutcomeError: TypedError | null): CommandOutcome {
     switch (outcome.status) {
       case 'applied':
         return outcome.result as CommandOutcome;
@@ -60,7 +60,7 @@ export class Proposer {
         throw new TypedFailure(placementUnavailable(this.leaderAddress()));
       case 'undetermined':
         // Most commands may be repeated: the state refuses or finds what was already done (PlacementCommand).
-        throw new TypedFailure(unknownFate ?? placementUnavailable(this.leaderAddress()));
+        throw new TypedFailure(unknownOutcomeError ?? placementUnavailable(this.leaderAddress()));
     }
   }
 }

@@ -10,13 +10,13 @@ import {
   descriptorBacklogMax,
   findingsPerCommandMax,
   loadSampleMs,
-  scrubFindingsMax,
+  inconsistenciesMax,
   shardsPerCommandMax,
 } from '../limits.js';
 import { DrainWatch } from './drain_watch.js';
 import { KeyspaceProgress } from './keyspace_progress.js';
 import { LogQueue } from './log_queue.js';
-import type { Obstacle } from '../planning/obstacle.js';
+import type { BlockingReason } from '../planning/blocking_reason.js';
 import type { LeaderTable } from '../view/leader_table.js';
 import { DirectCommands } from '../operators/direct_commands.js';
 import { MemberRemovals } from '../members/member_removals.js';
@@ -44,7 +44,7 @@ export interface LeaderWorkSettings extends PlanningSettings {
   readonly patrolIntervalMs: number;
   readonly scheduleIntervalMs: number;
   /** Why schedulers may not work right now; null: they may. */
-  readonly balanceObstacle: () => Obstacle | null;
+  readonly balanceObstacle: () => BlockingReason | null;
   /** True: everybody is served again, whatever the rules of access say. */
   readonly openAccess?: boolean;
   /** What runs on a schedule; absent: nothing. */
@@ -119,7 +119,7 @@ export class LeaderWork {
       ...toLog,
       commandOf: (findings) => ({ kind: 'recordFindings', findings }),
       itemsPerCommandMax: findingsPerCommandMax,
-      backlogMax: scrubFindingsMax,
+      backlogMax: inconsistenciesMax,
     });
     this.journal = new OperatorJournal(toLog, () => this.clocks());
     const send = this.sessions.send.bind(this.sessions);

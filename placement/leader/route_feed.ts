@@ -3,7 +3,7 @@ import type { MemberList } from '../../src/gen/skerry/v1/members.js';
 import type { WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
 import type { LeaderTable } from '../view/leader_table.js';
 import { routesPerFrameMax, watcherBacklogMax, watchersMax } from '../limits.js';
-import { routeOf, storeToWire } from '../services/convert.js';
+import { buildRoute, storeToWire } from '../services/convert.js';
 import type { ClusterState } from '../state/cluster_state.js';
 
 /** Where a watcher's frames go. */
@@ -178,7 +178,8 @@ export class RouteFeed {
       const shard = state.shards.get(shardId);
       if (shard === undefined || (watcher.keyspaceId !== 0 && shard.keyspaceId !== watcher.keyspaceId)) continue;
       // Shards of a keyspace in planning are not visible yet.
-      if (state.keyspaces.get(shard.keyspaceId)?.phase !== 'planning') frame.routes.push(routeOf(shard, this.leaders));
+      if (state.keyspaces.get(shard.keyspaceId)?.phase !== 'planning')
+        frame.routes.push(buildRoute(shard, this.leaders));
     }
     for (const storeId of watcher.dirtyStores) {
       const store = state.stores.get(storeId);

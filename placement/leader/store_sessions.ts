@@ -148,13 +148,13 @@ export class StoreSessions {
   }
 
   private pump(session: SessionState): void {
-    const hasNews = (): boolean =>
+    const hasPendingUpdates = (): boolean =>
       session.queue.length > 0 ||
       session.dirtyStores.size > 0 ||
       session.membersDue ||
       session.accessDue ||
       session.versionDue;
-    while (!session.blocked && hasNews()) {
+    while (!session.blocked && hasPendingUpdates()) {
       session.blocked = !session.sink.write(this.frame(session));
     }
   }

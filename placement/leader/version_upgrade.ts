@@ -10,7 +10,7 @@ import { toError } from '../../src/base/thrown.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import type { Proposer } from '../group/proposer.js';
 import { versionCheckMs, versionQueryTimeoutMs } from '../limits.js';
-import { answerTo, type MemberLines } from '../members/member_lines.js';
+import { answerTo, type MemberConnections } from '../members/member_connections.js';
 import type { PlacementCommand } from '../state/commands.js';
 import { TypedFailure } from '../typed_failure.js';
 import type { ClusterView } from '../view/cluster_view.js';
@@ -20,7 +20,7 @@ export interface VersionUpgradeOptions {
   readonly logger: Logger;
   readonly view: ClusterView;
   readonly proposer: Pick<Proposer, 'propose'>;
-  readonly lines: Pick<MemberLines, 'unary'>;
+  readonly lines: Pick<MemberConnections, 'unary'>;
   readonly memberId: number;
   /** The ids of all placement members, including this one. */
   readonly memberIds: () => readonly number[];

@@ -30,7 +30,9 @@ export function nextMemberChange(
   const missing = records.find((m) => !m.leaving && !present(m.memberId));
   if (missing !== undefined) return { kind: 'addLearner', memberId: missing.memberId };
   const { replicaId } = status;
-  const ready = records.find((m) => !m.leaving && learners.includes(m.memberId) && lagOf(status, m.memberId) === null);
+  const ready = records.find(
+    (m) => !m.leaving && learners.includes(m.memberId) && describeLag(status, m.memberId) === null,
+  );
   if (ready !== undefined) return { kind: 'promote', memberId: ready.memberId };
   const removed = records.find((m) => m.leaving && !present(m.memberId));
   if (removed !== undefined) {
@@ -42,7 +44,7 @@ export function nextMemberChange(
   if (leaving !== undefined) return removal(leaving.memberId, records, status);
   const behind = records.find((m) => learners.includes(m.memberId));
   if (behind === undefined) return null;
-  return { kind: 'wait', memberId: behind.memberId, why: lagOf(status, behind.memberId) ?? 'it is catching up' };
+  return { kind: 'wait', memberId: behind.memberId, why: describeLag(status, behind.memberId) ?? 'it is catching up' };
 }
 
 function removal(
@@ -54,7 +56,7 @@ function removal(
   if (confState.learners.includes(memberId)) return { kind: 'remove', memberId };
   const rest = confState.voters.filter((id) => id !== memberId);
   if (rest.length === 0) return { kind: 'wait', memberId, why: 'no other member votes yet' };
-  const alive = rest.filter((id) => lagOf(status, id) === null);
+  const alive = rest.filter((id) => describeLag(status, id) === null);
   if (memberId === replicaId) {
     const leaving = (id: number): boolean => records.some((m) => m.memberId === id && m.leaving);
     const successor = alive.find((id) => !leaving(id)) ?? alive[0];
@@ -75,7 +77,7 @@ function order(member: MemberRecord, leaderId: number): number {
 }
 
 /** How far a member is behind; null: it answers and has nearly everything. */
-export function lagOf(
+export function describeLag(
   status: Pick<GroupStatus, 'replicaId' | 'progress' | 'lastIndex'>,
   memberId: number,
 ): string | null {

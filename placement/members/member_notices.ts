@@ -4,12 +4,12 @@ import { type MemberList, MembersService } from '../../src/gen/skerry/v1/members
 import { RpcError } from '../../src/rpc/channel.js';
 import { formerMemberKeptMs, formerMemberNoticeMs, memberNoticeMs } from '../limits.js';
 import type { FormerMember } from '../state/state_records.js';
-import { callOnce, type MemberLines } from './member_lines.js';
+import { callOnce, type MemberConnections } from './member_connections.js';
 
 export interface MemberNoticesOptions {
   readonly runtime: Runtime;
   readonly logger: Logger;
-  readonly lines: MemberLines;
+  readonly lines: MemberConnections;
   readonly ownId: number;
   readonly clusterId: () => number;
   readonly list: () => MemberList;

@@ -37,7 +37,7 @@ export class MemberRemovals {
   private refusal(memberId: number, voters: readonly number[]): TypedError | null {
     const { members } = this.view.state;
     // The member is already leaving, or the state refuses the removal for a reason of its own.
-    if (members.get(memberId)?.leaving !== false || members.refusalOfRemoval(memberId) !== null) return null;
+    if (members.get(memberId)?.leaving !== false || members.checkRemoval(memberId) !== null) return null;
     const stays = (member: MemberRecord): boolean =>
       !member.leaving && member.memberId !== memberId && !this.proposed.includes(member.memberId);
     const uninformed = uninformedStores(

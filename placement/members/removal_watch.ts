@@ -2,11 +2,11 @@ import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import type { MemberAddress, MemberList } from '../../src/gen/skerry/v1/members.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { removalCheckMs } from '../limits.js';
-import { answerTo, type MemberLines } from './member_lines.js';
+import { answerTo, type MemberConnections } from './member_connections.js';
 
 export interface RemovalWatchOptions {
   readonly runtime: Runtime;
-  readonly lines: MemberLines;
+  readonly lines: MemberConnections;
   readonly ownId: number;
   readonly clusterId: () => number;
   /** Those to ask: all others. */

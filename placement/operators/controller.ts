@@ -8,13 +8,13 @@ import {
   stepTimeoutMsCopy,
   stepTimeoutMsShort,
   stepTimeoutMsTransfer,
-  takeBackTimeoutMs,
+  rollbackTimeoutMs,
 } from '../limits.js';
 import type { IdPool } from './id_pool.js';
-import type { Operator, OperatorPlan, OperatorState, TakingBack } from './operator.js';
+import type { Operator, OperatorPlan, OperatorState, MergeRollback } from './operator.js';
 import { isFinished, newOperator, shardsOf, transition } from './operator.js';
 import type { OperatorTable } from './operator_table.js';
-import { describeStep, evaluateStep, evaluateTakeBack, highestId, type Step, type StepOf } from './step.js';
+import { describeStep, evaluateStep, evaluateRollback, highestId, type Step, type StepOf } from './step.js';
 
 export type OperatorAdmission =
   | { readonly ok: true; readonly operator: Operator }
@@ -127,7 +127,7 @@ export class OperatorController {
   }
 
   /** An operator whose merge is being taken back after a timeout ends as canceled if a person cancels it. */
-  private takeBack(operator: Operator, takingBack: TakingBack): void {
+  private takeBack(operator: Operator, takingBack: MergeRollback): void {
     if (operator.takingBack === null) {
       operator.stepStartedAtMs = this.options.view.nowMs;
       operator.sentAtMs = -Infinity;
@@ -139,7 +139,7 @@ export class OperatorController {
   }
 
   /** Continues until the shard serves again, or was merged after all. */
-  private driveBack(operator: Operator, { to, why }: TakingBack): void {
+  private driveBack(operator: Operator, { to, why }: MergeRollback): void {
     const { view } = this.options;
     const shard = view.state.shards.get(operator.plan.shardId);
     const step = operator.plan.steps[operator.currentStep];
@@ -149,11 +149,11 @@ export class OperatorController {
       else this.finish(operator, to, `${why}; the shard is gone`);
       return;
     }
-    const at = evaluateTakeBack(step, shard);
+    const at = evaluateRollback(step, shard);
     if (at.state === 'done') this.finish(operator, to, `${why}; taken back`);
-    else if (view.nowMs - operator.stepStartedAtMs > takeBackTimeoutMs) {
+    else if (view.nowMs - operator.stepStartedAtMs > rollbackTimeoutMs) {
       const rest = 'the stores end the merge, or take it back, when its target answers';
-      this.finish(operator, 'timeout', `${why}; not taken back within ${takeBackTimeoutMs} ms: ${rest}`);
+      this.finish(operator, 'timeout', `${why}; not taken back within ${rollbackTimeoutMs} ms: ${rest}`);
     } else if (at.state === 'send') this.send(operator, at.command);
   }
 

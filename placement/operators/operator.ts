@@ -5,7 +5,7 @@ import type { Step } from './step.js';
 export type OperatorSource = 'admin' | 'checker' | 'scheduler';
 
 /** A merge that the stores may have begun is being taken back. */
-export interface TakingBack {
+export interface MergeRollback {
   /** The state in which the operator ends after that. */
   readonly to: 'canceled' | 'timeout';
   readonly why: string;
@@ -68,7 +68,7 @@ export interface Operator {
   /** True when a store may have been told to begin the merge of the current step. */
   mergeSent: boolean;
   /** null: no merge is being taken back. */
-  takingBack: TakingBack | null;
+  takingBack: MergeRollback | null;
   finishedAtMs: number;
   /** Why it was made. After its end: why it ended. */
   reason: string;
@@ -126,7 +126,7 @@ export interface PlanEffect {
   readonly leaderTo: number;
 }
 
-export function effectOf({ steps }: Pick<OperatorPlan, 'steps'>): PlanEffect {
+export function computePlanEffect({ steps }: Pick<OperatorPlan, 'steps'>): PlanEffect {
   const adds: number[] = [];
   const removes: number[] = [];
   let leaderTo = 0;

@@ -1,12 +1,12 @@
 import { LogQueue, type LogQueueOptions } from '../leader/log_queue.js';
 import { journalBacklogMax, recordsPerCommandMax } from '../limits.js';
 import type { OperatorRecord } from '../state/operator_records.js';
-import { effectOf, isFinished, type Operator } from './operator.js';
+import { computePlanEffect, isFinished, type Operator } from './operator.js';
 import { type Clocks, toRecord } from './operator_record.js';
 
 /** True for what the next leader must continue: what a person requested or cancelled, or what copies data. */
 export function outlivesLeader({ plan, takingBack }: Operator): boolean {
-  return plan.source === 'admin' || takingBack !== null || effectOf(plan).adds.length > 0;
+  return plan.source === 'admin' || takingBack !== null || computePlanEffect(plan).adds.length > 0;
 }
 
 interface Noted {

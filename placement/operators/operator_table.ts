@@ -1,8 +1,8 @@
 import { assert } from '../../src/base/assert.js';
-import type { Obstacle } from '../planning/obstacle.js';
+import type { BlockingReason } from '../planning/blocking_reason.js';
 import { failedReshapeRestMs, movedShardRestMs, operatorHistoryMax, transferredShardRestMs } from '../limits.js';
 import { shardSizesDefault } from '../planning/planning_settings.js';
-import { effectOf, isFinished, type Operator, shardsOf } from './operator.js';
+import { computePlanEffect, isFinished, type Operator, shardsOf } from './operator.js';
 
 /** Running operators, at most one per shard, and the last finished ones. */
 export class OperatorTable {
@@ -64,21 +64,21 @@ export class OperatorTable {
   }
 
   /** Why a scheduler may not move the shard now: it has an operator, or was just moved. null: it may. */
-  moveObstacle(shardId: number, nowMs: number): Obstacle | null {
+  moveObstacle(shardId: number, nowMs: number): BlockingReason | null {
     return this.obstacle(shardId, this.moveRests, nowMs);
   }
 
   /** Why a scheduler may not transfer the shard's leader now; null: it may. */
-  transferObstacle(shardId: number, nowMs: number): Obstacle | null {
+  transferObstacle(shardId: number, nowMs: number): BlockingReason | null {
     return this.obstacle(shardId, this.transferRests, nowMs);
   }
 
   /** Why the shard may not be split or merged automatically now; null: it may. */
-  reshapeObstacle(shardId: number, nowMs: number): Obstacle | null {
+  reshapeObstacle(shardId: number, nowMs: number): BlockingReason | null {
     return this.obstacle(shardId, this.reshapeRests, nowMs);
   }
 
-  private obstacle(shardId: number, rests: ReadonlyMap<number, number>, nowMs: number): Obstacle | null {
+  private obstacle(shardId: number, rests: ReadonlyMap<number, number>, nowMs: number): BlockingReason | null {
     const operator = this.byShard.get(shardId);
     if (operator !== undefined) return { kind: 'operatorRunning', operatorId: operator.operatorId };
     const untilMs = rests.get(shardId) ?? -Infinity;
@@ -100,7 +100,7 @@ export class OperatorTable {
 
   private rest(operator: Operator, nowMs: number): void {
     const { shardId } = operator.plan;
-    const moved = effectOf(operator.plan).adds.length > 0;
+    const moved = computePlanEffect(operator.plan).adds.length > 0;
     const rests = moved ? this.moveRests : this.transferRests;
     rests.delete(shardId);
     rests.set(shardId, nowMs + (moved ? movedShardRestMs : transferredShardRestMs));

@@ -202,7 +202,7 @@ function splitShard(step: StepOf<'splitShard'>, shard: ShardRecord): StepState {
 }
 
 /** Done when the shard serves again, and no earlier command of the step can begin the merge any more. */
-export function evaluateTakeBack({ version }: StepOf<'mergeShards'>, shard: ShardRecord): StepState {
+export function evaluateRollback({ version }: StepOf<'mergeShards'>, shard: ShardRecord): StepState {
   if (shard.merge?.into === undefined && shard.epoch.version > version) return done;
   return send({ $case: 'cancelMerge', value: { shardId: shard.shardId, epoch: shard.epoch } });
 }

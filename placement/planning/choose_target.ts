@@ -1,6 +1,6 @@
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { ClusterView } from '../view/cluster_view.js';
-import type { Rejection, RejectionKind } from './obstacle.js';
+import type { Rejection, RejectionKind } from './blocking_reason.js';
 import { distinctValues, isApart } from './isolation.js';
 import { replicaBaseBytes } from '../limits.js';
 import { crowdOf } from './rules/fit.js';
@@ -57,7 +57,7 @@ function recordsOf(
 }
 
 /** Why a store cannot take any replica, whatever the shard's other replicas are; null: it can. */
-export function rejectionOf(view: ClusterView, load: StoreLoad): RejectionKind | null {
+export function findRejection(view: ClusterView, load: StoreLoad): RejectionKind | null {
   const { store } = load;
   if (load.acceptsReplicas) return null;
   if (store.state === 'draining') return 'draining';
@@ -139,11 +139,11 @@ function rejectionFor(
 ): RejectionKind | null {
   if (present.has(load.store.storeId)) return 'holdsReplica';
   if (!hasLabels(load.store, labels)) return 'labels';
-  return rejectionOf(view, load) ?? (isApart(load.store, others) ? null : 'sharesHost');
+  return findRejection(view, load) ?? (isApart(load.store, others) ? null : 'sharesHost');
 }
 
 /** The store with the smallest score, the first of equal ones; null: there is none. */
-export function leastOf(loads: readonly StoreLoad[], scoreOf: (load: StoreLoad) => number): StoreLoad | null {
+export function findLowestScore(loads: readonly StoreLoad[], scoreOf: (load: StoreLoad) => number): StoreLoad | null {
   return loads.reduce<StoreLoad | null>((best, l) => (best === null || scoreOf(l) < scoreOf(best) ? l : best), null);
 }
 
@@ -156,7 +156,7 @@ function candidates(view: ClusterView, shard: ShardRecord, fromStoreId: number, 
 }
 
 /** Of these, the stores where the policy wants the leader. */
-export function successorsOf(
+export function rankSuccessors(
   { view, loads }: { readonly view: ClusterView; readonly loads: StoreLoads },
   shard: ShardRecord,
   fromStoreId: number,
@@ -172,7 +172,7 @@ export function chooseSuccessor(
   fromStoreId: number,
   loads: StoreLoads,
 ): StoreRecord | null {
-  const fitting = successorsOf({ view, loads }, shard, fromStoreId);
+  const fitting = rankSuccessors({ view, loads }, shard, fromStoreId);
   const successors = fitting.length > 0 ? fitting : candidates(view, shard, fromStoreId, loads);
-  return leastOf(successors, leaderScore)?.store ?? null;
+  return findLowestScore(successors, leaderScore)?.store ?? null;
 }

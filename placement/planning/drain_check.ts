@@ -1,7 +1,7 @@
 import { failedPrecondition, type TypedError } from '../../src/base/wire_errors.js';
-import { rejectionOf } from './choose_target.js';
+import { findRejection } from './choose_target.js';
 import type { ClusterView } from '../view/cluster_view.js';
-import { describeRejections, type Rejection } from './obstacle.js';
+import { describeRejections, type Rejection } from './blocking_reason.js';
 import { distinctHosts } from './isolation.js';
 import type { LabelRule } from '../../src/gen/skerry/v1/admin.js';
 import { hasLabels, labelsText } from './rules/placement_rules.js';
@@ -31,7 +31,7 @@ function problemOf(view: ClusterView, loads: StoreLoads, keyspace: KeyspaceRecor
     const hosts = distinctHosts(fitting.filter((load) => load.acceptsReplicas).map(({ store }) => store));
     if (hosts >= count) continue;
     const rejected = fitting.flatMap((load): Rejection[] => {
-      const kind = rejectionOf(view, load);
+      const kind = findRejection(view, load);
       return kind === null ? [] : [{ storeId: load.store.storeId, kind }];
     });
     const labels = on.length === 0 ? '' : ` with ${labelsText(on)}`;

@@ -1,8 +1,16 @@
 import type { PlanningContext } from './planning_context.js';
 import type { Blocked, CheckResult } from './checkers/check_result.js';
 import { checkers, leaderless } from './checkers/check_shard.js';
-import { leaderScore, leadersOf, leastOf, rejectionOf, replicaScore, successorsOf, useOf } from './choose_target.js';
-import type { Obstacle, Rejection } from './obstacle.js';
+import {
+  leaderScore,
+  leadersOf,
+  findLowestScore,
+  findRejection,
+  replicaScore,
+  rankSuccessors,
+  useOf,
+} from './choose_target.js';
+import type { BlockingReason, Rejection } from './blocking_reason.js';
 import { checkLimitReached } from './move_limits.js';
 import { describeStep, evaluateStep } from '../operators/step.js';
 import { successorObstacle, leaderPairObstacle, transferableObstacle } from './schedulers/balance_leaders.js';
@@ -19,13 +27,13 @@ export interface Decision {
   /** Empty: it wants nothing. */
   readonly wants: string;
   /** null: nothing holds it back. */
-  readonly obstacle: Obstacle | null;
+  readonly obstacle: BlockingReason | null;
 }
 
 export interface ExplainContext {
   readonly planning: PlanningContext;
   /** Why schedulers do not work now; null: they do. */
-  readonly balance: Obstacle | null;
+  readonly balance: BlockingReason | null;
   /** Of the shards that need something and do not get it: by their ids. */
   readonly blocked: ReadonlyMap<number, Blocked>;
 }
@@ -41,7 +49,7 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
     const at = step === undefined || takingBack !== null ? null : evaluateStep(step, shard, view);
     const doing = (step === undefined ? 'its end' : describeStep(step)) + (at?.state === 'wait' ? `: ${at.why}` : '');
     const aim = takingBack === null ? `${doing}; ${plan.reason}` : `take back: ${doing}; ${takingBack.why}`;
-    const obstacle: Obstacle = { kind: 'operatorRunning', operatorId: running.operatorId };
+    const obstacle: BlockingReason = { kind: 'operatorRunning', operatorId: running.operatorId };
     decisions.push({ by: 'operator', wants: `${plan.kind}: ${aim}`, obstacle });
   }
   if (view.liveLeaderOf(shard.shardId) === undefined) return [...decisions, decisionOf(context, 'leader', leaderless)];
@@ -65,7 +73,7 @@ function explainReplicas({ planning, balance }: ExplainContext, shard: ShardReco
   if (held !== null) return { by, wants: '', obstacle: held };
   const stores = [...planning.loads.values()].filter((load) => load.store.state === 'up');
   const sources = stores.filter((load) => shard.replicas.some((r) => r.storeId === load.store.storeId));
-  const source = leastOf(sources, (load) => -replicaScore(load));
+  const source = findLowestScore(sources, (load) => -replicaScore(load));
   if (source === null) return { by, wants: '', obstacle: { kind: 'noShard' } };
   const rejected: Rejection[] = [];
   let best: StoreLoad | null = null;
@@ -73,7 +81,7 @@ function explainReplicas({ planning, balance }: ExplainContext, shard: ShardReco
     const { storeId } = target.store;
     const kind = mayRelieve(source, target)
       ? placeRejection(planning, shard, source, target)
-      : (rejectionOf(planning.view, target) ?? 'diskFilling');
+      : (findRejection(planning.view, target) ?? 'diskFilling');
     if (kind !== null) rejected.push({ storeId, kind });
     else if (best === null || replicaScore(target) < replicaScore(best)) best = target;
   }
@@ -90,7 +98,7 @@ function explainLeader({ planning, balance }: ExplainContext, shard: ShardRecord
   const { view, loads } = planning;
   const source = loads.get(view.leaderOf(shard.shardId)?.leaderStoreId ?? 0);
   if (source === undefined) return { by, wants: '', obstacle: { kind: 'noLeader' } };
-  const successor = leastOf(successorsOf(planning, shard, source.store.storeId), leaderScore);
+  const successor = findLowestScore(rankSuccessors(planning, shard, source.store.storeId), leaderScore);
   if (successor === null) return { by, wants: '', obstacle: { kind: 'noSuccessor' } };
   const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
   const obstacle = successorObstacle(planning, shard, source, successor, fairShare(stores, leadersOf));
@@ -138,10 +146,10 @@ function against(
   load: StoreLoad,
   stores: readonly StoreLoad[],
   scoreOf: (load: StoreLoad) => number,
-  pair: (larger: StoreLoad, smaller: StoreLoad) => Obstacle | null,
-): Obstacle | null {
+  pair: (larger: StoreLoad, smaller: StoreLoad) => BlockingReason | null,
+): BlockingReason | null {
   const others = stores.filter((other) => other !== load);
-  const other = leastOf(others, (o) => -Math.abs(scoreOf(o) - scoreOf(load)));
+  const other = findLowestScore(others, (o) => -Math.abs(scoreOf(o) - scoreOf(load)));
   if (other === null) return { kind: 'noCandidate', rejected: [] };
   return scoreOf(other) > scoreOf(load) ? pair(other, load) : pair(load, other);
 }

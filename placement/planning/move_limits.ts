@@ -1,13 +1,13 @@
-import type { Obstacle } from './obstacle.js';
+import type { BlockingReason } from './blocking_reason.js';
 import type { MoveLimits } from './planning_settings.js';
-import { effectOf, isMerge, type OperatorPlan, type PlanEffect } from '../operators/operator.js';
+import { computePlanEffect, isMerge, type OperatorPlan, type PlanEffect } from '../operators/operator.js';
 import type { OperatorTable } from '../operators/operator_table.js';
 import type { StoreLoads } from '../view/store_loads.js';
 
 /** The limit that a plan would exceed; null: it may start. Requests of people are not limited. */
-export function limitReached(plan: OperatorPlan, loads: StoreLoads, limits: MoveLimits): Obstacle | null {
+export function limitReached(plan: OperatorPlan, loads: StoreLoads, limits: MoveLimits): BlockingReason | null {
   if (plan.source === 'admin') return null;
-  const effect = effectOf(plan);
+  const effect = computePlanEffect(plan);
   const { adds, removes, leaderTo } = effect;
   if (adds.length > 0 || removes.length > 0) {
     const cluster = adds.length > 0 ? clusterMovesReached(loads, limits) : null;
@@ -26,7 +26,7 @@ function storeMovesReached(
   { adds, removes }: PlanEffect,
   loads: StoreLoads,
   limits: MoveLimits,
-): Obstacle | null {
+): BlockingReason | null {
   const isRepair = plan.source === 'checker' && !isMerge(plan);
   const name = isRepair ? 'repairsPerStore' : 'movesPerStore';
   for (const storeId of adds) {
@@ -44,7 +44,7 @@ export function checkLimitReached(
   loads: StoreLoads,
   limits: MoveLimits,
   operators: Pick<OperatorTable, 'running'>,
-): Obstacle | null {
+): BlockingReason | null {
   if (plan.source !== 'admin' && isMerge(plan)) {
     let merging = 0;
     for (const operator of operators.running())
@@ -55,16 +55,16 @@ export function checkLimitReached(
 }
 
 /** The limit of moving replicas in the cluster, if it is reached. */
-export function clusterMovesReached(loads: StoreLoads, limits: MoveLimits): Obstacle | null {
+export function clusterMovesReached(loads: StoreLoads, limits: MoveLimits): BlockingReason | null {
   return totalIncoming(loads) >= limits.movesInCluster ? reached('movesInCluster', 0, limits) : null;
 }
 
 /** The limit of leader transfers in the cluster, if it is reached. */
-export function clusterTransfersReached(loads: StoreLoads, limits: MoveLimits): Obstacle | null {
+export function clusterTransfersReached(loads: StoreLoads, limits: MoveLimits): BlockingReason | null {
   return totalTransfers(loads) >= limits.transfersInCluster ? reached('transfersInCluster', 0, limits) : null;
 }
 
-export function reached(limit: keyof MoveLimits, storeId: number, limits: MoveLimits): Obstacle {
+export function reached(limit: keyof MoveLimits, storeId: number, limits: MoveLimits): BlockingReason {
   return { kind: 'limit', limit, storeId, max: limits[limit] };
 }
 

@@ -4,14 +4,14 @@ import type { PlanningSettings } from './planning_settings.js';
 import { checkShard } from './checkers/check_shard.js';
 import type { Blocked } from './checkers/check_result.js';
 import { checksPerTickMax, patrolPerTickMax, retriesPerTickMax } from '../limits.js';
-import type { Obstacle } from './obstacle.js';
+import type { BlockingReason } from './blocking_reason.js';
 import { checkLimitReached } from './move_limits.js';
 import { type ControllerOptions, OperatorController } from '../operators/controller.js';
 import { isMerge } from '../operators/operator.js';
 import { OperatorTable } from '../operators/operator_table.js';
 import { balanceLeaders } from './schedulers/balance_leaders.js';
 import { balanceReplicas } from './schedulers/balance_replicas.js';
-import { Cursors } from './schedulers/cursors.js';
+import { SchedulerCursors } from './schedulers/cursors.js';
 import { evictLeaders } from './schedulers/evict_leaders.js';
 import { hotShards } from './schedulers/hot_shards.js';
 import { scatterKeyspaces } from './schedulers/scatter_keyspaces.js';
@@ -22,7 +22,7 @@ import type { ExplainContext } from './explain.js';
 export interface PlannerOptions extends Omit<ControllerOptions, 'table'>, PlanningSettings {
   readonly logger: Logger;
   /** Why schedulers do not work now; null: they do. Repairs always go on. */
-  readonly balanceObstacle: () => Obstacle | null;
+  readonly balanceObstacle: () => BlockingReason | null;
 }
 
 /** Repairs come first. Of the others the cheap ones come first. */
@@ -46,7 +46,7 @@ export class Planner {
   private patrol: IterableIterator<{ readonly shardId: number }> | null = null;
   /** Shards whose repair waits for a limit. */
   private readonly waiting = new Set<number>();
-  private readonly cursors = new Cursors();
+  private readonly cursors = new SchedulerCursors();
   private readonly downStores = new Set<number>();
 
   constructor(options: PlannerOptions) {
@@ -70,7 +70,7 @@ export class Planner {
 
   /** What explain.ts needs to say what every part of placement wants now, and what holds it back. */
   explainContext(): ExplainContext {
-    const balance: Obstacle | null = this.options.view.isSettled()
+    const balance: BlockingReason | null = this.options.view.isSettled()
       ? this.options.balanceObstacle()
       : { kind: 'unsettled' };
     return { planning: this.context(), balance, blocked: this.blocked };

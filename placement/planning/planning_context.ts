@@ -6,7 +6,7 @@ import { type StoreLoad, storeLoads } from '../view/store_loads.js';
 import { distinctValues } from './isolation.js';
 import { growingShardsMax, type MoveLimits, type PlanningSettings, type ShardSizes } from './planning_settings.js';
 import { hasLabels, labelsText, type PlacementRules } from './rules/placement_rules.js';
-import { Cursors } from './schedulers/cursors.js';
+import { SchedulerCursors } from './schedulers/cursors.js';
 
 /** What checkers and schedulers know. Valid for the checks of one tick, or one round of a scheduler. */
 export class PlanningContext {
@@ -17,14 +17,14 @@ export class PlanningContext {
   /** With everything in flight. Whoever plans something adds it. */
   readonly loads: Map<number, StoreLoad>;
   /** Where the last round stopped. */
-  readonly cursors: Cursors;
+  readonly cursors: SchedulerCursors;
   private readonly values = new Map<string, number>();
 
   constructor(
     view: ClusterView,
     operators: OperatorTable,
     { limits, sizes }: PlanningSettings,
-    cursors = new Cursors(),
+    cursors = new SchedulerCursors(),
   ) {
     this.view = view;
     this.operators = operators;

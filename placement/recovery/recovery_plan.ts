@@ -4,7 +4,7 @@ import { recoveryJump } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import {
   epochIsNewer,
-  mayChooseAnew,
+  mayChooseAgain,
   type RecoveryRecord,
   type ShardRecord,
   toShardRecord,
@@ -117,7 +117,7 @@ function planShard(
   const chosen = before === undefined || deadStoreIds.has(before.storeId) ? null : before;
   const usable = held.filter(({ replica: { unusable, shard, replicaId } }) => {
     const version = shard?.epoch?.version ?? 0;
-    return !unusable && version > 0 && (chosen === null || mayChooseAnew(chosen, replicaId, version));
+    return !unusable && version > 0 && (chosen === null || mayChooseAgain(chosen, replicaId, version));
   });
   if (chosen !== null && usable.length === 0) return null;
   const latest = latestOf(record, usable);

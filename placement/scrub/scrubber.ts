@@ -30,7 +30,7 @@ export interface ScrubberOptions {
 }
 
 /** A requested check. */
-export interface Check {
+export interface ScrubCheck {
   readonly shardId: number;
   verdict: ScrubVerdict | null;
 }
@@ -42,7 +42,7 @@ interface Member {
 }
 
 interface RunningCheck {
-  readonly check: Check;
+  readonly check: ScrubCheck;
   /** False: no leader has accepted the command yet. */
   sent: boolean;
   checkId: number;
@@ -70,7 +70,7 @@ export class Scrubber {
   readonly inconsistent = new Map<number, ScrubVerdict>();
   readonly counts: Counts = { ...noCounts };
   private readonly options: ScrubberOptions;
-  private readonly requests: Check[] = [];
+  private readonly requests: ScrubCheck[] = [];
   private readonly running = new Set<RunningCheck>();
   private round: ScrubRound | null = null;
 
@@ -85,7 +85,7 @@ export class Scrubber {
   }
 
   /** Requests a check of one shard; null: too many are waiting. */
-  request(shardId: number): Check | null {
+  request(shardId: number): ScrubCheck | null {
     if (this.requests.length >= scrubRequestsMax) return null;
     const check = { shardId, verdict: null };
     this.requests.push(check);
@@ -151,7 +151,7 @@ export class Scrubber {
     }
   }
 
-  private nextOfRound(): Check | null {
+  private nextOfRound(): ScrubCheck | null {
     const { round } = this;
     const shardId = round?.shardIds[round.next];
     if (round === null || shardId === undefined) return null;

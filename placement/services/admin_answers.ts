@@ -1,6 +1,6 @@
 import type { Decision as WireDecision, GetDrainResponse, VerifyShardResponse } from '../../src/gen/skerry/v1/admin.js';
 import { ReplicaCheckState, VerifyOutcome } from '../../src/gen/skerry/v1/admin.js';
-import { describeObstacle, type Obstacle } from '../planning/obstacle.js';
+import { describeBlockingReason, type BlockingReason } from '../planning/blocking_reason.js';
 import { patrolPerTickMax } from '../limits.js';
 import type { Decision } from '../planning/explain.js';
 import { type LeaderContext, notInTime } from './unary.js';
@@ -18,14 +18,14 @@ export function decisionsToWire(ctx: LeaderContext, decisions: readonly Decision
       by,
       wants,
       heldBy: obstacle?.kind ?? '',
-      detail: obstacle === null ? '' : describeObstacle(obstacle, nowMs),
+      detail: obstacle === null ? '' : describeBlockingReason(obstacle, nowMs),
       looksAgainMs: Math.ceil(looksAgainMs(ctx, by, obstacle)),
     })),
   };
 }
 
 /** Schedulers look once per round, checkers in each tick at what waits for a limit, else in turn. */
-function looksAgainMs({ member, work }: LeaderContext, by: string, obstacle: Obstacle | null): number {
+function looksAgainMs({ member, work }: LeaderContext, by: string, obstacle: BlockingReason | null): number {
   const { patrolIntervalMs, scheduleIntervalMs } = member.options.settings;
   if (obstacle?.kind === 'resting') return Math.max(0, obstacle.untilMs - work.view.nowMs);
   if (by.startsWith('balance-') || by === 'evict-leaders') return scheduleIntervalMs;

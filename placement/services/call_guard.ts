@@ -1,6 +1,6 @@
 import type { Metadata, ServerUnaryCall } from '@grpc/grpc-js';
-import { auditedNeeds, callNeeds, refusalOfCall } from '../../src/access/call_needs.js';
-import type { Admission } from '../../src/access/doorkeeper.js';
+import { auditedNeeds, callNeeds, authorizeCall } from '../../src/access/call_needs.js';
+import type { Admission } from '../../src/access/authenticator.js';
 import { serverNumber } from '../../src/access/session_owner.js';
 import { authorizationKey } from '../../src/access/token.js';
 import { anonymous, type Identity } from '../../src/base/identity.js';
@@ -9,7 +9,7 @@ import type { Headers } from '../../src/rpc/channel.js';
 import { identityOfCall, tokenHashOf } from '../../src/transport/port/tls_acceptor.js';
 import { loggable } from '../audit_log.js';
 import type { PlacementMember } from '../group/placement_member.js';
-import { forwardedKey } from '../members/member_lines.js';
+import { forwardedKey } from '../members/member_connections.js';
 import type { AccessAuthor } from '../state/state_records.js';
 
 /**
@@ -35,7 +35,7 @@ export interface KnownCaller {
   readonly author: AccessAuthor;
 }
 
-export function callerOf({ access, options }: PlacementMember, call: GuardedCall): KnownCaller {
+export function identifyCaller({ access, options }: PlacementMember, call: GuardedCall): KnownCaller {
   const tokenHash = tokenHashOf(call.metadata);
   const credentials = { identity: callerIdentity(call), tokenHash };
   const admission = access.admit(credentials, options.runtime.wallMs());
@@ -49,14 +49,14 @@ export function callerOf({ access, options }: PlacementMember, call: GuardedCall
 }
 
 /** Why the call is refused; null: it is not. */
-export function refusalOf(
+export function authorizeRequest(
   { state, options }: PlacementMember,
   path: string,
   request: object,
   { admission }: KnownCaller,
 ): TypedError | null {
   const need = callNeeds.get(path);
-  return refusalOfCall(need, admission, keyspaceOf(request, state), options.serversAreKnown ?? false);
+  return authorizeCall(need, admission, keyspaceOf(request, state), options.serversAreKnown ?? false);
 }
 
 /** Tells the audit log of an administrator's call. If it was forwarded, the member asked first did that. */

@@ -2,7 +2,7 @@ import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { GetClusterStatusResponse } from '../../src/gen/skerry/v1/admin.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
-import { describeObstacle } from '../planning/obstacle.js';
+import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { differenceLine } from '../scrub/verdict.js';
 import type { ShardRecord } from '../state/state_records.js';
 import { backupReports } from '../view/backup_reports.js';
@@ -10,10 +10,10 @@ import { keyspaceToWire, storeToWire } from './convert.js';
 import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
 
 /** Findings of one kind that are named. The others are counted. */
-const namedFindingsMax = 5;
+const listedIssuesMax = 5;
 
 /** A problem of the cluster. A drain is none: if it cannot go on, its shards say why. */
-export interface Finding {
+export interface HealthIssue {
   readonly text: string;
   /** The command that cures it, or that says more. */
   readonly cure: string;
@@ -56,9 +56,9 @@ export function clusterStatus(
 export function examineCluster(
   member: PlacementMember,
   work: LeaderWork | null,
-): ShardCounts & { readonly findings: readonly Finding[] } {
+): ShardCounts & { readonly findings: readonly HealthIssue[] } {
   const counts: ShardCounts = { withoutLeader: 0, underReplicated: 0 };
-  const blocked: Finding[] = [];
+  const blocked: HealthIssue[] = [];
   for (const shard of member.state.shards.all()) {
     const hasLeader = work === null ? member.leaders.get(shard.shardId)?.leaderReplicaId !== 0 : leads(work, shard);
     if (!hasLeader) counts.withoutLeader++;
@@ -67,7 +67,7 @@ export function examineCluster(
     const found = work.planner.blocked.get(shard.shardId);
     // Whoever waits for a limit gets its turn.
     if (found === undefined || found.obstacle.kind === 'limit') continue;
-    const why = `${found.wants.reason}; ${describeObstacle(found.obstacle, work.view.nowMs)}`;
+    const why = `${found.wants.reason}; ${describeBlockingReason(found.obstacle, work.view.nowMs)}`;
     blocked.push({ text: `shard ${shard.shardId}: ${why}`, cure: `skerry shard why ${shard.shardId}` });
   }
   return { ...counts, findings: findingsOf(member, work, counts, blocked) };
@@ -95,10 +95,10 @@ function findingsOf(
   member: PlacementMember,
   work: LeaderWork | null,
   counts: ShardCounts,
-  blocked: readonly Finding[],
-): Finding[] {
+  blocked: readonly HealthIssue[],
+): HealthIssue[] {
   const { state } = member;
-  const found: Finding[] = [...memberFindings(member, work), ...storeFindings(member, work)];
+  const found: HealthIssue[] = [...memberFindings(member, work), ...storeFindings(member, work)];
   const add = (text: string, cure: string): void => void found.push({ text, cure });
   for (const keyspace of state.keyspaces.all()) {
     if (keyspace.phase === 'creating') add(`keyspace ${keyspace.name} is still being created`, 'skerry shard list');
@@ -114,17 +114,17 @@ function findingsOf(
   if (counts.underReplicated > 0) {
     add(`${shards(counts.underReplicated)} fewer sound voters than wanted`, 'skerry operator list');
   }
-  const differences = [...(work?.scrubber.inconsistent.values() ?? [])].map((verdict): Finding => ({
+  const differences = [...(work?.scrubber.inconsistent.values() ?? [])].map((verdict): HealthIssue => ({
     text: differenceLine(verdict),
     cure: `skerry shard verify ${verdict.shardId}`,
   }));
-  found.push(...differences.slice(0, namedFindingsMax));
-  if (differences.length > namedFindingsMax) {
-    add(`${differences.length - namedFindingsMax} more shards have replicas that differ`, 'skerry shard verify --all');
+  found.push(...differences.slice(0, listedIssuesMax));
+  if (differences.length > listedIssuesMax) {
+    add(`${differences.length - listedIssuesMax} more shards have replicas that differ`, 'skerry shard verify --all');
   }
-  found.push(...blocked.slice(0, namedFindingsMax));
-  if (blocked.length > namedFindingsMax)
-    add(`${blocked.length - namedFindingsMax} more shards wait for repair`, 'skerry operator list');
+  found.push(...blocked.slice(0, listedIssuesMax));
+  if (blocked.length > listedIssuesMax)
+    add(`${blocked.length - listedIssuesMax} more shards wait for repair`, 'skerry operator list');
   return found;
 }
 
@@ -132,15 +132,15 @@ function shards(count: number): string {
   return count === 1 ? '1 shard has' : `${count} shards have`;
 }
 
-function expiry(server: string, expiresAtMs: number): Finding {
+function expiry(server: string, expiresAtMs: number): HealthIssue {
   const at = new Date(expiresAtMs).toISOString();
   return { text: `the certificate of ${server} expires at ${at}: renew it`, cure: 'skerry cert --hosts HOSTS' };
 }
 
 /** Also without a leader: then they are what this member sees. */
-function memberFindings(member: PlacementMember, work: LeaderWork | null): Finding[] {
+function memberFindings(member: PlacementMember, work: LeaderWork | null): HealthIssue[] {
   const { memberId, transport } = member.options;
-  const found: Finding[] = [];
+  const found: HealthIssue[] = [];
   const start = 'skerry-placement --config placement.yaml';
   if (work === null)
     found.push({ text: 'no placement leader is known, so reports of stores are missing', cure: start });
@@ -154,10 +154,10 @@ function memberFindings(member: PlacementMember, work: LeaderWork | null): Findi
   return found;
 }
 
-function storeFindings({ state }: PlacementMember, work: LeaderWork | null): Finding[] {
+function storeFindings({ state }: PlacementMember, work: LeaderWork | null): HealthIssue[] {
   if (work === null) return [];
   const { view } = work;
-  const found: Finding[] = [];
+  const found: HealthIssue[] = [];
   for (const { storeId, address, state: phase } of state.stores.all()) {
     if (phase === 'tombstone') continue;
     const add = (text: string, cure: string): void => void found.push({ text: `store ${storeId} ${text}`, cure });
@@ -191,8 +191,8 @@ function storeFindings({ state }: PlacementMember, work: LeaderWork | null): Fin
   return found;
 }
 
-function clockFindings(storeId: number, { jumpMs, unverified, shardsAhead, leadMsMax }: ClockReport): Finding[] {
-  const found: Finding[] = [];
+function clockFindings(storeId: number, { jumpMs, unverified, shardsAhead, leadMsMax }: ClockReport): HealthIssue[] {
+  const found: HealthIssue[] = [];
   const seconds = (ms: number): number => Math.round(Math.abs(ms) / 1_000);
   if (jumpMs !== 0) {
     const jump = `the wall clock of store ${storeId} jumped ${seconds(jumpMs)} s ${jumpMs > 0 ? 'forward' : 'back'}`;

@@ -16,7 +16,7 @@ export function keyspaceToWire(keyspace: KeyspaceRecord): Keyspace {
   return { keyspaceId, name, partitioning, replicaCount, initialShards, state };
 }
 
-export function routeOf(shard: ShardRecord, leaders: LeaderTable): ShardRoute {
+export function buildRoute(shard: ShardRecord, leaders: LeaderTable): ShardRoute {
   const leadership = leaders.get(shard.shardId);
   return {
     shard,
@@ -76,7 +76,7 @@ export function shardStatusToWire(
 ): WireShardStatus {
   const status = view.status(shard.shardId);
   return {
-    route: routeOf(shard, view.leaders),
+    route: buildRoute(shard, view.leaders),
     keyspace: view.state.keyspaces.get(shard.keyspaceId)?.name ?? '',
     progress: [...(status?.progress ?? [])],
     approximateBytes: status?.approximateBytes ?? 0,

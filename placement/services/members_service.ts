@@ -3,7 +3,7 @@ import { MemberRole, type MembersServer, MembersService, type MemberStatus } fro
 import { isWildcard, parseHostPort, wildcardProblem } from '../../src/transport/port/host_port.js';
 import { answerIntroduction } from '../group/member_directories.js';
 import { addressBytesMax } from '../limits.js';
-import { lagOf } from '../members/member_changes.js';
+import { describeLag } from '../members/member_changes.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { refuseArgument, refuseState, TypedFailure } from '../typed_failure.js';
 import { atLeader, clusterFault, type LeaderContext, local, notInTime, serve } from './unary.js';
@@ -80,7 +80,9 @@ function statuses(member: PlacementMember): MemberStatus[] {
       reachable: leader || member.options.transport.isConnected(id),
       lag: leader ? 0 : status.lastIndex - (progress?.match ?? 0),
       waitsFor:
-        memberChange?.kind === 'wait' && memberChange.memberId === id ? memberChange.why : (lagOf(status, id) ?? ''),
+        memberChange?.kind === 'wait' && memberChange.memberId === id
+          ? memberChange.why
+          : (describeLag(status, id) ?? ''),
     };
   });
 }

@@ -47,8 +47,8 @@ import { storeRemoved } from '../state/store_table.js';
 import type { WatchSink } from '../leader/route_feed.js';
 import { redirect, refused, type StoreSession } from '../leader/store_sessions.js';
 import { refuseState, refuseArgument, TypedFailure } from '../typed_failure.js';
-import { keyspaceToWire, routeOf, storeToWire } from './convert.js';
-import { callerOf, isForwarded, refusalOf } from './call_guard.js';
+import { keyspaceToWire, buildRoute, storeToWire } from './convert.js';
+import { identifyCaller, isForwarded, authorizeRequest } from './call_guard.js';
 import { atLeader, catchUp, clusterFault, local, type UnaryContext } from './unary.js';
 
 /** The service for stores and routing clients. */
@@ -119,7 +119,7 @@ export function placementService(member: PlacementMember): PlacementServer {
       const shard = member.state.shards.at(keyspaceId, encodedKey);
       // One half of a split has not been reported yet. The caller asks again.
       if (shard === undefined) throw new TypedFailure(shardNotFound(0));
-      const route = routeOf(shard, member.leaders);
+      const route = buildRoute(shard, member.leaders);
       return { route, stores: storesOf(member, [route]) };
     }),
     listRoutes: local(member, methods.listRoutes, (request, ctx) => listRoutes(request, ctx)),
@@ -137,7 +137,7 @@ export function placementService(member: PlacementMember): PlacementServer {
           state.wasDropped(keyspaceId) ? keyspaceNotFound('', keyspaceId) : shardNotFound(shardId),
         );
       }
-      return { route: routeOf(shard, member.leaders) };
+      return { route: buildRoute(shard, member.leaders) };
     }),
     // eslint-disable-next-line @typescript-eslint/no-deprecated -- released programs call it
     listStoreAddresses: local(member, methods.listStoreAddresses, () => ({
@@ -184,7 +184,7 @@ async function listRoutes(
   for (const shard of member.state.shards.in(request.keyspaceId, request.startKey, request.endKey)) {
     more = routes.length === limit;
     if (more) break;
-    routes.push(routeOf(shard, member.leaders));
+    routes.push(buildRoute(shard, member.leaders));
   }
   return { routes, stores: storesOf(member, routes), more };
 }
@@ -234,7 +234,7 @@ function watchRoutes(
   const mirror = isForwarded(call);
   // The mirror of another member has all routes, whoever watches that one.
   const { path } = mirror ? PlacementService.storeSession : PlacementService.watchRoutes;
-  const denied = (): TypedError | null => refusalOf(member, path, call.request, callerOf(member, call));
+  const denied = (): TypedError | null => authorizeRequest(member, path, call.request, identifyCaller(member, call));
   const fault =
     denied() ??
     clusterFault(member.state.clusterId, clusterId) ??
@@ -283,7 +283,7 @@ function storeSession(
     }
     if (session === null) {
       const fault =
-        refusalOf(member, PlacementService.storeSession.path, frame, callerOf(member, call)) ??
+        authorizeRequest(member, PlacementService.storeSession.path, frame, identifyCaller(member, call)) ??
         clusterFault(member.state.clusterId, frame.clusterId) ??
         storeFault(member, frame.storeId) ??
         (frame.store === undefined ? null : versionFault(member, frame.storeId, frame.store)) ??

@@ -15,7 +15,14 @@ import { resolveClusterId } from '../../src/wire/wire_version.js';
 import { leaderWaitMs, requestTimeoutMsDefault, requestTimeoutMsMax } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { TypedFailure } from '../typed_failure.js';
-import { auditCall, callerOf, headersFor, isForwarded, type KnownCaller, refusalOf } from './call_guard.js';
+import {
+  auditCall,
+  identifyCaller,
+  headersFor,
+  isForwarded,
+  type KnownCaller,
+  authorizeRequest,
+} from './call_guard.js';
 
 /** What a handler knows about its call. */
 export interface UnaryContext {
@@ -156,7 +163,7 @@ export function serve<Q extends object, A extends UnaryReply>(
       auditCall(member, method.path, call, ctx.caller, reply.error);
       callback(null, reply);
     };
-    const denied = refusalOf(member, method.path, call.request, ctx.caller);
+    const denied = authorizeRequest(member, method.path, call.request, ctx.caller);
     if (denied !== null) {
       answer(refused(denied));
       return;
@@ -183,7 +190,7 @@ function contextOf(member: PlacementMember, call: UnaryCall<unknown>): UnaryCont
   const untilMs = runtime.nowMs() + Math.min(leftMs, requestTimeoutMsMax);
   return {
     member,
-    caller: callerOf(member, call),
+    caller: identifyCaller(member, call),
     isVersion1Client: isVersion1Call(call),
     headers: () => headersFor(call),
     remainingMs: () => Math.max(0, untilMs - runtime.nowMs()),

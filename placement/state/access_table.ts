@@ -1,4 +1,4 @@
-import { adminRole, hasExpired } from '../../src/access/doorkeeper.js';
+import { adminRole, hasExpired } from '../../src/access/authenticator.js';
 import { userNamePattern } from '../../src/base/identity.js';
 import { alreadyExists, failedPrecondition, keyspaceNotFound } from '../../src/base/wire_errors.js';
 import { AccessRules, Permission, type AccessChange, type Role, type Token } from '../../src/gen/skerry/v1/access.js';

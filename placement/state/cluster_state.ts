@@ -5,7 +5,7 @@ import {
   versionConflict,
   versionHoldKey,
 } from '../../src/base/cluster_version.js';
-import { membersMax, reportedIdMax, scrubFindingsMax } from '../limits.js';
+import { membersMax, reportedIdMax, inconsistenciesMax } from '../limits.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
 import { alreadyExists, serverIsBusy } from '../../src/base/wire_errors.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
@@ -25,7 +25,7 @@ import type {
   StoredStoreState,
   StoreRecord,
 } from './state_records.js';
-import { defaultKeyspaceName, epochIsNewer, mayChooseAnew, toShardRecord } from './state_records.js';
+import { defaultKeyspaceName, epochIsNewer, mayChooseAgain, toShardRecord } from './state_records.js';
 import { ShardRecords } from './record_table.js';
 import { ShardTable } from './shard_table.js';
 import { StateChanges } from './state_changes.js';
@@ -325,7 +325,7 @@ export class ClusterState {
       const isChosen =
         before !== undefined &&
         this.stores.get(before.storeId)?.state !== 'tombstone' &&
-        !mayChooseAnew(before, replicaId, epoch.version);
+        !mayChooseAgain(before, replicaId, epoch.version);
       return !isChosen && (this.shards.get(shardId)?.epoch.confVer ?? 0) < epoch.confVer;
     });
     for (const record of wanted) {
@@ -378,7 +378,7 @@ export class ClusterState {
     if (this.shards.get(shardId) === undefined) return false;
     const isKnown = this.findings.get(shardId) !== undefined;
     // Past their number only the present leader knows further ones.
-    if (!isKnown && (verdict === null || this.findings.size >= scrubFindingsMax)) return false;
+    if (!isKnown && (verdict === null || this.findings.size >= inconsistenciesMax)) return false;
     if (verdict === null) this.findings.delete(shardId);
     else this.findings.put(verdict);
     this.changes.findings.add(shardId);

@@ -53,7 +53,7 @@ export class MemberTable {
   }
 
   /** null: the member may leave. */
-  refusalOfRemoval(memberId: number): TypedError | null {
+  checkRemoval(memberId: number): TypedError | null {
     const member = this.byId.get(memberId);
     if (member === undefined) return failedPrecondition('MEMBER_NOT_FOUND', `there is no placement member ${memberId}`);
     const staying = this.all().filter((m) => !m.leaving && m.memberId !== memberId);
@@ -82,7 +82,7 @@ export class MemberTable {
     const before = this.byId.get(memberId);
     // It is already gone: the removal was requested twice.
     if (before === undefined && memberId < nextMemberId) return { memberId, isChanged: false };
-    const refusal = this.refusalOfRemoval(memberId);
+    const refusal = this.checkRemoval(memberId);
     if (refusal !== null) throw new TypedFailure(refusal);
     if (before === undefined || before.leaving) return { memberId, isChanged: false };
     this.byId.set(memberId, { ...before, leaving: true });

@@ -109,7 +109,7 @@ export function epochIsNewer(a: Epoch, b: Epoch): boolean {
 }
 
 /** Whether the chosen replica may be chosen again: it has seen a split or a merge since (INV-47). */
-export function mayChooseAnew(chosen: RecoveryRecord, replicaId: number, version: number): boolean {
+export function mayChooseAgain(chosen: RecoveryRecord, replicaId: number, version: number): boolean {
   return replicaId === chosen.replicaId && version > chosen.epoch.version;
 }
 

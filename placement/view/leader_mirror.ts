@@ -4,12 +4,12 @@ import type { WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
 import type { RpcStream } from '../../src/rpc/channel.js';
 import type { LeaderTable } from './leader_table.js';
 import { mirrorRetryMs } from '../limits.js';
-import type { MemberLines } from '../members/member_lines.js';
+import type { MemberConnections } from '../members/member_connections.js';
 
 export interface LeaderMirrorOptions {
   readonly runtime: Runtime;
   readonly logger: Logger;
-  readonly lines: MemberLines;
+  readonly lines: MemberConnections;
   readonly leaders: LeaderTable;
   readonly clusterId: () => number;
   readonly routeChanged: (shardId: number) => void;

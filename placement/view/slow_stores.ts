@@ -1,4 +1,4 @@
-import { slowAfterMs, slowSyncUs, soundAfterMs } from '../limits.js';
+import { slowAfterMs, slowSyncUs, healthyAfterMs } from '../limits.js';
 
 /**
  * The largest part of the stores that may count as slow; at least one may. If more are slow, they share a
@@ -40,7 +40,7 @@ export class SlowStores {
       return;
     }
     if (record.sinceMs === -1) record.sinceMs = nowMs;
-    if (nowMs - record.sinceMs < (record.slow ? soundAfterMs : slowAfterMs)) return;
+    if (nowMs - record.sinceMs < (record.slow ? healthyAfterMs : slowAfterMs)) return;
     record.slow = !record.slow;
     this.slowCount += record.slow ? 1 : -1;
     record.sinceMs = -1;

@@ -1,6 +1,6 @@
 import { filledShareMax } from '../limits.js';
 import type { ClusterView } from './cluster_view.js';
-import { effectOf, type OperatorPlan } from '../operators/operator.js';
+import { computePlanEffect, type OperatorPlan } from '../operators/operator.js';
 import type { OperatorTable } from '../operators/operator_table.js';
 import type { StoreRecord } from '../state/state_records.js';
 import type { StoreReport } from '../../src/gen/skerry/v1/placement.js';
@@ -74,7 +74,7 @@ function spareBytes(report: StoreReport | undefined): number {
 /** Counts a planned change as if it were done. */
 export function addInFlight(loads: StoreLoads, view: ClusterView, plan: Pick<OperatorPlan, 'shardId' | 'steps'>): void {
   const { shardId } = plan;
-  const effect = effectOf(plan);
+  const effect = computePlanEffect(plan);
   const bytes = view.status(shardId)?.approximateBytes ?? 0;
   const count = (storeIds: readonly number[], moves: 'incoming' | 'outgoing', by: 1 | -1): void => {
     for (const load of storeIds.flatMap((storeId) => loads.get(storeId) ?? [])) {

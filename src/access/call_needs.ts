@@ -1,6 +1,6 @@
 import { type TypedError, permissionDenied } from '../base/wire_errors.js';
 import { Permission } from '../gen/skerry/v1/access.js';
-import type { Admission } from './doorkeeper.js';
+import type { Admission } from './authenticator.js';
 
 /**
  * What a caller needs for each call, by its path. A call without a row is refused, and a test finds it.
@@ -8,7 +8,7 @@ import type { Admission } from './doorkeeper.js';
  *   server           another server of the cluster
  *   serverOrUser     a server, or any user
  *   user             any user
- *   keys             judged by the keys that it touches (store/access/key_judge.ts)
+ *   keys             judged by the keys that it touches (store/access/key_authorization.ts)
  *   keyspace         a grant for anything in the keyspace that the request names
  *   keyspaceAdmin    admin for the whole keyspace that it names; for a new one, for all
  *   admin            the role admin
@@ -81,7 +81,7 @@ const permissions = {
  * that there is not. serversAreKnown false: without TLS servers cannot say who they are, so what is theirs is
  * open.
  */
-export function refusalOfCall(
+export function authorizeCall(
   need: Need | undefined,
   admission: Admission,
   keyspaceId: number,

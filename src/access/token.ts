@@ -17,12 +17,12 @@ export function hashOfToken(token: string): Buffer {
 export const authorizationKey = 'authorization';
 const scheme = 'Bearer ';
 
-export function authorizationOf(token: string): string {
+export function formatAuthorization(token: string): string {
   return scheme + token;
 }
 
 /** null: it is no bearer token. */
-export function bearerOf(authorization: string): string | null {
+export function parseBearerToken(authorization: string): string | null {
   const isBearer = authorization.slice(0, scheme.length).toLowerCase() === scheme.toLowerCase();
   return isBearer ? authorization.slice(scheme.length).trim() : null;
 }

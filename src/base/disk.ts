@@ -28,7 +28,7 @@ export interface Disk {
  *   critical   Entries from leaders elsewhere are refused, too. The rest of the space is for votes, deletes,
  *              compaction and the next start.
  */
-export type DiskRoom = 'enough' | 'full' | 'critical';
+export type DiskSpaceLevel = 'enough' | 'full' | 'critical';
 
 export interface DiskFile {
   size(): Promise<number>;

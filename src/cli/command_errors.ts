@@ -44,7 +44,7 @@ export class CommandError extends Error {
   }
 }
 
-export function exitCodeOf(error: unknown): number {
+export function chooseExitCode(error: unknown): number {
   if (error instanceof CommandError) return error.exitCode;
   if (error instanceof BackupError && error.code === 'NOT_FOUND') return exitCodes.notFound;
   if (error instanceof BackupError && error.code === 'RUNNING') return exitCodes.conflict;
@@ -58,7 +58,7 @@ export function describeError(error: unknown): string {
 
 /** The same for `--output json`. The code of other errors than the client's is that of their exit code. */
 export function errorJson(error: unknown): object {
-  const exitCode = exitCodeOf(error);
+  const exitCode = chooseExitCode(error);
   const name = Object.entries(exitCodes).find(([, code]) => code === exitCode)?.[0] ?? 'failure';
   const code = error instanceof SkerryError ? error.code : name.replace(/[A-Z]/g, '_$&').toUpperCase();
   return { error: { code, message: redactSecrets(messageOf(error)), exitCode } };

@@ -21,6 +21,6 @@ export const jobScanMs = 1_000;
 /** Shards that a backup reads at a time: they keep three stores busy, and leave them some time. */
 export const backupParallelDefault = 4;
 /** How often a command looks whether a store is empty, milliseconds: placement tells nobody. */
-export const drainLookMs = 500;
+export const drainCheckMs = 500;
 /** How often `cluster repair-time` repeats the repair while shards are still ahead. */
 export const timeRepairAttemptsMax = 5;

@@ -5,7 +5,7 @@ import { backupCommand } from './commands/backup_command.js';
 import { certCommand } from './commands/cert_command.js';
 import { clusterCommand } from './commands/cluster_command.js';
 import { addCommonOptions, commonOptions } from './command_context.js';
-import { CommandError, describeError, errorJson, exitCodeOf, exitCodes } from './command_errors.js';
+import { CommandError, describeError, errorJson, chooseExitCode, exitCodes } from './command_errors.js';
 import { keyspaceCommand } from './commands/keyspace_command.js';
 import { kvCommand } from './commands/kv_command.js';
 import { operatorCommand } from './commands/operator_command.js';
@@ -90,7 +90,7 @@ export async function main(args: readonly string[]): Promise<void> {
   } catch (error) {
     if (!(error instanceof CommanderError)) {
       tell(error);
-      process.exitCode = exitCodeOf(error);
+      process.exitCode = chooseExitCode(error);
       return;
     }
     // Help and version were asked for; everything else that commander throws is a usage error.

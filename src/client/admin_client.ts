@@ -19,12 +19,12 @@ import { MembersService, type MemberStatus } from '../gen/skerry/v1/members.js';
 import type { RecoverApplyResponse, RecoverPlanResponse, ShardRecoveryStatus } from '../gen/skerry/v1/recover.js';
 import { RecoverService } from '../gen/skerry/v1/recover.js';
 import { type Keyspace, Partitioning, type Store } from '../gen/skerry/v1/meta.js';
-import { type KeyLike, timeoutMsOf } from './arguments.js';
+import { type KeyLike, validateTimeoutMs } from './arguments.js';
 import { createKeyspace, type KeyspaceCalls } from './create_keyspace.js';
 import { invalidArgument } from './errors.js';
 import { adminWaitMsMax, shardsPageMax } from './limits.js';
-import { type ClusterOptions, connectToPlacement, type PlacementLine } from './lines/cluster_options.js';
-import type { CallLimits, TypedReply } from './lines/placement_members.js';
+import { type ClusterOptions, connectToPlacement, type PlacementConnection } from './connections/cluster_options.js';
+import type { CallLimits, TypedReply } from './connections/placement_members.js';
 
 export interface AdminOptions extends ClusterOptions {
   /** The time of a call that waits for a change to complete (`wait: true`); default 10 minutes. */
@@ -55,10 +55,10 @@ export interface CreateKeyspaceOptions {
  * UNDETERMINED: look whether it took effect. createKeyspace() looks by itself.
  */
 export class AdminClient {
-  readonly #line: PlacementLine;
+  readonly #line: PlacementConnection;
   readonly #waitMs: number;
 
-  private constructor(line: PlacementLine, waitMs: number) {
+  private constructor(line: PlacementConnection, waitMs: number) {
     this.#line = line;
     this.#waitMs = waitMs;
   }
@@ -68,7 +68,7 @@ export class AdminClient {
    * INVALID_ARGUMENT
    */
   static async connect(options: AdminOptions): Promise<AdminClient> {
-    const waitMs = timeoutMsOf(options.waitMs ?? adminWaitMsMax);
+    const waitMs = validateTimeoutMs(options.waitMs ?? adminWaitMsMax);
     return new AdminClient(await connectToPlacement(options), waitMs);
   }
 

@@ -210,19 +210,19 @@ export function checkCommandBytes(
   throw invalidArgument('mutations', 'BATCH_TOO_LARGE', message);
 }
 
-export function wholeNumberOf(value: number, field: string, min: number, max: number): number {
+export function validateWholeNumber(value: number, field: string, min: number, max: number): number {
   if (Number.isSafeInteger(value) && value >= min && value <= max) return value;
   throw invalidArgument(field, 'OUT_OF_RANGE', `${field} must be a whole number from ${min} to ${max}`);
 }
 
 /** Milliseconds; 0: never. */
-export function expiryOf(expireInMs: number): number {
-  return wholeNumberOf(expireInMs, 'expireInMs', 0, expireInMsMax);
+export function validateExpireIn(expireInMs: number): number {
+  return validateWholeNumber(expireInMs, 'expireInMs', 0, expireInMsMax);
 }
 
 /** Milliseconds since the Unix epoch; 0: not given. */
-export function expiryTimeOf(expiresAtMs: number): number {
-  return wholeNumberOf(expiresAtMs, 'expiresAtMs', 0, expiresAtMsMax);
+export function validateExpiryTime(expiresAtMs: number): number {
+  return validateWholeNumber(expiresAtMs, 'expiresAtMs', 0, expiresAtMsMax);
 }
 
 export function consistencyOf(name: ConsistencyName | undefined): number {
@@ -239,13 +239,13 @@ export function consistencyOf(name: ConsistencyName | undefined): number {
   }
 }
 
-export function timeoutMsOf(timeoutMs: number): number {
+export function validateTimeoutMs(timeoutMs: number): number {
   if (Number.isFinite(timeoutMs) && timeoutMs > 0 && timeoutMs <= timeoutMsMax) return timeoutMs;
   const message = `timeoutMs is a number of milliseconds above 0, at most ${timeoutMsMax}`;
   throw invalidArgument('timeoutMs', 'OUT_OF_RANGE', message);
 }
 
-export function tokenOf(token: string | undefined): string | undefined {
+export function validateToken(token: string | undefined): string | undefined {
   // The message does not have it.
   if (token === undefined || (/^[\x21-\x7e]+$/.test(token) && token.length <= tokenBytesMax)) return token;
   throw invalidArgument('token', 'MALFORMED', 'a token is one word, as skerry token create prints it');
@@ -258,10 +258,10 @@ export interface TimeLimits {
   readonly endMs: number;
 }
 
-export function timeLimitsOf(options: OperationOptions, defaultMs: number, runtime: Runtime): TimeLimits {
+export function resolveTimeLimits(options: OperationOptions, defaultMs: number, runtime: Runtime): TimeLimits {
   const { deadline } = options;
   const unnamedMs = deadline === undefined ? defaultMs : timeoutMsMax;
-  const timeoutMs = options.timeoutMs === undefined ? unnamedMs : timeoutMsOf(options.timeoutMs);
+  const timeoutMs = options.timeoutMs === undefined ? unnamedMs : validateTimeoutMs(options.timeoutMs);
   if (deadline === undefined) return { timeoutMs, endMs: Infinity };
   const at = deadline.getTime();
   if (Number.isNaN(at)) throw invalidArgument('deadline', 'OUT_OF_RANGE', 'deadline is not a valid Date');
@@ -269,16 +269,16 @@ export function timeLimitsOf(options: OperationOptions, defaultMs: number, runti
 }
 
 /** The latest end of a step that begins now. */
-export function deadlineMsOf({ timeoutMs, endMs }: TimeLimits, runtime: Runtime): number {
+export function computeDeadlineMs({ timeoutMs, endMs }: TimeLimits, runtime: Runtime): number {
   return Math.min(runtime.nowMs() + timeoutMs, endMs);
 }
 
-export function positiveIntegerOf(value: number, field: string, max = Number.MAX_SAFE_INTEGER): number {
-  return wholeNumberOf(value, field, 1, max);
+export function validatePositiveInteger(value: number, field: string, max = Number.MAX_SAFE_INTEGER): number {
+  return validateWholeNumber(value, field, 1, max);
 }
 
 /** Of an entry that a write checks. 0: there must be none. */
-export function revisionOf(value: number): number {
+export function validateRevision(value: number): number {
   if (Number.isSafeInteger(value) && value >= 0 && value < anyRevision) return value;
   throw invalidArgument('revision', 'OUT_OF_RANGE', 'a revision is a whole number, as reads and writes return it');
 }

@@ -6,17 +6,17 @@ import { SkerryError } from './errors.js';
 import { readyWaitMs, timeoutMsDefault } from './limits.js';
 import { wheelTickMs, placementCallTimeoutMs } from '../base/limits.js';
 import type { Operation, WriteOperation } from './router/operation.js';
-import { LockKeeper } from './transactions/lock_keeper.js';
+import { LockReleaser } from './transactions/lock_releaser.js';
 import type { TransactionPort } from './transactions/steps.js';
 import { Transactions } from './transactions/transaction.js';
 import type { StreamDial } from '../rpc/channel.js';
 import type { OwnStore } from '../rpc/own_store.js';
-import { PlacementClient, type PlacementOptions } from './lines/placement_client.js';
+import { PlacementClient, type PlacementOptions } from './connections/placement_client.js';
 import { Router } from './router/router.js';
 import type { RouterLimits, RouterPort, RouterStats } from './router/router_port.js';
 import type { CachedShard } from './router/shard_cache.js';
 import { Signals } from './abort_signals.js';
-import { StorePool, type StoreTraffic } from './lines/store_pool.js';
+import { StorePool, type StoreTraffic } from './connections/store_pool.js';
 
 interface CoreOptions extends PlacementOptions {
   readonly keyspace: string;
@@ -50,7 +50,7 @@ export class ClientCore implements RouterPort, TransactionPort {
   readonly #router: Router;
   readonly #pool: StorePool;
   readonly #ownStore: OwnStore | undefined;
-  readonly locks = new LockKeeper(this);
+  readonly locks = new LockReleaser(this);
   readonly transactions = new Transactions(this, this.locks);
   readonly #signals = new Signals<Operation>((operation, reason) => this.#router.abort(operation, reason));
   #timer: TimerHandle | null = null;

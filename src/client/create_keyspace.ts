@@ -1,7 +1,7 @@
 import { type Runtime, sleep } from '../base/runtime.js';
 import { type Keyspace, KeyspaceState } from '../gen/skerry/v1/meta.js';
 import { SkerryError, type SkerryErrorCode } from './errors.js';
-import { keyspaceLookMs } from './limits.js';
+import { keyspaceCheckMs } from './limits.js';
 
 /** The calls to placement that creating a keyspace needs. */
 export interface KeyspaceCalls {
@@ -59,7 +59,7 @@ export async function createKeyspace(
       throw new SkerryError('ALREADY_EXISTS', `keyspace ${JSON.stringify(shape.name)} exists and is another one`);
     }
     if (found !== null && (!shape.wait || found.state === KeyspaceState.READY)) return found;
-    await sleep(runtime, keyspaceLookMs);
+    await sleep(runtime, keyspaceCheckMs);
   }
   throw unknown;
 }

@@ -2,7 +2,7 @@ import { assert, must } from '../base/assert.js';
 import { partitioningHash } from '../base/encoded_key.js';
 import type { Mutation } from '../wire/kv_codec.js';
 import type { KeyBounds } from './arguments.js';
-import { type BatchContext, batchWrite, divisible, itemOf, type Part, resultsOf } from './router/batch.js';
+import { type BatchContext, batchWrite, divisible, itemOf, type BatchPart, resultsOf } from './router/batch.js';
 import { SkerryError } from './errors.js';
 import { deletedKeysMax, scanPageRowsDefault, timeoutMsMax } from './limits.js';
 import { DeleteRangeOperation } from './router/operation.js';
@@ -38,7 +38,7 @@ function failureAfter(parts: number, error: unknown): unknown {
 }
 
 /** Resolves with the end of what was deleted. What turns out to be in several shards is cut in two. */
-function start(context: BatchContext, startKey: Buffer, endKey: Buffer, whole: boolean): Part<Buffer> {
+function start(context: BatchContext, startKey: Buffer, endKey: Buffer, whole: boolean): BatchPart<Buffer> {
   const { deadlineMs, consistency } = context;
   return divisible<Buffer, DeleteRangeOperation>(
     context,

@@ -35,7 +35,7 @@
  *   returns what the asked replica has applied.
  * - Writes of one client to one key (set, delete, compareAndSwap, batches) take effect in the order of the
  *   calls, awaited or not. One that ended as UNDETERMINED took effect before the next one, or never will.
- *   They are sent one after the other (router/key_turns.ts), waiting sets and deletes together
+ *   They are sent one after the other (router/key_queues.ts), waiting sets and deletes together
  *   (router/write_run.ts). Each acknowledged write was applied and has its own revision.
  * - Nothing else has an order: a read, a deleteRange or a write to another key may overtake a write that was
  *   not awaited. Two clients have no common order.
@@ -70,7 +70,7 @@ export { connect, type Kv, type KvOptions, type WriteOptions } from './kv/kv.js'
 export type { List, ListOptions } from './kv/list.js';
 export type { Schema } from './kv/value_codec.js';
 export type { Change, Changes, KeyList, KvWatchOptions } from './kv/watch.js';
-export type { ClientTls } from './lines/dialling.js';
+export type { ClientTls } from './connections/dialling.js';
 export type { Lease } from './locks/lease.js';
 export type { Lock, LockOptions, LockRecord, Term, TermOptions } from './locks/lock.js';
 export { MetaClient } from './meta_client.js';

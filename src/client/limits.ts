@@ -138,7 +138,7 @@ export const atomicBatchKeysMax = commandOpsMax;
 export const openDelays: DelayBounds = { firstMs: 100, maxMs: 2_000 };
 
 /** How often a client looks for a keyspace after the call that creates it was interrupted, milliseconds. */
-export const keyspaceLookMs = 500;
+export const keyspaceCheckMs = 500;
 
 assert((keyTurnSlots & (keyTurnSlots - 1)) === 0, 'the table of keys has a power of two of slots');
 assert(batchBytesTarget + commandBytesMax <= frameBytesMax, 'a full frame and the largest command fit a frame');

@@ -3,8 +3,8 @@ import type { RpcMethod } from '../rpc/channel.js';
 import type { ValueLike } from './arguments.js';
 import { invalidArgument } from './errors.js';
 import { metadataPageMax } from './limits.js';
-import { type ClusterOptions, connectToPlacement, type PlacementLine } from './lines/cluster_options.js';
-import type { TypedReply } from './lines/placement_members.js';
+import { type ClusterOptions, connectToPlacement, type PlacementConnection } from './connections/cluster_options.js';
+import type { TypedReply } from './connections/placement_members.js';
 
 export type MetaOptions = ClusterOptions;
 
@@ -34,9 +34,9 @@ export interface MetaEntry {
  * UNDETERMINED. Writes have no order: await one before the next to the same key.
  */
 export class MetaClient {
-  readonly #line: PlacementLine;
+  readonly #line: PlacementConnection;
 
-  private constructor(line: PlacementLine) {
+  private constructor(line: PlacementConnection) {
     this.#line = line;
   }
 

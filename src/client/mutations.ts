@@ -52,9 +52,9 @@ export function wireMutation(mutation: ClientMutation): Mutation {
         kind: 'set',
         key,
         value: check.valueOf(mutation.value),
-        tag: check.wholeNumberOf(tag, 'tag', 0, 0xff),
-        expireInMs: check.expiryOf(expireInMs),
-        expiresAtMs: check.expiryTimeOf(expiresAtMs),
+        tag: check.validateWholeNumber(tag, 'tag', 0, 0xff),
+        expireInMs: check.validateExpireIn(expireInMs),
+        expiresAtMs: check.validateExpiryTime(expiresAtMs),
       };
     }
     case 'delete':
@@ -69,14 +69,14 @@ export function wireMutation(mutation: ClientMutation): Mutation {
         key,
         by: mutation.by,
         operand: operandOf(mutation.operand),
-        expireInMs: check.expiryOf(mutation.expireInMs ?? 0),
+        expireInMs: check.validateExpireIn(mutation.expireInMs ?? 0),
       };
     case 'touch':
       return {
         kind: 'touch',
         key,
-        expireInMs: check.expiryOf(mutation.expireInMs ?? 0),
-        expiresAtMs: check.expiryTimeOf(mutation.expiresAtMs ?? 0),
+        expireInMs: check.validateExpireIn(mutation.expireInMs ?? 0),
+        expiresAtMs: check.validateExpiryTime(mutation.expiresAtMs ?? 0),
       };
     default: {
       const message = 'a mutation is of type set, delete, compareAndSwap, fold or touch';

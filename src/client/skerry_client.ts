@@ -7,7 +7,7 @@ import {
   type Mutation,
   type WriteResult,
 } from '../wire/kv_codec.js';
-import { decodeRow, type Entry } from '../wire/row_codec.js';
+import { decodeRow, type DecodedRow } from '../wire/row_codec.js';
 import type {
   BatchWriteOptions,
   KeyLike,
@@ -33,8 +33,8 @@ import { bytesOfMutation, looks, wireMutation, type ClientMutation } from './mut
 import { scanRows } from './router/range_scan.js';
 import { subjectOf, Watch } from './watch/watch.js';
 import { type KeyChange, nameOf } from './watch/watch_part.js';
-import { checkedOptions, type ClusterOptions } from './lines/cluster_options.js';
-import { storeDialOf, type StoreProtocol } from './lines/dialling.js';
+import { checkedOptions, type ClusterOptions } from './connections/cluster_options.js';
+import { createStoreDial, type StoreProtocol } from './connections/dialling.js';
 
 export interface ConnectOptions extends ClusterOptions {
   /** The keyspace to work in; default: `default`. */
@@ -79,7 +79,7 @@ export const connectOptionNames: ReadonlySet<string> = new Set([
   'ownStore',
 ]);
 
-export interface KeyEntry extends Entry {
+export interface KeyEntry extends DecodedRow {
   readonly key: Buffer;
 }
 
@@ -130,7 +130,7 @@ export class SkerryClient {
   static async connect(options: ConnectOptions): Promise<SkerryClient> {
     check.checkOptionNames(options, connectOptionNames);
     const count = (value: number | undefined, field: string, fallback: number, max?: number): number =>
-      value === undefined ? fallback : check.positiveIntegerOf(value, field, max);
+      value === undefined ? fallback : check.validatePositiveInteger(value, field, max);
     // eslint-disable-next-line @typescript-eslint/no-deprecated -- this implements the option
     const waitingOps = count(options.waitingOps, 'waitingOps', Infinity);
     const waitingBytesDefault = waitingOps === Infinity ? limits.waitingBytesMax : Infinity;
@@ -138,14 +138,14 @@ export class SkerryClient {
     const core = await ClientCore.connect({
       ...checked,
       keyspace: options.keyspace ?? 'default',
-      connectTimeoutMs: check.timeoutMsOf(options.connectTimeoutMs ?? limits.timeoutMsDefault),
+      connectTimeoutMs: check.validateTimeoutMs(options.connectTimeoutMs ?? limits.timeoutMsDefault),
       limits: {
         inFlightOps: count(options.inFlightOps, 'inFlightOps', limits.inFlightOpsMax, limits.inFlightOpsLimit),
         inFlightBytes: count(options.inFlightBytes, 'inFlightBytes', limits.inFlightBytesMax),
         waitingBytes: count(options.waitingBytes, 'waitingBytes', waitingBytesDefault),
         waitingOps,
       },
-      dialStore: storeDialOf(options, checked.runtime),
+      dialStore: createStoreDial(options, checked.runtime),
       ownStore: options.ownStore,
     });
     return new SkerryClient(core);
@@ -211,14 +211,14 @@ export class SkerryClient {
   }
 
   /** The value of a key with its revision and expiry, or null. */
-  getEntry(key: KeyLike, options: ReadOptions = noOptions): Promise<Entry | null> {
+  getEntry(key: KeyLike, options: ReadOptions = noOptions): Promise<DecodedRow | null> {
     return new Promise((resolve, reject) => {
       this.#getRow(key, options, (row) => resolve(row === null ? null : decodeRow(row)), reject);
     });
   }
 
   /** At once, in the process of a store that can tell; else undefined. Valid until something else happens. */
-  getEntryNow(key: Buffer): Entry | null | undefined {
+  getEntryNow(key: Buffer): DecodedRow | null | undefined {
     const row = this.#core.getNow(key);
     return row === null || row === undefined ? row : decodeRow(row);
   }
@@ -251,11 +251,11 @@ export class SkerryClient {
   }
 
   #deadlineMs(options: OperationOptions): number {
-    return check.deadlineMsOf(this.#timeLimits(options), this.#core.runtime);
+    return check.computeDeadlineMs(this.#timeLimits(options), this.#core.runtime);
   }
 
   #timeLimits(options: OperationOptions): check.TimeLimits {
-    return check.timeLimitsOf(options, this.#core.timeoutMs, this.#core.runtime);
+    return check.resolveTimeLimits(options, this.#core.timeoutMs, this.#core.runtime);
   }
 
   /** In the order of the keys; null: no value. Those of one shard are of one point in time, up to 16 MiB. */
@@ -264,20 +264,20 @@ export class SkerryClient {
   }
 
   /** As batchGet, with revisions and expiries. */
-  async getEntries(keys: readonly KeyLike[], options: ReadOptions = noOptions): Promise<(Entry | null)[]> {
+  async getEntries(keys: readonly KeyLike[], options: ReadOptions = noOptions): Promise<(DecodedRow | null)[]> {
     check.checkOptionNames(options, check.readOptionNames);
     checkBatchSize(keys.length, 'keys');
     const userKeys = keys.map((key) => check.keyOf(key));
     const context = this.#batchContext(options);
     const distinct = new Map(userKeys.map((userKey) => [nameOf(userKey), userKey]));
     const items = [...distinct.values()].map((userKey) => itemOf(this.#core, userKey, userKey));
-    const found = new Map<string, Entry>();
+    const found = new Map<string, DecodedRow>();
     for (const { key, row } of await batchGet(context, items)) found.set(nameOf(key), decodeRow(Buffer.from(row)));
     return userKeys.map((userKey) => found.get(nameOf(userKey)) ?? null);
   }
 
   /** As getEntries(), of one moment over all shards. It keeps writers away for three round trips. */
-  async getLocked(keys: readonly KeyLike[], options: OperationOptions = noOptions): Promise<(Entry | null)[]> {
+  async getLocked(keys: readonly KeyLike[], options: OperationOptions = noOptions): Promise<(DecodedRow | null)[]> {
     check.checkOptionNames(options, check.writeOptionNames);
     checkBatchSize(keys.length, 'keys', true);
     const userKeys = keys.map((key) => check.keyOf(key));
@@ -286,7 +286,7 @@ export class SkerryClient {
     const context = this.#batchContext(options);
     const areTogether = (): boolean => this.#core.areTogether(items.map(({ encodedKey }) => encodedKey));
     for (;;) {
-      const found: (Entry | null)[][] = [];
+      const found: (DecodedRow | null)[][] = [];
       const read = async (): Promise<void> => void found.push(await this.getEntries(keys, options));
       await atomicWrite(context, items, { checks }, read);
       const last = found.at(-1);
@@ -328,11 +328,11 @@ export class SkerryClient {
   async write(request: WriteRequest, options: OperationOptions = noOptions): Promise<WriteAnswer> {
     check.checkOptionNames(options, check.writeOptionNames);
     const { report = false } = request;
-    const after = check.revisionOf(request.after ?? 0);
+    const after = check.validateRevision(request.after ?? 0);
     const mutations = (request.mutations ?? []).map((mutation) => this.#batchItem(mutation, true));
     const checks = (request.checks ?? []).map(({ key, revision }) => ({
       key: check.keyOf(key),
-      revision: check.revisionOf(revision),
+      revision: check.validateRevision(revision),
     }));
     checkBatchSize(mutations.length + checks.length, 'mutations', true);
     const items = [...mutations, ...checks.map(({ key }) => itemOf(this.#core, key, null))];
@@ -374,10 +374,10 @@ export class SkerryClient {
       ...check.boundsOf(options),
       fullScan: options.fullScan ?? true,
       after: options.after === undefined ? undefined : check.keyBytesOf(options.after, 'after'),
-      limit: options.limit === undefined ? Infinity : check.positiveIntegerOf(options.limit, 'limit'),
+      limit: options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit'),
       reverse: options.reverse ?? false,
       keysOnly: options.keysOnly ?? false,
-      pageSize: check.positiveIntegerOf(options.pageSize ?? limits.scanPageRowsDefault, 'pageSize', scanRowsMax),
+      pageSize: check.validatePositiveInteger(options.pageSize ?? limits.scanPageRowsDefault, 'pageSize', scanRowsMax),
       consistency: check.consistencyOf(options.consistency),
       time: this.#timeLimits(options),
       signal: options.signal,
@@ -430,9 +430,9 @@ export class SkerryClient {
     options: WatchOptions = noOptions,
   ): AsyncIterableIterator<readonly KeyChange[], undefined, undefined> {
     check.checkOptionNames(options, check.watchOptionNames);
-    const patienceMs = options.timeoutMs === undefined ? Infinity : check.timeoutMsOf(options.timeoutMs);
+    const waitTimeoutMs = options.timeoutMs === undefined ? Infinity : check.validateTimeoutMs(options.timeoutMs);
     const subject = subjectOf(what, options.sinceRevision, this.#core.keyspace.partitioning);
-    const watch = new Watch(this.#core, subject, patienceMs);
+    const watch = new Watch(this.#core, subject, waitTimeoutMs);
     if (options.signal !== undefined) watch.follow(options.signal, this.#watches);
     return watch;
   }

@@ -50,7 +50,7 @@ export interface ServerProgram<C extends ServerConfig, S extends Server> {
   /** What the server reports when it is ready. */
   readonly ready: (server: S) => object;
   /** The exit codes of errors that only this server has; null: another error. */
-  readonly exitCodeOf: (error: unknown) => number | null;
+  readonly chooseExitCode: (error: unknown) => number | null;
 }
 
 /**
@@ -69,7 +69,7 @@ export async function runServer<C extends ServerConfig, S extends Server>(
   let logger: PinoLogger | null = null;
   let serving = false;
   const fatal = (error: unknown): never => {
-    const code = program.exitCodeOf(error) ?? exitCodeOf(error);
+    const code = program.chooseExitCode(error) ?? chooseExitCode(error);
     // Most errors at the start are the user's to fix, and need no stack.
     const isOurFault = code === exitCodes.failure && (serving || error instanceof AssertionError);
     if (isOurFault && logger !== null) logger.fatal({ err: error }, 'the server cannot go on');
@@ -124,7 +124,7 @@ function linesOf(error: unknown): readonly string[] {
   return [messageOf(error).replace(/\s*\n\s*/g, '; ')];
 }
 
-function exitCodeOf(error: unknown): number {
+function chooseExitCode(error: unknown): number {
   const taken = error instanceof AddressInUseError || (error instanceof EngineError && error.code === 'locked');
   if (taken) return exitCodes.conflict;
   return error instanceof ConfigError || error instanceof BindError ? exitCodes.usage : exitCodes.failure;

@@ -104,7 +104,7 @@ export interface KeyMap extends KeyspaceChoice {
   /** The ends of the columns, seconds since the Unix epoch, oldest first. */
   readonly columnsAtS: readonly number[];
   /** In the order of their keys. */
-  readonly rows: readonly KeyRow[];
+  readonly rows: readonly KeyListRow[];
   /** The shards with most of it now. */
   readonly hottest: readonly ShardRow[];
 }
@@ -114,7 +114,7 @@ export interface KeyspaceRow {
   readonly shards: number;
 }
 
-export interface KeyRow {
+export interface KeyListRow {
   readonly start: KeyText;
   /** Shards in this range now. */
   readonly shards: number;

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import type { Admission } from '../access/doorkeeper.js';
+import type { Admission } from '../access/authenticator.js';
 import type { KeyspaceRights } from '../access/rights.js';
 import * as wire from '../gen/skerry/deno/v1/kv_connect.js';
 import { atomicWrite, type DenoWrite } from './data/atomic_write.js';
@@ -13,7 +13,7 @@ import { metadataMs } from './limits.js';
 import { rangesOf, wireEntry, writeOf } from './messages.js';
 
 /** What a caller may do, by the rules of this moment. @throws HttpRefusal */
-export type Rights = () => KeyspaceRights | null;
+export type DatabasePermissions = () => KeyspaceRights | null;
 
 /** Where the data path begins, for all versions. Clients that may read in the past use the second one. */
 export const dataPath = '/data';
@@ -56,7 +56,7 @@ function supportedVersions(body: Buffer): readonly unknown[] {
 
 export async function snapshotRead(
   database: Source,
-  rights: Rights,
+  rights: DatabasePermissions,
   body: Buffer,
   isEventual: boolean,
 ): Promise<Uint8Array> {
@@ -78,7 +78,7 @@ export async function snapshotRead(
   }).finish();
 }
 
-export async function write(database: Source, rights: Rights, body: Buffer): Promise<Uint8Array> {
+export async function write(database: Source, rights: DatabasePermissions, body: Buffer): Promise<Uint8Array> {
   const request = writeOf(decoded(wire.AtomicWrite, body));
   checkWrite(request, database.runtime.wallMs());
   judgeWrite(request, rights());
@@ -101,7 +101,7 @@ function judgeWrite({ checks, mutations, messages }: DenoWrite, rights: Keyspace
 /** The states of the watched keys, each message with its length in front. */
 export async function* watch(
   database: Source,
-  rights: Rights,
+  rights: DatabasePermissions,
   body: Buffer,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array, void, undefined> {

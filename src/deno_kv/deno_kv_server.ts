@@ -1,6 +1,6 @@
 import type { Writable } from 'node:stream';
-import type { Admission, Credentials } from '../access/doorkeeper.js';
-import { bearerOf, hashOfToken } from '../access/token.js';
+import type { Admission, Credentials } from '../access/authenticator.js';
+import { parseBearerToken, hashOfToken } from '../access/token.js';
 import type { Logger } from '../base/logger.js';
 import { type Runtime, within } from '../base/runtime.js';
 import { type KeyspaceOptions, KeyspaceOpener } from '../client/open_keyspace.js';
@@ -90,7 +90,8 @@ export class DenoKvServer {
     if (database === null) throw new HttpRefusal(later, 'this store cannot use its cluster yet');
     if (this.over.signal.aborted) throw new HttpRefusal(later, 'this store is about to end');
     const caller = { identity: identityOfSocket(socket), tokenHash: hashOfToken(token) };
-    const rights: calls.Rights = () => calls.rightsIn(this.options.admit(caller), database.client.keyspaceId);
+    const rights: calls.DatabasePermissions = () =>
+      calls.rightsIn(this.options.admit(caller), database.client.keyspaceId);
     rights();
     const body = await this.read(exchange);
     const [path = ''] = url.split('?');
@@ -123,7 +124,7 @@ export class DenoKvServer {
     // Browsers say so. A page must not reach a store that believes everybody on its machine.
     if (headers.origin !== undefined) throw new HttpRefusal(403, 'KV Connect is not for web pages');
     if (method !== 'POST') throw new HttpRefusal(405, 'KV Connect takes POST requests only');
-    const token = bearerOf(headers.authorization ?? '');
+    const token = parseBearerToken(headers.authorization ?? '');
     if (token === null || token === '')
       throw new HttpRefusal(401, 'KV Connect wants a header `authorization: Bearer …`');
     return token;

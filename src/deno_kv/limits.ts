@@ -33,7 +33,7 @@ export const handledMessagesMax = 100;
 /** A message comes back so long after its process was last heard of. */
 export const messageLeaseMs = 15_000;
 /** How often a listener looks at the queue without being told to. */
-export const queueLookMsMax = 5_000;
+export const queuePollMsMax = 5_000;
 /** Pauses of a listener that cannot reach the queue. */
 export const queueRetryDelays: DelayBounds = { firstMs: 100, maxMs: 5_000 };
 /** Keys that tell listeners of new messages. Several, so that writers seldom meet at one. */

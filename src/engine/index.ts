@@ -24,7 +24,7 @@
  *
  * At the top: the interface (engine.ts), the layout of keys (keys.ts), limits, and what several engines use:
  * batches (op_batch.ts), packed rows for moving ranges (packed_rows.ts, uncached_engine.ts), sizes of ranges,
- * deleted rows (empty_stretches.ts, space_reclaimer.ts), and a cache in front of any engine, which answers
+ * deleted rows (empty_spans.ts, space_reclaimer.ts), and a cache in front of any engine, which answers
  * reads by key from the event loop's own memory (cached_engine.ts, value_cache.ts). open_engine.ts selects
  * and opens the engine for a data directory.
  *

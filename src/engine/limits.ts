@@ -58,7 +58,7 @@ export const fenceStride = 512;
 /** How many such keys are remembered. Past it every other one goes, and scans hold the thread longer. */
 export const fencesMax = 16_384;
 /** Ranges that are known to be empty. Past it some are forgotten, and found again. */
-export const emptyStretchesMax = 1_024;
+export const emptySpansMax = 1_024;
 /** How long a scan may pass deleted rows before other requests go first, milliseconds. */
 export const scanHoldMs = 2;
 /** If the step from one row to the next takes this long, many deleted rows are between them, milliseconds. */

@@ -91,7 +91,10 @@ export interface GroupStatus extends Omit<RaftStatus, 'progress'> {
 }
 
 /** The voter that can take the leadership over soonest, among those that were heard lately; null: none. */
-export function successorOf(status: GroupStatus, isUnfit: (replicaId: number) => boolean = () => false): number | null {
+export function chooseTransferTarget(
+  status: GroupStatus,
+  isUnfit: (replicaId: number) => boolean = () => false,
+): number | null {
   let best: { readonly replicaId: number; readonly match: number } | null = null;
   for (const member of status.progress) {
     const { replicaId, match, learner, recentActive } = member;

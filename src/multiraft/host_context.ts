@@ -1,4 +1,4 @@
-import type { Disk, DiskRoom } from '../base/disk.js';
+import type { Disk, DiskSpaceLevel } from '../base/disk.js';
 import type { Logger } from '../base/logger.js';
 import type { Runtime } from '../base/runtime.js';
 import type { Engine } from '../engine/engine.js';
@@ -63,7 +63,7 @@ export interface HostContext extends MultiRaftConfig {
   syncAgeMs: number;
   /** The disk has not synced for so long that nothing here should lead (unfit_disk.ts). */
   diskStalled: boolean;
-  diskRoom: DiskRoom;
+  diskSpaceLevel: DiskSpaceLevel;
   /** The disk, the engine or an invariant failed: nothing is stepped, sent or reported any more (INV-24). */
   failed: boolean;
   closed: boolean;

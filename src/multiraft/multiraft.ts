@@ -1,5 +1,5 @@
 import { assert } from '../base/assert.js';
-import type { DiskRoom } from '../base/disk.js';
+import type { DiskSpaceLevel } from '../base/disk.js';
 import type { Runtime, TimerHandle } from '../base/runtime.js';
 import { toError } from '../base/thrown.js';
 import { MsgType, type Message } from '../raft/message.js';
@@ -177,8 +177,8 @@ export class MultiRaft {
    * room is critical, it also refuses entries from leaders on other hosts; they send them again later. Votes,
    * heartbeats and the groups that are led here go on.
    */
-  setDiskRoom(room: DiskRoom): void {
-    this.host.diskRoom = room;
+  setDiskSpaceLevel(room: DiskSpaceLevel): void {
+    this.host.diskSpaceLevel = room;
   }
 
   /** It looks at every group. */
@@ -260,7 +260,7 @@ export class MultiRaft {
       tick: 0,
       syncAgeMs: 0,
       diskStalled: false,
-      diskRoom: 'enough',
+      diskSpaceLevel: 'enough',
       failed: false,
       closed: false,
       quarantine: (groupId) => this.quarantine(groupId),

@@ -1,14 +1,14 @@
 import type { Identity } from '../base/identity.js';
 import { redactSecrets } from '../base/redact.js';
-import { checkArity, type Command, keysOf, noKeys, type Waiting, wordOf } from './commands/command.js';
+import { checkArity, type RedisCommand, keysOf, noKeys, type Waiting, wordOf } from './commands/command.js';
 import { sessionCommands } from './commands/session.js';
 import { areaOf, slotsOf } from './data/rows.js';
-import { type Front, type OpenTransaction, Session, type SessionCommand, type TransactionPart } from './front.js';
+import { type Front, type OpenTransaction, RedisSession, type SessionCommand, type TransactionPart } from './front.js';
 import {
   awaitedKeysMax,
   heldBytesMax,
   pipelineMax,
-  strangerUnreadBytesMax,
+  unauthenticatedUnreadBytesMax,
   transactionBytesMax,
   unansweredBytesMax,
   unreadBytesMax,
@@ -47,7 +47,7 @@ interface Answer {
  * One client. Its requests are answered in their order. Those on keys of different slots may run at the same
  * time; a request that concerns more than keys runs once all before it are answered, and alone.
  */
-export class Connection extends Session {
+export class Connection extends RedisSession {
   private readonly wire: Wire;
   private readonly parser = new RequestParser(() => {
     // What came just before may sign it in.
@@ -249,7 +249,7 @@ export class Connection extends Session {
     };
     if (this.transaction !== null && command.inTransaction !== 'now') {
       if (command.inTransaction === undefined) throw new RedisError(`ERR ${name} inside MULTI is not allowed`);
-      const part: Command = { arity: command.arity, keys: noKeys, access: 'read', run };
+      const part: RedisCommand = { arity: command.arity, keys: noKeys, access: 'read', run };
       this.keep(this.transaction, { name, command: part, args }, answer);
       return;
     }
@@ -315,7 +315,8 @@ export class Connection extends Session {
     if (this.isGone) return;
     answer.reply = reply;
     const unreadBytes = this.wire.writableLength + this.unansweredBytes;
-    const isStranger = unreadBytes > strangerUnreadBytesMax && this.front.admit(this.credentials).error !== undefined;
+    const isStranger =
+      unreadBytes > unauthenticatedUnreadBytesMax && this.front.admit(this.credentials).error !== undefined;
     if (unreadBytes > unreadRepliesMax || isStranger) {
       this.cutOff('a client does not read its replies and was cut off');
       return;

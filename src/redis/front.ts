@@ -1,11 +1,11 @@
-import type { Admission, Credentials } from '../access/doorkeeper.js';
+import type { Admission, Credentials } from '../access/authenticator.js';
 import type { KeyspaceRights, Rights } from '../access/rights.js';
 import type { Identity } from '../base/identity.js';
 import type { Logger } from '../base/logger.js';
 import type { Runtime } from '../base/runtime.js';
 import type { SkerryClient } from '../client/index.js';
 import { audiences, type Channels } from './channels.js';
-import type { Caller, Command, Commands } from './commands/command.js';
+import type { RedisCaller, RedisCommand, Commands } from './commands/command.js';
 import type { Cursors } from './cursors.js';
 import type { Keys } from './data/keys.js';
 import { slotsOf } from './data/rows.js';
@@ -15,7 +15,7 @@ import { RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
 import type { Scripts } from './scripts/scripts.js';
 import type { SlotQueues } from './slot_queues.js';
-import type { Waiters } from './waiters.js';
+import type { BlockedClients } from './waiters.js';
 
 /** What all connections of a store's Redis port share. */
 export interface Front {
@@ -28,12 +28,12 @@ export interface Front {
   readonly commands: Commands;
   readonly scripts: Scripts;
   readonly queues: SlotQueues;
-  readonly waiters: Waiters;
+  readonly waiters: BlockedClients;
   readonly cursors: Cursors;
   readonly nodes: Nodes;
   readonly channels: Channels;
   readonly peers: Peers;
-  readonly connections: ReadonlyMap<Session, unknown>;
+  readonly connections: ReadonlyMap<RedisSession, unknown>;
   /** As in a Redis Cluster: clients are sent to the store that leads a slot. */
   readonly redirects: boolean;
   /** When the port was opened, milliseconds since the Unix epoch. */
@@ -44,7 +44,7 @@ export interface Front {
 
 export interface TransactionPart {
   readonly name: string;
-  readonly command: Command;
+  readonly command: RedisCommand;
   readonly args: Request;
 }
 
@@ -58,7 +58,7 @@ export interface OpenTransaction {
 }
 
 /** A connection as commands see it (connection.ts), and what its client may do. */
-export abstract class Session implements Caller {
+export abstract class RedisSession implements RedisCaller {
   readonly front: Front;
   readonly id: number;
   /** Milliseconds since the Unix epoch. */
@@ -126,7 +126,7 @@ export abstract class Session implements Caller {
   }
 
   /** @throws RedisError NOPERM */
-  judge(name: string, { access }: Pick<Command, 'access'>, keys: readonly Buffer[]): void {
+  judge(name: string, { access }: Pick<RedisCommand, 'access'>, keys: readonly Buffer[]): void {
     const rights = this.rights();
     if (rights === null) return;
     const mayRead = access === 'write' || keys.every((key) => rights.read.has(key));
@@ -178,7 +178,7 @@ export interface SessionCommand {
   readonly isAlone?: boolean;
   /** What the caller must be allowed to do with all keys. */
   readonly access?: 'read' | 'write';
-  readonly run: (session: Session, args: Request) => Reply | Promise<Reply>;
+  readonly run: (session: RedisSession, args: Request) => Reply | Promise<Reply>;
 }
 
 export type SessionCommands = Readonly<Record<string, SessionCommand>>;

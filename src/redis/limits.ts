@@ -14,9 +14,9 @@ export const requestBytesMax = 64 * 1024 * 1024;
  * For clients that have not signed in: arguments of one request, bytes of one of them, and bytes of answers
  * that wait for the client to read them. Past that it is cut off.
  */
-export const strangerArgumentsMax = 10;
-export const strangerArgumentBytesMax = 16 * 1024;
-export const strangerUnreadBytesMax = 1024 * 1024;
+export const unauthenticatedArgumentsMax = 10;
+export const unauthenticatedArgumentBytesMax = 16 * 1024;
+export const unauthenticatedUnreadBytesMax = 1024 * 1024;
 /** Requests of one connection that wait for their answers. Then no more are read from it. */
 export const pipelineMax = 4_096;
 /** Bytes of those requests, likewise: one more request may come on top. */
@@ -96,7 +96,7 @@ export const lookedUpMax = 100_000;
 export const nodeLifeMs = 30_000;
 export const nodeRenewalMs = 10_000;
 /** How long a store waits for another that it passes a message to, and leaves one alone that failed. */
-export const peerPatienceMs = 3_000;
+export const peerTimeoutMs = 3_000;
 /** Ranges of elements that wait to be deleted after their keys are gone. The sweep finds what is past it. */
 export const garbageMax = 10_000;
 /** How often elements of expired keys are looked for, and how much longer it rests than it works. */

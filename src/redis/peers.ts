@@ -3,7 +3,7 @@ import type { Logger } from '../base/logger.js';
 import type { Runtime, TimerHandle } from '../base/runtime.js';
 import type { TlsDialler } from '../tls/tls_dialler.js';
 import { dial } from '../transport/port/host_port.js';
-import { peerPatienceMs, unreadBytesMax } from './limits.js';
+import { peerTimeoutMs, unreadBytesMax } from './limits.js';
 import type { Nodes } from './nodes.js';
 
 /** What stores send to each other's Redis ports. Its answer is a status with JSON. */
@@ -50,7 +50,7 @@ class Link {
 
   /** Nobody waits long for a store that stands still. */
   private listen(): void {
-    this.timer = this.waiting.length === 0 ? null : this.runtime.after(peerPatienceMs, () => this.close());
+    this.timer = this.waiting.length === 0 ? null : this.runtime.after(peerTimeoutMs, () => this.close());
   }
 
   private read(chunk: Buffer): void {
@@ -114,7 +114,7 @@ export class Peers {
     const known = this.links.get(address);
     if (known !== undefined && !known.isOver) return known;
     const sinceMs = this.runtime.nowMs() - (this.lostAtMs.get(address) ?? -Infinity);
-    if (this.isClosed || sinceMs < peerPatienceMs) return null;
+    if (this.isClosed || sinceMs < peerTimeoutMs) return null;
     const link = new Link(address, this.tls, this.runtime, (reason) => {
       this.lostAtMs.set(address, this.runtime.nowMs());
       if (this.links.get(address) === link) this.links.delete(address);

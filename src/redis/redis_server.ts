@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
-import type { Admission, Credentials } from '../access/doorkeeper.js';
+import type { Admission, Credentials } from '../access/authenticator.js';
 import type { Logger } from '../base/logger.js';
 import { type Runtime, within } from '../base/runtime.js';
 import { KeyspaceOpener, type KeyspaceOptions } from '../client/open_keyspace.js';
@@ -23,7 +23,7 @@ import { Peers } from './peers.js';
 import { ScriptThreads } from './scripts/script_threads.js';
 import { Scripts } from './scripts/scripts.js';
 import { SlotQueues } from './slot_queues.js';
-import { Waiters } from './waiters.js';
+import { BlockedClients } from './waiters.js';
 
 export interface RedisServerOptions {
   /** host:port; port 0: a free one. */
@@ -55,7 +55,7 @@ export class RedisServer {
   /** What ends with the server, once it has begun. */
   private readonly endings: (() => void)[] = [];
   private readonly connections = new Map<Connection, Socket>();
-  private waiters: Waiters | null = null;
+  private waiters: BlockedClients | null = null;
   private readonly threads: ScriptThreads;
   private nextId = 1;
 
@@ -145,7 +145,7 @@ export class RedisServer {
       () => peers.close(),
     );
     const known = { ...commands, ...publishingWithin(channels, peers) };
-    this.waiters = new Waiters(client, queues, runtime);
+    this.waiters = new BlockedClients(client, queues, runtime);
     const scripts = new Scripts(client, this.threads, logger, known);
     return {
       runtime,

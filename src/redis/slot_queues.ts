@@ -1,8 +1,8 @@
 import type { Runtime } from '../base/runtime.js';
 import { must } from '../base/assert.js';
 import { type SkerryClient, SkerryError, type SkerryErrorCode } from '../client/index.js';
-import type { Command } from './commands/command.js';
-import { Draft, type Row } from './data/draft.js';
+import type { RedisCommand } from './commands/command.js';
+import { Draft, type RedisRow } from './data/draft.js';
 import { Keys } from './data/keys.js';
 import { keyRowIn } from './data/rows.js';
 import { conflictsMax, redisKeyBytesMax, sharedCommandsMax } from './limits.js';
@@ -10,14 +10,14 @@ import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
 
 interface SingleRow {
-  readonly command: Pick<Command, 'look' | 'put'>;
+  readonly command: Pick<RedisCommand, 'look' | 'put'>;
   readonly args: Request;
 }
 
 /** A row that takes the place of another one, whatever that was. */
 interface Put {
   readonly key: Buffer;
-  readonly row: Row;
+  readonly row: RedisRow;
   /** Called once. Null: it is durable. */
   readonly done: (error: SkerryError | null) => void;
 }
@@ -85,7 +85,7 @@ export class SlotQueues {
     const rowKey = keyRowIn(slot, key);
     const found = look && client.getEntryNow(rowKey);
     let reply: Reply | undefined;
-    let row: Row | null | undefined;
+    let row: RedisRow | null | undefined;
     try {
       if (found !== undefined) reply = look?.(found, args, runtime.wallMs());
       row = put?.(args, runtime.wallMs());
@@ -98,7 +98,7 @@ export class SlotQueues {
     return true;
   }
 
-  private putNow(slot: number, key: Buffer, row: Row, settle: Task['settle']): void {
+  private putNow(slot: number, key: Buffer, row: RedisRow, settle: Task['settle']): void {
     this.busy.add(slot);
     const done = (error: SkerryError | null): void => {
       this.busy.delete(slot);

@@ -44,7 +44,7 @@ interface Place {
  * many there are, and so many clients try to take one, in the order in which they came. The clients of one
  * store are served in this order. Clients of several stores that wait for one key are served in any order.
  */
-export class Waiters {
+export class BlockedClients {
   private readonly client: SkerryClient;
   private readonly queues: SlotQueues;
   private readonly runtime: Runtime;

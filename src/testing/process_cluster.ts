@@ -1,7 +1,7 @@
 import { type LocalCluster, startLocalCluster } from '../cli/playground/local_cluster.js';
 import type { ServerProcess } from '../cli/playground/server_process.js';
 import { AdminClient, type ConnectOptions, type CreateKeyspaceOptions } from '../client/index.js';
-import { positiveIntegerOf } from '../client/arguments.js';
+import { validatePositiveInteger } from '../client/arguments.js';
 import { Cluster, type ClusterStore } from './cluster.js';
 import { storesMax } from './limits.js';
 
@@ -26,7 +26,7 @@ export class ProcessCluster extends Cluster {
 
   /** @throws SkerryError INVALID_ARGUMENT; Error with the last lines of a server that did not start */
   static async start({ stores = 3, keyspace }: ProcessClusterOptions): Promise<ProcessCluster> {
-    positiveIntegerOf(stores, 'stores', storesMax);
+    validatePositiveInteger(stores, 'stores', storesMax);
     const cluster = await startLocalCluster({ stores });
     try {
       const admin = await AdminClient.connect(cluster.connection);

@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto';
 import { type ConnectOptions, type CreateKeyspaceOptions, SkerryError } from '../client/index.js';
-import { positiveIntegerOf } from '../client/arguments.js';
+import { validatePositiveInteger } from '../client/arguments.js';
 import type { TimerHandle } from '../base/runtime.js';
 import type { OwnStore } from '../rpc/own_store.js';
 import { invalidArgument } from '../client/errors.js';
@@ -57,8 +57,8 @@ export class TestCluster extends Cluster {
 
   /** @throws SkerryError INVALID_ARGUMENT */
   static async start({ stores = 3, keyspace, seed = randomInt(1, 2 ** 32) }: TestClusterOptions): Promise<TestCluster> {
-    positiveIntegerOf(stores, 'stores', storesMax);
-    positiveIntegerOf(seed, 'seed', 2 ** 32 - 1);
+    validatePositiveInteger(stores, 'stores', storesMax);
+    validatePositiveInteger(seed, 'seed', 2 ** 32 - 1);
     const clock = new LiveClock();
     const cluster = new TestCluster(clock, seed, stores);
     await cluster.#begin({ replicas: Math.min(stores, 3), ...keyspace });

@@ -50,7 +50,7 @@ export const handshakeTimeoutMs = 2_000;
 /** How long a connection may wait for its TLS handshake to begin, when very many come at once. */
 export const handshakeWaitMsMax = 1_000;
 /** How often a server looks whether keys were revoked. */
-export const revokedLookMs = 1_000;
+export const revocationCheckMs = 1_000;
 /** Connections that have not told yet what they are. Past it the oldest is closed. */
 export const unknownConnectionsMax = 1_024;
 /** Certificates from a server's own to an authority that vouches for it. */
@@ -63,7 +63,7 @@ export const refusalLogMs = 60_000;
 /** The first frame on a connection, whose sender is not known yet: a hello, or the head of a snapshot. */
 export const firstFrameBytesMax = 1024 * 1024;
 /** A frame of a client without certificate or accepted token, of which a store may have thousands. */
-export const strangerFrameBytesMax = 4 * 1024;
+export const unauthenticatedFrameBytesMax = 4 * 1024;
 
 /** How one end of a connection notices that the other is lost, and how large the first frame may be. */
 export interface Pace {
@@ -81,7 +81,7 @@ export const silenceNoticedMs = hostPace.intervalMs * (hostPace.silentIntervalsM
 /** What a store allows its clients: 4 s. There are thousands, and their event loops may stall for longer. */
 export const clientPace: Pace = { intervalMs: 500, silentIntervalsMax: 8, firstFrameBytesMax: frameBytesMax };
 /** The same for a client that has yet to show a token. */
-export const strangerPace: Pace = { ...clientPace, firstFrameBytesMax: strangerFrameBytesMax };
+export const unauthenticatedPace: Pace = { ...clientPace, firstFrameBytesMax: unauthenticatedFrameBytesMax };
 /** What a client allows a store: 1.5 to 2 s, when other replicas lead. */
 export const storePace: Pace = { ...clientPace, silentIntervalsMax: 3 };
 
@@ -132,7 +132,7 @@ assert(snapshotChunkBytesMax < frameBytesMax, 'a chunk fits a frame');
 assert(snapshotResumeWaitMs + handshakeTimeoutMs < snapshotParkedMs, 'what is kept outlasts the wait of its sender');
 assert(2 * hostPace.intervalMs < silenceNoticedMs / 3, 'an end that speaks every two intervals may be late');
 assert(firstFrameBytesMax > 4 * keyBytesMax && firstFrameBytesMax <= frameBytesMax, 'a shard with its bounds fits');
-assert(strangerFrameBytesMax > 2 * tokenBytesMax, 'a token fits with its framing');
+assert(unauthenticatedFrameBytesMax > 2 * tokenBytesMax, 'a token fits with its framing');
 assert(handshakeWaitMsMax * 2 <= handshakeTimeoutMs, 'who has waited still has time for the handshake');
 assert(frameBytesMax * 2 <= unfinishedBytesMax, 'the largest frame fits beside a second one');
 assert(

@@ -4,7 +4,7 @@ import type { Runtime, TimerHandle } from '../base/runtime.js';
 import { decodeEnvelope, encodeEnvelope, type Envelope } from '../wire/raft_codec.js';
 import { WireError } from '../wire/wire_error.js';
 import type { FrameStream, OpenStream, StreamClose } from './frames/frame_stream.js';
-import { newEnvelope, Outbox } from './frames/outbox.js';
+import { newEnvelope, FrameQueue } from './frames/outbox.js';
 import { checkAnswer, helloTo, type HostIdentity, type HandshakeRefusal } from './handshake.js';
 import { handshakeTimeoutMs, refusedRetryMs, reconnectDelays } from './limits.js';
 import type { TransportHandlers } from './transport.js';
@@ -54,7 +54,7 @@ export class RemoteHost {
   private readonly dials: boolean;
   /** Attempts to connect that failed since the last success. */
   private failures = 0;
-  private outbox = new Outbox();
+  private outbox = new FrameQueue();
   private address: string | null = null;
   private state: 'idle' | 'dialling' | 'waiting' | 'up' = 'idle';
   private stream: FrameStream | null = null;
@@ -111,7 +111,7 @@ export class RemoteHost {
   }
 
   /** Adds to the outbox while connected. False: dropped. */
-  queue<T>(add: (outbox: Outbox, item: T) => boolean, item: T): boolean {
+  queue<T>(add: (outbox: FrameQueue, item: T) => boolean, item: T): boolean {
     if (this.state === 'up' && add(this.outbox, item)) return true;
     this.counts.messagesDropped++;
     return false;
@@ -250,7 +250,7 @@ export class RemoteHost {
     this.blocked = false;
     this.state = 'idle';
     this.counts.messagesDropped += this.outbox.length;
-    this.outbox = new Outbox();
+    this.outbox = new FrameQueue();
     if (!wasUp) return;
     this.logger.info({ incarnation: this.incarnation }, 'peer disconnected');
     this.incarnation = 0;

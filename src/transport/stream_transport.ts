@@ -5,7 +5,7 @@ import type { Message } from '../raft/message.js';
 import { decodeEnvelope, type Envelope } from '../wire/raft_codec.js';
 import { WireError } from '../wire/wire_error.js';
 import type { FrameStream, OpenStream } from './frames/frame_stream.js';
-import type { Outbox } from './frames/outbox.js';
+import type { FrameQueue } from './frames/outbox.js';
 import { checkDialler, type HostIdentity } from './handshake.js';
 import { handshakeTimeoutMs, peersMax, snapshotBytesPerSecondDefault } from './limits.js';
 import { type PeerStats, RemoteHost, type RemoteHostContext } from './remote_host.js';
@@ -212,7 +212,7 @@ export class StreamTransport {
     return peer;
   }
 
-  private queue<T>(hostId: number, add: (outbox: Outbox, item: T) => boolean, item: T): boolean {
+  private queue<T>(hostId: number, add: (outbox: FrameQueue, item: T) => boolean, item: T): boolean {
     const peer = this.peers.get(hostId);
     if (peer === undefined || !peer.queue(add, item)) return false;
     this.dirty.add(peer);

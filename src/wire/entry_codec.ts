@@ -3,8 +3,7 @@ import { Reader } from './reader.js';
 import { WireError } from './wire_error.js';
 import { bytesFieldSize, numberFieldSize, Writer } from './writer.js';
 
-/** 1: a client's write; 2: an administrative command. */
-type CommandKind = 1 | 2;
+type CommandKind = 'write' | 'admin';
 
 /** One command of a Raft entry, in order. bytes is a view into the entry. */
 export interface Command {
@@ -57,7 +56,7 @@ export function encodeEntryPayload(commands: readonly Command[], stamp: EntrySta
   writer.numberField(clusterVersionTag, version);
   writer.numberField(shardTimeTag, shardTimeMs);
   writer.numberField(timeEpochTag, timeEpoch);
-  for (const { kind, bytes } of commands) writer.bytesField(kind === 1 ? commandTag : adminCommandTag, bytes);
+  for (const { kind, bytes } of commands) writer.bytesField(kind === 'write' ? commandTag : adminCommandTag, bytes);
   return writer.finish();
 }
 
@@ -99,7 +98,7 @@ export function decodeEntryPayload(data: Buffer): Command[] {
     if (tag === commandTag || tag === adminCommandTag) {
       reader.countItem();
       commands = added(commands, {
-        kind: tag === commandTag ? 1 : 2,
+        kind: tag === commandTag ? 'write' : 'admin',
         bytes: reader.bytes(),
         content: undefined,
       });

@@ -8,7 +8,7 @@ import { WireError } from './wire_error.js';
  *
  * The layout is the format's version, too: 1 without, 2 with an expiry.
  */
-export interface Entry {
+export interface DecodedRow {
   /** How the value is encoded (Mutation.tag in kv.proto). */
   readonly tag: number;
   /** Microseconds on the shard's clock at the write of the value. It grows with each write to a key. */
@@ -45,7 +45,7 @@ export function rowHead(tag: number, revision: number, expiresAtMs: number): Buf
 }
 
 /** @throws WireError on an unknown layout */
-export function decodeRow(row: Buffer): Entry {
+export function decodeRow(row: Buffer): DecodedRow {
   const headBytes = headBytesOf(row);
   return {
     tag: row[1] ?? 0,
@@ -59,7 +59,7 @@ export function decodeRow(row: Buffer): Entry {
 export type Cause = 'delete' | 'expire';
 
 /** Stands for the row of a key that has no entry any more, where changes are told. No store keeps it. */
-export function goneMark(cause: Cause, revision: number): Buffer {
+export function encodeTombstone(cause: Cause, revision: number): Buffer {
   const mark = Buffer.alloc(plainHeadBytes, goneLayout);
   mark[1] = cause === 'expire' ? 1 : 0;
   writeU64(mark, revisionAt, revision);
@@ -67,7 +67,7 @@ export function goneMark(cause: Cause, revision: number): Buffer {
 }
 
 /** Why a key has no entry any more; null: it has one, and this is its row. */
-export function causeOf(row: Buffer): Cause | null {
+export function readTombstoneCause(row: Buffer): Cause | null {
   if (row[0] !== goneLayout) return null;
   return row[1] === 1 ? 'expire' : 'delete';
 }

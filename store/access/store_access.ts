@@ -1,16 +1,16 @@
-import { type Admission, Doorkeeper, everybody } from '../../src/access/doorkeeper.js';
+import { type Admission, Authenticator, everybody } from '../../src/access/authenticator.js';
 import type { Identity } from '../../src/base/identity.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import type { Engine } from '../../src/engine/engine.js';
 import { storeKey } from '../../src/engine/keys.js';
 import { serverIsBusy } from '../../src/base/wire_errors.js';
 import { AccessRules } from '../../src/gen/skerry/v1/access.js';
-import { busyRetryAfterMs, tokenLookMs } from '../limits.js';
+import { busyRetryAfterMs, tokenCheckMs } from '../limits.js';
 
 const rowKey = storeKey('access_rules');
 
 /** Who sends operations over a connection. */
-export interface Visitor {
+export interface Requester {
   readonly identity: Identity;
   /** SHA-256 of its token; null or absent: it has none. */
   readonly tokenHash?: Buffer | null;
@@ -28,7 +28,7 @@ export interface Visitor {
 export class StoreAccess {
   /** Version of the rules that are on disk, too; 0: none. */
   version = 0;
-  private readonly doorkeeper = new Doorkeeper();
+  private readonly authenticator = new Authenticator();
   /** Grows when somebody may do more or less than before. */
   private state = 0;
   /** True while the store has yet to hear the rules from placement: nobody is let in before. */
@@ -53,7 +53,7 @@ export class StoreAccess {
       return;
     }
     const rules = AccessRules.decode(row);
-    this.doorkeeper.take(rules);
+    this.authenticator.take(rules);
     this.judgeAnew();
     this.version = rules.version;
   }
@@ -61,11 +61,11 @@ export class StoreAccess {
   /** Takes placement's rules. Resolves once they are on disk (false: not new). Rejects if that fails. */
   async update(rules: AccessRules): Promise<boolean> {
     // An earlier leader may not know yet that it is none.
-    if (rules.version < this.doorkeeper.rules.version) return false;
-    const isNew = rules.version > this.doorkeeper.rules.version;
+    if (rules.version < this.authenticator.rules.version) return false;
+    const isNew = rules.version > this.authenticator.rules.version;
     if (isNew || this.isUnknown) {
       this.isUnknown = false;
-      this.doorkeeper.take(rules);
+      this.authenticator.take(rules);
       this.judgeAnew();
     }
     if (!isNew) return false;
@@ -77,13 +77,13 @@ export class StoreAccess {
     return true;
   }
 
-  admit(visitor: Visitor): Admission {
-    if (!this.doorkeeper.rules.required && !this.isUnknown) return everybody;
+  admit(visitor: Requester): Admission {
+    if (!this.authenticator.rules.required && !this.isUnknown) return everybody;
     const { admitted, identity, tokenHash = null } = visitor;
     if (admitted?.state === this.state) return admitted.admission;
     const admission = this.isUnknown
       ? { error: serverIsBusy('access_rules', busyRetryAfterMs) }
-      : this.doorkeeper.admit({ identity, tokenHash }, this.runtime.wallMs());
+      : this.authenticator.admit({ identity, tokenHash }, this.runtime.wallMs());
     visitor.admitted = { state: this.state, admission };
     return admission;
   }
@@ -98,8 +98,8 @@ export class StoreAccess {
     this.changed();
     this.expiry?.cancel();
     const nowMs = this.runtime.wallMs();
-    const next = this.doorkeeper.nextExpiryMs(nowMs);
+    const next = this.authenticator.nextExpiryMs(nowMs);
     if (next === Infinity) return;
-    this.expiry = this.runtime.after(Math.min(next - nowMs, tokenLookMs), () => this.judgeAnew());
+    this.expiry = this.runtime.after(Math.min(next - nowMs, tokenCheckMs), () => this.judgeAnew());
   }
 }

@@ -1,5 +1,5 @@
 import { shardTimeVersion } from '../../src/base/cluster_version.js';
-import { guestClockAheadMsMax } from '../limits.js';
+import { nonAdminRevisionLeadMsMax } from '../limits.js';
 import type { ClusterClock } from './cluster_clock.js';
 import type { TimeSource } from './leader_clock.js';
 import { revisionSlackMs } from './limits.js';
@@ -25,7 +25,7 @@ export class RevisionBounds {
     if (revision <= (nowMs + aheadMs) * 1000) return true;
     const highest = this.clock.highestKnownRevision;
     // The margin keeps a user from raising the highest revision step by step in a healthy cluster.
-    const isInFuture = highest > (nowMs + guestClockAheadMsMax + 1_000) * 1000;
+    const isInFuture = highest > (nowMs + nonAdminRevisionLeadMsMax + 1_000) * 1000;
     return (
       isInFuture && this.version.current.active >= shardTimeVersion && revision <= highest + revisionSlackMs * 1000
     );

@@ -13,12 +13,12 @@ import { nextStart } from '../../src/engine/packed_rows.js';
 import type { Group } from '../../src/multiraft/host.js';
 import { overlayKey, readHeads } from '../../src/multiraft/turn/apply_pass.js';
 import { expiresAtMsOf, isExpired } from '../../src/wire/row_codec.js';
-import { expiryLookMs, expiryPageRowsMax, expiryPauseMs, fetchBytesMax } from '../limits.js';
+import { expiryCheckMs, expiryPageRowsMax, expiryPauseMs, fetchBytesMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { proposeWrite } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
-import { hintSecondOf } from './expiry_hints.js';
+import { hintSecondOf } from './ttl_index.js';
 
 interface ExpirySweeperOptions extends Pick<StoreParts, 'runtime' | 'logger'> {
   readonly replicas: Pick<Replicas, 'engine' | 'hints' | 'ranges' | 'machine' | 'machines' | 'group'>;
@@ -39,7 +39,7 @@ interface Due {
  * the log (INV-50): no write waits for that. Only the clock is in the log. It stands still while nobody
  * writes to the shard, and then the leader moves it.
  *
- * Rounds go over the hints that are due (expiry_hints.ts), in small pages with a pause after each, so that a
+ * Rounds go over the hints that are due (ttl_index.ts), in small pages with a pause after each, so that a
  * million entries that expire at once disturb nobody. Of an entry that was renewed the next hint is made. A
  * hint stays for the next round if the shard's clock is behind, or somebody has the entry locked or has just
  * written it.
@@ -59,7 +59,7 @@ export class ExpirySweeper {
 
   start(): void {
     const { runtime, replicas, logger } = this.options;
-    this.timer = runtime.every(expiryLookMs, () => {
+    this.timer = runtime.every(expiryCheckMs, () => {
       const from = replicas.hints.earliestSecond;
       if (this.round !== null || from === Infinity) return;
       const nowSecond = this.nowSecond();
@@ -67,7 +67,7 @@ export class ExpirySweeper {
       replicas.hints.earliestSecond = Infinity;
       this.round = this.sweep(from, nowSecond)
         .catch((error: unknown) => {
-          replicas.hints.lookFrom(from);
+          replicas.hints.scanFrom(from);
           if (this.timer !== null) logger.warn({ err: error }, 'cannot remove what has expired; trying again');
         })
         .finally(() => (this.round = null));
@@ -105,7 +105,7 @@ export class ExpirySweeper {
       await this.moveClocks(due);
       await this.settle(due);
       const later = page.rows[due.length];
-      if (later !== undefined) replicas.hints.lookFrom(secondOfHint(later.key));
+      if (later !== undefined) replicas.hints.scanFrom(secondOfHint(later.key));
       next = later === undefined ? nextStart(page) : null;
       if (next !== null) await sleep(runtime, Math.max(expiryPauseMs, runtime.nowMs() - beganMs));
     }
@@ -164,7 +164,7 @@ export class ExpirySweeper {
     const isLater = expiresAtMs === 0 || hintSecondOf(expiresAtMs) > second;
     const mayGo = isOver ? machine.locks.inWayOfWriter(key, null) === null : isLater;
     if (!mayGo || machine?.unwritten?.has(name) !== true) {
-      replicas.hints.lookFrom(second);
+      replicas.hints.scanFrom(second);
       return false;
     }
     batch.delete(hint);

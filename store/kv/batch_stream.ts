@@ -15,7 +15,7 @@ import {
 } from '../../src/wire/kv_codec.js';
 import { negotiateWireVersion, resolveClusterId, valuesWireVersion } from '../../src/wire/wire_version.js';
 import { invalidArgument } from '../../src/base/wire_errors.js';
-import type { Visitor } from '../access/store_access.js';
+import type { Requester } from '../access/store_access.js';
 import { Load } from './store_admission.js';
 import { type Caller, type Due, notInWheel, type OpenWatch } from './kv_call.js';
 import type { KvService } from './kv_service.js';
@@ -69,7 +69,7 @@ export class BatchStream implements Caller {
   readonly identity: Identity;
   readonly load = new Load();
   tokenHash: Buffer | null;
-  admitted: NonNullable<Visitor['admitted']> | null = null;
+  admitted: NonNullable<Requester['admitted']> | null = null;
   /** null: the stream ends. */
   watches: Map<number, OpenWatch> | null = new Map();
   private results: Answer[] = [];

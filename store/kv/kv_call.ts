@@ -5,10 +5,10 @@ import { TimingWheel, type WheelEntry } from '../../src/base/timing_wheel.js';
 import { deadlineExceeded, keyLocked, type TypedError, undetermined } from '../../src/base/wire_errors.js';
 import type { Group } from '../../src/multiraft/host.js';
 import { contentBytesOf, encodeErrorResult, OpKind, ResultKind, type WireOp } from '../../src/wire/kv_codec.js';
-import type { Visitor } from '../access/store_access.js';
+import type { Requester } from '../access/store_access.js';
 import { lockWaitMs } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import type { LockMet } from '../transactions/lock_table.js';
+import type { LockConflict } from '../transactions/lock_table.js';
 import type { StoreAdmission, Load } from './store_admission.js';
 
 /** Something with a deadline. */
@@ -66,7 +66,7 @@ export interface OpenWatch {
 }
 
 /** Who wants an operation done. */
-export interface Caller extends Visitor {
+export interface Caller extends Requester {
   /** What its stream has in flight. null: a call by itself, which counts only for its shard and the store. */
   readonly load: Load | null;
   /** Its watches, by the ids of their operations. null or absent: it cannot have any, or none any more. */
@@ -89,14 +89,14 @@ export const noKvCounts = {
 export type KvCounters = typeof noKvCounts;
 
 /** Hears of a lock that somebody met. The client of its transaction may be gone. */
-export type LockListener = (machine: ShardStateMachine, met: LockMet) => void;
+export type LockListener = (machine: ShardStateMachine, met: LockConflict) => void;
 
 /** What all calls share. */
 export interface KvCallContext {
   readonly admission: StoreAdmission;
   readonly deadlines: DeadlineWheel;
   readonly counters: KvCounters;
-  readonly lockMet: LockListener;
+  readonly lockConflict: LockListener;
 }
 
 /** An operation that was admitted. It is answered once, by its outcome or its deadline: what comes first. */
@@ -148,9 +148,9 @@ export class KvCall implements Due {
 
   /**
    * Calls `goOn` once the lock of an unfinished transaction is gone: most go within a few milliseconds. If it
-   * stays, its client may be gone (left_overs.ts). Then the call fails with `keyLocked`, and comes again.
+   * stays, its client may be gone (lock_resolver.ts). Then the call fails with `keyLocked`, and comes again.
    */
-  waitForLock(met: LockMet, goOn: () => void): void {
+  waitForLock(met: LockConflict, goOn: () => void): void {
     const { machine, context } = this;
     const look = (): void => {
       if (this.settled) return;
@@ -162,7 +162,7 @@ export class KvCall implements Due {
     };
     const expire = (): void => {
       machine.locks.waitsNoMore(look);
-      context.lockMet(machine, met);
+      context.lockConflict(machine, met);
       this.fail(keyLocked());
     };
     const patience = { ...notInWheel, expire };

@@ -13,7 +13,7 @@ import { invalidArgument, keyNotInShard, type TypedError } from '../../src/base/
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { type Mutation, takesEntry } from '../../src/wire/kv_codec.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
-import { clockOf, endsOrAsks, type KeyedStep, type ShardWrite } from '../shard/shard_write.js';
+import { highestStepRevision, endsOrAsks, type KeyedStep, type ShardWrite } from '../shard/shard_write.js';
 import { clockAheadMsMax, deletedRangesMax, sessionSequencesMax, writeBytesMax } from '../limits.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
 
@@ -117,7 +117,7 @@ function checkStep(
     const wrongKey = checkKey(key);
     if (wrongKey !== null) return wrongKey;
   }
-  if (!revisions.allows(clockOf(step), clockAheadMsMax)) {
+  if (!revisions.allows(highestStepRevision(step), clockAheadMsMax)) {
     return invalidArgument('transaction', 'REVISION_TOO_LATE', 'a revision is more than a year ahead of the clock');
   }
   if (content.$case !== 'prepare' || mutations.every(({ kind }) => kind !== 'deleteRange')) return null;

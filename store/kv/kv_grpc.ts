@@ -22,7 +22,7 @@ import {
 } from '../../src/wire/kv_codec.js';
 import { encodeRare, viewOf } from '../../src/wire/rare_messages.js';
 import { decodeRow } from '../../src/wire/row_codec.js';
-import type { Visitor } from '../access/store_access.js';
+import type { Requester } from '../access/store_access.js';
 import { BatchStream } from './batch_stream.js';
 import type { KvService } from './kv_service.js';
 
@@ -44,10 +44,10 @@ interface Outcome<T> {
 /** A unary call: one operation as on the batch stream. Its header names the cluster, store and shard. */
 class UnaryCall {
   private readonly service: KvService;
-  private readonly visitor: Visitor;
+  private readonly visitor: Requester;
   private readonly header: RequestHeader;
 
-  constructor(service: KvService, visitor: Visitor, header = RequestHeader.create()) {
+  constructor(service: KvService, visitor: Requester, header = RequestHeader.create()) {
     this.service = service;
     this.visitor = visitor;
     this.header = header;
@@ -101,7 +101,7 @@ function unary<Request extends { readonly header: RequestHeader | undefined }, R
   handle: (kv: UnaryCall, request: Request) => Promise<Response>,
 ): handleUnaryCall<Request, Response> {
   return (call, callback) => {
-    handle(new UnaryCall(service, visitorOf(call), call.request.header), call.request).then(
+    handle(new UnaryCall(service, identifyRequester(call), call.request.header), call.request).then(
       (response) => callback(null, response),
       (error: unknown) =>
         callback({ code: status.INTERNAL, details: error instanceof Error ? error.message : String(error) }),
@@ -170,14 +170,14 @@ function pageOf({ error, value }: Outcome<RowsResult>): ScanResponse {
   return { error, rows: rows.map(({ key, row }) => ({ key, ...decodeRow(row) })), more, nextKey };
 }
 
-function visitorOf(call: Parameters<typeof identityOfCall>[0] & { readonly metadata: Metadata }): Visitor {
+function identifyRequester(call: Parameters<typeof identityOfCall>[0] & { readonly metadata: Metadata }): Requester {
   return { identity: identityOfCall(call), tokenHash: tokenHashOf(call.metadata) };
 }
 
 function batchHandler(service: KvService): (call: ServerDuplexStream<Buffer, Buffer>) => void {
   return (call) => {
     const stream = new BatchStream(service, {
-      ...visitorOf(call),
+      ...identifyRequester(call),
       write: (frame, tail) => call.write(tail.length === 0 ? frame : Buffer.concat([frame, ...tail])),
       pause: () => void call.pause(),
       resume: () => void call.resume(),

@@ -15,27 +15,27 @@ import type { Replicas } from '../replicas/replicas.js';
 import { epochOf } from '../shard/descriptor.js';
 import { proposeWrite } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import type { LockMet } from '../transactions/lock_table.js';
+import type { LockConflict } from '../transactions/lock_table.js';
 import type { Caller, KvCall, KvCallContext } from './kv_call.js';
-import { lockOnExpired, lockOnKeys, type ReadGatherer, type ShardRead } from './read_gatherer.js';
-import { anyMayExpire, RowJudge, type Rows } from './row_judge.js';
+import { lockOnExpired, lockOnKeys, type ReadBatcher, type ShardRead } from './read_batcher.js';
+import { anyMayExpire, ExpiryFilter, type Rows } from './expiry_filter.js';
 import { scanShard } from './scan_shard.js';
 import { ShardCopies } from './shard_copies.js';
 import { droppedError, epochError, needsLeader, type OpDemand } from './wrong_replica.js';
 
-/** Answers reads that the KV service has checked. The gatherer gets them a read point and the rows. */
+/** Answers reads that the KV service has checked. The batcher gets them a read point and the rows. */
 export class KvReads {
   private readonly replicas: Replicas;
   private readonly context: KvCallContext;
-  private readonly gatherer: ReadGatherer;
+  private readonly batcher: ReadBatcher;
   private readonly copies: ShardCopies;
   /** By group whose clock a write is about to move: the reads that wait for the next one. */
   private readonly clockWaits = new Map<Group, ShardRead[]>();
 
-  constructor(runtime: Runtime, replicas: Replicas, context: KvCallContext, gatherer: ReadGatherer) {
+  constructor(runtime: Runtime, replicas: Replicas, context: KvCallContext, batcher: ReadBatcher) {
     this.replicas = replicas;
     this.context = context;
-    this.gatherer = gatherer;
+    this.batcher = batcher;
     this.copies = new ShardCopies(replicas.engine, context.deadlines, Math.floor(runtime.random() * 2 ** 40));
   }
 
@@ -73,7 +73,7 @@ export class KvReads {
     }
     let values: Rows = found;
     if (anyMayExpire(found)) {
-      const judge = new RowJudge(machine.timeUs, leaderTimeFor(op, machine));
+      const judge = new ExpiryFilter(machine.timeUs, leaderTimeFor(op, machine));
       values = judge.live(found);
       if (judge.isClockBehind) return null;
     }
@@ -118,28 +118,28 @@ export class KvReads {
   /** The first page comes behind all that was acknowledged before: locks of transactions have to go first. */
   copy(call: KvCall, op: CopyOp): void {
     const { machine } = call;
-    let before: readonly LockMet[] | null = null;
+    let before: readonly LockConflict[] | null = null;
     const finish = (): void | Promise<void> => {
       const { start, end } = machine.shardKeys.rangeOfScan(op);
       before ??= op.view === 0 ? machine.locks.within(start, end).filter(({ lock }) => lock.write !== undefined) : [];
       const met = before.find((one) => machine.locks.has(one));
       if (met === undefined) return this.copies.page(call, op);
-      this.gatherer.waitForLock(read, met);
+      this.batcher.waitForLock(read, met);
     };
     const read: ShardRead = { call, engineKeys: [], finish };
-    if (op.view === 0) this.gatherer.add(read);
-    else this.gatherer.run(read);
+    if (op.view === 0) this.batcher.add(read);
+    else this.batcher.run(read);
   }
 
   /** `again`: reads once more when that lock is gone; without one, when the shard's clock has moved. */
   private startRead(
     call: KvCall,
     engineKeys: readonly Buffer[],
-    answer: (found: Rows, judge: RowJudge, again: (met?: LockMet) => void) => void | Promise<void>,
+    answer: (found: Rows, judge: ExpiryFilter, again: (met?: LockConflict) => void) => void | Promise<void>,
   ): void {
     let leaderTimeMs = leaderTimeFor(call.op, call.machine);
-    const again = (met?: LockMet): void => {
-      if (met !== undefined) this.gatherer.waitForLock(read, met);
+    const again = (met?: LockConflict): void => {
+      if (met !== undefined) this.batcher.waitForLock(read, met);
       else {
         // The second time the shard's clock alone decides.
         leaderTimeMs = null;
@@ -148,13 +148,13 @@ export class KvReads {
     };
     const finish: ShardRead['finish'] = (found, timeUs) => {
       // A repair has set the time back during the read, so the rows and the time may not belong together.
-      if (call.machine.timeUs < timeUs) return this.gatherer.run(read);
-      return answer(found, new RowJudge(timeUs, leaderTimeMs), again);
+      if (call.machine.timeUs < timeUs) return this.batcher.run(read);
+      return answer(found, new ExpiryFilter(timeUs, leaderTimeMs), again);
     };
     const read = { call, engineKeys, finish };
     this.countConsistency(call.op);
-    if (call.op.consistency === Consistency.STALE) this.gatherer.run(read);
-    else this.gatherer.add(read);
+    if (call.op.consistency === Consistency.STALE) this.batcher.run(read);
+    else this.batcher.add(read);
   }
 
   /**
@@ -176,7 +176,7 @@ export class KvReads {
       // If the outcome is not known, the reads go to the next leader: an empty write does no harm.
       const reason = outcome.status === 'dropped' ? outcome.reason : 'notLeader';
       for (const read of reads) {
-        if (outcome.status === 'applied') this.gatherer.run(read);
+        if (outcome.status === 'applied') this.batcher.run(read);
         else read.call.fail(droppedError(read.call, reason, outcome.leaderId));
       }
     });

@@ -39,8 +39,14 @@ import {
   type WireOp,
 } from '../../src/wire/kv_codec.js';
 import { viewOf } from '../../src/wire/rare_messages.js';
-import { refusalOfOp, refusalOfReads, refusalOfRoutes, refusalOfScan, refusalOfWrite } from '../access/key_judge.js';
-import type { StoreAccess, Visitor } from '../access/store_access.js';
+import {
+  authorizeOperation,
+  authorizeReads,
+  authorizeRoutes,
+  authorizeScan,
+  authorizeWrite,
+} from '../access/key_authorization.js';
+import type { StoreAccess, Requester } from '../access/store_access.js';
 import {
   busyRetryAfterMs,
   engineBacklogBytesMax,
@@ -60,7 +66,7 @@ import { Watches } from '../watches/watches.js';
 import { type Caller, DeadlineWheel, KvCall, type LockListener, noKvCounts } from './kv_call.js';
 import { checkKeys, checkSpan, checkWrite, writeTooLarge } from './kv_checks.js';
 import { KvReads } from './kv_reads.js';
-import { ReadGatherer } from './read_gatherer.js';
+import { ReadBatcher } from './read_batcher.js';
 import { type Load, StoreAdmission } from './store_admission.js';
 import { followingCommands, revisionsOf } from './write_run.js';
 import { droppedError, epochError, leaderError, needsLeader, routedByEpoch } from './wrong_replica.js';
@@ -87,7 +93,7 @@ export interface KvServiceOptions extends Pick<StoreParts, 'clusterId' | 'storeI
   readonly clock: ClusterClock;
   readonly replicas: Replicas;
   readonly access: StoreAccess;
-  readonly lockMet: LockListener;
+  readonly lockConflict: LockListener;
   readonly forward: (storeId: number, payload: Buffer, timeoutMs: number) => Promise<Buffer>;
   readonly fatal: (error: unknown) => void;
 }
@@ -111,7 +117,7 @@ export class KvService {
   readonly admission = new StoreAdmission();
   readonly deadlines: DeadlineWheel;
   readonly watches: Watches;
-  readonly lockMet: LockListener;
+  readonly lockConflict: LockListener;
   /** True while the disk has only its reserve left: writes that need space are refused. */
   diskFull = false;
   /** True: everything new is refused. Operations in flight go on. */
@@ -119,7 +125,7 @@ export class KvService {
   private readonly runtime: Runtime;
   private readonly replicas: Replicas;
   private readonly access: StoreAccess;
-  private readonly gatherer: ReadGatherer;
+  private readonly batcher: ReadBatcher;
   private readonly reads: KvReads;
   private readonly revisionBounds: RevisionBounds;
   /** For what happens seldom. */
@@ -132,18 +138,18 @@ export class KvService {
     this.runtime = runtime;
     this.replicas = replicas;
     this.access = access;
-    this.lockMet = options.lockMet;
+    this.lockConflict = options.lockConflict;
     this.load = new LoadMeter(this.counters, runtime.nowMs());
     this.deadlines = new DeadlineWheel(runtime);
-    this.gatherer = new ReadGatherer(replicas, options.fatal);
+    this.batcher = new ReadBatcher(replicas, options.fatal);
     this.watches = new Watches(replicas, access, this.admission);
-    this.reads = new KvReads(runtime, replicas, this, this.gatherer);
+    this.reads = new KvReads(runtime, replicas, this, this.batcher);
     this.revisionBounds = new RevisionBounds(options.clock, options.clusterVersion);
     this.options = options;
   }
 
   /** Checks what a frame says once for all of its operations, and who sends it. storeId 0 is not checked. */
-  checkTarget(clusterId: number, storeId: number, visitor: Visitor): TypedError | null {
+  checkTarget(clusterId: number, storeId: number, visitor: Requester): TypedError | null {
     const { error } = this.access.admit(visitor);
     if (error !== undefined) return error;
     if (clusterId !== this.clusterId) return clusterMismatch(clusterId, this.clusterId);
@@ -189,14 +195,14 @@ export class KvService {
 
   /** Ends a frame: starts the reads that came with it. */
   flush(): void {
-    this.gatherer.flush();
+    this.batcher.flush();
   }
 
   /** Counts answers that a client has not taken yet. Below zero: it took some. */
   holdAnswers(stream: Load, bytes: number): void {
     this.admission.holdAnswers(stream, bytes);
     if (bytes >= 0) return;
-    this.gatherer.resume();
+    this.batcher.resume();
     this.watches.resume();
   }
 
@@ -219,7 +225,7 @@ export class KvService {
       return shardNotFound(op.shardId);
     }
     if (!routedByEpoch(op, epochOf(machine.shard))) {
-      return refusalOfRoutes(rights, machine.shard) ?? epochError(this.replicas, machine);
+      return authorizeRoutes(rights, machine.shard) ?? epochError(this.replicas, machine);
     }
     if (machine.isMerging) return serverIsBusy('shard_merging', busyRetryAfterMs);
     const group = this.replicas.group(op.shardId);
@@ -250,7 +256,7 @@ export class KvService {
         if (waitMs > 0) return serverIsBusy('write_delay', waitMs);
         if (op.body.length > writeBytesMax) return writeTooLarge();
         const write = new ShardWrite(decodeWriteCommand(op.body), keys);
-        const denied = rights === null ? null : refusalOfWrite(rights, machine, write, this.revisionBounds);
+        const denied = rights === null ? null : authorizeWrite(rights, machine, write, this.revisionBounds);
         const wrong = denied ?? this.checkProposal(machine, write);
         if (wrong !== null) return wrong;
         const following =
@@ -267,7 +273,7 @@ export class KvService {
       case OpKind.exists:
       case OpKind.batchGet: {
         const userKeys = op.kind === OpKind.batchGet ? decodeKeyList(op.body) : [op.body];
-        const denied = rights === null ? null : refusalOfReads(rights, shard, userKeys);
+        const denied = rights === null ? null : authorizeReads(rights, shard, userKeys);
         if (denied !== null) return denied;
         const engineKeys = checkKeys(shard, keys, userKeys);
         if (!Array.isArray(engineKeys)) return engineKeys;
@@ -288,7 +294,7 @@ export class KvService {
         return this.admit(op, caller, machine, group, (call) => {
           const finish = (): void => this.watches.begin(call, version, rights, scan);
           // Its read point lies behind all that other stores have told watchers of this range.
-          this.gatherer.add({ call, engineKeys: [], finish });
+          this.batcher.add({ call, engineKeys: [], finish });
         });
       }
       case OpKind.copy: {
@@ -325,7 +331,7 @@ export class KvService {
     writes.enter();
     // Waiting writes are bounded by their bytes. Many small mutations take far more than that once decoded.
     const content = write.mutations.length <= 1 ? write : undefined;
-    const command: Command = { kind: 1, bytes: call.op.body, content, weight: weightOf(write) };
+    const command: Command = { kind: 'write', bytes: call.op.body, content, weight: weightOf(write) };
     const done = (outcome: ProposalOutcome): void => {
       writes.leave();
       if (outcome.status === 'applied') {
@@ -368,18 +374,18 @@ export class KvService {
     else if (result.kind === 'conflict') {
       // It may have a large value.
       const finish = (): void => call.settle(ResultKind.write, encodeWriteResult({ ...nothingWritten, ...result }));
-      this.gatherer.answer({ call, engineKeys: [], finish });
+      this.batcher.answer({ call, engineKeys: [], finish });
     } else if (result.kind !== 'locked') {
       // A short write can ask for much: what an earlier attempt found, or the keys of a transaction.
       const items = result.kind === 'fate' ? result.keys : result.kind === 'written' ? result.findings : [];
       if (items.length <= findingsAtOnceMax) this.answerWrite(call, result);
-      else this.gatherer.answer({ call, engineKeys: [], finish: () => this.answerWrite(call, result) });
+      else this.batcher.answer({ call, engineKeys: [], finish: () => this.answerWrite(call, result) });
     } else if (write.step === null) {
       call.proposed = false;
       call.waitForLock(result, () => this.write(call, write, following));
     } else {
       // A transaction has locks itself. It gives way, so that no two of them wait for each other.
-      this.lockMet(machine, result);
+      this.lockConflict(machine, result);
       call.fail(keyLocked());
     }
   }
@@ -403,7 +409,7 @@ export class KvService {
     const refusal = leaderError(machine, group);
     if (!op.allowForward || op.kind === OpKind.watch || storeId === 0 || storeId === this.storeId) return refusal;
     // The leader does not know who asks.
-    const denied = rights === null ? null : refusalOfOp(rights, machine, op, this.revisionBounds);
+    const denied = rights === null ? null : authorizeOperation(rights, machine, op, this.revisionBounds);
     if (denied !== null) return denied;
     return this.admit(op, caller, machine, group, (call) => {
       this.counters.forwards++;
@@ -446,9 +452,9 @@ export class KvService {
 function refusalOfSpan(
   rights: Rights | null,
   shard: Shard,
-  span: Parameters<typeof refusalOfScan>[2],
+  span: Parameters<typeof authorizeScan>[2],
 ): TypedError | null {
-  return (rights === null ? null : refusalOfScan(rights, shard, span)) ?? checkSpan(span);
+  return (rights === null ? null : authorizeScan(rights, shard, span)) ?? checkSpan(span);
 }
 
 function timeoutOf(op: WireOp): number {

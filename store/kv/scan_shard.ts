@@ -6,10 +6,10 @@ import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { KeyRow, RowsResult, ScanOp } from '../../src/wire/kv_codec.js';
 import { isExpired, rowHeadBytesMax, rowHeadOf } from '../../src/wire/row_codec.js';
 import { scanBytesMax, scanRowsDefault, scanRowsMax } from '../../src/base/limits.js';
-import type { RowJudge } from './row_judge.js';
+import type { ExpiryFilter } from './expiry_filter.js';
 import { scanStepRowsMax, scanVisitedRowsMax } from '../limits.js';
 import { ShardKeys } from '../shard/shard_keys.js';
-import { type LockMet, type LockTable, prepareTimeUs } from '../transactions/lock_table.js';
+import { type LockConflict, type LockTable, prepareTimeUs } from '../transactions/lock_table.js';
 
 /**
  * One page of a scan, limited to the shard, without entries that have expired. Bounds are encoded keys.
@@ -24,10 +24,10 @@ import { type LockMet, type LockTable, prepareTimeUs } from '../transactions/loc
 export async function scanShard(
   engine: Engine,
   shard: Shard,
-  judge: RowJudge,
+  judge: ExpiryFilter,
   scan: ScanOp,
   locks: LockTable | null,
-): Promise<RowsResult | LockMet> {
+): Promise<RowsResult | LockConflict> {
   const keys = new ShardKeys(shard);
   let { start, end } = keys.rangeOfScan(scan);
   const limit = scan.limit === 0 ? scanRowsDefault : Math.min(scan.limit, scanRowsMax);
@@ -81,11 +81,11 @@ export async function scanShard(
  * be of an earlier page, if this one is empty.
  */
 function isInWay(
-  { key, lock }: LockMet,
+  { key, lock }: LockConflict,
   { rows, more }: RangePage,
   last: Buffer | null,
   reverse: boolean,
-  judge: RowJudge,
+  judge: ExpiryFilter,
 ): boolean {
   const isPast = last !== null && (reverse ? key.compare(last) < 0 : key.compare(last) > 0);
   const isCutShort = rows.length > 0 && rows.at(-1)?.key !== last;

@@ -38,7 +38,7 @@ export function followingCommands(
       return invalidArgument('following_writes', 'MALFORMED', message);
     }
     if (!isAcceptable(write)) break;
-    commands.push({ kind: 1, bytes, content: write });
+    commands.push({ kind: 'write', bytes, content: write });
     previous = write;
   }
   return commands;

@@ -13,7 +13,7 @@ import type { RpcStream } from '../../src/rpc/channel.js';
 import type { StoreAccess } from '../access/store_access.js';
 import type { CommandExecutor } from './command_executor.js';
 import type { KnownAddresses } from './known_addresses.js';
-import { catchingUpLookMs, checksumReportsMax, reportDelayMs, sessionFrameShardsMax } from '../limits.js';
+import { catchUpCheckMs, checksumReportsMax, reportDelayMs, sessionFrameShardsMax } from '../limits.js';
 import type { StoreParts } from '../store_parts.js';
 import type { ShardReports } from './shard_reports.js';
 
@@ -62,12 +62,12 @@ export class PlacementSession {
     const { runtime, reports, reportIntervalMs } = this.options;
     this.timers = [
       runtime.every(reportIntervalMs, () => {
-        reports.lookAtProgress();
+        reports.checkProgress();
         this.reportNow();
         this.scheduleFlush();
       }),
-      runtime.every(catchingUpLookMs, () => {
-        reports.lookAtCatchingUp();
+      runtime.every(catchUpCheckMs, () => {
+        reports.checkCatchingUp();
         this.scheduleFlush();
       }),
     ];

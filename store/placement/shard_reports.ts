@@ -28,7 +28,7 @@ type ShardSize = Pick<RangeSize, 'bytes' | 'keys'>;
 /** Age of an operation at which its weight has fallen to a third, milliseconds. */
 const loadMemoryMs = 10_000;
 /** The shortest time between two measurements, milliseconds. */
-const loadLookMs = 500;
+const loadCheckMs = 500;
 /** By how many operations per second, and by which share, the load must change to be reported again. */
 const loadChangeMin = 20;
 const loadChangeRatio = 0.25;
@@ -71,7 +71,7 @@ export class ShardLoads {
       return;
     }
     const elapsedMs = nowMs - seen.atMs;
-    if (elapsedMs < loadLookMs) return;
+    if (elapsedMs < loadCheckMs) return;
     const weight = 1 - Math.exp(-elapsedMs / loadMemoryMs);
     seen.readsPerS += weight * (((readsTaken - seen.reads) * 1000) / elapsedMs - seen.readsPerS);
     seen.writesPerS += weight * (((writesTaken - seen.writes) * 1000) / elapsedMs - seen.writesPerS);
@@ -169,7 +169,7 @@ export class ShardReports {
   }
 
   /** Checks progress and load of shards that lead here, a slice at a time, and marks those to report. */
-  lookAtProgress(): void {
+  checkProgress(): void {
     this.cursor ??= this.replicas.machines();
     for (let looked = 0; looked < progressShardsMax; looked++) {
       const next = this.cursor.next();
@@ -181,15 +181,15 @@ export class ShardReports {
       const group = this.replicas.group(shardId);
       if (group?.isLeader() !== true) continue;
       this.loads.look(next.value);
-      const hasNews =
+      const hasPendingUpdates =
         this.loads.hasChanged(shardId) ||
         this.reported.get(shardId)?.print !== fingerprint(this.report(next.value, group));
-      if (hasNews) this.dirty.add(shardId);
+      if (hasPendingUpdates) this.dirty.add(shardId);
     }
   }
 
   /** The same for shards with a replica that was behind. Cheap when there are none. */
-  lookAtCatchingUp(): void {
+  checkCatchingUp(): void {
     let left = Math.min(this.catchingUp.size, catchingUpShardsMax);
     for (const shardId of this.catchingUp) {
       if (left-- === 0) break;

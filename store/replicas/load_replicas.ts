@@ -17,7 +17,7 @@ import { openStagedSnapshot, StagedFileError } from '../../src/multiraft/snapsho
 import type { LogRecord } from '../../src/raftlog/raft_log.js';
 import { startingGroupsMax } from '../limits.js';
 import { decodeReplicaRecord, encodeReplicaRecord, initialPosition } from '../shard/replica_records.js';
-import { makeHints } from '../expiry/expiry_hints.js';
+import { rebuildTtlIndex } from '../expiry/ttl_index.js';
 import type { Replicas } from './replicas.js';
 import { SessionTable } from '../shard/session_table.js';
 import { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -77,7 +77,7 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
   if (drops.length > 0) await raftLog.write(drops);
   if (lostRows !== null && isLost(hintRange(0, lastHintSecond), lostRows)) {
     for (const { shard, mayExpire } of replicas.machines()) {
-      if (mayExpire) await makeHints(engine, replicas.hints, shard);
+      if (mayExpire) await rebuildTtlIndex(engine, replicas.hints, shard);
     }
   }
   for (const name of await disk.list(stagingDirectory)) await disk.unlink(`${stagingDirectory}/${name}`);

@@ -1,10 +1,10 @@
 import type { AdminCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { MergingInto } from '../../src/gen/skerry/v1/meta.js';
-import { successorOf, type Group } from '../../src/multiraft/host.js';
+import { chooseTransferTarget, type Group } from '../../src/multiraft/host.js';
 import type { MultiRaft } from '../../src/multiraft/multiraft.js';
 import { replicaOn, sameEpoch } from '../shard/descriptor.js';
-import { mergeBlindMs, mergePatienceMs } from '../limits.js';
-import { fateOf } from '../shard/merge_rules.js';
+import { mergeBlindMs, mergeRollbackAfterMs } from '../limits.js';
+import { findMergeOutcome } from '../shard/merge_rules.js';
 import { proposeAdmin } from '../shard/own_proposals.js';
 import type { Replicas } from './replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -89,7 +89,7 @@ export class MergeDriver {
     const { machine } = source;
     const { replicas, logger } = this.options;
     const target = replicas.merges.stateOfTarget(into.shardId);
-    const fate = target === undefined ? 'unseen' : fateOf(machine.shardId, into, target);
+    const fate = target === undefined ? 'unseen' : findMergeOutcome(machine.shardId, into, target);
     switch (fate) {
       case 'ruledOut':
         logger.info({ shardId: machine.shardId, into: into.shardId }, 'a merge was ruled out: its source serves again');
@@ -103,7 +103,7 @@ export class MergeDriver {
       // became of it.
       case 'merged':
       case 'forgotten':
-        if (this.ageMs(source) > mergeBlindMs) this.handOver(source, group, successorOf(group.status()));
+        if (this.ageMs(source) > mergeBlindMs) this.handOver(source, group, chooseTransferTarget(group.status()));
     }
   }
 
@@ -129,7 +129,7 @@ export class MergeDriver {
     const isCancelled = source.cancelledSinceMs !== null;
     if (!isCancelled && machine.shard.replicas.every(hasLastEntry)) {
       this.propose(source, targetGroup, { $case: 'commitMerge', value: { source: machine.shard } });
-    } else if (isCancelled || this.ageMs(source) > mergePatienceMs) {
+    } else if (isCancelled || this.ageMs(source) > mergeRollbackAfterMs) {
       const reason = isCancelled ? 'placement cancelled it' : 'some replicas do not have its last entry in time';
       this.options.logger[isCancelled ? 'info' : 'warn']({ shardId: machine.shardId, reason }, 'ruling a merge out');
       this.propose(source, targetGroup, { $case: 'forbidMerge', value: { epoch: into.epoch } });
@@ -146,8 +146,8 @@ export class MergeDriver {
    */
   private mayLeadElsewhere(source: Watched): boolean {
     const { cancelledSinceMs } = source;
-    if (cancelledSinceMs === null) return this.ageMs(source) <= 2 * mergePatienceMs;
-    return this.options.runtime.nowMs() - cancelledSinceMs > 2 * mergePatienceMs;
+    if (cancelledSinceMs === null) return this.ageMs(source) <= 2 * mergeRollbackAfterMs;
+    return this.options.runtime.nowMs() - cancelledSinceMs > 2 * mergeRollbackAfterMs;
   }
 
   private propose(source: Watched, group: Group, command: NonNullable<AdminCommand['command']>): void {

@@ -3,7 +3,7 @@ import type { Engine } from '../../src/engine/engine.js';
 import type { MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group, Readiness } from '../../src/multiraft/host.js';
 import { replicaOn } from '../shard/descriptor.js';
-import { fateOf, hasMerged, mergedOf } from '../shard/merge_rules.js';
+import { findMergeOutcome, hasMerged, mergedOf } from '../shard/merge_rules.js';
 import type { MergeHost, ShardStateMachine } from '../shard/shard_state_machine.js';
 
 /** What a store has of a shard. No machine: the replica arrives, is being made or is gone. */
@@ -64,7 +64,7 @@ export class Merges implements MergeHost {
     const machine = this.replicas.machine(shardId);
     const into = machine?.phase === 'normal' ? machine.shard.merge?.into : undefined;
     const target = into === undefined ? undefined : this.stateOfTarget(into.shardId);
-    return into !== undefined && target !== undefined && fateOf(shardId, into, target) === 'open';
+    return into !== undefined && target !== undefined && findMergeOutcome(shardId, into, target) === 'open';
   }
 
   /** True when this other replica was merged into the shard: it ends with the shard's snapshot. */

@@ -20,7 +20,7 @@ import {
   tombstonesPerBatchMax,
 } from '../limits.js';
 import { type HeldState, Merges } from './merges.js';
-import { ExpiryHints } from '../expiry/expiry_hints.js';
+import { TtlIndex } from '../expiry/ttl_index.js';
 import { HeldRanges } from './held_ranges.js';
 import { addReplica, dropReplica, encodeReplicaRecord, initialPosition } from '../shard/replica_records.js';
 import { SessionTable } from '../shard/session_table.js';
@@ -104,7 +104,7 @@ export class Replicas implements ShardHost {
   readonly storeId: number;
   readonly engine: Engine;
   readonly ranges = new HeldRanges();
-  readonly hints = new ExpiryHints();
+  readonly hints = new TtlIndex();
   readonly loading = pLimit(snapshotsLoadingMax);
   readonly merges = new Merges(this);
   readonly repairs: RepairHost;

@@ -50,7 +50,7 @@ export class UnwantedReplicas {
   }
 
   /** Called again and again, too. */
-  lookForDropped(): void {
+  checkDroppedKeyspaces(): void {
     if (this.dropped.size > 0) this.endDropped().catch(this.options.fatal);
   }
 

@@ -114,7 +114,7 @@ export function forbidMerge(shard: Shard, epoch: Shard['epoch']): Shard | MergeR
 }
 
 /** What a state of the target says about a merge that was prepared for it. */
-export function fateOf(
+export function findMergeOutcome(
   sourceId: number,
   into: MergingInto,
   target: Shard,

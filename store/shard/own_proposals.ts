@@ -7,13 +7,13 @@ import { UnknownCommandError } from './unknown_command.js';
 type Done = (outcome: ProposalOutcome) => void;
 
 export function proposeAdmin(group: Group, command: NonNullable<AdminCommand['command']>, done: Done): void {
-  group.propose({ kind: 2, bytes: Buffer.from(AdminCommand.encode({ command }).finish()) }, done);
+  group.propose({ kind: 'admin', bytes: Buffer.from(AdminCommand.encode({ command }).finish()) }, done);
 }
 
 /** Without a session: it may take effect twice. Like every write it moves the shard's clock, even empty. */
 export function proposeWrite(group: Group, mutations: readonly Mutation[], done: Done): void {
   const command = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations };
-  group.propose({ kind: 1, bytes: encodeWriteCommand(command) }, done);
+  group.propose({ kind: 'write', bytes: encodeWriteCommand(command) }, done);
 }
 
 /** @throws UnknownCommandError */

@@ -3,7 +3,7 @@ import { assert, must } from '../../src/base/assert.js';
 import { added } from '../../src/base/short_list.js';
 import { type Finding as StoredFinding, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Finding, WriteCommand } from '../../src/wire/kv_codec.js';
-import { sessionFindingsMax, sessionSequencesMax, shardSessionsMax } from '../limits.js';
+import { sessionResultsMax, sessionSequencesMax, shardSessionsMax } from '../limits.js';
 import { type ClockRecord, ShardClock } from './shard_clock.js';
 
 /**
@@ -383,7 +383,7 @@ function raiseFloor(session: Session, floor: number): void {
 /** Forgets the oldest reports past the limit, with their sequences. */
 function boundReports(session: Session): void {
   const { reports } = session;
-  let left = sessionFindingsMax;
+  let left = sessionResultsMax;
   let floor = 0;
   for (let at = reports.length - 1; at >= 0; at--) {
     const { sequence, findings } = must(reports[at], 'a report');

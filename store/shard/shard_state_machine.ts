@@ -33,12 +33,19 @@ import { encodeReplicaRecord, encodeSessionRecord, recordAt } from './replica_re
 import { mergeSessions } from './session_merge.js';
 import { type SessionChange, SessionTable } from './session_table.js';
 import { ShardKeys } from './shard_keys.js';
-import { addKeysToRead, applyToRow, clockOf, endsOrAsks, refusalOf, ShardWrite } from './shard_write.js';
+import {
+  addKeysToRead,
+  applyToRow,
+  highestStepRevision,
+  endsOrAsks,
+  checkConditions,
+  ShardWrite,
+} from './shard_write.js';
 import type { RowWatcher, RowWriter } from './shard_write.js';
 import { installShardSnapshot, openShardSnapshot, snapshotFormatVersion } from '../snapshots/shard_snapshot.js';
 import type { SnapshotHost } from '../snapshots/shard_snapshot.js';
 import { splitShard } from './split_shard.js';
-import { conclude, hindranceOf, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
+import { conclude, findWriteBlocker, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
 import { LockTable } from '../transactions/lock_table.js';
 import { LeaderClock, type TimeSource } from '../clock/leader_clock.js';
 import type { ShardInstant } from './shard_clock.js';
@@ -259,7 +266,7 @@ export class ShardStateMachine implements StateMachine {
     const repair = this.repairIn(commands);
     if (repair !== null && !this.host.repairs.isPrepared(this, repair.timeMs)) return 'later';
     for (const { kind, bytes } of commands) {
-      const command = kind === 2 ? decodeAdmin(bytes) : undefined;
+      const command = kind === 'admin' ? decodeAdmin(bytes) : undefined;
       if (command?.$case !== 'commitMerge') continue;
       const merge = commitMerge(this.current, command.value);
       return typeof merge === 'string' ? 'alone' : this.host.merges.readiness(merge.source, merge.into);
@@ -271,7 +278,7 @@ export class ShardStateMachine implements StateMachine {
   keysToRead(commands: readonly Command[], isWhole = false): readonly Buffer[] | null {
     const keys: Buffer[] = [];
     for (const command of commands) {
-      if (command.kind === 2 && decodeAdmin(command.bytes).$case === 'checksum')
+      if (command.kind === 'admin' && decodeAdmin(command.bytes).$case === 'checksum')
         this.changes ??= new RowChanges(this.appliedIndex);
       const write = ShardWrite.of(command, this.shardKeys);
       if (write !== null) addKeysToRead(write, keys, isWhole);
@@ -400,17 +407,17 @@ export class ShardStateMachine implements StateMachine {
     const ranges = write.rangesIn(this.shardKeys);
     if ('kind' in ranges) return ranges;
     if (step !== null) {
-      clock.pass(clockOf(step));
+      clock.pass(highestStepRevision(step));
       if (endsOrAsks(step)) return conclude(step, clock, ctx, this.stepTarget(ctx));
     } else if (command.after !== undefined && mayPass(clock, command.after)) clock.pass(command.after);
     const verdict = this.sessions.judge(command);
     if (verdict === 'duplicate') return { kind: 'written', ...this.sessions.answerOf(command) };
     if (verdict === 'expired') return { kind: 'sessionExpired', sessionId: command.sessionId };
     if (step !== null || !this.lockTable.isEmpty) {
-      const hindrance = hindranceOf(write, ranges, clock, this.lockTable, ctx);
-      if (hindrance !== null) return hindrance;
+      const blocker = findWriteBlocker(write, ranges, clock, this.lockTable, ctx);
+      if (blocker !== null) return blocker;
     }
-    const refusal = refusalOf(write, clock.timeUs, ctx);
+    const refusal = checkConditions(write, clock.timeUs, ctx);
     if (refusal !== null) {
       this.sessions.record(command, index, null);
       return refusal;
@@ -529,7 +536,7 @@ export class ShardStateMachine implements StateMachine {
    */
   private repairIn(commands: readonly Command[]): RepairTimeCommand | null {
     for (const { kind, bytes } of commands) {
-      const command = kind === 2 ? decodeAdmin(bytes) : undefined;
+      const command = kind === 'admin' ? decodeAdmin(bytes) : undefined;
       if (command?.$case !== 'repairTime') continue;
       const { timeMs, timeEpoch } = command.value;
       const { clock } = this.sessions;
@@ -605,7 +612,7 @@ export class ShardStateMachine implements StateMachine {
 }
 
 function isRepair({ kind, bytes }: Command): boolean {
-  return kind === 2 && decodeAdmin(bytes).$case === 'repairTime';
+  return kind === 'admin' && decodeAdmin(bytes).$case === 'repairTime';
 }
 
 /** Whether a write may raise the shard's revision above `after`. */

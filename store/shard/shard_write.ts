@@ -44,7 +44,7 @@ export class ShardWrite {
 
   /** Returns null for an administrative command. @throws UnknownCommandError */
   static of(command: Command, keys: ShardKeys): ShardWrite | null {
-    if (command.kind !== 1) return null;
+    if (command.kind !== 'write') return null;
     command.content ??= decode(command.bytes, keys);
     return command.content as ShardWrite;
   }
@@ -107,7 +107,7 @@ function decodeStep(bytes: Buffer, keys: ShardKeys): KeyedStep {
 }
 
 /** The revision that the shard's clock has to pass. */
-export function clockOf({ content }: KeyedStep): number {
+export function highestStepRevision({ content }: KeyedStep): number {
   switch (content.$case) {
     case 'prepare':
       return content.value.clock;
@@ -174,7 +174,7 @@ export function weightOf({ mutations }: ShardWrite): number {
 }
 
 /** Why the write must not take effect; null: nothing stands against it. */
-export function refusalOf(write: ShardWrite, timeUs: number, ctx: ApplyContext): WriteOutcome | null {
+export function checkConditions(write: ShardWrite, timeUs: number, ctx: ApplyContext): WriteOutcome | null {
   const failedChecks = write.checkKeys.length === 0 ? noPlaces : failedChecksOf(write, timeUs, ctx);
   if (failedChecks.length > 0) return { kind: 'conflict', failedChecks, current: null };
   for (let at = 0; at < write.mutations.length; at++) {
@@ -202,7 +202,10 @@ function failedChecksOf({ checkKeys, command }: ShardWrite, timeUs: number, ctx:
   });
 }
 
-/** Writes the effect of a mutation on its row. refusalOf() had nothing against it. Returns what it found. */
+/**
+ * Writes the effect of a mutation on its row. checkConditions() had nothing against it. Returns what it
+ * found.
+ */
 export function applyToRow(
   mutation: Exclude<Mutation, { kind: 'deleteRange' }>,
   key: Buffer,
@@ -213,7 +216,7 @@ export function applyToRow(
 ): Finding {
   switch (mutation.kind) {
     case 'set': {
-      const expiresAtMs = expiryOf(mutation, timeUs);
+      const expiresAtMs = computeExpiry(mutation, timeUs);
       rows.put(key, mutation.value, rowHead(mutation.tag ?? 0, revision, expiresAtMs));
       return report && hasOwnTime && expiresAtMs > 0 ? { ...nothingFound, expiresAtMs } : nothingFound;
     }
@@ -230,7 +233,12 @@ export function applyToRow(
       const row = liveRow(key, timeUs, ctx);
       if (row === null) return nothingFound;
       const entry = decodeRow(row);
-      rows.put(key, entry.value, rowHead(entry.tag, entry.revision, expiryOf(mutation, timeUs)), entry.expiresAtMs);
+      rows.put(
+        key,
+        entry.value,
+        rowHead(entry.tag, entry.revision, computeExpiry(mutation, timeUs)),
+        entry.expiresAtMs,
+      );
       return { found: true, counter: none };
     }
     case 'fold': {
@@ -239,7 +247,7 @@ export function applyToRow(
       if (typeof counter === 'string') throw new Error(`a write that cannot take effect was let through: ${counter}`);
       // Like a set, it replaces the expiry if it names one. Otherwise a counter keeps its own.
       const earlierMs = row === null ? 0 : expiresAtMsOf(row);
-      const expiresAtMs = expiryOf(mutation, timeUs) || earlierMs;
+      const expiresAtMs = computeExpiry(mutation, timeUs) || earlierMs;
       rows.put(key, counter, rowHead(counterTag, revision, expiresAtMs), earlierMs);
       return { found: row !== null, counter };
     }
@@ -252,7 +260,7 @@ export function liveRow(key: Buffer, timeUs: number, ctx: ApplyContext): Buffer 
 }
 
 /** Milliseconds since the Unix epoch; 0: never. */
-export function expiryOf(
+export function computeExpiry(
   { expireInMs = 0, expiresAtMs = 0 }: { readonly expireInMs?: number; readonly expiresAtMs?: number },
   timeUs: number,
 ): number {

@@ -1,5 +1,5 @@
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { LockMet } from '../transactions/lock_table.js';
+import type { LockConflict } from '../transactions/lock_table.js';
 import type { MergeRefusal } from './merge_rules.js';
 import type { AppliedWrite } from './session_table.js';
 
@@ -15,7 +15,7 @@ export type WriteOutcome =
   | { readonly kind: 'keyNotInShard'; readonly key: Buffer }
   | { readonly kind: 'sessionExpired'; readonly sessionId: number }
   /** An unfinished transaction has the key. */
-  | ({ readonly kind: 'locked' } & LockMet)
+  | ({ readonly kind: 'locked' } & LockConflict)
   /** A transaction's commit came too late. */
   | { readonly kind: 'late'; readonly clock: number }
   /** What became of a transaction, and what it has locked in other shards. */

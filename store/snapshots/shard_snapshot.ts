@@ -18,7 +18,7 @@ import { valueIn } from '../../src/engine/scan_options.js';
 import { type ReplicaRecord, ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { StagedSnapshot, StateSnapshot } from '../../src/multiraft/host.js';
-import { type ExpiryHints, makeHints } from '../expiry/expiry_hints.js';
+import { type TtlIndex, rebuildTtlIndex } from '../expiry/ttl_index.js';
 import { pageRowsMax, snapshotChunkBytesMax, snapshotLoadBytesMax, snapshotPageBytesMax } from '../limits.js';
 import { confStateOf } from '../shard/descriptor.js';
 import { decodeReplicaRecord, dropReplica, dropRows, encodeReplicaRecord } from '../shard/replica_records.js';
@@ -117,7 +117,7 @@ export interface ShardTables {
 /** What a store has for the snapshots of its shards. */
 export interface SnapshotHost {
   readonly engine: Engine;
-  readonly hints: ExpiryHints;
+  readonly hints: TtlIndex;
   /** Loads a few snapshots at a time. After a store was away there may be one for each of its shards. */
   readonly loading: LimitFunction;
 }
@@ -160,7 +160,7 @@ export async function installShardSnapshot(
   await engine.write(begun);
   await engine.sync();
   const tables = await loading(() => loadSnapshotRows(engine, shard, staged.read()));
-  if (tables.sessions.get(tableRecordId)?.mayExpire === true) await makeHints(engine, hints, shard);
+  if (tables.sessions.get(tableRecordId)?.mayExpire === true) await rebuildTtlIndex(engine, hints, shard);
   await engine.sync();
   const done = engine.newBatch();
   done.put(replicaKey(shard.shardId), encodeReplicaRecord({ ...installation, state: ReplicaState.NORMAL }));

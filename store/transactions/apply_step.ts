@@ -15,7 +15,7 @@ import { decodeRow, isExpired, rowHead } from '../../src/wire/row_codec.js';
 import { lockOverheadBytes } from '../limits.js';
 import {
   applyToRow,
-  expiryOf,
+  computeExpiry,
   type KeyedStep,
   liveRow,
   type RowWriter,
@@ -23,7 +23,7 @@ import {
 } from '../shard/shard_write.js';
 import type { ShardInstant } from '../shard/shard_clock.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
-import { type LockMet, type LockTable, prepareTimeUs } from './lock_table.js';
+import { type LockConflict, type LockTable, prepareTimeUs } from './lock_table.js';
 
 /**
  * What the steps of a transaction do to a shard, and what keeps writes from taking effect meanwhile. Like the
@@ -40,7 +40,7 @@ export interface StepTarget {
 }
 
 /** Why a write or a step must not take effect now; null: it may. `ranges`: those that it deletes. */
-export function hindranceOf(
+export function findWriteBlocker(
   write: ShardWrite,
   ranges: readonly RowRange[],
   { revision, timeUs }: ShardInstant,
@@ -52,7 +52,7 @@ export function hindranceOf(
     return { kind: 'late', clock: revision };
   }
   const met =
-    lockMet(write, ranges, timeUs, locks, ctx) ?? (hasRoom(write, timeUs, locks, ctx) ? null : locks.oldest());
+    lockConflict(write, ranges, timeUs, locks, ctx) ?? (hasRoom(write, timeUs, locks, ctx) ? null : locks.oldest());
   return met === null ? null : { kind: 'locked', ...met };
 }
 
@@ -61,13 +61,13 @@ function isPast(prepareRevision: number, revision: number): boolean {
   return revision > prepareRevision + transactionMsMax * 1000;
 }
 
-function lockMet(
+function lockConflict(
   write: ShardWrite,
   ranges: readonly RowRange[],
   timeUs: number,
   locks: LockTable,
   ctx: ApplyContext,
-): LockMet | null {
+): LockConflict | null {
   if (locks.isEmpty) return null;
   const content = write.step?.content;
   const own = content === undefined || content.$case === 'settle' ? null : (content.value.id ?? null);
@@ -101,7 +101,7 @@ export function expiredMeanwhile(
   timeUs: number,
   locks: LockTable,
   except: TransactionId | null = null,
-): LockMet | null {
+): LockConflict | null {
   if (row === null || !isExpired(row, timeUs)) return null;
   const met = locks.inWayOfWriter(key, except);
   return met === null || isExpired(row, prepareTimeUs(met.lock)) ? null : met;
@@ -221,6 +221,6 @@ function settle(key: Buffer, { id, revision }: Settlement, now: ShardInstant, ta
   // A lifetime begins at the commit, which lies between the prepare step and now. The commit revision says
   // when, unless it has run ahead of the time.
   const commitTimeUs = now.hasOwnTime ? Math.min(Math.max(revision, prepareTimeUs(lock)), now.timeUs) : revision;
-  const head = rowHead(write.tag, write.revision === 0 ? revision : write.revision, expiryOf(write, commitTimeUs));
+  const head = rowHead(write.tag, write.revision === 0 ? revision : write.revision, computeExpiry(write, commitTimeUs));
   rows.put(key, Buffer.from(write.value), head);
 }

@@ -1,11 +1,11 @@
 import pLimit from 'p-limit';
 import { transactionMsMax } from '../../src/base/limits.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
-import { leftOversMax, lockSweepMs } from '../limits.js';
+import { lockResolutionsMax, lockSweepMs } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import { type LeftOvers, transactionName } from './left_overs.js';
-import type { LockMet } from './lock_table.js';
+import { type LockResolver, transactionName } from './lock_resolver.js';
+import type { LockConflict } from './lock_table.js';
 
 /** The last revision of a shard at a point of the monotonic clock. */
 interface Checkpoint {
@@ -24,12 +24,12 @@ interface Checkpoint {
 export class LockSweeper {
   private readonly runtime: Runtime;
   private readonly replicas: Pick<Replicas, 'machine' | 'group'>;
-  private readonly resolver: Pick<LeftOvers, 'resolve'>;
+  private readonly resolver: Pick<LockResolver, 'resolve'>;
   /** By shard id. null: the next sweep takes the first checkpoint. */
   private readonly tracked = new Map<number, Checkpoint | null>();
   /** Shards whose orphaned locks are being resolved. */
   private readonly resolving = new Set<number>();
-  private readonly limit = pLimit(leftOversMax);
+  private readonly limit = pLimit(lockResolutionsMax);
   private timer: TimerHandle | null = null;
   private stopped = false;
 
@@ -78,7 +78,7 @@ export class LockSweeper {
 
   /** Locks that cannot be resolved now are below the next checkpoint too, so they are retried. */
   private async resolve(machine: ShardStateMachine, upToRevision: number, unavailable: Set<number>): Promise<void> {
-    const transactions = new Map<string, LockMet[]>();
+    const transactions = new Map<string, LockConflict[]>();
     for (const met of machine.locks.all()) {
       const { id, revision } = met.lock;
       if (id === undefined || revision > upToRevision) continue;

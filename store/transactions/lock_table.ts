@@ -23,7 +23,7 @@ interface Held {
 }
 
 /** A lock in somebody's way. */
-export interface LockMet {
+export interface LockConflict {
   /** Engine key of the entry. */
   readonly key: Buffer;
   readonly lock: Lock;
@@ -72,30 +72,30 @@ export class LockTable {
   }
 
   /** A lock that keeps others from writing a key; null: none. `except` may do so. */
-  inWayOfWriter(key: Buffer, except: TransactionId | null): LockMet | null {
+  inWayOfWriter(key: Buffer, except: TransactionId | null): LockConflict | null {
     return this.find(key, (lock) => !isSame(lock.id, except));
   }
 
   /** A lock that keeps others from reading a key, because its value may be about to change; null: none. */
-  inWayOfReader(key: Buffer): LockMet | null {
+  inWayOfReader(key: Buffer): LockConflict | null {
     return this.find(key, (lock) => lock.write !== undefined);
   }
 
   /** The oldest lock on a key that has as many as it may have; null: there is room for another one. */
-  crowdAt(key: Buffer): LockMet | null {
+  crowdAt(key: Buffer): LockConflict | null {
     const locks = this.at(key)?.locks ?? [];
     const [lock] = locks;
     return lock === undefined || locks.length < keyLocksMax ? null : { key, lock };
   }
 
   /** Whether a lock is still there. */
-  has({ key, lock }: LockMet): boolean {
+  has({ key, lock }: LockConflict): boolean {
     return this.find(key, ({ id }) => isSame(id, lock.id)) !== null;
   }
 
   /** The locks between two engine keys: one for each key, one for writing if there is one. */
-  within(start: Buffer, end: Buffer): LockMet[] {
-    const met: LockMet[] = [];
+  within(start: Buffer, end: Buffer): LockConflict[] {
+    const met: LockConflict[] = [];
     for (const { key, locks } of this.held.values()) {
       if (key.compare(start) < 0 || key.compare(end) >= 0) continue;
       const lock = locks.find(({ write }) => write !== undefined) ?? locks[0];
@@ -127,7 +127,7 @@ export class LockTable {
   }
 
   /** All locks and records, the oldest change first. A record comes as a lock without a primary key. */
-  *all(): Generator<LockMet, void> {
+  *all(): Generator<LockConflict, void> {
     for (const { key, locks, records } of this.held.values()) {
       for (const lock of locks) yield { key, lock };
       for (const { id, revision } of records) {
@@ -137,7 +137,7 @@ export class LockTable {
   }
 
   /** The lock or record that has been there longest. */
-  oldest(): LockMet | null {
+  oldest(): LockConflict | null {
     const [first = null] = this.all();
     return first;
   }
@@ -187,7 +187,7 @@ export class LockTable {
     for (const held of other.held.values()) this.put(held);
   }
 
-  private find(key: Buffer, isInWay: (lock: Lock) => boolean): LockMet | null {
+  private find(key: Buffer, isInWay: (lock: Lock) => boolean): LockConflict | null {
     const lock = this.at(key)?.locks.find(isInWay);
     return lock === undefined ? null : { key, lock };
   }

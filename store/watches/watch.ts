@@ -1,7 +1,7 @@
 import type { Rights } from '../../src/access/rights.js';
 import { keyAfter } from '../../src/engine/scan_options.js';
 import { type ScanOp, encodeWatchResult } from '../../src/wire/kv_codec.js';
-import { type Cause, goneMark, revisionOf } from '../../src/wire/row_codec.js';
+import { type Cause, encodeTombstone, revisionOf } from '../../src/wire/row_codec.js';
 import type { Caller } from '../kv/kv_call.js';
 import { watchChangeBytes, watchedBytesMax, watchResultBytesMax } from '../limits.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
@@ -48,7 +48,7 @@ export function targetOf(keys: ShardKeys, scan: ScanOp): Target | null {
 }
 
 /** What one client is still to be told: of each key the last change, or to read all of its keys again. */
-export class Watch {
+export class StoreWatch {
   readonly id: number;
   readonly shardId: number;
   readonly caller: Caller;
@@ -74,7 +74,7 @@ export class Watch {
     this.target = target;
   }
 
-  get hasNews(): boolean {
+  get hasPendingUpdates(): boolean {
     return this.mustRead || this.changes !== null;
   }
 
@@ -127,7 +127,7 @@ function sizeOf({ key, row }: Change): number {
   return key.length + row.length + watchChangeBytes;
 }
 
-type Index = Map<string, Set<Watch>>;
+type Index = Map<string, Set<StoreWatch>>;
 
 /**
  * The watches of one shard, found by the key that changes: those of this very key, and for each length that a
@@ -141,34 +141,34 @@ export class ShardWatches implements RowWatcher {
   private readonly byKey: Index = new Map();
   /** By the length of the prefix, then by the prefix. */
   private readonly byPrefix = new Map<number, Index>();
-  private readonly hasNews: (watch: Watch) => void;
+  private readonly hasPendingUpdates: (watch: StoreWatch) => void;
 
-  constructor(machine: ShardStateMachine, version: number, hasNews: (watch: Watch) => void) {
+  constructor(machine: ShardStateMachine, version: number, hasPendingUpdates: (watch: StoreWatch) => void) {
     this.machine = machine;
     this.version = version;
-    this.hasNews = hasNews;
+    this.hasPendingUpdates = hasPendingUpdates;
   }
 
   get isEmpty(): boolean {
     return this.byKey.size + this.byPrefix.size === 0;
   }
 
-  *all(): IterableIterator<Watch> {
+  *all(): IterableIterator<StoreWatch> {
     for (const index of [this.byKey, ...this.byPrefix.values()]) {
       for (const watches of index.values()) yield* watches;
     }
   }
 
-  add(watch: Watch): void {
+  add(watch: StoreWatch): void {
     const { isKey, common } = watch.target;
     let index = isKey ? this.byKey : this.byPrefix.get(common.length);
-    if (index === undefined) this.byPrefix.set(common.length, (index = new Map<string, Set<Watch>>()));
+    if (index === undefined) this.byPrefix.set(common.length, (index = new Map<string, Set<StoreWatch>>()));
     const watches = index.get(common);
     if (watches === undefined) index.set(common, new Set([watch]));
     else watches.add(watch);
   }
 
-  delete(watch: Watch): void {
+  delete(watch: StoreWatch): void {
     const { isKey, common } = watch.target;
     const index = isKey ? this.byKey : this.byPrefix.get(common.length);
     const watches = index?.get(common);
@@ -184,14 +184,14 @@ export class ShardWatches implements RowWatcher {
   }
 
   gone(key: Buffer, cause: Cause, revision: number): void {
-    this.tell(key, () => goneMark(cause, revision));
+    this.tell(key, () => encodeTombstone(cause, revision));
   }
 
   rangeGone(start: Buffer, end: Buffer): void {
     for (const watch of this.all()) {
       if (watch.target.start.compare(end) >= 0 || watch.target.end.compare(start) <= 0) continue;
       watch.readAgain();
-      this.hasNews(watch);
+      this.hasPendingUpdates(watch);
     }
   }
 
@@ -199,10 +199,10 @@ export class ShardWatches implements RowWatcher {
     const name = key.toString('latin1');
     const { shardKeys } = this.machine;
     let change: Change | null = null;
-    const tellOne = (watch: Watch): void => {
+    const tellOne = (watch: StoreWatch): void => {
       change ??= { key: shardKeys.userKey(key), row: rowOf(), alone: null };
       watch.note(name, change);
-      this.hasNews(watch);
+      this.hasPendingUpdates(watch);
     };
     this.byKey.get(name)?.forEach(tellOne);
     for (const [length, index] of this.byPrefix) {

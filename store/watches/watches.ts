@@ -12,7 +12,7 @@ import { busyRetryAfterMs, watchedBytesTotalMax, watchesMax } from '../limits.js
 import type { Replicas } from '../replicas/replicas.js';
 import { epochOf } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import { ShardWatches, targetOf, Watch } from './watch.js';
+import { ShardWatches, targetOf, StoreWatch } from './watch.js';
 
 /**
  * Watches: clients that are told of changes to a range of keys.
@@ -40,9 +40,9 @@ export class Watches {
   private readonly access: StoreAccess;
   private readonly admission: StoreAdmission;
   private readonly shards = new Map<number, ShardWatches>();
-  private due: Watch[] = [];
+  private due: StoreWatch[] = [];
   /** With news for clients that have yet to take other answers. */
-  private readonly parked = new Set<Watch>();
+  private readonly parked = new Set<StoreWatch>();
   private countedBytes = 0;
   /** Open watches. */
   count = 0;
@@ -68,13 +68,13 @@ export class Watches {
       call.fail(refusal ?? epochNotMatch([machine.shard]));
       return;
     }
-    const watch = new Watch(op.id, machine.shardId, caller, rights, target);
+    const watch = new StoreWatch(op.id, machine.shardId, caller, rights, target);
     this.of(machine, version).add(watch);
     this.count++;
     caller.watches.set(watch.id, {
       allow: (results) => {
         watch.allowed += results;
-        this.hasNews(watch);
+        this.hasPendingUpdates(watch);
       },
       end: () => this.end(watch),
     });
@@ -107,7 +107,7 @@ export class Watches {
     }
   }
 
-  private endWith(watch: Watch, error: Buffer): void {
+  private endWith(watch: StoreWatch, error: Buffer): void {
     this.end(watch);
     watch.caller.watches?.delete(watch.id);
     watch.caller.answer(watch, ResultKind.error, error);
@@ -128,13 +128,13 @@ export class Watches {
     if (known?.machine === machine) return known;
     // Those of a replica that was replaced.
     this.shardChanged(shardId);
-    const watches = new ShardWatches(machine, version, (watch) => this.hasNews(watch));
+    const watches = new ShardWatches(machine, version, (watch) => this.hasPendingUpdates(watch));
     this.shards.set(shardId, watches);
     machine.watcher = watches;
     return watches;
   }
 
-  private end(watch: Watch): void {
+  private end(watch: StoreWatch): void {
     const watches = must(this.shards.get(watch.shardId), 'an open watch is in the list of its shard');
     watches.delete(watch);
     this.count--;
@@ -149,7 +149,7 @@ export class Watches {
     watches.machine.watcher = null;
   }
 
-  private hasNews(watch: Watch): void {
+  private hasPendingUpdates(watch: StoreWatch): void {
     if (watch.isDue) return;
     watch.isDue = true;
     // Runs when the pass that applies changes is through. Its answers leave in the same frames.
@@ -167,10 +167,10 @@ export class Watches {
   }
 
   /** Sends what the client allows, and counts the rest. */
-  private send(watch: Watch): void {
+  private send(watch: StoreWatch): void {
     const machine = this.shards.get(watch.shardId)?.machine;
     if (machine === undefined) return;
-    while (watch.allowed > 0 && watch.hasNews) {
+    while (watch.allowed > 0 && watch.hasPendingUpdates) {
       if (!this.admission.hasRoomFor(watch.caller.load)) {
         this.parked.add(watch);
         break;

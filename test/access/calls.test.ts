@@ -1,7 +1,7 @@
 import t from 'tap';
-import type { Credentials } from '../../src/access/doorkeeper.js';
+import type { Credentials } from '../../src/access/authenticator.js';
 import { sessionIdFor } from '../../src/access/session_owner.js';
-import { authorizationKey, authorizationOf, hashOfToken } from '../../src/access/token.js';
+import { authorizationKey, formatAuthorization, hashOfToken } from '../../src/access/token.js';
 import { anonymous } from '../../src/base/identity.js';
 import { must } from '../../src/base/assert.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
@@ -199,7 +199,7 @@ t.test('every call is answered only to those who may make it', async (t) => {
       for (const column of columns) {
         const { token, certificate } = must(callers.get(column), column);
         const headers = {
-          ...(token === undefined ? {} : { [authorizationKey]: authorizationOf(token) }),
+          ...(token === undefined ? {} : { [authorizationKey]: formatAuthorization(token) }),
           ...(certificate === undefined ? {} : { [certificateKey]: certificate }),
         };
         letters +=

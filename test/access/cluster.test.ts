@@ -7,7 +7,7 @@ import { Permission } from '../../src/gen/skerry/v1/access.js';
 import { KeyCodec } from '../../src/client/kv/key_codec.js';
 import { TransactionStep } from '../../src/gen/skerry/v1/kv.js';
 import { decodeErrorResult, encodeWriteCommand, OpKind, ResultKind } from '../../src/wire/kv_codec.js';
-import { guestClockAheadMsMax } from '../../store/limits.js';
+import { nonAdminRevisionLeadMsMax } from '../../store/limits.js';
 import { keyspaceName } from '../sim/workload.js';
 import { type GrantSpec, GuardedWorld } from './support/guarded_world.js';
 
@@ -144,9 +144,9 @@ t.test('a user cannot move the clock by which the entries of others expire', asy
     );
   };
   for (const isStep of [false, true]) {
-    t.equal(await write(guestClockAheadMsMax / 2, token, isStep), 'ok');
-    t.equal(await write(guestClockAheadMsMax * 2, token, isStep), 'invalidArgument');
-    t.equal(await write(guestClockAheadMsMax * 2, guarded.adminToken, isStep), 'ok');
+    t.equal(await write(nonAdminRevisionLeadMsMax / 2, token, isStep), 'ok');
+    t.equal(await write(nonAdminRevisionLeadMsMax * 2, token, isStep), 'invalidArgument');
+    t.equal(await write(nonAdminRevisionLeadMsMax * 2, guarded.adminToken, isStep), 'ok');
   }
   admin.close();
 });

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { authorizationKey, authorizationOf } from '../../src/access/token.js';
+import { authorizationKey, formatAuthorization } from '../../src/access/token.js';
 import { AdminClient, SkerryError } from '../../src/client/index.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { ScriptedCluster } from '../placement/support/scripted_cluster.js';
@@ -55,7 +55,7 @@ t.test('every member knows who asks, and still learns from the leader who leads 
       keyspaceId: keyspace?.keyspaceId ?? 0,
       encodedKey: Buffer.alloc(0),
     };
-    const headers = { [authorizationKey]: authorizationOf(token) };
+    const headers = { [authorizationKey]: formatAuthorization(token) };
     const ask = cluster.channel(machine).unary(PlacementService.lookupRoute, request, { timeoutMs: 5_000, headers });
     const { route } = await clock.resolve(ask);
     t.not(route?.leaderStoreId, 0, `${machine.name} knows who leads the shard`);

@@ -4,7 +4,7 @@ import { anonymous } from '../../src/base/identity.js';
 import { MemoryEngine } from '../../src/engine/memory/memory_engine.js';
 import { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import { decodeErrorResult, OpKind } from '../../src/wire/kv_codec.js';
-import { StoreAccess, type Visitor } from '../../store/access/store_access.js';
+import { StoreAccess, type Requester } from '../../store/access/store_access.js';
 import type { Caller } from '../../store/kv/kv_call.js';
 import { StoreWorld } from '../store/support/store_world.js';
 import { VirtualClock, VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
@@ -12,7 +12,7 @@ import { VirtualClock, VirtualRuntime } from '../../src/testing/simulated/virtua
 const clock = new VirtualClock();
 const runtime = new VirtualRuntime(clock, 1);
 const none = AccessRules.create();
-const visitor = (token: string): Visitor => ({ identity: anonymous, tokenHash: hashOfToken(token) });
+const visitor = (token: string): Requester => ({ identity: anonymous, tokenHash: hashOfToken(token) });
 
 function rulesWith(version: number, expiresAtMs: number): AccessRules {
   const token = { tokenId: 1, user: 'ada', hash: hashOfToken('hers'), expiresAtMs, createdAtMs: 0 };
@@ -20,7 +20,7 @@ function rulesWith(version: number, expiresAtMs: number): AccessRules {
 }
 
 /** ok, or the kind of the error. */
-function answerOf(access: StoreAccess, who: Visitor): string {
+function answerOf(access: StoreAccess, who: Requester): string {
   return access.admit(who).error?.detail?.$case ?? 'ok';
 }
 

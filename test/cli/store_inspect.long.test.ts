@@ -69,7 +69,7 @@ async function makeStore(name: string, o: { killed: boolean }): Promise<string> 
       { kind: 'swap', key: Buffer.from([0, 255]), expected: null, value: Buffer.from('new') },
     ],
   });
-  const data6 = encodeEntryPayload([{ kind: 1, bytes: command }], plainStamp(1));
+  const data6 = encodeEntryPayload([{ kind: 'write', bytes: command }], plainStamp(1));
   await log.write([
     {
       kind: 'append',

@@ -3,7 +3,7 @@ import { Readable } from 'node:stream';
 import t from 'tap';
 import { bytesOfText, jsonOfBytes, jsonOfEntry } from '../../src/cli/byte_text.js';
 import { clusterView } from '../../src/cli/commands/cluster_command.js';
-import { CommandError, errorJson, exitCodeOf, exitCodes } from '../../src/cli/command_errors.js';
+import { CommandError, errorJson, chooseExitCode, exitCodes } from '../../src/cli/command_errors.js';
 import { numberedLines, recordOf } from '../../src/cli/commands/kv_transfer.js';
 import { bytesForPeople, nameOfValue, printable, table } from '../../src/cli/output.js';
 import { rangeText, shardView } from '../../src/cli/commands/shard_view.js';
@@ -133,11 +133,11 @@ t.test('a record of an export is text when both parts are, and base64 else', asy
 });
 
 t.test('every kind of failure has its exit code', async (t) => {
-  t.equal(exitCodeOf(new SkerryError('UNDETERMINED', '')), exitCodes.undetermined);
-  t.equal(exitCodeOf(new SkerryError('SHARD_NOT_FOUND', '')), exitCodes.notFound);
-  t.equal(exitCodeOf(new SkerryError('ALREADY_EXISTS', '')), exitCodes.conflict);
-  t.equal(exitCodeOf(new CommandError(42, '')), 42);
-  t.equal(exitCodeOf(new Error('')), exitCodes.failure);
+  t.equal(chooseExitCode(new SkerryError('UNDETERMINED', '')), exitCodes.undetermined);
+  t.equal(chooseExitCode(new SkerryError('SHARD_NOT_FOUND', '')), exitCodes.notFound);
+  t.equal(chooseExitCode(new SkerryError('ALREADY_EXISTS', '')), exitCodes.conflict);
+  t.equal(chooseExitCode(new CommandError(42, '')), 42);
+  t.equal(chooseExitCode(new Error('')), exitCodes.failure);
 });
 
 t.test('text that is not what it claims to be is refused, and nothing is decoded half', async (t) => {

@@ -2,14 +2,14 @@ import t from 'tap';
 import type { KeyspaceCalls, KeyspaceShape } from '../../src/client/create_keyspace.js';
 import { createKeyspace } from '../../src/client/create_keyspace.js';
 import { SkerryError } from '../../src/client/errors.js';
-import { keyspaceLookMs } from '../../src/client/limits.js';
+import { keyspaceCheckMs } from '../../src/client/limits.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import type { Keyspace } from '../../src/gen/skerry/v1/meta.js';
 import { KeyspaceState, Partitioning } from '../../src/gen/skerry/v1/meta.js';
 
 const shape: KeyspaceShape = { name: 'k', partitioning: Partitioning.HASH, replicaCount: 3, shards: 4, wait: true };
-const deadlineMs = 20 * keyspaceLookMs;
+const deadlineMs = 20 * keyspaceCheckMs;
 
 /** A clock that only pauses move on, and they take no time. */
 function leapingClock(): Runtime {

@@ -52,7 +52,7 @@ class World {
       send: (_storeId: number, operation: Operation): void => void this.gathered.push({ router, operation }),
       connect: (): void => undefined,
       withdraw: (): void => undefined,
-      lockMet: () => undefined,
+      lockConflict: () => undefined,
       lookUp: (): void => undefined,
       openSession: (): void => undefined,
       nextTurn: (fn: () => void): void => fn(),

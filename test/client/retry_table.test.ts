@@ -1,5 +1,5 @@
 import t from 'tap';
-import { failureKindOf, retryTable, skerryErrorOf } from '../../src/client/router/retry_table.js';
+import { classifyFailure, retryTable, toSkerryError } from '../../src/client/router/retry_table.js';
 import { Error as ErrorReply } from '../../src/gen/skerry/v1/error.js';
 
 t.test('every typed error of the protocol has a row', async (t) => {
@@ -16,14 +16,14 @@ t.test('every typed error of the protocol has a row', async (t) => {
       ]),
     );
     t.not(reply.detail, undefined, `field ${field} is a typed error`);
-    t.equal(failureKindOf(reply), reply.detail?.$case);
-    t.not(retryTable[failureKindOf(reply)], undefined);
+    t.equal(classifyFailure(reply), reply.detail?.$case);
+    t.not(retryTable[classifyFailure(reply)], undefined);
   }
 });
 
 t.test('an error from a newer server is unknown, uncertain and final', async (t) => {
   const reply: ErrorReply = { message: 'news', detail: undefined };
-  t.equal(failureKindOf(reply), 'unknown');
+  t.equal(classifyFailure(reply), 'unknown');
   t.same(retryTable.unknown, { action: 'fail', certain: false, code: 'INTERNAL' });
 });
 
@@ -39,7 +39,7 @@ t.test('an uncertain failure never ends in a code that claims there was no effec
 });
 
 t.test('a typed error keeps its facts for programs', async (t) => {
-  const error = skerryErrorOf({
+  const error = toSkerryError({
     message: 'key too large',
     detail: { $case: 'invalidArgument', value: { field: 'key', reason: 'KEY_TOO_LARGE' } },
   });

@@ -74,7 +74,7 @@ class World {
       send: (storeId: number, operation: Operation): void => void this.gathered.push({ storeId, operation }),
       connect: (): void => undefined,
       withdraw: (): void => undefined,
-      lockMet: () => undefined,
+      lockConflict: () => undefined,
       lookUp: (): void => void (this.isLookingUp = true),
       openSession: (): void => undefined,
       nextTurn: (fn: () => void): void => fn(),

@@ -25,8 +25,8 @@ const timeoutMs = opTimeoutMaxMs;
 const keyspace = 'default';
 
 // Guards against hanging, not measurements: a busy machine moves thousands of replicas in here.
-const patienceMs = 120_000 + shardCount * 600;
-t.setTimeout(6 * patienceMs);
+const waitTimeoutMs = 120_000 + shardCount * 600;
+t.setTimeout(6 * waitTimeoutMs);
 
 /** All shards have `replicas` replicas, none on the stores left out, and a leader. */
 async function untilSettled(admin: AdminClient, what: string, replicas: number, without: number[]): Promise<void> {
@@ -34,7 +34,7 @@ async function untilSettled(admin: AdminClient, what: string, replicas: number, 
     const stores = storesOf(shard);
     return stores.length === replicas && !stores.some((id) => without.includes(id)) && shard.route?.leaderStoreId !== 0;
   };
-  await eventually(what, async () => ((await shardsOf(admin, keyspace)).every(isSettled) ? true : null), patienceMs);
+  await eventually(what, async () => ((await shardsOf(admin, keyspace)).every(isSettled) ? true : null), waitTimeoutMs);
 }
 
 /** The listing hears of new and of merged shards from their leaders, a little later. */
@@ -57,7 +57,7 @@ t.test('stores, shards and placement members come and go under load without a cl
   const load = new RegisterLoad(client, 'day', 48, { pauseMs, timeoutMs });
   load.start();
   await load.ackedMore(200);
-  const admin = await AdminClient.connect({ placement: cluster.placementAddresses, timeoutMs: patienceMs });
+  const admin = await AdminClient.connect({ placement: cluster.placementAddresses, timeoutMs: waitTimeoutMs });
   t.teardown(() => admin.close());
   const phases = new OperationsPhases(admin, keyspace, load, (line) => t.comment(line));
   const day: Day = { cluster, admin, load, phases, say: (line) => t.comment(line) };
@@ -103,7 +103,7 @@ async function addFourthStore({ cluster, admin, phases }: Day): Promise<void> {
       const held = (await shardsOf(admin, keyspace)).filter((s) => storesOf(s).includes(fourth.ready.storeId ?? 0));
       return held.length >= shardCount * 0.6 ? true : null;
     },
-    patienceMs,
+    waitTimeoutMs,
   );
   await phases.end('a fourth store');
 }
@@ -184,7 +184,7 @@ async function insist(what: string, attempt: () => Promise<unknown>): Promise<vo
           return null;
         }
       },
-      patienceMs,
+      waitTimeoutMs,
     );
   } catch (error) {
     throw new Error(`${String(error)}: ${String(refusal)}`, { cause: error });

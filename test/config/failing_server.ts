@@ -16,7 +16,7 @@ await runServer(
       close: () => Promise.resolve(),
     }),
     ready: () => ({}),
-    exitCodeOf: () => null,
+    chooseExitCode: () => null,
   },
   [],
 );

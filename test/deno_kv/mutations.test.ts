@@ -1,6 +1,6 @@
 import t from 'tap';
 import { codecs } from '../../src/client/index.js';
-import { changed, type Row, type SumBounds } from '../../src/deno_kv/data/mutations.js';
+import { changed, type DenoRow, type SumBounds } from '../../src/deno_kv/data/mutations.js';
 import { numberOf, storedNumber, type StoredValue } from '../../src/deno_kv/data/values.js';
 
 /** Newer versions of Deno add numbers and bigints, too, within bounds. */
@@ -8,7 +8,7 @@ const v8 = (value: unknown): StoredValue => ({ tag: codecs.v8.tag, value: Buffer
 const key = Buffer.from('k');
 
 function sum(present: StoredValue, by: unknown, bounds: SumBounds | null = null): unknown {
-  const row = changed({ ...present, expiresAtMs: 7 }, { type: 'sum', key, value: v8(by), bounds }) as Row;
+  const row = changed({ ...present, expiresAtMs: 7 }, { type: 'sum', key, value: v8(by), bounds }) as DenoRow;
   t.equal(row.expiresAtMs, 7, 'an entry keeps its expiry');
   return numberOf(row) ?? codecs.v8.decode(row.value);
 }

@@ -1,7 +1,7 @@
 import { serialize, deserialize } from 'node:v8';
 import { type Kv, makeRemoteService } from '@deno/kv';
 import type { Test } from 'tap';
-import { everybody } from '../../src/access/doorkeeper.js';
+import { everybody } from '../../src/access/authenticator.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { DenoKvServer, type DenoKvServerOptions } from '../../src/deno_kv/index.js';

@@ -7,7 +7,7 @@ import { BatchApplier } from '../../src/engine/rocksdb/batch_applier.js';
 import { type Database, openDatabase, type RocksdbBinding } from '../../src/engine/rocksdb/rocksdb_binding.js';
 import { deleteRangePointsMax } from '../../src/engine/limits.js';
 import { OpBatch, RowSlabs } from '../../src/engine/op_batch.js';
-import { EmptyStretches } from '../../src/engine/empty_stretches.js';
+import { EmptySpans } from '../../src/engine/empty_spans.js';
 import { countSlice, RangeReader } from '../../src/engine/rocksdb/rocksdb_reader.js';
 import { SizeMap } from '../../src/engine/size_map.js';
 import { loadTestedBinding } from './tested_binding.js';
@@ -47,7 +47,7 @@ function close(db: Database): Promise<void> {
 /** All rows, the engine's own included. */
 function rowsOf(db: Database): string[] {
   const start = Buffer.from([0]);
-  const page = new RangeReader(real, db, new EmptyStretches(), () => 0).read({
+  const page = new RangeReader(real, db, new EmptySpans(), () => 0).read({
     start,
     end: none,
     limit: 100_000,
@@ -76,7 +76,7 @@ function crashingAt(n: number): RocksdbBinding {
   };
 }
 
-function applierOf(binding: RocksdbBinding, db: Database, stretches = new EmptyStretches()): BatchApplier {
+function applierOf(binding: RocksdbBinding, db: Database, stretches = new EmptySpans()): BatchApplier {
   const reader = new RangeReader(real, db, stretches, () => 0);
   const sizes = new SizeMap((start, end, slices) => countSlice(reader, start, end, slices));
   return new BatchApplier(binding, db, sizes, stretches);
@@ -202,7 +202,7 @@ void t.test('point tombstones of a deleted range are remembered, so that scans c
   await withDirectory(async (path) => {
     const db = await open(path);
     fill(db);
-    const stretches = new EmptyStretches();
+    const stretches = new EmptySpans();
     const batch = newBatch();
     batch.deleteRange(key(0), key(count));
     for (let i = 0; i < 20; i++) batch.put(key(i), Buffer.from('new'));

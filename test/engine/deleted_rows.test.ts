@@ -2,10 +2,10 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import type { RangeScan } from '../../src/engine/engine.js';
-import { EmptyStretches } from '../../src/engine/empty_stretches.js';
+import { EmptySpans } from '../../src/engine/empty_spans.js';
 import { keyAfter } from '../../src/engine/scan_options.js';
 import {
-  emptyStretchesMax,
+  emptySpansMax,
   fencesMax,
   fenceStride,
   scanHoldMs,
@@ -20,7 +20,7 @@ const everything = { start: Buffer.alloc(0), end: Buffer.alloc(0), maxBytes: 1 <
 
 /** Numbered rows, of which deleted ones stay and are passed one by one, as in RocksDB. */
 class Graveyard implements IteratorBinding {
-  readonly stretches = new EmptyStretches();
+  readonly stretches = new EmptySpans();
   /** Deleted rows that iterators have passed. */
   passed = 0;
   private readonly alive: boolean[];
@@ -185,7 +185,7 @@ t.test('a few deleted rows among others are not remembered, however often they a
 t.test('rows that were deleted before the start are passed slowly twice at most', (t) => {
   const rows = new Graveyard(50_000);
   for (let i = 0; i < 49_999; i++) rows.delete(i);
-  const reader = readerOf(rows, new EmptyStretches());
+  const reader = readerOf(rows, new EmptySpans());
   const read = (): number => reader.read({ ...everything, limit: 1, reverse: false }).rows.length;
   t.equal(read() + read(), 2);
   const before = rows.passed;
@@ -223,22 +223,22 @@ t.test('whatever is written, deleted and read, no row is left out, and what is r
     if (reverse) wanted.reverse();
     if (found.join() !== wanted.join()) t.same(found, wanted, `step ${step}`);
   }
-  t.ok(rows.stretches.count > 0 && rows.stretches.count <= emptyStretchesMax);
+  t.ok(rows.stretches.count > 0 && rows.stretches.count <= emptySpansMax);
   t.end();
 });
 
 t.test('past their limits fences get fewer and stretches are forgotten', (t) => {
-  const stretches = new EmptyStretches();
+  const stretches = new EmptySpans();
   const key = Buffer.alloc(4);
   for (let i = 0; i < 1.5 * fencesMax * fenceStride; i++) {
     key.writeUInt32BE(i);
     stretches.noteDelete(key);
   }
   t.ok(stretches.fenceCount > fencesMax / 2 && stretches.fenceCount <= fencesMax);
-  const slow = new EmptyStretches();
-  for (let i = 0; i < 2 * emptyStretchesMax; i++) {
+  const slow = new EmptySpans();
+  for (let i = 0; i < 2 * emptySpansMax; i++) {
     for (let times = 0; times < 2; times++) slow.found(keyAfter(keyOf(2 * i)), keyOf(2 * i + 1), slowStepMs, false);
   }
-  t.equal(slow.count, emptyStretchesMax);
+  t.equal(slow.count, emptySpansMax);
   t.end();
 });

@@ -8,7 +8,7 @@ import { Prng } from '../../src/base/prng.js';
 import { openDatabase, type RocksdbBinding } from '../../src/engine/rocksdb/rocksdb_binding.js';
 import { type Engine, EngineError, isDamage, type RangePage } from '../../src/engine/engine.js';
 import { engineKeyBytesMax } from '../../src/engine/limits.js';
-import { forgetLostRows, lostRowsOf, markDamaged, rebuildIfDamaged } from '../../src/engine/rocksdb/rebuild.js';
+import { forgetLostRows, readLostRows, markDamaged, rebuildIfDamaged } from '../../src/engine/rocksdb/rebuild.js';
 import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
 import { exited, linesOf, start } from './child_support.js';
 import { loadTestedBinding, testedBinding } from './tested_binding.js';
@@ -135,7 +135,7 @@ void t.test('damage inside a table file fails reads of what it hits; the next st
     engine = await open(path);
     const { rows } = await engine.scan(all);
     t.ok(rows.length < count && rows.length > count - 20, `${rows.length} of ${count} rows are left`);
-    const lost = must(lostRowsOf(path), 'it is known what is lost');
+    const lost = must(readLostRows(path), 'it is known what is lost');
     const left = new Set(rows.map((row) => row.key.toString()));
     for (let i = 0; i < count; i++) {
       const isLost = Buffer.compare(key(i), lost.start) >= 0 && Buffer.compare(key(i), lost.end) < 0;
@@ -144,7 +144,7 @@ void t.test('damage inside a table file fails reads of what it hits; the next st
     await engine.close();
     forgetLostRows(path);
     await (await open(path)).close();
-    t.equal(lostRowsOf(path), null);
+    t.equal(readLostRows(path), null);
     t.same(readdirSync(join(path, '..')), [basename(path)], 'nothing is left beside it');
   });
 });
@@ -268,7 +268,7 @@ void t.test('damage that is gone when the rows are read once more has cost none'
     };
     const settings = { cacheBytes: 1 << 20, writeBufferBytes: 1 << 20, compression: false, backgroundJobs: 1 };
     await rebuildIfDamaged(damagedOnce, path, (at) => openDatabase(binding, { ...settings, path: at }));
-    t.equal(lostRowsOf(path), null);
+    t.equal(readLostRows(path), null);
     const rebuilt = await open(path);
     const all = {
       start: Buffer.from('a'),

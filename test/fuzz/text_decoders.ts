@@ -1,8 +1,8 @@
 import { parse } from 'yaml';
-import { bearerOf } from '../../src/access/token.js';
+import { parseBearerToken } from '../../src/access/token.js';
 import { ConfigError, configKeys, type ConfigObject, fileValues, resolveConfig } from '../../src/base/config_schema.js';
 import { identityOfNames } from '../../src/base/identity.js';
-import { grantsOf } from '../../src/cli/grant_text.js';
+import { parseGrants } from '../../src/cli/grant_text.js';
 import { type Codec, codecs } from '../../src/client/kv/codecs.js';
 import { KeyCodec } from '../../src/client/kv/key_codec.js';
 import { ValueCodec } from '../../src/client/kv/value_codec.js';
@@ -76,10 +76,10 @@ export const textDecoders: readonly Decoder[] = [
     ['DNS:a, URI:skerry://user/ada', 'URI:skerry://store, IP Address:127.0.0.1'],
     identityOfNames,
   ),
-  textDecoder('token', ['Bearer skerry_abcdef'], bearerOf),
+  textDecoder('token', ['Bearer skerry_abcdef'], parseBearerToken),
   textDecoder('address', ['127.0.0.1:4000', '[::1]:4000'], (text) => [parseHostPort(text), isWildcard(text)]),
   textDecoder('revision', ['00000000000000000fff'], revisionOfText),
-  textDecoder('grant', ['read:*:["user",7]', 'write:*:a/', 'cluster'], (text) => grantsOf(text, []), [
+  textDecoder('grant', ['read:*:["user",7]', 'write:*:a/', 'cluster'], (text) => parseGrants(text, []), [
     'CommandError',
     'SkerryError',
   ]),

@@ -17,7 +17,7 @@ import {
 } from '../../src/transport/frames/frame_format.js';
 import * as wire from '../../src/wire/index.js';
 import { decodeEntryStamp } from '../../src/wire/entry_codec.js';
-import { causeOf, revisionOf, rowHead, rowHeadOf } from '../../src/wire/row_codec.js';
+import { readTombstoneCause, revisionOf, rowHead, rowHeadOf } from '../../src/wire/row_codec.js';
 import { decoders, samples } from '../wire/samples.js';
 import type { Decoder } from './decoder.js';
 
@@ -60,7 +60,7 @@ function parseReads(bytes: Buffer): void {
 
 function readRow(bytes: Buffer): void {
   revisionOf(bytes);
-  if (causeOf(bytes) !== null) return;
+  if (readTombstoneCause(bytes) !== null) return;
   wire.decodeRow(bytes);
   rowHeadOf(bytes);
 }
@@ -123,7 +123,7 @@ export const wireDecoders: readonly Decoder[] = [
     samples: [
       Buffer.concat([rowHead(1, 2 ** 50, 0), Buffer.from('value')]),
       Buffer.concat([rowHead(1, 2 ** 50, 2 ** 40), Buffer.from('value')]),
-      wire.goneMark('expire', 5),
+      wire.encodeTombstone('expire', 5),
     ],
     decode: readRow,
     refusals: ['WireError'],

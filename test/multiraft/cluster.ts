@@ -180,12 +180,14 @@ export class Cluster {
   }
 
   set(group: Group, key: string, value: string): Promise<ProposalOutcome> {
-    return new Promise((resolve) => group.propose({ kind: 1, bytes: toyCommand({ op: 'set', key, value }) }, resolve));
+    return new Promise((resolve) =>
+      group.propose({ kind: 'write', bytes: toyCommand({ op: 'set', key, value }) }, resolve),
+    );
   }
 
   cas(group: Group, key: string, expected: string | null, value: string): Promise<ProposalOutcome> {
     return new Promise((resolve) =>
-      group.propose({ kind: 1, bytes: toyCommand({ op: 'cas', key, expected, value }) }, resolve),
+      group.propose({ kind: 'write', bytes: toyCommand({ op: 'cas', key, expected, value }) }, resolve),
     );
   }
 

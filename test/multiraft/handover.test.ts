@@ -19,7 +19,7 @@ t.test('a leadership is not handed to a host that is not heard, and writes go on
   t.equal(leader.transferLeader(13), false);
   let status = '';
   leader.propose(
-    { kind: 1, bytes: Buffer.from('{"op":"set","key":"a","value":"1"}') },
+    { kind: 'write', bytes: Buffer.from('{"op":"set","key":"a","value":"1"}') },
     (outcome) => (status = outcome.status),
   );
   await cluster.clock.until(() => status !== '', 'the write is decided', soonMs);

@@ -79,11 +79,11 @@ t.test('with a quiet time of 0 nothing hibernates', async (t) => {
 
 t.test('a group does not hibernate while a follower is behind, and does once it has caught up', async (t) => {
   const cluster = await grown();
-  cluster.host(3).multiRaft.setDiskRoom('critical');
+  cluster.host(3).multiRaft.setDiskSpaceLevel('critical');
   await write(cluster, 1, '1');
   await cluster.clock.advance(10_000);
   t.same(sleepersOf(cluster, 1), []);
-  cluster.host(3).multiRaft.setDiskRoom('enough');
+  cluster.host(3).multiRaft.setDiskSpaceLevel('enough');
   await cluster.clock.advance(1_000 + untilAsleepMs);
   t.same(sleepersOf(cluster, 1), [1, 2, 3]);
   t.equal(await cluster.clock.resolve(cluster.read(3, 1, 'a')), '1');

@@ -72,7 +72,7 @@ t.test('commands of one turn past the entry size make more entries, one at least
   const light = cluster.group(1, 1).status().lastIndex;
   const heavy = [1, 2, 3, 4, 5].map((at) => {
     const bytes = toyCommand({ op: 'set', key: `k${at}`, value: 'v' });
-    const command = { kind: 1, bytes, weight: size * 2 } as const;
+    const command = { kind: 'write', bytes, weight: size * 2 } as const;
     return new Promise<ProposalOutcome>((resolve) => cluster.group(1, 1).propose(command, resolve));
   });
   await cluster.clock.resolve(Promise.all(heavy));
@@ -243,7 +243,7 @@ t.test('commands that are proposed together share one entry, or are all dropped'
     const bytes = toyCommand({ op: 'set', key: 'key', value: 'value' });
     return new Promise((resolve) =>
       group.proposeTogether(
-        Array.from({ length: count }, () => ({ kind: 1, bytes })),
+        Array.from({ length: count }, () => ({ kind: 'write', bytes })),
         resolve,
       ),
     );

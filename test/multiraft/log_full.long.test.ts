@@ -184,7 +184,7 @@ t.test('a host whose disk is full keeps little of the log of a shard in use, and
   const kept = (): number => lastIndex(cluster, 1) - (log.group(1)?.firstIndex() ?? 0);
   await cluster.clock.advance(5_000);
   t.ok(kept() >= 100, 'there is no hurry');
-  multiRaft.setDiskRoom('full');
+  multiRaft.setDiskSpaceLevel('full');
   await cluster.clock.until(() => kept() < 20, 'the log is short');
   await cluster.close();
 });

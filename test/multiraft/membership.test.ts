@@ -31,7 +31,9 @@ t.test('a replica moves from one host to another under writes', async (t) => {
   const write = (i: number): void =>
     cluster
       .leaderGroup(1)
-      .propose({ kind: 1, bytes: Buffer.from(`{"op":"set","key":"k${i}","value":"${i}"}`) }, (o) => outcomes.push(o));
+      .propose({ kind: 'write', bytes: Buffer.from(`{"op":"set","key":"k${i}","value":"${i}"}`) }, (o) =>
+        outcomes.push(o),
+      );
   write(0);
   t.match(await cluster.clock.resolve(proposeChange(cluster, 1, change([[AddLearnerNode, 14]], { 14: 4 }))), {
     status: 'applied',

@@ -124,13 +124,13 @@ t.test('done is never called from within propose or readIndex', async (t) => {
   const count = (): void => {
     calls++;
   };
-  group.propose({ kind: 1, bytes: Buffer.from('{"op":"set","key":"a","value":"1"}') }, count);
+  group.propose({ kind: 'write', bytes: Buffer.from('{"op":"set","key":"a","value":"1"}') }, count);
   group.readIndex(count);
   t.equal(calls, 0);
   await cluster.clock.advance(100);
   t.equal(calls, 2);
   await cluster.clock.resolve(cluster.host(1).multiRaft.close());
-  group.propose({ kind: 1, bytes: Buffer.from('{}') }, count);
+  group.propose({ kind: 'write', bytes: Buffer.from('{}') }, count);
   group.readIndex(count);
   t.equal(calls, 2);
   await cluster.clock.settle();
@@ -148,7 +148,7 @@ t.test('closing settles every waiting proposal and read exactly once', async (t)
   const outcomes: ProposalOutcome[] = [];
   const failures: unknown[] = [];
   const propose = (): void =>
-    group.propose({ kind: 1, bytes: Buffer.from('{"op":"set","key":"a","value":"1"}') }, (outcome) =>
+    group.propose({ kind: 'write', bytes: Buffer.from('{"op":"set","key":"a","value":"1"}') }, (outcome) =>
       outcomes.push(outcome),
     );
   propose();
@@ -206,7 +206,7 @@ t.test('a failed disk is reported once and nothing is acknowledged after it', as
   };
   cluster
     .group(1, 1)
-    .propose({ kind: 1, bytes: Buffer.from('{"op":"set","key":"a","value":"1"}') }, (o) => (outcome = o));
+    .propose({ kind: 'write', bytes: Buffer.from('{"op":"set","key":"a","value":"1"}') }, (o) => (outcome = o));
   await cluster.clock.advance(2_000);
   t.equal(outcome, null);
   t.equal(host.fatals.length, 2, 'the log and the host each say so once');
@@ -225,7 +225,7 @@ t.test('a failed engine is reported once and nothing is acknowledged after it', 
   const propose = (): void =>
     cluster
       .group(1, 1)
-      .propose({ kind: 1, bytes: Buffer.from('{"op":"set","key":"a","value":"1"}') }, (o) => outcomes.push(o));
+      .propose({ kind: 'write', bytes: Buffer.from('{"op":"set","key":"a","value":"1"}') }, (o) => outcomes.push(o));
   propose();
   await cluster.clock.advance(1_000);
   t.equal(host.fatals.length, 1);

@@ -38,7 +38,7 @@ t.test('an entry commits once a majority has synced it: not before, and without 
     const outcomes: ProposalOutcome[] = [];
     cluster
       .group(1, 1)
-      .propose({ kind: 1, bytes: Buffer.from('{"op":"set","key":"a","value":"1"}') }, (o) => outcomes.push(o));
+      .propose({ kind: 'write', bytes: Buffer.from('{"op":"set","key":"a","value":"1"}') }, (o) => outcomes.push(o));
     await cluster.clock.advance(300);
     if (commits && slow[0] === 1) {
       t.equal(cluster.group(1, 1).status().commit, cluster.group(1, 1).status().lastIndex, 'committed by the others');

@@ -152,10 +152,10 @@ t.test('the threshold of a stall can be set', async (t) => {
 
 t.test('a host with a full disk hands its leaderships to hosts with room', async (t) => {
   const cluster = await ledByFirst();
-  cluster.host(2).multiRaft.setDiskRoom('full');
+  cluster.host(2).multiRaft.setDiskSpaceLevel('full');
   // Its beats say so.
   await cluster.clock.advance(500);
-  cluster.host(1).multiRaft.setDiskRoom('full');
+  cluster.host(1).multiRaft.setDiskSpaceLevel('full');
   await cluster.clock.until(() => leaders(cluster).every((id) => id === 3), 'all are where there is room', 1_500);
   const { handovers, diskStalls } = cluster.host(1).multiRaft.stats();
   t.same({ handovers, diskStalls }, { handovers: groups.length, diskStalls: 0 });
@@ -166,7 +166,7 @@ t.test('a host with a full disk hands its leaderships to hosts with room', async
 t.test('with all disks full leaders stay where they are, and one that is lost is replaced', async (t) => {
   const cluster = await ledByFirst();
   for (const hostId of [2, 3, 1]) {
-    cluster.host(hostId).multiRaft.setDiskRoom('full');
+    cluster.host(hostId).multiRaft.setDiskSpaceLevel('full');
     await cluster.clock.advance(500);
   }
   await cluster.clock.advance(10_000);
@@ -184,9 +184,9 @@ t.test('leaderships that nobody can take do not keep others from leaving', async
   for (let groupId = 1; groupId < last; groupId++) await cluster.addGroup(groupId, [1, 2, 3], 1);
   await cluster.addGroup(last, [1, 2, 4], 1);
   await cluster.clock.until(() => cluster.host(1).multiRaft.leaderCount === last, 'host 1 leads everything');
-  for (const hostId of [2, 3]) cluster.host(hostId).multiRaft.setDiskRoom('full');
+  for (const hostId of [2, 3]) cluster.host(hostId).multiRaft.setDiskSpaceLevel('full');
   await cluster.clock.advance(500);
-  cluster.host(1).multiRaft.setDiskRoom('full');
+  cluster.host(1).multiRaft.setDiskSpaceLevel('full');
   await cluster.clock.until(() => cluster.leaderHost(last) === 4, 'it is where there is room');
   t.equal(cluster.host(1).multiRaft.leaderCount, last - 1, 'the others have nowhere to go');
   await cluster.close();

@@ -13,7 +13,7 @@ import { coreTests, Workspace } from './workspace.js';
 /** Mutants at a time. */
 const jobs = 2;
 
-type Fate =
+type TransactionStatus =
   | { readonly kind: 'killed'; readonly by: string }
   | { readonly kind: 'survived' }
   | { readonly kind: 'error'; readonly problem: string };
@@ -35,7 +35,7 @@ async function onEach<T>(
   await Promise.all(workspaces.map(worker));
 }
 
-async function fateOf(workspace: Workspace, mutant: Mutant): Promise<Fate> {
+async function findMergeOutcome(workspace: Workspace, mutant: Mutant): Promise<TransactionStatus> {
   let undo;
   try {
     undo = workspace.apply(mutant.edits);
@@ -75,7 +75,7 @@ async function checkUnmutated(workspaces: readonly Workspace[], chosen: readonly
   return failures.length === 0;
 }
 
-function report(mutant: Mutant, fate: Fate): void {
+function report(mutant: Mutant, fate: TransactionStatus): void {
   switch (fate.kind) {
     case 'killed':
       print(`killed    ${mutant.name} [${mutant.breaks}] by ${fate.by}`);
@@ -95,7 +95,7 @@ async function runMutants(workspaces: readonly Workspace[], chosen: readonly Mut
   const counts = { killed: 0, survived: 0, error: 0 };
   let unexplained = 0;
   await onEach(workspaces, chosen, async (workspace, mutant) => {
-    const fate = await fateOf(workspace, mutant);
+    const fate = await findMergeOutcome(workspace, mutant);
     counts[fate.kind]++;
     if (fate.kind === 'survived' && mutant.equivalent === undefined) unexplained++;
     report(mutant, fate);

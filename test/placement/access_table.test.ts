@@ -1,5 +1,5 @@
 import t from 'tap';
-import { Doorkeeper } from '../../src/access/doorkeeper.js';
+import { Authenticator } from '../../src/access/authenticator.js';
 import { hashOfToken } from '../../src/access/token.js';
 import { anonymous } from '../../src/base/identity.js';
 import type { AccessChange } from '../../src/gen/skerry/v1/access.js';
@@ -76,8 +76,8 @@ t.test('the rules come back from their row, and a repeated token is the same', a
   for (const { key, value } of changedRows(state, state.takeChanges()))
     if (value !== null) restoreRow(restored, key, value);
   t.same(restored.access.rules, state.access.rules);
-  const doorkeeper = new Doorkeeper();
-  doorkeeper.take({ ...restored.access.rules, required: true });
-  const admission = doorkeeper.admit({ identity: anonymous, tokenHash: hashOfToken('one') }, 0);
+  const authenticator = new Authenticator();
+  authenticator.take({ ...restored.access.rules, required: true });
+  const admission = authenticator.admit({ identity: anonymous, tokenHash: hashOfToken('one') }, 0);
   t.ok(admission.rights?.isAdmin);
 });

@@ -5,7 +5,7 @@ import { notLeader } from '../../src/base/wire_errors.js';
 import { ReplicaChecksum } from '../../src/gen/skerry/v1/placement.js';
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import {
-  scrubFindingsMax,
+  inconsistenciesMax,
   scrubReplyMs,
   scrubRequestsMax,
   scrubShardsInFlightMax,
@@ -295,13 +295,13 @@ t.test('a new leader begins with what was found before', async (t) => {
 });
 
 t.test('past their number findings are not remembered by the group', async (t) => {
-  const { state } = fixedView({ stores: [{}], shards: Array.from({ length: scrubFindingsMax + 1 }, () => three) });
+  const { state } = fixedView({ stores: [{}], shards: Array.from({ length: inconsistenciesMax + 1 }, () => three) });
   const found = (...shardIds: number[]): CommandOutcome =>
     state.apply({
       kind: 'recordFindings',
       findings: shardIds.map((shardId) => ({ shardId, verdict: judge(shardId, []) })),
     });
-  t.same(found(...[...state.shards.all()].map(({ shardId }) => shardId)), { ok: true, value: scrubFindingsMax });
+  t.same(found(...[...state.shards.all()].map(({ shardId }) => shardId)), { ok: true, value: inconsistenciesMax });
   t.same(found(1), { ok: true, value: 1 }, 'what is known may change');
-  t.equal(state.findings.size, scrubFindingsMax);
+  t.equal(state.findings.size, inconsistenciesMax);
 });

@@ -1,6 +1,6 @@
 import { Redis } from 'ioredis';
 import t from 'tap';
-import { everybody } from '../../src/access/doorkeeper.js';
+import { everybody } from '../../src/access/authenticator.js';
 import { startCluster } from '../../src/testing/index.js';
 import { until } from '../placement/support/running_members.js';
 import { serveRedis } from './support.js';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { everybody } from '../../src/access/doorkeeper.js';
+import { everybody } from '../../src/access/authenticator.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { unauthenticated } from '../../src/base/wire_errors.js';
@@ -8,10 +8,10 @@ import { noKeys } from '../../src/redis/commands/command.js';
 import { commands } from '../../src/redis/commands/index.js';
 import { Connection, type Wire } from '../../src/redis/connection.js';
 import { transactionCommands } from '../../src/redis/commands/transactions.js';
-import type { Front, Session } from '../../src/redis/front.js';
+import type { Front, RedisSession } from '../../src/redis/front.js';
 import {
   awaitedKeysMax,
-  strangerUnreadBytesMax,
+  unauthenticatedUnreadBytesMax,
   subscriptionsMax,
   transactionBytesMax,
   transactionTurnMs,
@@ -120,7 +120,7 @@ t.test('a client that has not signed in and reads no answers is cut off soon', (
   const { connection } = heldConnection(wire, admitWithToken);
   for (let sent = 0; !seen.isCutOff && sent < 100; sent++) connection.receive(Buffer.from('GET k\r\n'.repeat(1_000)));
   t.ok(seen.isCutOff);
-  t.ok(seen.unreadBytes <= strangerUnreadBytesMax);
+  t.ok(seen.unreadBytes <= unauthenticatedUnreadBytesMax);
   t.end();
 });
 
@@ -203,7 +203,7 @@ t.test('a transaction that takes long lets the rest of the store work in between
     front: { runtime: { nowMs: () => nowMs, nextTurn } },
     judge: () => undefined,
     onKeys: (_keys: unknown, work: (found: unknown) => unknown) => work(keys),
-  } as unknown as Session;
+  } as unknown as RedisSession;
   t.match(await transactionCommands['EXEC']?.run(session, []), { length: 10 });
   t.equal(turns, 4, 'after every second command');
 });

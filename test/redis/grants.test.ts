@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import type { Redis } from 'ioredis';
 import t, { type Test } from 'tap';
-import { everybody } from '../../src/access/doorkeeper.js';
+import { everybody } from '../../src/access/authenticator.js';
 import { Rights } from '../../src/access/rights.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { Permission } from '../../src/gen/skerry/v1/access.js';

@@ -8,7 +8,7 @@ import { Draft } from '../../src/redis/data/draft.js';
 import { type CollectionType, encodeHead, headTag, stringTag } from '../../src/redis/data/head.js';
 import { Keys } from '../../src/redis/data/keys.js';
 import { areaOf, generationBytes } from '../../src/redis/data/rows.js';
-import type { Session } from '../../src/redis/front.js';
+import type { RedisSession } from '../../src/redis/front.js';
 import { keptBytesMax } from '../../src/redis/limits.js';
 import { redisFor } from './support.js';
 
@@ -119,7 +119,7 @@ t.test('KEYS does not take all memory', async (t) => {
       for (let at = 0; at < elementsFitting + 2; at++) yield { key };
     },
   };
-  const session = { front: { client } } as unknown as Session;
+  const session = { front: { client } } as unknown as RedisSession;
   const run = async (): Promise<unknown> => must(keyspaceCommands['KEYS'], 'KEYS').run(session, [Buffer.from('*')]);
   await t.rejects(run(), { name: 'RedisError', message: /read it in parts, with SCAN/ });
 });

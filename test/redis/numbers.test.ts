@@ -1,5 +1,5 @@
 import t from 'tap';
-import { floatOf, sumOfDecimals } from '../../src/redis/commands/numbers.js';
+import { parseFloatArgument, sumOfDecimals } from '../../src/redis/commands/numbers.js';
 
 t.test('decimal numbers are added exactly, to 17 places', async (t) => {
   const sum = (one: string, other: string): string => sumOfDecimals(Buffer.from(one), Buffer.from(other)).toString();
@@ -18,6 +18,6 @@ t.test('decimal numbers are added exactly, to 17 places', async (t) => {
 t.test('a long text that is nearly a number is refused at once', async (t) => {
   // One step for each pair of its digits would take hours.
   const text = Buffer.from(`${'1'.repeat(8 * 1024 * 1024 - 1)}x`);
-  t.throws(() => floatOf(text), { message: 'ERR value is not a valid float' });
-  t.equal(floatOf(Buffer.from('1.')), 1);
+  t.throws(() => parseFloatArgument(text), { message: 'ERR value is not a valid float' });
+  t.equal(parseFloatArgument(Buffer.from('1.')), 1);
 });

@@ -1,13 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import type { Test } from 'tap';
-import { everybody } from '../../src/access/doorkeeper.js';
+import { everybody } from '../../src/access/authenticator.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { RedisServer, type RedisServerOptions } from '../../src/redis/index.js';
 import { SlotQueues } from '../../src/redis/slot_queues.js';
-import { Waiters } from '../../src/redis/waiters.js';
+import { BlockedClients } from '../../src/redis/waiters.js';
 import { startCluster, type TestCluster } from '../../src/testing/index.js';
 
 export interface RedisCluster {
@@ -43,7 +43,7 @@ export function serveRedis(
 export async function queuesFor(
   t: Test,
   seen = (client: SkerryClient): SkerryClient => client,
-): Promise<{ readonly queues: SlotQueues; readonly waiters: Waiters }> {
+): Promise<{ readonly queues: SlotQueues; readonly waiters: BlockedClients }> {
   const cluster = await startCluster();
   const runtime = nodeRuntime();
   const client = await SkerryClient.connect({ ...cluster.connection, runtime });
@@ -52,7 +52,7 @@ export async function queuesFor(
     await cluster.stop();
   });
   const queues = new SlotQueues({ client: seen(client), runtime, discard: () => undefined });
-  return { queues, waiters: new Waiters(client, queues, runtime) };
+  return { queues, waiters: new BlockedClients(client, queues, runtime) };
 }
 
 /** A cluster in this process whose first stores serve Redis clients on real ports, and know each other. */

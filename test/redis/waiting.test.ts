@@ -3,7 +3,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import type { SkerryClient } from '../../src/client/index.js';
 import { commands } from '../../src/redis/commands/index.js';
-import { type Command, keysOf } from '../../src/redis/commands/command.js';
+import { type RedisCommand, keysOf } from '../../src/redis/commands/command.js';
 import type { Keys } from '../../src/redis/data/keys.js';
 import { slotsOf } from '../../src/redis/data/rows.js';
 import { waitersMax } from '../../src/redis/limits.js';
@@ -14,7 +14,7 @@ import { waitElsewhere } from '../../src/redis/waiters.js';
 import { queuesFor, redisFor } from './support.js';
 import { WireClient } from './wire_client.js';
 
-function commandOf(line: string): { readonly command: Command; readonly args: Request } {
+function commandOf(line: string): { readonly command: RedisCommand; readonly args: Request } {
   const [name = '', ...words] = line.split(' ');
   return { command: must(commands[name], name), args: words.map((word) => Buffer.from(word)) };
 }

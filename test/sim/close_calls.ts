@@ -16,7 +16,7 @@ const keyspace = 'close-call';
 /** Beyond the numbers of the other clients. */
 const clientNumber = 9_000;
 /** Far longer than an election, or than it takes to find a store gone, in ms. */
-const patienceMs = 20_000;
+const waitTimeoutMs = 20_000;
 
 interface Stage {
   readonly cluster: SimCluster;
@@ -39,7 +39,7 @@ export async function playCloseCall(cluster: SimCluster, seed: number): Promise<
   await cluster.createKeyspace(keyspace, { splitKeys: [], replicas: 3 });
   const admin = await clock.resolve(cluster.admin());
   const client = new SimClient('close-caller', clientNumber, around, seed);
-  const kv = await clock.resolve(client.open((options) => connect({ ...options, keyspace, timeoutMs: patienceMs })));
+  const kv = await clock.resolve(client.open((options) => connect({ ...options, keyspace, timeoutMs: waitTimeoutMs })));
   await clock.resolve(kv.set('first', 0));
   const shard = must(cluster.shards().at(-1), 'the shard of the latest keyspace');
   const leading = () => cluster.running().find(({ store }) => store.multi.group(shard.shardId)?.isLeader() === true);
@@ -84,13 +84,13 @@ async function repairAfterWrongTime({ cluster, admin, client, kv, leader }: Stag
     }
   };
   const isThere = async (key: string): Promise<boolean> => (await clock.resolve(kv.get(key))).value !== null;
-  await clock.resolve(kv.set('brief', 1, { expireIn: 60 * patienceMs }));
+  await clock.resolve(kv.set('brief', 1, { expireIn: 60 * waitTimeoutMs }));
   restartAll(366 * 24 * 3_600_000);
   const wasThere = await isThere('brief');
   restartAll(0);
   if (!wasThere && (await isThere('brief'))) throw new SafetyError('an entry that had expired came back');
   if (wasThere) return;
-  const before = await clock.resolve(kv.set('late', 1, { expireIn: 3 * patienceMs }));
+  const before = await clock.resolve(kv.set('late', 1, { expireIn: 3 * waitTimeoutMs }));
   const isReported = async (): Promise<boolean> => {
     await clock.advance(2_000);
     const status = await clock.resolve(orNull(admin.clusterStatus()));
@@ -106,7 +106,7 @@ async function repairAfterWrongTime({ cluster, admin, client, kv, leader }: Stag
     leader.powerCut();
     leader.boot();
   });
-  const until = clock.nowMs + 2 * patienceMs;
+  const until = clock.nowMs + 2 * waitTimeoutMs;
   do {
     if (clock.nowMs >= until) throw new LivenessError('the time is not repaired');
     await clock.resolve(orNull(admin.repairTime()));
@@ -115,7 +115,7 @@ async function repairAfterWrongTime({ cluster, admin, client, kv, leader }: Stag
   if (await isThere('brief')) throw new SafetyError('an entry that had expired came back after the repair');
   if ((await clock.resolve(kv.set('first', 1))) <= before) throw new SafetyError('a revision decreased');
   if (!(await isThere('late'))) throw new SafetyError('the repair shortened the lifetime of an entry');
-  await clock.advance(4 * patienceMs);
+  await clock.advance(4 * waitTimeoutMs);
   if (await isThere('late')) throw new SafetyError('an entry that was written under the wrong time does not expire');
 }
 
@@ -133,7 +133,7 @@ async function moveToHungStore({ cluster, admin, shard, leader }: Stage): Promis
     const running = cluster.placementLeader()?.leading?.planner.table.running() ?? [];
     return [...running].some(({ operatorId }) => operatorId === operator?.operatorId);
   };
-  const until = clock.nowMs + patienceMs;
+  const until = clock.nowMs + waitTimeoutMs;
   while (runs()) {
     if (clock.nowMs >= until) throw new LivenessError(`a move to ${target.name}, which hangs, does not end`);
     await clock.advance(100);

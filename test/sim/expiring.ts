@@ -3,7 +3,7 @@ import { Prng } from '../../src/base/prng.js';
 import type { SkerryClient } from '../../src/client/index.js';
 import { SkerryError } from '../../src/client/index.js';
 import { dataRange, hintRange, lastHintSecond } from '../../src/engine/keys.js';
-import { type Entry, mayExpire } from '../../src/wire/row_codec.js';
+import { type DecodedRow, mayExpire } from '../../src/wire/row_codec.js';
 import type { ClockFaults } from './clock_faults.js';
 import type { SimCluster } from './cluster.js';
 import type { Plan } from './plan.js';
@@ -192,7 +192,7 @@ function begin(own: Known): void {
   own.isOpen = true;
 }
 
-function isPast({ expiresAtMs }: Entry, wallMs: number): boolean {
+function isPast({ expiresAtMs }: DecodedRow, wallMs: number): boolean {
   return expiresAtMs > 0 && expiresAtMs <= wallMs;
 }
 

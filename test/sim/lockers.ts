@@ -1,6 +1,6 @@
 import { Prng } from '../../src/base/prng.js';
 import { connect, type Kv, type Lock, SkerryError } from '../../src/client/index.js';
-import type { Surroundings } from '../../src/testing/machines/machine.js';
+import type { MachineEnvironment } from '../../src/testing/machines/machine.js';
 import type { Plan } from './plan.js';
 import { SafetyError } from './verdict.js';
 import { SimClient } from './workload.js';
@@ -14,7 +14,7 @@ const pauseMs = 500;
 /** Chance in each 100 ms of a stall, of a cut, and of the end of a holder or waiter. */
 const trouble = { stall: 0.03, cut: 0.01, kill: 0.004 };
 /** A client gives up in the end, in ms: all placement members that it knew may have been replaced. */
-const patienceMs = 30_000;
+const waitTimeoutMs = 30_000;
 /** Numbers beyond those of the other clients. */
 const firstNumber = 2_000;
 
@@ -26,7 +26,7 @@ const firstNumber = 2_000;
  * do not look: what they write has no effect after a later holder's write.
  */
 export class Lockers {
-  private readonly around: Surroundings;
+  private readonly around: MachineEnvironment;
   private readonly plan: Plan;
   private readonly prng: Prng;
   /** Those that are at it. */
@@ -38,7 +38,7 @@ export class Lockers {
   private acted = '';
   private written = '';
 
-  constructor(around: Surroundings, plan: Plan) {
+  constructor(around: MachineEnvironment, plan: Plan) {
     this.around = around;
     this.plan = plan;
     this.prng = new Prng(plan.lockerSeed);
@@ -90,7 +90,7 @@ export class Lockers {
     const kv = await client.open(connect);
     while (!this.isOver) {
       try {
-        await using lock = await kv.lock(lockName, { ttl: this.ttl, timeoutMs: patienceMs });
+        await using lock = await kv.lock(lockName, { ttl: this.ttl, timeoutMs: waitTimeoutMs });
         this.around.note(`${client.name} has the lock ${lock.token}`);
         await this.work(client, kv, lock);
       } catch (error) {

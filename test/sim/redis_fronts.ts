@@ -9,7 +9,7 @@ import { slotsOf } from '../../src/redis/data/rows.js';
 import { Garbage } from '../../src/redis/garbage.js';
 import { Members, RedisError, type Reply } from '../../src/redis/protocol/reply.js';
 import { SlotQueues, type Task } from '../../src/redis/slot_queues.js';
-import type { Surroundings } from '../../src/testing/machines/machine.js';
+import type { MachineEnvironment } from '../../src/testing/machines/machine.js';
 import type { MachineCluster } from '../../src/testing/machines/machine_cluster.js';
 import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
 import { checkHistory } from '../linearizability/check_history.js';
@@ -48,7 +48,7 @@ interface Kept extends Transaction {
  */
 export class RedisFronts {
   committed = 0;
-  private readonly around: Surroundings;
+  private readonly around: MachineEnvironment;
   private readonly stores: readonly StoreMachine[];
   private readonly plan: Plan;
   private readonly prng: Prng;

@@ -17,7 +17,7 @@ import { RaftOracle } from './raft_oracle.js';
 import { SimClock } from './sim_clock.js';
 import { checkCover, ShardOracle } from './shard_oracle.js';
 import type { FailureKind } from './verdict.js';
-import { failureKindOf, LivenessError, SafetyError, UndecidedError } from './verdict.js';
+import { classifyFailure, LivenessError, SafetyError, UndecidedError } from './verdict.js';
 import { Transactors } from './transactors.js';
 import { Lockers } from './lockers.js';
 import { RedisFronts } from './redis_fronts.js';
@@ -107,7 +107,7 @@ export async function simulate(seed: number, options: SimulationOptions = {}): P
   try {
     await simulation.run();
   } catch (error) {
-    failure = { kind: failureKindOf(error), problem: inspect(error) };
+    failure = { kind: classifyFailure(error), problem: inspect(error) };
   }
   return simulation.outcome(failure);
 }

@@ -3,7 +3,7 @@ import { Prng } from '../../src/base/prng.js';
 import type { SkerryClient } from '../../src/client/index.js';
 import { SkerryError } from '../../src/client/index.js';
 import { findAnomaly, type Transaction } from '../linearizability/list_append.js';
-import type { Surroundings } from '../../src/testing/machines/machine.js';
+import type { MachineEnvironment } from '../../src/testing/machines/machine.js';
 import type { Plan } from './plan.js';
 import { SafetyError } from './verdict.js';
 import { SimClient } from './workload.js';
@@ -41,7 +41,7 @@ interface Kept extends Transaction {
  */
 export class Transactors {
   committed = 0;
-  private readonly around: Surroundings;
+  private readonly around: MachineEnvironment;
   private readonly plan: Plan;
   private readonly prng: Prng;
   private readonly transactions: Kept[] = [];
@@ -52,7 +52,7 @@ export class Transactors {
   private readonly alive = new Set<SimClient>();
   private stopped = false;
 
-  constructor(around: Surroundings, plan: Plan) {
+  constructor(around: MachineEnvironment, plan: Plan) {
     this.around = around;
     this.plan = plan;
     this.prng = new Prng(plan.transactorSeed);

@@ -18,7 +18,7 @@ export type FailureKind = 'crash' | 'safety' | 'liveness' | 'unknown';
 /**
  * Anything else that is thrown is a crash: an assertion, or a fault of the simulator itself. Exit code 10.
  */
-export function failureKindOf(error: unknown): FailureKind {
+export function classifyFailure(error: unknown): FailureKind {
   if (error instanceof SafetyError) return 'safety';
   if (error instanceof LivenessError) return 'liveness';
   return error instanceof UndecidedError ? 'unknown' : 'crash';

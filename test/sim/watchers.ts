@@ -1,6 +1,6 @@
 import { Prng } from '../../src/base/prng.js';
 import type { KeyChange, SkerryClient } from '../../src/client/index.js';
-import type { Surroundings } from '../../src/testing/machines/machine.js';
+import type { MachineEnvironment } from '../../src/testing/machines/machine.js';
 import type { Plan } from './plan.js';
 import { SafetyError } from './verdict.js';
 import { SimClient } from './workload.js';
@@ -17,13 +17,13 @@ const firstNumber = 1_000;
  * and in the end it is what is there.
  */
 export class Watchers {
-  private readonly around: Surroundings;
+  private readonly around: MachineEnvironment;
   private readonly plan: Plan;
   private readonly keys: readonly string[];
   private readonly prng: Prng;
   private readonly watchers: Watcher[] = [];
 
-  constructor(around: Surroundings, plan: Plan, keys: readonly string[]) {
+  constructor(around: MachineEnvironment, plan: Plan, keys: readonly string[]) {
     this.around = around;
     this.plan = plan;
     this.keys = keys;
@@ -64,7 +64,7 @@ async function allRows(skerry: SkerryClient): Promise<Map<string, string>> {
 
 class Watcher {
   readonly name: string;
-  private readonly around: Surroundings;
+  private readonly around: MachineEnvironment;
   private readonly client: SimClient;
   /** null: all. */
   private readonly keys: readonly string[] | null;
@@ -72,7 +72,7 @@ class Watcher {
   private readonly values = new Map<string, string>();
   private readonly revisions = new Map<string, number>();
 
-  constructor(around: Surroundings, number: number, prng: Prng, keys: readonly string[] | null) {
+  constructor(around: MachineEnvironment, number: number, prng: Prng, keys: readonly string[] | null) {
     this.name = `watcher-${number}`;
     this.around = around;
     this.keys = keys;

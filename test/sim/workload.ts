@@ -4,7 +4,7 @@ import { SkerryClient, SkerryError } from '../../src/client/index.js';
 import type { Answer, Call } from '../linearizability/history.js';
 import { HistoryRecorder } from '../linearizability/history.js';
 import { VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
-import type { Surroundings } from '../../src/testing/machines/machine.js';
+import type { MachineEnvironment } from '../../src/testing/machines/machine.js';
 import type { Plan } from './plan.js';
 import { SafetyError } from './verdict.js';
 
@@ -52,7 +52,7 @@ export class Workload {
   readonly counts: WorkloadCounts = { answered: 0, open: 0, refused: 0 };
   /** Operations that were given up with a code that says so, by code. */
   readonly codes = new Map<string, number>();
-  private readonly around: Surroundings;
+  private readonly around: MachineEnvironment;
   private readonly plan: Plan;
   private readonly prng: Prng;
   private readonly clients: SimClient[] = [];
@@ -61,7 +61,7 @@ export class Workload {
   private stopped = false;
   private lanes = 0;
 
-  constructor(around: Surroundings, plan: Plan, seed: number) {
+  constructor(around: MachineEnvironment, plan: Plan, seed: number) {
     this.around = around;
     this.plan = plan;
     this.prng = new Prng(seed);
@@ -232,10 +232,10 @@ export class SimClient {
   readonly lastSeen = new Map<string, string | null>();
   lanes = 0;
   readonly runtime: VirtualRuntime;
-  private readonly around: Surroundings;
+  private readonly around: MachineEnvironment;
 
   /** `rate`: how fast its clock runs. */
-  constructor(name: string, number: number, around: Surroundings, seed: number, rate = 1) {
+  constructor(name: string, number: number, around: MachineEnvironment, seed: number, rate = 1) {
     this.name = name;
     this.number = number;
     this.around = around;

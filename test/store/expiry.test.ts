@@ -128,7 +128,7 @@ t.test('hints that the leader does not have are settled while the shard rests', 
   const batch = engine.newBatch();
   for (const key of ['a', 'b', 'x']) batch.put(hintKey(second, dataKey(1, Buffer.from(key))), Buffer.alloc(0));
   await world.clock.resolve(engine.write(batch));
-  world.store(2).store.replicas.hints.lookFrom(second);
+  world.store(2).store.replicas.hints.scanFrom(second);
   t.same(hints(world), [1, 4, 1]);
   await world.clock.advance(2_000);
   t.same(hints(world), [1, 1, 1]);

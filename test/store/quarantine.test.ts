@@ -98,7 +98,7 @@ t.test('damage that a read finds while the leader runs stops it at once; the oth
   await world.clock.until(() => world.quarantinedOn(first).length > 0, 'the damage is found');
   t.equal(store.multi.group(shardId), undefined);
   const outcome = await world.clock.resolve(
-    new Promise((resolve) => group.propose({ kind: 1, bytes: Buffer.from('x') }, resolve)),
+    new Promise((resolve) => group.propose({ kind: 'write', bytes: Buffer.from('x') }, resolve)),
   );
   t.match(outcome, { status: 'dropped', reason: 'stopped' }, 'who still holds the peer is told that it has ended');
   t.not(await world.leaderOf(shardId), first);

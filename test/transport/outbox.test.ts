@@ -1,12 +1,12 @@
 import t from 'tap';
 import { frameBytesMax } from '../../src/base/limits.js';
 import { envelopeBytesMax, outboxBytesMax, outboxMessagesMax } from '../../src/transport/limits.js';
-import { Outbox } from '../../src/transport/frames/outbox.js';
+import { FrameQueue } from '../../src/transport/frames/outbox.js';
 import { BeatSleep } from '../../src/wire/beat_codec.js';
 import { decodeEnvelope, type Envelope } from '../../src/wire/index.js';
 import { appendMessage } from './support/two_hosts.js';
 
-function take(outbox: Outbox): Envelope {
+function take(outbox: FrameQueue): Envelope {
   const frame = outbox.takeFrame();
   if (frame === null) throw new Error('nothing waits');
   return decodeEnvelope(frame);
@@ -15,12 +15,12 @@ function take(outbox: Outbox): Envelope {
 const row = { groupId: 1, from: 2, to: 3, term: 4, commit: 5, context: 6, sleep: BeatSleep.none };
 
 t.test('an empty outbox has no frame', (t) => {
-  t.equal(new Outbox().takeFrame(), null);
+  t.equal(new FrameQueue().takeFrame(), null);
   t.end();
 });
 
 t.test('what gathers leaves in one frame, and the next one begins empty', (t) => {
-  const outbox = new Outbox();
+  const outbox = new FrameQueue();
   t.ok(outbox.addMessage({ groupId: 1, message: appendMessage(1) }));
   t.ok(outbox.addForward('forwards', { id: 2, payload: Buffer.from('x') }));
   t.ok(outbox.addForward('forwardResponses', { id: 3, payload: Buffer.from('y') }));
@@ -39,7 +39,7 @@ t.test('what gathers leaves in one frame, and the next one begins empty', (t) =>
 });
 
 t.test('beats that wait together become one, with all rows and the newer sequence', (t) => {
-  const outbox = new Outbox();
+  const outbox = new FrameQueue();
   outbox.addBeat({ sequence: 1, syncAgeMs: 10, diskFull: false, heartbeats: [row], responses: [] });
   outbox.addBeat({
     sequence: 2,
@@ -59,7 +59,7 @@ t.test('beats that wait together become one, with all rows and the newer sequenc
 });
 
 t.test('past the limit on messages nothing is taken until a frame leaves', (t) => {
-  const outbox = new Outbox();
+  const outbox = new FrameQueue();
   const message = appendMessage(1);
   let taken = 0;
   while (outbox.addMessage({ groupId: 1, message })) taken++;
@@ -71,7 +71,7 @@ t.test('past the limit on messages nothing is taken until a frame leaves', (t) =
 });
 
 t.test('rows of beats count as messages', (t) => {
-  const outbox = new Outbox();
+  const outbox = new FrameQueue();
   const heartbeats = Array.from({ length: outboxMessagesMax - 1 }, () => row);
   t.notOk(outbox.addBeat({ sequence: 1, syncAgeMs: 1, diskFull: false, heartbeats, responses: [row] }));
   t.ok(outbox.addBeat({ sequence: 1, syncAgeMs: 1, diskFull: false, heartbeats, responses: [] }));
@@ -79,7 +79,7 @@ t.test('rows of beats count as messages', (t) => {
 });
 
 t.test('past the limit on bytes nothing is taken until a frame leaves', (t) => {
-  const outbox = new Outbox();
+  const outbox = new FrameQueue();
   const large = Buffer.alloc((outboxBytesMax / 8) * 5);
   t.ok(outbox.addMessage({ groupId: 1, message: appendMessage(1, large) }));
   t.notOk(outbox.addMessage({ groupId: 1, message: appendMessage(2, large) }));
@@ -89,7 +89,7 @@ t.test('past the limit on bytes nothing is taken until a frame leaves', (t) => {
 });
 
 t.test('a full envelope is followed by another, in order', (t) => {
-  const outbox = new Outbox();
+  const outbox = new FrameQueue();
   const data = Buffer.alloc((envelopeBytesMax / 8) * 3);
   for (let i = 1; i <= 5; i++) t.ok(outbox.addMessage({ groupId: 1, message: appendMessage(i, data) }));
   const indexes: number[][] = [];
@@ -99,7 +99,7 @@ t.test('a full envelope is followed by another, in order', (t) => {
 });
 
 t.test('a message that fits no frame is refused, the largest that does is sent', (t) => {
-  const outbox = new Outbox();
+  const outbox = new FrameQueue();
   t.notOk(outbox.addMessage({ groupId: 1, message: appendMessage(1, Buffer.alloc(frameBytesMax)) }));
   t.ok(outbox.addMessage({ groupId: 1, message: appendMessage(1, Buffer.alloc(frameBytesMax - 2048)) }));
   t.ok((outbox.takeFrame()?.length ?? 0) < frameBytesMax);

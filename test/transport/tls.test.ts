@@ -17,7 +17,7 @@ import { VirtualClock, VirtualRuntime } from '../../src/testing/simulated/virtua
 import { streamKindOf, type StreamKind } from '../../src/transport/frames/frame_format.js';
 import { TcpStream } from '../../src/transport/frames/tcp_stream.js';
 import { TcpTransport } from '../../src/transport/frames/tcp_transport.js';
-import { handshakeWaitMsMax, strangerFrameBytesMax } from '../../src/transport/limits.js';
+import { handshakeWaitMsMax, unauthenticatedFrameBytesMax } from '../../src/transport/limits.js';
 import { startGrpcServer } from '../../src/transport/port/grpc_server.js';
 import { dial } from '../../src/transport/port/host_port.js';
 import { startMetricsServer } from '../../src/transport/port/metrics.js';
@@ -239,10 +239,9 @@ t.test('a client without a certificate sends only small frames until its token i
     stream.destroy();
     return answers;
   };
-  const [small, large] = [strangerFrameBytesMax, strangerFrameBytesMax + 1].map((size) => Buffer.alloc(size)) as [
-    Buffer,
-    Buffer,
-  ];
+  const [small, large] = [unauthenticatedFrameBytesMax, unauthenticatedFrameBytesMax + 1].map((size) =>
+    Buffer.alloc(size),
+  ) as [Buffer, Buffer];
   const refusal = 'a frame of 4097 bytes exceeds the limit of 4096: its token does not count';
   t.same(await heard({ ca }, [small, large]), ['4096 bytes', refusal]);
   t.same(await heard({ ca }, [Buffer.from('token'), large]), ['5 bytes', '4097 bytes']);

@@ -344,7 +344,11 @@ t.test('bodies of results read back as they were written', (t) => {
 });
 
 t.test('entries keep the common order of client and administrative commands', (t) => {
-  const command = record({ kind: fc.constantFrom(1 as const, 2 as const), bytes, content: fc.constant(undefined) });
+  const command = record({
+    kind: fc.constantFrom('write' as const, 'admin' as const),
+    bytes,
+    content: fc.constant(undefined),
+  });
   const entry = fc.array(command);
   const stamps = record({ timeMs: id, clusterVersion: fc.constantFrom(1, 2), shardTimeMs: id, timeEpoch: uint32 });
   fc.assert(
@@ -355,9 +359,9 @@ t.test('entries keep the common order of client and administrative commands', (t
       const theirs = gen.EntryPayload.decode(ours);
       alike(
         theirs.commands.map((b) => Buffer.from(b)),
-        commands.filter((c) => c.kind === 1).map((c) => c.bytes),
+        commands.filter((c) => c.kind === 'write').map((c) => c.bytes),
       );
-      const sorted = [...commands].sort((a, b) => a.kind - b.kind);
+      const sorted = [...commands].sort((a, b) => b.kind.localeCompare(a.kind));
       alike([theirs.stampMs, theirs.shardTimeMs, theirs.timeEpoch], [stamp.timeMs, stamp.shardTimeMs, stamp.timeEpoch]);
       // An entry of cluster version 1 has exactly the bytes that a store of that version writes.
       const plain = gen.EntryPayload.encode({ ...theirs, clusterVersion: 0, shardTimeMs: 0, timeEpoch: 0 }).finish();

@@ -68,11 +68,11 @@ export const samples: Readonly<Record<string, Buffer>> = {
     nextKey: Buffer.from('c'),
   }),
   decodeWatchResult: wire.encodeWatchResult({
-    changes: [{ key: Buffer.from('a'), row: wire.goneMark('expire', 2 ** 50) }],
+    changes: [{ key: Buffer.from('a'), row: wire.encodeTombstone('expire', 2 ** 50) }],
     sinceRevision: 300,
   }),
   decodeEntryPayload: wire.encodeEntryPayload(
-    [{ kind: 1, bytes: wire.encodeWriteCommand(command) }],
+    [{ kind: 'write', bytes: wire.encodeWriteCommand(command) }],
     wire.plainStamp(1),
   ),
   decodeEnvelope: wire.encodeEnvelope({

@@ -12,7 +12,7 @@ import { NodeDisk } from '../../../src/raftlog/node_disk.js';
 import type { GrpcServer } from '../../../src/transport/port/grpc_server.js';
 import type { TcpTransport } from '../../../src/transport/frames/tcp_transport.js';
 import type { SnapshotHeadInfo, SnapshotSink } from '../../../src/transport/transport.js';
-import { ExpiryHints } from '../../../store/expiry/expiry_hints.js';
+import { TtlIndex } from '../../../store/expiry/ttl_index.js';
 import { installShardSnapshot } from '../../../store/snapshots/shard_snapshot.js';
 import { listen, newTransport, receiverId, senderId, unheard } from './bare_host.js';
 
@@ -106,7 +106,7 @@ export class ListeningServer {
 
   private async install(head: SnapshotHeadInfo, staged: StagedSnapshot): Promise<void> {
     const startMs = performance.now();
-    const host = { engine: must(this.engine, 'an engine'), hints: new ExpiryHints(), loading: pLimit(1) };
+    const host = { engine: must(this.engine, 'an engine'), hints: new TtlIndex(), loading: pLimit(1) };
     const meta = must(head.message.snapshot, 'a position');
     const installation = {
       replicaId: head.message.to,

@@ -1,4 +1,4 @@
-import type { Obstacle } from '../obstacle.js';
+import type { BlockingReason } from '../blocking_reason.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { PlanningContext } from '../planning_context.js';
@@ -12,7 +12,7 @@ export interface Want {
 /** Something that should be done, and what holds it back. */
 export interface Blocked {
   readonly wants: Want;
-  readonly obstacle: Obstacle;
+  readonly obstacle: BlockingReason;
 }
 
 /** What a checker finds about one shard. */
@@ -28,7 +28,7 @@ export type Checker = (context: PlanningContext, shard: ShardRecord) => CheckRes
 
 export const sound: CheckResult = { kind: 'sound' };
 
-export function blocked(kind: string, reason: string, obstacle: Obstacle): CheckResult {
+export function blocked(kind: string, reason: string, obstacle: BlockingReason): CheckResult {
   return { kind: 'blocked', wants: { kind, reason }, obstacle };
 }
 

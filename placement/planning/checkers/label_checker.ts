@@ -1,8 +1,8 @@
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
-import { findTarget, leaderScore, leastOf, successorsOf, voterHolders } from '../choose_target.js';
-import type { Rejection } from '../obstacle.js';
+import { findTarget, leaderScore, findLowestScore, rankSuccessors, voterHolders } from '../choose_target.js';
+import type { Rejection } from '../blocking_reason.js';
 import { moveSteps } from '../../operators/plans.js';
-import { type Fit, fitOf, improvement, leastCrowd } from '../rules/fit.js';
+import { type Fit, computeRuleFit, improvement, leastCrowd } from '../rules/fit.js';
 import { hasLabels, labelsText, type PlacementRules } from '../rules/placement_rules.js';
 import type { PlanningContext } from '../planning_context.js';
 import type { ShardRecord } from '../../state/state_records.js';
@@ -16,7 +16,7 @@ export function checkLabels(context: PlanningContext, shard: ShardRecord): Check
   const { view } = context;
   const rules = view.rulesOf(shard);
   const voters = voterHolders(view, shard, 0);
-  const fit = fitOf(rules, voters);
+  const fit = computeRuleFit(rules, voters);
   if (isOptimal(context, rules, fit, voters.length)) return sound;
   const rejected: Rejection[] = [];
   for (const replica of shard.replicas) {
@@ -26,7 +26,10 @@ export function checkLabels(context: PlanningContext, shard: ShardRecord): Check
       for (const r of found.rejected) if (!rejected.some((known) => known.storeId === r.storeId)) rejected.push(r);
       continue;
     }
-    const better = improvement(fit, fitOf(rules, [...voterHolders(view, shard, replica.storeId), found.store]));
+    const better = improvement(
+      fit,
+      computeRuleFit(rules, [...voterHolders(view, shard, replica.storeId), found.store]),
+    );
     if (better === null) continue;
     // A disk that is nearly full is for replicas that no other store can take, and this one has a store.
     const isWish = better === 'crowd' || (better === 'spread' && rules.spreadOver === 0);
@@ -81,7 +84,7 @@ export function checkLeaderPlace(context: PlanningContext, shard: ShardRecord): 
   const place = 'place-leader';
   const leaderStore = view.state.stores.get(view.leaderOf(shard.shardId)?.leaderStoreId ?? 0);
   if (leaderStore === undefined || hasLabels(leaderStore, leaderOn)) return sound;
-  const successor = leastOf(successorsOf(context, shard, leaderStore.storeId), leaderScore);
+  const successor = findLowestScore(rankSuccessors(context, shard, leaderStore.storeId), leaderScore);
   const reason = `the leader should be on a store with ${labelsText(leaderOn)}`;
   if (successor === null) return blocked(place, reason, { kind: 'noSuccessor' });
   return repair(shard, place, reason, [{ kind: 'transferLeader', storeId: successor.store.storeId }]);

@@ -1,10 +1,10 @@
 import type { ClusterView } from '../../view/cluster_view.js';
 import { voterHolders } from '../choose_target.js';
-import type { NeighbourRejection, NeighbourRejectionKind } from '../obstacle.js';
+import type { NeighbourRejection, NeighbourRejectionKind } from '../blocking_reason.js';
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { isMerge } from '../../operators/operator.js';
 import { alignment, mergeSteps } from '../../operators/plans.js';
-import { fitOf, setback } from '../rules/fit.js';
+import { computeRuleFit, setback } from '../rules/fit.js';
 import { mergedShareMax } from '../planning_settings.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace } from '../../view/store_loads.js';
@@ -36,7 +36,7 @@ export function checkMerge(context: PlanningContext, shard: ShardRecord): CheckR
   const rejected: NeighbourRejection[] = [];
   for (const neighbour of neighboursOf(view, shard)) {
     const { shardId } = neighbour;
-    const rejection = rejectionOf(context, shard, neighbour);
+    const rejection = findRejection(context, shard, neighbour);
     if (rejection === null) {
       return repair(shard, kind, `${reason}, beside shard ${shardId}`, mergeSteps(view, shard, neighbour));
     }
@@ -87,7 +87,7 @@ function fits(together: number, limit: number): boolean {
 }
 
 /** Why the neighbour cannot take the shard in; null: it can. */
-function rejectionOf(
+function findRejection(
   context: PlanningContext,
   shard: ShardRecord,
   neighbour: ShardRecord,
@@ -115,7 +115,7 @@ function placeRejection(
   if (coming.length === 0) return null;
   if (coming.some((storeId) => !hasSpace(loads.get(storeId)))) return 'noRoom';
   const rules = view.rulesOf(shard);
-  const fit = (of: ShardRecord): ReturnType<typeof fitOf> => fitOf(rules, voterHolders(view, of, 0));
+  const fit = (of: ShardRecord): ReturnType<typeof computeRuleFit> => computeRuleFit(rules, voterHolders(view, of, 0));
   return setback(fit(shard), fit(neighbour)) === null ? null : 'misplaced';
 }
 

@@ -5,7 +5,7 @@ import type { ClusterView } from '../../view/cluster_view.js';
 import { isApart } from '../isolation.js';
 import { addSteps, moveSteps, removeSteps, renewSteps } from '../../operators/plans.js';
 import type { ShardRecord } from '../../state/state_records.js';
-import { fitOf, setback } from '../rules/fit.js';
+import { computeRuleFit, setback } from '../rules/fit.js';
 import { hasLabels } from '../rules/placement_rules.js';
 import type { PlanningContext } from '../planning_context.js';
 import { blocked, type CheckResult, repair, sound } from './check_result.js';
@@ -84,10 +84,10 @@ function addMissing({ view, loads }: PlanningContext, shard: ShardRecord, voters
 
 function removeExtra({ view, loads }: PlanningContext, shard: ShardRecord, voters: readonly Replica[]): CheckResult {
   const rules = view.rulesOf(shard);
-  const fit = fitOf(rules, voterHolders(view, shard, 0));
+  const fit = computeRuleFit(rules, voterHolders(view, shard, 0));
   const leaderStoreId = view.leaderOf(shard.shardId)?.leaderStoreId;
   const penalty = (replica: Replica): readonly number[] => {
-    const left = fitOf(rules, voterHolders(view, shard, replica.storeId));
+    const left = computeRuleFit(rules, voterHolders(view, shard, replica.storeId));
     const store = view.state.stores.get(replica.storeId);
     const load = loads.get(replica.storeId);
     return [

@@ -1,7 +1,7 @@
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import type { ShardStatus } from '../../view/cluster_view.js';
 import { replicaOn } from '../../operators/step.js';
-import type { Obstacle } from '../obstacle.js';
+import type { BlockingReason } from '../blocking_reason.js';
 import { growingRestMs, type ShardSizes } from '../planning_settings.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { PlanningContext } from '../planning_context.js';
@@ -58,7 +58,7 @@ function excessOf(status: ShardStatus, sizes: ShardSizes, share: number): string
 }
 
 /** Whether the rest after an earlier split is long enough for a keyspace that grows. */
-function hasRested(obstacle: Obstacle, { restMs }: ShardSizes, nowMs: number): boolean {
+function hasRested(obstacle: BlockingReason, { restMs }: ShardSizes, nowMs: number): boolean {
   return obstacle.kind === 'resting' && obstacle.untilMs - restMs + growingRestMs <= nowMs;
 }
 

@@ -16,7 +16,7 @@ export interface Fit {
   readonly crowd: number;
 }
 
-export function fitOf(rules: PlacementRules, stores: readonly StoreRecord[]): Fit {
+export function computeRuleFit(rules: PlacementRules, stores: readonly StoreRecord[]): Fit {
   return {
     sharedHosts: stores.length - distinctHosts(stores),
     strays: rules.votersOn.length === 0 ? 0 : stores.filter((s) => !hasLabels(s, rules.votersOn)).length,

@@ -1,7 +1,7 @@
 import type { PlanningContext } from '../planning_context.js';
 import { checkShard } from '../checkers/check_shard.js';
-import { describeObstacle } from '../obstacle.js';
-import { effectOf } from '../../operators/operator.js';
+import { describeBlockingReason } from '../blocking_reason.js';
+import { computePlanEffect } from '../../operators/operator.js';
 import { addInFlight } from '../../view/store_loads.js';
 import type { PlacementRules } from './placement_rules.js';
 
@@ -18,10 +18,10 @@ export function planPolicy(context: PlanningContext, keyspaceId: number, rules: 
     for (const shard of view.state.shards.in(keyspaceId)) {
       const result = checkShard(context, shard);
       if (result.kind === 'blocked') {
-        count(blocked, `${result.wants.reason}; ${describeObstacle(result.obstacle, view.nowMs)}`);
+        count(blocked, `${result.wants.reason}; ${describeBlockingReason(result.obstacle, view.nowMs)}`);
       } else if (result.kind === 'plan') {
         count(kinds, result.plan.kind);
-        for (const storeId of effectOf(result.plan).adds) count(arrivals, storeId);
+        for (const storeId of computePlanEffect(result.plan).adds) count(arrivals, storeId);
         // Counted, so that the next shard's choice takes it into account.
         addInFlight(loads, view, result.plan);
       }

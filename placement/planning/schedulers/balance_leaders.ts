@@ -1,6 +1,6 @@
 import { leadersComparedMax } from '../../limits.js';
-import { leaderScore, leadersOf, leastOf, successorsOf } from '../choose_target.js';
-import type { Obstacle } from '../obstacle.js';
+import { leaderScore, leadersOf, findLowestScore, rankSuccessors } from '../choose_target.js';
+import type { BlockingReason } from '../blocking_reason.js';
 import { clusterTransfersReached, reached } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import { isJointShard } from '../../operators/step.js';
@@ -41,7 +41,7 @@ export function leaderPairObstacle(
   source: StoreLoad,
   target: StoreLoad,
   fair: number,
-): Obstacle | null {
+): BlockingReason | null {
   const [larger, smaller] = [leaderScore(source), leaderScore(target)];
   const tolerance = evenEnough(fair);
   if ((source.leaders - 1) / source.weight < (target.leaders + 1) / target.weight || larger - smaller <= tolerance) {
@@ -69,10 +69,10 @@ function findTransfer(
     if (taken.has(shardId)) continue;
     const shard = view.state.shards.get(shardId);
     if (shard === undefined || transferableObstacle(context, shard) !== null) continue;
-    const worthy = successorsOf(context, shard, from).filter(
+    const worthy = rankSuccessors(context, shard, from).filter(
       (load) => successorObstacle(context, shard, source, load, fair) === null,
     );
-    const successor = leastOf(worthy, leaderScore);
+    const successor = findLowestScore(worthy, leaderScore);
     if (successor === null) continue;
     if (view.isHot(shardId)) {
       hot ??= transferOf(shardId, source, successor);
@@ -110,7 +110,7 @@ function transferOf(shardId: number, source: StoreLoad, successor: StoreLoad): O
 export function transferableObstacle(
   { view, operators }: Pick<PlanningContext, 'view' | 'operators'>,
   shard: ShardRecord,
-): Obstacle | null {
+): BlockingReason | null {
   const held = operators.transferObstacle(shard.shardId, view.nowMs);
   if (held !== null) return held;
   return isJointShard(shard) ? { kind: 'unhealthy' } : null;
@@ -123,7 +123,7 @@ export function successorObstacle(
   source: StoreLoad,
   successor: StoreLoad,
   fair: number,
-): Obstacle | null {
+): BlockingReason | null {
   const held = leaderPairObstacle(context, source, successor, fair);
   if (held !== null || !context.view.isHot(shard.shardId)) return held;
   const work = context.view.workOf(shard.shardId);

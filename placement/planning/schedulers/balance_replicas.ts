@@ -1,12 +1,12 @@
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { replicaScore, shardUse, useOf, voterHolders, holders } from '../choose_target.js';
-import type { Obstacle, RejectionKind } from '../obstacle.js';
+import type { BlockingReason, RejectionKind } from '../blocking_reason.js';
 import { isApart } from '../isolation.js';
 import { clusterMovesReached, limitReached, reached } from '../move_limits.js';
-import { effectOf, type OperatorPlan } from '../../operators/operator.js';
+import { computePlanEffect, type OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
 import { replicaOn } from '../../operators/step.js';
-import { fitOf, setback } from '../rules/fit.js';
+import { computeRuleFit, setback } from '../rules/fit.js';
 import { hasLabels } from '../rules/placement_rules.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
@@ -31,7 +31,7 @@ export function balanceReplicas(context: PlanningContext): OperatorPlan[] {
 
 function isRepairing({ operators }: PlanningContext): boolean {
   for (const { plan } of operators.running()) {
-    if (plan.source === 'checker' && effectOf(plan).adds.length > 0) return true;
+    if (plan.source === 'checker' && computePlanEffect(plan).adds.length > 0) return true;
   }
   return false;
 }
@@ -98,7 +98,7 @@ export function pairObstacle(
   source: StoreLoad,
   target: StoreLoad,
   fair: number,
-): Obstacle | null {
+): BlockingReason | null {
   const [larger, smaller] = [replicaScore(source), replicaScore(target)];
   const tolerance = evenEnough(fair);
   // Moving even the smallest shard must not reverse the difference.
@@ -138,7 +138,7 @@ function findMove(
 export function movableObstacle(
   { view, operators }: Pick<PlanningContext, 'view' | 'operators'>,
   shard: ShardRecord,
-): Obstacle | null {
+): BlockingReason | null {
   const held = operators.moveObstacle(shard.shardId, view.nowMs);
   if (held !== null) return held;
   // Requested learners stay where they are. Any other learner is about to become a voter or to go.
@@ -172,7 +172,7 @@ export function placeRejection(
   if (!hasLabels(target.store, rules.votersOn)) return 'labels';
   if (!isApart(target.store, holders(view, shard, source.store.storeId))) return 'sharesHost';
   const others = voterHolders(view, shard, source.store.storeId);
-  switch (setback(fitOf(rules, [...others, source.store]), fitOf(rules, [...others, target.store]))) {
+  switch (setback(computeRuleFit(rules, [...others, source.store]), computeRuleFit(rules, [...others, target.store]))) {
     case null:
       return null;
     case 'sharedHosts':

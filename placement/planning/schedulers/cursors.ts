@@ -4,7 +4,7 @@ import { candidatesPerRoundMax } from '../../limits.js';
  * Where rounds stopped in large sets of shards. A round may look at a limited number of shards, and the next
  * one continues there. So shards at the end of a set get their turn. The sets may change in between.
  */
-export class Cursors {
+export class SchedulerCursors {
   private readonly iterators = new Map<string, { readonly of: ReadonlySet<number>; at: IterableIterator<number> }>();
   private left = candidatesPerRoundMax;
 

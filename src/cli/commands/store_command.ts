@@ -5,7 +5,7 @@ import type { GetDrainResponse } from '../../gen/skerry/v1/admin.js';
 import { type Store, StoreState } from '../../gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
-import { drainLookMs } from '../limits.js';
+import { drainCheckMs } from '../limits.js';
 import { bytesForPeople, type Column, message, nameOfValue, printRows } from '../output.js';
 import { storeInspectCommand } from './store_inspect.js';
 import { whyCommand } from './why_command.js';
@@ -115,7 +115,7 @@ export function storeCommand(): Command {
       }
       const store = storeView(await admin.drainStore(storeId, flags.cancel ?? false, flags.leadersOnly ?? false));
       if (flags.wait === true && flags.cancel !== true) {
-        while (!(await isDrained(admin, storeId, flags.leadersOnly ?? false))) await setTimeout(drainLookMs);
+        while (!(await isDrained(admin, storeId, flags.leadersOnly ?? false))) await setTimeout(drainCheckMs);
         message(whatFollows(storeId, flags.leadersOnly ?? false));
         return;
       }

@@ -1,6 +1,12 @@
 import { expireInMsMax } from '../../base/limits.js';
 import { revisionText } from '../../wire/row_codec.js';
-import { checkIsObject, checkOptionNames, noOptions, type OperationOptions, positiveIntegerOf } from '../arguments.js';
+import {
+  checkIsObject,
+  checkOptionNames,
+  noOptions,
+  type OperationOptions,
+  validatePositiveInteger,
+} from '../arguments.js';
 import { invalidArgument } from '../errors.js';
 import type { Lease } from '../locks/lease.js';
 import type { ClientMutation } from '../mutations.js';
@@ -70,7 +76,7 @@ export class Atomic<V = unknown> {
 
   /** Moves the expiry of an entry that is there, and keeps its revision. null: never. */
   touch(key: Key, expireIn: number | null): this {
-    const { expireInMs = null } = expiryOf(expireIn ?? undefined);
+    const { expireInMs = null } = toExpiryOptions(expireIn ?? undefined);
     return this.#add({ type: 'touch', key: this.#scope.keys.encode(key), expireInMs });
   }
 
@@ -104,7 +110,7 @@ export class Atomic<V = unknown> {
   #lifeOf(key: Buffer, expiry: Expiry = noOptions): { readonly expireInMs?: number } {
     checkOptionNames(expiry, expiryNames);
     const { expireIn, lease } = expiry;
-    if (lease === undefined) return expiryOf(expireIn);
+    if (lease === undefined) return toExpiryOptions(expireIn);
     if (expireIn !== undefined) throw invalidArgument('expireIn', 'WITH_LEASE', 'an entry has a lease or an expiry');
     const keys = this.#leased.get(lease);
     if (keys === undefined) this.#leased.set(lease, [key]);
@@ -148,7 +154,7 @@ export function checkOf({ name, token }: Held): { readonly key: Buffer; readonly
   return { key: KeyCodec.whole.locks.encode(name), revision: revisionNumber(token) };
 }
 
-export function expiryOf(expireIn: number | undefined): { readonly expireInMs?: number } {
+export function toExpiryOptions(expireIn: number | undefined): { readonly expireInMs?: number } {
   if (expireIn === undefined) return {};
-  return { expireInMs: positiveIntegerOf(expireIn, 'expireIn', expireInMsMax) };
+  return { expireInMs: validatePositiveInteger(expireIn, 'expireIn', expireInMsMax) };
 }

@@ -1,4 +1,4 @@
-import { revisionOfText, revisionText, type Entry as StoredEntry } from '../../wire/row_codec.js';
+import { revisionOfText, revisionText, type DecodedRow as StoredEntry } from '../../wire/row_codec.js';
 import { invalidArgument } from '../errors.js';
 import type { LeaseHost } from '../locks/lease.js';
 import type { Key, KeyCodec } from './key_codec.js';

@@ -4,9 +4,9 @@ import type { Runtime } from '../../base/runtime.js';
 import { revisionText } from '../../wire/row_codec.js';
 import {
   checkOptionNames,
-  deadlineMsOf,
+  computeDeadlineMs,
   noOptions,
-  timeLimitsOf,
+  resolveTimeLimits,
   unboundedError,
   writeOptionNames,
   type OperationOptions,
@@ -14,7 +14,7 @@ import {
 } from '../arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 import { timeoutMsDefault } from '../limits.js';
-import { Lease, OpenLeases, ttlOf } from '../locks/lease.js';
+import { Lease, OpenLeases, validateTtl } from '../locks/lease.js';
 import {
   type Lock,
   type LockOptions,
@@ -26,7 +26,7 @@ import {
   terms,
 } from '../locks/lock.js';
 import { connectOptionNames, SkerryClient, type ConnectOptions, type WriteAnswer } from '../skerry_client.js';
-import { Atomic, expiryNames, expiryOf, type Expiry } from './atomic.js';
+import { Atomic, expiryNames, toExpiryOptions, type Expiry } from './atomic.js';
 import { codecs, type Codec } from './codecs.js';
 import { maybeEntryOf, noEntry, type MaybeEntry, type Revision, type Scope } from './entry.js';
 import { isInRange, KeyCodec, type Key, type KeyPart, type KeyRange } from './key_codec.js';
@@ -116,7 +116,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
     }
     const { tag, value: bytes } = values.encode(value);
     const encoded = keys.encode(key);
-    const revision = await raw.set(encoded, bytes, { ...call, tag, ...expiryOf(expireIn) });
+    const revision = await raw.set(encoded, bytes, { ...call, tag, ...toExpiryOptions(expireIn) });
     this.#scope.leases.replaced(encoded, revision);
     return revisionText(revision);
   }
@@ -139,7 +139,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
   ): Promise<MaybeEntry<T>> {
     const { expireIn, lease, signal } = entryOptions(options);
     const { runtime, timeoutMs } = this.#scope;
-    const endMs = deadlineMsOf(timeLimitsOf(options, timeoutMs, runtime), runtime);
+    const endMs = computeDeadlineMs(resolveTimeLimits(options, timeoutMs, runtime), runtime);
     const call = (): OperationOptions => {
       const leftMs = endMs - runtime.nowMs();
       if (leftMs > 0) return { signal, timeoutMs: leftMs };
@@ -270,7 +270,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
   /** Entries that are written with it vanish when this process ends, or is cut off for `ttl` milliseconds. */
   async lease(options: { readonly ttl: number }): Promise<Lease> {
     checkOptionNames(options, leaseOptionNames);
-    return Promise.resolve(new Lease(this.#scope, ttlOf(options.ttl), 'the lease', 'many entries'));
+    return Promise.resolve(new Lease(this.#scope, validateTtl(options.ttl), 'the lease', 'many entries'));
   }
 
   /**

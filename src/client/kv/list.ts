@@ -1,4 +1,4 @@
-import { checkOptionNames, positiveIntegerOf, readOptionNames, type ReadOptions } from '../arguments.js';
+import { checkOptionNames, validatePositiveInteger, readOptionNames, type ReadOptions } from '../arguments.js';
 import { invalidArgument } from '../errors.js';
 import { scanPageRowsDefault } from '../limits.js';
 import type { KeyEntry } from '../skerry_client.js';
@@ -48,7 +48,7 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     const { after, limit, ...options } = this.#options;
     const { keys, raw } = this.#scope;
     const range = keys.encodeRange(this.#range);
-    let left = limit === undefined ? Infinity : positiveIntegerOf(limit, 'limit');
+    let left = limit === undefined ? Infinity : validatePositiveInteger(limit, 'limit');
     // Without bounds, entries are read that do not count.
     const isBounded = range.prefix.length > 0 || range.end !== undefined;
     const most = isBounded ? { limit } : { pageSize: Math.min(left, scanPageRowsDefault) };

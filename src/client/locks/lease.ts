@@ -1,5 +1,5 @@
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
-import { wholeNumberOf } from '../arguments.js';
+import { validateWholeNumber } from '../arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 import {
   leaseEarlyRenewalEntriesMin,
@@ -301,6 +301,6 @@ function earliest(moments: readonly Moment[]): Moment {
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */
-export function ttlOf(ttl: number): number {
-  return wholeNumberOf(ttl, 'ttl', leaseTtlMsMin, leaseTtlMsMax);
+export function validateTtl(ttl: number): number {
+  return validateWholeNumber(ttl, 'ttl', leaseTtlMsMin, leaseTtlMsMax);
 }

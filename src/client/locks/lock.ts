@@ -2,7 +2,7 @@ import { must } from '../../base/assert.js';
 import { backoffMs } from '../../base/backoff.js';
 import { randomInt, sleep } from '../../base/runtime.js';
 import { Signals } from '../abort_signals.js';
-import { checkOptionNames, noOptions, timeoutMsOf, type OperationOptions } from '../arguments.js';
+import { checkOptionNames, noOptions, validateTimeoutMs, type OperationOptions } from '../arguments.js';
 import { SkerryError } from '../errors.js';
 import { Atomic, type Held } from '../kv/atomic.js';
 import { codecs } from '../kv/codecs.js';
@@ -10,7 +10,7 @@ import { noEntry, type Revision, type Scope } from '../kv/entry.js';
 import { KeyCodec, type Key } from '../kv/key_codec.js';
 import { ValueCodec } from '../kv/value_codec.js';
 import { lockLineMax, lockTtlMsDefault, retryDelays } from '../limits.js';
-import { Lease, ttlOf } from './lease.js';
+import { Lease, validateTtl } from './lease.js';
 
 /** The entry of a lock. */
 export interface LockRecord {
@@ -92,10 +92,12 @@ const signals = new Signals<Candidate>((candidate, reason) => candidate.stop(abo
 export async function takeLock(scope: Scope, name: Key, options: LockOptions = noOptions): Promise<Lock | null> {
   checkOptionNames(options, lockOptionNames);
   const { ttl = lockTtlMsDefault, value, wait = true, signal, timeoutMs } = options;
-  const candidate = new Candidate(scope, name, ttlOf(ttl), value);
-  const patienceMs = timeoutMs === undefined && !wait ? scope.timeoutMs : timeoutMs;
+  const candidate = new Candidate(scope, name, validateTtl(ttl), value);
+  const waitTimeoutMs = timeoutMs === undefined && !wait ? scope.timeoutMs : timeoutMs;
   const timer =
-    patienceMs === undefined ? null : scope.runtime.after(timeoutMsOf(patienceMs), () => candidate.stop(tooLate(name)));
+    waitTimeoutMs === undefined
+      ? null
+      : scope.runtime.after(validateTimeoutMs(waitTimeoutMs), () => candidate.stop(tooLate(name)));
   if (signal?.aborted === true) candidate.stop(abortedBy(signal.reason));
   else if (signal !== undefined) signals.follow(candidate, signal);
   const run = async (): Promise<Lock | null> => {

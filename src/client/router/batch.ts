@@ -42,7 +42,7 @@ function* chunksOf<T>(items: readonly BatchItem<T>[]): Generator<BatchItem<T>[]>
 }
 
 /** An operation that was made, and is not submitted yet. */
-export interface Part<R> {
+export interface BatchPart<R> {
   readonly operation: Operation;
   readonly result: Promise<R>;
 }
@@ -51,9 +51,9 @@ export interface Part<R> {
 export function divisible<R, Whole extends Operation>(
   { core, signal }: BatchContext,
   create: (resolve: (result: R | Promise<R>) => void, reject: (error: SkerryError) => void) => Whole,
-  partsOf: (whole: Whole, ...found: Parameters<NonNullable<Operation['divide']>>) => Part<R>[],
+  partsOf: (whole: Whole, ...found: Parameters<NonNullable<Operation['divide']>>) => BatchPart<R>[],
   combine: (outcomes: PromiseSettledResult<R>[]) => R,
-): Part<R> {
+): BatchPart<R> {
   let made: Operation | null = null;
   const result = new Promise<R>((resolve, reject) => {
     const operation = create(resolve, reject);
@@ -72,16 +72,16 @@ export function divisible<R, Whole extends Operation>(
 
 /** The items of each group, as `start` begins them. */
 function partsBy<T, R>(
-  start: (context: BatchContext, items: readonly BatchItem<T>[]) => Part<R>,
+  start: (context: BatchContext, items: readonly BatchItem<T>[]) => BatchPart<R>,
   context: BatchContext,
   items: readonly BatchItem<T>[],
-): (whole: Operation, groups: readonly (readonly number[])[]) => Part<R>[] {
+): (whole: Operation, groups: readonly (readonly number[])[]) => BatchPart<R>[] {
   const itemsOf = (group: readonly number[]): BatchItem<T>[] =>
     group.map((at) => must(items[at], 'an item for each key'));
   return (_whole, groups) => groups.map((group) => start(context, itemsOf(group)));
 }
 
-function startRead(context: BatchContext, items: readonly BatchItem<Buffer>[]): Part<readonly KeyRow[]> {
+function startRead(context: BatchContext, items: readonly BatchItem<Buffer>[]): BatchPart<readonly KeyRow[]> {
   /** If the values are too large for one answer, the rest is requested again. */
   const goOn = async (rows: readonly KeyRow[], keysRead: number): Promise<readonly KeyRow[]> => {
     const rest = startRead(context, items.slice(keysRead));
@@ -110,7 +110,7 @@ function combineReads(outcomes: PromiseSettledResult<readonly KeyRow[]>[]): read
   });
 }
 
-function startWrite(context: BatchContext, items: readonly BatchItem<Mutation>[]): Part<WriteResult> {
+function startWrite(context: BatchContext, items: readonly BatchItem<Mutation>[]): BatchPart<WriteResult> {
   return divisible(
     context,
     (resolve, reject) => writeOf(context, items, resolve, reject),

@@ -11,7 +11,7 @@ import {
   type WriteResult,
 } from '../../wire/kv_codec.js';
 import type { SkerryError } from '../errors.js';
-import type { KeyPlace, TurnTaker } from './key_turns.js';
+import type { KeyPlace, QueuedWrite } from './key_queues.js';
 import type { FailureKind } from './retry_table.js';
 import type { Session, SequencedWrite, WritePlace } from './session.js';
 import type { CachedShard, ShardCache } from './shard_cache.js';
@@ -158,7 +158,7 @@ export interface AttemptRun {
   separate(): void;
 }
 
-export class WriteOperation extends Operation implements SequencedWrite, TurnTaker {
+export class WriteOperation extends Operation implements SequencedWrite, QueuedWrite {
   readonly kind = OpKind.write;
   sequence = 0;
   partOf: readonly number[] = noSequences;

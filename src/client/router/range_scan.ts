@@ -1,7 +1,7 @@
 import { assert } from '../../base/assert.js';
 import { encodeKey, endOfPrefix, type KeySpan, partitioningHash } from '../../base/encoded_key.js';
 import type { KeyRow } from '../../wire/kv_codec.js';
-import { deadlineMsOf, type KeyBounds, type TimeLimits } from '../arguments.js';
+import { computeDeadlineMs, type KeyBounds, type TimeLimits } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import { invalidArgument } from '../errors.js';
 import { ScanOperation, type ScanPage } from './repeatable_operations.js';
@@ -101,7 +101,7 @@ export function fetchPage(
   const key = reverse ? noKey : range.startKey;
   const bytes = range.startKey.length + range.endKey.length;
   return new Promise((resolve, reject) => {
-    const init = { key, consistency, deadlineMs: deadlineMsOf(time, core.runtime), bytes, reject };
+    const init = { key, consistency, deadlineMs: computeDeadlineMs(time, core.runtime), bytes, reject };
     core.submit(new ScanOperation(init, bounds, resolve), signal);
   });
 }

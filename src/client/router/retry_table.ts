@@ -66,14 +66,14 @@ export const retryTable: Readonly<Record<FailureKind, RetryRule>> = Object.freez
 });
 
 /** The row for a typed error. An error that only a newer server knows has the row `unknown`. */
-export function failureKindOf(reply: ErrorReply): FailureKind {
+export function classifyFailure(reply: ErrorReply): FailureKind {
   const kind = reply.detail?.$case;
   return kind !== undefined && kind in retryTable ? kind : 'unknown';
 }
 
 /** The typed error of a reply as the caller sees it; used where no further attempt follows. */
-export function skerryErrorOf(reply: ErrorReply): SkerryError {
-  const { code, action } = retryTable[failureKindOf(reply)];
+export function toSkerryError(reply: ErrorReply): SkerryError {
+  const { code, action } = retryTable[classifyFailure(reply)];
   return new SkerryError(code, reply.message === '' ? code : reply.message, {
     retryable: action !== 'fail',
     details: detailsOf(reply),

@@ -6,11 +6,11 @@ import { decodeErrorResult, ResultKind, WireError } from '../../wire/kv_codec.js
 import { backoffMs } from '../../base/backoff.js';
 import { consistencyLinearizable } from './consistency.js';
 import { type SkerryError, withKeyspaceName } from '../errors.js';
-import { Entrance } from './entrance.js';
+import { AdmissionControl } from './admission_control.js';
 import { redirectsMax, retryDelays } from '../limits.js';
 import { LoadControl } from '../load/load_control.js';
 import type { OverloadRefusal } from '../load/overload_budget.js';
-import { LookUps } from './look_ups.js';
+import { RouteLookups } from './route_lookups.js';
 import { type AttemptRun, type Operation, WriteOperation } from './operation.js';
 import {
   busyError,
@@ -22,8 +22,8 @@ import {
   isUncertain,
   keysInSeveralShardsError,
 } from './operation_errors.js';
-import { type FailureKind, failureKindOf, retryTable } from './retry_table.js';
-import { learnRoutes, mayGoOnAtOnce, namesStranger } from './route_lessons.js';
+import { type FailureKind, classifyFailure, retryTable } from './retry_table.js';
+import { learnRoutes, mayGoOnAtOnce, namesStranger } from './route_updates.js';
 import type { RouterLimits, RouterPort, RouterStats } from './router_port.js';
 import type { SequencedWrite, Session } from './session.js';
 import { SessionWrites } from './session_writes.js';
@@ -49,12 +49,12 @@ export class Router {
   readonly #port: RouterPort;
   readonly #runtime: Pick<Runtime, 'nowMs' | 'random'>;
   readonly #load: LoadControl;
-  readonly #entrance: Entrance;
+  readonly #admissionControl: AdmissionControl;
   readonly #writes: SessionWrites;
   readonly #wheel: TimingWheel<Operation>;
   /** Half of the places in flight: the rest is for shards that answer. */
   readonly #abandonedMax: number;
-  readonly #lookUps: LookUps;
+  readonly #routeLookups: RouteLookups;
   #closed = false;
   #retries = 0;
   readonly #failures: Partial<Record<FailureKind, number>> = {};
@@ -71,13 +71,13 @@ export class Router {
       start: (operation: Operation) => this.#start(operation),
       fail: (operation: Operation, error: SkerryError) => this.#fail(operation, error),
     };
-    this.#entrance = new Entrance(inside, runtime, this.#load, this.#wheel, limits);
+    this.#admissionControl = new AdmissionControl(inside, runtime, this.#load, this.#wheel, limits);
     const over = (write: SequencedWrite): void => {
-      if (write instanceof WriteOperation) this.#entrance.leave(write);
+      if (write instanceof WriteOperation) this.#admissionControl.leave(write);
     };
     this.#writes = new SessionWrites(this.cache, () => port.openSession(), over);
     this.#abandonedMax = Math.ceil(limits.inFlightOps / 2);
-    this.#lookUps = new LookUps((startKey, endKey) => port.lookUp(startKey, endKey));
+    this.#routeLookups = new RouteLookups((startKey, endKey) => port.lookUp(startKey, endKey));
   }
 
   /** Operations that are not done. While there are any, advance() must be called every tick. */
@@ -87,17 +87,17 @@ export class Router {
 
   stats(): RouterStats {
     return {
-      inFlight: this.#entrance.admission.inFlight,
-      waiting: this.#entrance.admission.waiting,
+      inFlight: this.#admissionControl.admission.inFlight,
+      waiting: this.#admissionControl.admission.waiting,
       retries: this.#retries,
-      lookUps: this.#lookUps.count,
+      routeLookups: this.#routeLookups.count,
       failures: { ...this.#failures },
     };
   }
 
   /** Submits an operation. It is settled exactly once, at its deadline at the latest. */
   submit(operation: Operation): void {
-    const refusal = this.#closed ? closedError() : this.#entrance.enter(operation);
+    const refusal = this.#closed ? closedError() : this.#admissionControl.enter(operation);
     if (refusal === null) return;
     operation.state = 'done';
     operation.detach?.();
@@ -155,7 +155,7 @@ export class Router {
       this.#waitForStore(operation, refusal);
       return;
     }
-    this.#entrance.admission.stepBack(operation);
+    this.#admissionControl.admission.stepBack(operation);
     operation.shard = shard;
     operation.storeId = storeId;
     operation.state = 'sent';
@@ -182,7 +182,7 @@ export class Router {
     const parts = operation.divide([...groups.values()], [...groups.keys()]);
     if (operation instanceof WriteOperation) {
       const writes = parts.filter((part) => part instanceof WriteOperation);
-      this.#entrance.divide(operation, [...groups.values()], writes);
+      this.#admissionControl.divide(operation, [...groups.values()], writes);
     }
     for (const part of parts) {
       if (operation instanceof WriteOperation && part instanceof WriteOperation && operation.maybeApplied) {
@@ -191,7 +191,7 @@ export class Router {
         part.maybeApplied = true;
         this.session.number(part);
       }
-      this.#entrance.add(part);
+      this.#admissionControl.add(part);
       // An abort that ends several batches may give this one its turn first: then its parts are over already.
       if (part.done) this.#finish(part);
       else this.#dispatch(part);
@@ -207,7 +207,7 @@ export class Router {
     write.state = 'coordinated';
     write.isCoordinated = true;
     // Its steps take the room at the stores.
-    this.#entrance.admission.stepAside(write);
+    this.#admissionControl.admission.stepAside(write);
     write.coordinate?.(groups);
   }
 
@@ -218,7 +218,7 @@ export class Router {
       this.#port.nextTurn(() => step.reject(closedError()));
       return;
     }
-    this.#entrance.add(step);
+    this.#admissionControl.add(step);
     this.#start(step);
   }
 
@@ -235,8 +235,8 @@ export class Router {
   concluded(write: WriteOperation, error?: SkerryError): void {
     write.isCoordinated = false;
     if (write.done) {
-      this.#entrance.endTurn(write);
-      this.#entrance.letIn();
+      this.#admissionControl.endTurn(write);
+      this.#admissionControl.letIn();
       return;
     }
     if (error !== undefined) write.reject(error);
@@ -255,14 +255,14 @@ export class Router {
       this.#dispatch(operation);
       return false;
     }
-    if (this.#entrance.endsTooLate(operation, nowMs)) return false;
+    if (this.#admissionControl.endsTooLate(operation, nowMs)) return false;
     operation.id = id;
     operation.shardId = shard.shardId;
     operation.confVer = shard.confVer;
     operation.version = shard.version;
     operation.timeoutMs = Math.max(1, Math.ceil(operation.deadlineMs - nowMs));
     if (operation instanceof WriteOperation && operation.behind !== null) {
-      operation.run = WriteRun.begin(operation, this.#entrance.behind(operation), this.#writes, nowMs);
+      operation.run = WriteRun.begin(operation, this.#admissionControl.behind(operation), this.#writes, nowMs);
     }
     operation.encode(this.session);
     operation.written = true;
@@ -290,7 +290,7 @@ export class Router {
       problem += `: ${error.message}`;
     }
     if (reply === null) this.#handle(operation, 'unknown', null, problem);
-    else this.#handle(operation, failureKindOf(reply), reply, reply.message);
+    else this.#handle(operation, classifyFailure(reply), reply, reply.message);
   }
 
   /** Completes the writes that took effect in the run of a served operation. */
@@ -378,8 +378,8 @@ export class Router {
     // An operation that a busy store asked to return still counts as that store's load. One that waits for a
     // leader or a route is no store's load.
     if (atLeastMs > 0) return;
-    this.#entrance.admission.stepAside(operation);
-    this.#entrance.letIn();
+    this.#admissionControl.admission.stepAside(operation);
+    this.#admissionControl.letIn();
   }
 
   /** The store has too much to do: another attempt when it says, if there is time for that. */
@@ -402,9 +402,9 @@ export class Router {
     operation.state = 'routing';
     operation.wantsLookUp = false;
     if (operation instanceof WriteOperation && operation.sequence > 0) this.#writes.place(operation);
-    this.#entrance.admission.stepAside(operation);
-    this.#lookUps.want(operation);
-    this.#entrance.letIn();
+    this.#admissionControl.admission.stepAside(operation);
+    this.#routeLookups.want(operation);
+    this.#admissionControl.letIn();
   }
 
   /**
@@ -413,7 +413,7 @@ export class Router {
    */
   lookUpDone(routes: readonly ShardRoute[], problem = 'the placement service knows no shard for the key yet'): void {
     this.applyRoutes(routes);
-    for (const operation of this.#lookUps.done()) {
+    for (const operation of this.#routeLookups.done()) {
       if (operation.state !== 'routing') continue;
       if (operation.locate(this.cache) !== null) this.#dispatch(operation);
       else {
@@ -421,16 +421,16 @@ export class Router {
         this.#rest(operation, 0, false);
       }
     }
-    this.#lookUps.goOn();
+    this.#routeLookups.goOn();
   }
 
   /** As lookUpDone, but final: a new keyspace of the same name is a different one. */
   keyspaceDropped(message: string): void {
     const text = `${message}; the keyspace was dropped: connect again if there is a new one of its name`;
-    for (const operation of this.#lookUps.done()) {
+    for (const operation of this.#routeLookups.done()) {
       if (operation.state === 'routing') this.#fail(operation, finalError(operation, 'KEYSPACE_NOT_FOUND', null, text));
     }
-    this.#lookUps.goOn();
+    this.#routeLookups.goOn();
   }
 
   /** Takes routes that were looked up or pushed. */
@@ -456,7 +456,7 @@ export class Router {
       else this.#dispatch(operation);
     });
     // New routes may have ended an abandoned write, and with it the wait of the next one.
-    this.#entrance.letIn();
+    this.#admissionControl.letIn();
   }
 
   abort(operation: Operation, reason: unknown): void {
@@ -466,7 +466,7 @@ export class Router {
   /** Fails all unfinished operations and accepts no new ones. */
   close(): void {
     this.#closed = true;
-    this.#entrance.close();
+    this.#admissionControl.close();
     for (const operation of this.#wheel.clear()) {
       operation.reject(givenUpError(operation, 'CLIENT_CLOSED', 'the client was closed', undefined));
       operation.state = 'done';
@@ -490,16 +490,16 @@ export class Router {
     operation.state = 'done';
     operation.detach?.();
     this.#wheel.remove(operation);
-    this.#lookUps.forget(operation);
+    this.#routeLookups.forget(operation);
     this.#writes.forget(operation);
     if (operation instanceof WriteOperation && isOpen) {
-      this.#entrance.admission.stepAside(operation);
+      this.#admissionControl.admission.stepAside(operation);
       this.session.giveUp(operation);
     } else {
       if (operation instanceof WriteOperation) this.session.remove(operation);
-      this.#entrance.leave(operation);
+      this.#admissionControl.leave(operation);
     }
-    this.#entrance.letIn();
+    this.#admissionControl.letIn();
   }
 }
 

@@ -22,7 +22,7 @@ export interface RouterStats {
   readonly waiting: number;
   /** Attempts beyond the first of each operation. */
   readonly retries: number;
-  readonly lookUps: number;
+  readonly routeLookups: number;
   /** Failures by their row in the retry table. */
   readonly failures: Readonly<Partial<Record<FailureKind, number>>>;
 }

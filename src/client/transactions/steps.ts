@@ -21,9 +21,9 @@ export interface TransactionPort {
   concluded(write: WriteOperation, error?: SkerryError): void;
 }
 
-export type Step = NonNullable<TransactionStep['step']>;
+export type ProtocolStep = NonNullable<TransactionStep['step']>;
 
-export function encodeStep(step: Step): Buffer {
+export function encodeStep(step: ProtocolStep): Buffer {
   return Buffer.from(TransactionStep.encode({ step }).finish());
 }
 
@@ -39,7 +39,11 @@ export function stepInit(key: Buffer, deadlineMs: number, reject: OperationInit[
   return { key, consistency: consistencyLinearizable, deadlineMs, bytes: 0, reject };
 }
 
-function repeatable(init: OperationInit, step: Step, resolve: (result: WriteResult) => void): RepeatableOperation {
+function repeatable(
+  init: OperationInit,
+  step: ProtocolStep,
+  resolve: (result: WriteResult) => void,
+): RepeatableOperation {
   const command = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations: [] };
   const body = encodeWriteCommand({ ...command, transaction: encodeStep(step) });
   return new RepeatableOperation(init, OpKind.write, body, ResultKind.write, (answer) =>
@@ -62,7 +66,7 @@ function settleStep(
   reject: OperationInit['reject'],
 ): Operation {
   const [key = Buffer.alloc(0), ...moreKeys] = settlements.map((one) => port.encodedKey(Buffer.from(one.key)));
-  const content: Step = { $case: 'settle', value: { settlements: [...settlements] } };
+  const content: ProtocolStep = { $case: 'settle', value: { settlements: [...settlements] } };
   const step = repeatable(stepInit(key, deadlineMs, reject), content, () => resolve());
   step.moreKeys = moreKeys;
   step.divide = (groups) => {
@@ -79,20 +83,20 @@ function settleStep(
 }
 
 /** What became of a transaction. */
-type Fate =
+type TransactionStatus =
   | { readonly kind: 'committed'; readonly revision: number; readonly keys: readonly Buffer[] }
   /** It has no record, and can never be committed any more. */
   | { readonly kind: 'undone' }
   | { readonly kind: 'open' };
 
 /** Asks the primary shard. `revision`: of a lock of the transaction. */
-export async function askFate(
+export async function checkTransactionStatus(
   port: TransactionPort,
   id: TransactionId,
   primaryKey: Buffer,
   revision: number,
   deadlineMs: number,
-): Promise<Fate> {
+): Promise<TransactionStatus> {
   const result = await new Promise<WriteResult>((resolve, reject) => {
     const init = stepInit(port.encodedKey(primaryKey), deadlineMs, reject);
     port.submitStep(repeatable(init, { $case: 'ask', value: { id, primaryKey, revision, clock: 0 } }, resolve));

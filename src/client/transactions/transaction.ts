@@ -6,8 +6,15 @@ import type { Check, Finding, Mutation, WriteResult } from '../../wire/kv_codec.
 import { SkerryError } from '../errors.js';
 import { lockDelays, retryDelays, settleTimeoutMs } from '../limits.js';
 import type { WriteOperation } from '../router/operation.js';
-import type { LockKeeper } from './lock_keeper.js';
-import { askFate, encodeStep, LockingStep, type Step, stepInit, type TransactionPort } from './steps.js';
+import type { LockReleaser } from './lock_releaser.js';
+import {
+  checkTransactionStatus,
+  encodeStep,
+  LockingStep,
+  type ProtocolStep,
+  stepInit,
+  type TransactionPort,
+} from './steps.js';
 
 /**
  * Carries out writes whose keys are in several shards, as a whole and at one moment (INV-49).
@@ -55,10 +62,10 @@ function tookEffect(revision: number, findings: readonly Finding[]): Outcome {
 
 export class Transactions {
   readonly #port: TransactionPort;
-  readonly #locks: LockKeeper;
+  readonly #locks: LockReleaser;
   #lastNumber = 0;
 
-  constructor(port: TransactionPort, locks: LockKeeper) {
+  constructor(port: TransactionPort, locks: LockReleaser) {
     this.#port = port;
     this.#locks = locks;
   }
@@ -112,7 +119,7 @@ function partOf({ mutations, checks, report }: WriteContent, group: readonly num
 /** One transaction, from its locks to its end. */
 class Attempt {
   readonly #port: TransactionPort;
-  readonly #locks: LockKeeper;
+  readonly #locks: LockReleaser;
   readonly #write: WriteOperation;
   readonly #id: TransactionId;
   readonly #clock: number;
@@ -127,7 +134,7 @@ class Attempt {
 
   constructor(
     port: TransactionPort,
-    locks: LockKeeper,
+    locks: LockReleaser,
     write: WriteOperation,
     parts: readonly Part[],
     id: TransactionId,
@@ -166,7 +173,13 @@ class Attempt {
     const revision = Math.min(...prepared.map((one) => one.revision));
     try {
       await whileLocked();
-      const fate = await askFate(this.#port, this.#id, this.#primaryKey, revision, this.#write.deadlineMs);
+      const fate = await checkTransactionStatus(
+        this.#port,
+        this.#id,
+        this.#primaryKey,
+        revision,
+        this.#write.deadlineMs,
+      );
       return await this.#undone(fate.kind === 'open' ? tookEffect(revision, []) : again);
     } catch (error) {
       return this.#undone(outcomeOf(error));
@@ -221,7 +234,7 @@ class Attempt {
       try {
         const latestMs = runtime.nowMs() + settleTimeoutMs;
         const deadlineMs = this.#write.done ? latestMs : Math.min(latestMs, this.#write.deadlineMs);
-        const fate = await askFate(this.#port, this.#id, this.#primaryKey, earliest, deadlineMs);
+        const fate = await checkTransactionStatus(this.#port, this.#id, this.#primaryKey, earliest, deadlineMs);
         if (fate.kind === 'committed') {
           const outcome = this.#committed(prepared, fate.revision);
           // What the primary shard found is lost.
@@ -244,7 +257,7 @@ class Attempt {
   }
 
   /** Sends a shard its part. Rejects with a SkerryError. */
-  #send({ keys, mutations, checks, report }: Part, step: Step): Promise<WriteResult> {
+  #send({ keys, mutations, checks, report }: Part, step: ProtocolStep): Promise<WriteResult> {
     const { deadlineMs } = this.#write;
     const [key = this.#write.key, ...moreKeys] = keys.map((one) => this.#port.encodedKey(one));
     return new Promise((resolve, reject) => {

@@ -36,7 +36,7 @@ const over: Next = Object.freeze({ done: true, value: undefined });
 export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefined, undefined>, PartHost {
   readonly core: ClientCore;
   readonly prefix: Buffer;
-  readonly patienceMs: number;
+  readonly waitTimeoutMs: number;
   /** Stops following the caller's signal. */
   detach: (() => void) | null = null;
   #listen: (() => void) | null = null;
@@ -60,11 +60,11 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   #reading = 0;
   readonly #readers: (() => void)[] = [];
 
-  constructor(core: ClientCore, subject: WatchSubject, patienceMs: number) {
+  constructor(core: ClientCore, subject: WatchSubject, waitTimeoutMs: number) {
     this.core = core;
     this.#subject = subject;
     this.prefix = 'span' in subject ? subject.prefix : noPrefix;
-    this.patienceMs = patienceMs;
+    this.waitTimeoutMs = waitTimeoutMs;
   }
 
   get signal(): AbortSignal {

@@ -2,7 +2,7 @@ import { decodeWatchResult, type KeyRow, type WatchResult } from '../../wire/kv_
 import { watchWindow } from '../limits.js';
 
 /** The way back to the store that serves an open watch. */
-export interface WatchLine {
+export interface WatchConnection {
   /** Allows the store so many more results. */
   allow(results: number): void;
   close(): void;
@@ -10,7 +10,7 @@ export interface WatchLine {
 
 /** What a store tells about an open watch. At most watchWindow results come before the first taken(). */
 export class WatchFeed {
-  readonly #line: WatchLine;
+  readonly #line: WatchConnection;
   /** Results for which nobody has asked yet. */
   readonly #results: WatchResult[] = [];
   #taken = 0;
@@ -19,7 +19,7 @@ export class WatchFeed {
   #follower: { readonly tell: (result: WatchResult) => void; readonly end: (since: number | null) => void } | null =
     null;
 
-  constructor(line: WatchLine) {
+  constructor(line: WatchConnection) {
     this.#line = line;
     line.allow(watchWindow);
   }

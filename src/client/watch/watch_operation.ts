@@ -3,7 +3,7 @@ import { decodeWatchResult, encodeScanOp, OpKind, ResultKind } from '../../wire/
 import type { OperationInit } from '../router/operation.js';
 import { RepeatableOperation } from '../router/repeatable_operations.js';
 import type { CachedShard } from '../router/shard_cache.js';
-import { WatchFeed, type WatchLine } from './watch_feed.js';
+import { WatchFeed, type WatchConnection } from './watch_feed.js';
 
 /** A watch that a store has opened. */
 export interface OpenedWatch {
@@ -28,7 +28,7 @@ export class WatchOperation extends RepeatableOperation {
   }
 
   /** Called by the connection after the first answer. null: nobody wants the watch any more. */
-  open(line: WatchLine): WatchFeed | null {
+  open(line: WatchConnection): WatchFeed | null {
     if (this.#sinceRevision === null || this.shard === null) return null;
     const feed = new WatchFeed(line);
     this.#resolve({ feed, sinceRevision: this.#sinceRevision, shard: this.shard });

@@ -2,7 +2,7 @@ import { sleep } from '../../base/runtime.js';
 import { backoffMs } from '../../base/backoff.js';
 import { inRange, type KeySpan } from '../../base/encoded_key.js';
 import type { KeyRow } from '../../wire/kv_codec.js';
-import { type Cause, causeOf, decodeRow, type Entry, revisionOf } from '../../wire/row_codec.js';
+import { type Cause, readTombstoneCause, decodeRow, type DecodedRow, revisionOf } from '../../wire/row_codec.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../errors.js';
 import { retryDelays, watchPageRows } from '../limits.js';
@@ -16,7 +16,7 @@ import { type OpenedWatch, WatchOperation } from './watch_operation.js';
 
 /** One change of a key. */
 export type KeyChange =
-  | ({ readonly type: 'set'; readonly key: Buffer } & Entry)
+  | ({ readonly type: 'set'; readonly key: Buffer } & DecodedRow)
   /** There is no entry any more, or none was there in the first place. */
   | { readonly type: Cause; readonly key: Buffer; readonly revision: number };
 
@@ -28,7 +28,7 @@ export interface PartHost {
   /** Fires when the watch is over. */
   readonly signal: AbortSignal;
   /** How long a part may be out of reach, milliseconds. */
-  readonly patienceMs: number;
+  readonly waitTimeoutMs: number;
   /** Resolves once the consumer has taken the changes. */
   put(changes: readonly KeyChange[]): Promise<void>;
   /** As put, and says to the feed when they are taken. */
@@ -85,7 +85,7 @@ export class WatchPart {
 
   /** Never rejects. */
   async run(): Promise<void> {
-    const { core, patienceMs } = this.#host;
+    const { core, waitTimeoutMs } = this.#host;
     let failures = 0;
     while (!this.#isOver()) {
       try {
@@ -100,7 +100,7 @@ export class WatchPart {
       } catch (error) {
         if (this.#isOver()) return;
         const mayRetry = error instanceof SkerryError && error.retryable;
-        if (!mayRetry || core.runtime.nowMs() - this.#reachedMs >= patienceMs) {
+        if (!mayRetry || core.runtime.nowMs() - this.#reachedMs >= waitTimeoutMs) {
           this.#host.fail(error);
           return;
         }
@@ -126,12 +126,12 @@ export class WatchPart {
   }
 
   #init(reject: OperationInit['reject']): OperationInit {
-    const { core, patienceMs } = this.#host;
+    const { core, waitTimeoutMs } = this.#host;
     const { startKey, endKey } = this.#span;
     return {
       key: startKey,
       consistency: consistencyLinearizable,
-      deadlineMs: core.runtime.nowMs() + Math.min(core.timeoutMs, patienceMs),
+      deadlineMs: core.runtime.nowMs() + Math.min(core.timeoutMs, waitTimeoutMs),
       bytes: startKey.length + endKey.length,
       reject,
     };
@@ -282,7 +282,7 @@ export class WatchPart {
       const known = this.#known.get(name);
       const revision = revisionOf(row);
       if (known !== undefined && revision <= known) continue;
-      const cause = causeOf(row);
+      const cause = readTombstoneCause(row);
       if (cause === null) {
         this.#known.set(name, revision);
         news.push({ type: 'set', key, ...decodeRow(row) });

@@ -1,7 +1,7 @@
 import { type ClientMutation, type OperationOptions, SkerryError } from '../../client/index.js';
 import type { Enqueue } from '../../gen/skerry/deno/v1/kv_connect.js';
 import { conflictsMax } from '../limits.js';
-import { changed, type DenoMutation, type Row } from './mutations.js';
+import { changed, type DenoMutation, type DenoRow } from './mutations.js';
 import { enqueued, nowhere } from './queue_rows.js';
 import { meet, type Source } from './snapshot_read.js';
 import { DenoKvError, numberOf } from './values.js';
@@ -103,7 +103,7 @@ function addendOf({ mutations: [first, ...more] }: Change): bigint | null {
 }
 
 /** The mutations of the whole, or why there are none. */
-function planOf(changes: readonly Change[], seen: ReadonlyMap<string, Row | null>): ClientMutation[] | DenoKvError {
+function planOf(changes: readonly Change[], seen: ReadonlyMap<string, DenoRow | null>): ClientMutation[] | DenoKvError {
   try {
     return changes.map((change) => mutationOf(change, seen.get(change.name)));
   } catch (error) {
@@ -113,11 +113,11 @@ function planOf(changes: readonly Change[], seen: ReadonlyMap<string, Row | null
 }
 
 /** `seen`: the entry that is there; undefined: it was not read. */
-function mutationOf(change: Change, seen: Row | null | undefined): ClientMutation {
+function mutationOf(change: Change, seen: DenoRow | null | undefined): ClientMutation {
   const { key, mutations } = change;
   const operand = seen === undefined ? addendOf(change) : null;
   if (operand !== null) return { type: 'fold', by: 'sum', key, operand: BigInt.asIntN(64, operand) };
-  const row = mutations.reduce<Row | null>(changed, seen ?? null);
+  const row = mutations.reduce<DenoRow | null>(changed, seen ?? null);
   if (row === null) return { type: 'delete', key };
   const { tag, value, expiresAtMs } = row;
   return { type: 'set', key, tag, value, expiresAtMs };

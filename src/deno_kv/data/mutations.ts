@@ -22,12 +22,12 @@ export interface SumBounds {
 }
 
 /** An entry as mutations see it. */
-export interface Row extends StoredValue {
+export interface DenoRow extends StoredValue {
   readonly expiresAtMs: number;
 }
 
 /** The entry after a mutation; null: none. A number keeps its expiry. @throws DenoKvError */
-export function changed(row: Row | null, mutation: DenoMutation): Row | null {
+export function changed(row: DenoRow | null, mutation: DenoMutation): DenoRow | null {
   switch (mutation.type) {
     case 'set':
       return { ...mutation.value, expiresAtMs: mutation.expiresAtMs };
@@ -41,7 +41,7 @@ export function changed(row: Row | null, mutation: DenoMutation): Row | null {
   }
 }
 
-function chosenOf(row: Row | null, value: StoredValue, by: 'min' | 'max'): StoredValue {
+function chosenOf(row: DenoRow | null, value: StoredValue, by: 'min' | 'max'): StoredValue {
   const operand = numberOf(value);
   if (operand === null) throw new DenoKvError(`Failed to perform '${by}' mutation on a non-U64 operand`);
   if (row === null) return value;
@@ -54,7 +54,7 @@ function notANumber(by: string): DenoKvError {
   return new DenoKvError(`Failed to perform '${by}' mutation on a non-U64 value in the database`);
 }
 
-function sumOf(row: Row | null, value: StoredValue, bounds: SumBounds | null): StoredValue {
+function sumOf(row: DenoRow | null, value: StoredValue, bounds: SumBounds | null): StoredValue {
   let operand = summandOf(value);
   const boundOf = (bound: StoredValue | null = null): Summand | null => (bound === null ? null : summandOf(bound));
   const [min, max] = [boundOf(bounds?.min), boundOf(bounds?.max)];

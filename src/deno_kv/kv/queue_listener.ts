@@ -11,7 +11,7 @@ import {
 } from '../../client/index.js';
 import { bellKeys, dueMsOf, encodeMessage, isInHand, messagesPrefix, movedTo } from '../data/queue_rows.js';
 import { Enqueue } from '../../gen/skerry/deno/v1/kv_connect.js';
-import { handledMessagesMax, messageLeaseMs, queueLookMsMax, queueRetryDelays } from '../limits.js';
+import { handledMessagesMax, messageLeaseMs, queuePollMsMax, queueRetryDelays } from '../limits.js';
 
 type QueueHandler = (value: unknown) => Promise<void> | void;
 
@@ -123,7 +123,7 @@ export class QueueListener {
   /** Takes what is due. Returns the milliseconds until the next look. */
   private async look(): Promise<number> {
     const free = handledMessagesMax - this.inHand;
-    if (free === 0) return queueLookMsMax;
+    if (free === 0) return queuePollMsMax;
     const rows: KeyEntry[] = [];
     for await (const row of this.client.scan({ prefix: messagesPrefix, limit: free })) rows.push(row);
     const nowMs = this.runtime.wallMs();
@@ -131,8 +131,8 @@ export class QueueListener {
     if (due.length === 0 && this.inHand === 0) this.reported.clear();
     const taken = (await Promise.all(due.map((row) => this.take(row)))).filter(Boolean);
     const next = rows[due.length];
-    if (next !== undefined) return Math.min(queueLookMsMax, dueMsOf(next.key) - nowMs);
-    if (rows.length < free) return queueLookMsMax;
+    if (next !== undefined) return Math.min(queuePollMsMax, dueMsOf(next.key) - nowMs);
+    if (rows.length < free) return queuePollMsMax;
     // Others have taken the rest, or it cannot be taken now.
     return taken.length > 0 ? 0 : queueRetryDelays.firstMs;
   }

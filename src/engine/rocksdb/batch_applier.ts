@@ -1,7 +1,7 @@
 import { assert } from '../../base/assert.js';
 import { inRange } from '../../base/encoded_key.js';
 import { codeOf, type Database, type RawBatch, type RocksdbBinding } from './rocksdb_binding.js';
-import type { EmptyStretches } from '../empty_stretches.js';
+import type { EmptySpans } from '../empty_spans.js';
 import { deleteRangePointsMax, mergedBatchBytesMax } from '../limits.js';
 import { deleteRangeOp, putOp, visitAll, visitNewest } from '../op_batch.js';
 import { redoKey, rowBounds } from '../keys.js';
@@ -33,14 +33,14 @@ export class BatchApplier {
   private readonly binding: RocksdbBinding;
   private readonly db: Database;
   private readonly sizes: SizeMap;
-  private readonly stretches: EmptyStretches;
+  private readonly stretches: EmptySpans;
   private readonly reader: RangeReader;
   private readonly raw: RawBatch;
   /** Batches with ranges that were deleted by tombstones, since the engine was opened. */
   largeRanges = 0;
   private rawBytes = 0;
 
-  constructor(binding: RocksdbBinding, db: Database, sizes: SizeMap, stretches: EmptyStretches) {
+  constructor(binding: RocksdbBinding, db: Database, sizes: SizeMap, stretches: EmptySpans) {
     this.binding = binding;
     this.db = db;
     this.sizes = sizes;

@@ -39,7 +39,7 @@ export function markDamaged(directory: string): void {
 }
 
 /** The range of rows that were lost, until forgetLostRows(). */
-export function lostRowsOf(directory: string): LostRows | null {
+export function readLostRows(directory: string): LostRows | null {
   const path = `${directory}/${lostName}`;
   if (!existsSync(path)) return null;
   const [start = '', end = ''] = readFileSync(path, 'utf8').split('\n');
@@ -70,7 +70,7 @@ export async function rebuildIfDamaged(
   const end = start === null ? null : copyRows(binding, from, to, start, true);
   for (const db of [from, to]) await called((done) => binding.db_close(db, done));
   // Rows that an earlier start lost are still lost until forgetLostRows().
-  const before = lostRowsOf(directory);
+  const before = readLostRows(directory);
   const lost = [before, start === null || end === null ? null : { start, end }].filter((range) => range !== null);
   if (lost.length > 0) {
     writeFileSync(`${fresh}/${lostName}`, textOf(lost));

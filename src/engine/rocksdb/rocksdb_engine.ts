@@ -32,8 +32,8 @@ import {
   handedOver,
   packBuffers,
   type Replies,
-  type Reply,
-  type Request,
+  type StorageReply,
+  type StorageRequest,
   type StorageRefusal,
   unpackBuffers,
   unpackPage,
@@ -61,7 +61,7 @@ export async function openRocksdbEngine(options: RocksdbEngineOptions): Promise<
   return new RocksdbEngine(worker, options);
 }
 
-const cureOfCorruption =
+const corruptionRemedy =
   '; start this store on an empty data directory: it joins as a new one, and placement makes the lost replicas again';
 
 /** Waits until the storage thread has opened the database. If it could not, waits for the thread's end. */
@@ -73,7 +73,7 @@ function opened(worker: Worker, path: string): Promise<void> {
       failure = new EngineError('died', `the storage thread of ${path} failed: ${cause.message}`, { cause });
     });
     worker.once('message', (refusal: StorageRefusal | null) => {
-      const cure = refusal?.code === 'corruption' ? cureOfCorruption : '';
+      const cure = refusal?.code === 'corruption' ? corruptionRemedy : '';
       if (refusal === null) resolve();
       else failure = new EngineError(refusal.code, `cannot open the engine at ${path}: ${refusal.message}${cure}`);
     });
@@ -84,7 +84,7 @@ interface Pending {
   /** What the request adds to the backlogs. */
   readonly writeBytes: number;
   readonly isRead: boolean;
-  answer: (reply: Reply) => void;
+  answer: (reply: StorageReply) => void;
   fail: (error: EngineError) => void;
 }
 
@@ -98,7 +98,7 @@ const none = Buffer.alloc(0);
 class RocksdbEngine extends UncachedEngine implements Engine {
   private readonly worker: Worker;
   private readonly options: RocksdbEngineOptions;
-  private out: { readonly request: Request; readonly bytes: number }[] = [];
+  private out: { readonly request: StorageRequest; readonly bytes: number }[] = [];
   private readonly pending = new Map<number, Pending>();
   private lastId = 0;
   private inFlight = 0;
@@ -226,7 +226,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   private ask<T>(
     ask: Ask,
     buffers: readonly Buffer[] | null,
-    answer: (reply: Reply) => T,
+    answer: (reply: StorageReply) => T,
     cost: Pick<Pending, 'writeBytes' | 'isRead'> = { writeBytes: 0, isRead: true },
   ): Promise<T> {
     const refusal = this.refusal() ?? (cost.isRead ? this.overload() : null);
@@ -249,7 +249,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     this.pending.set(id, pending);
     this.writeBacklogBytes += pending.writeBytes;
     if (pending.isRead) this.readBacklog++;
-    const request: Request = buffers === null ? { id, ask } : { id, ask, packed: packBuffers(buffers) };
+    const request: StorageRequest = buffers === null ? { id, ask } : { id, ask, packed: packBuffers(buffers) };
     this.out.push({ request, bytes: pending.writeBytes + (request.packed?.byteLength ?? 0) });
     this.planFlush();
   }
@@ -279,7 +279,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     });
   }
 
-  private handleReply(reply: Reply): void {
+  private handleReply(reply: StorageReply): void {
     const pending = this.pending.get(reply.id);
     assert(pending !== undefined, 'a reply answers a request');
     this.pending.delete(reply.id);

@@ -6,7 +6,7 @@ import { cutChunks, nextStart, packedBytes, packRows } from '../packed_rows.js';
  * objects, and with a Buffer all of the memory that it is a part of. So keys, values and bounds go in memory
  * of their own, which is handed over (packBuffers). Written operations stay in shared slabs (op_batch.ts).
  */
-export interface Request {
+export interface StorageRequest {
   readonly id: number;
   readonly ask: Ask;
   /** What packBuffers() made of the buffers that `ask` is about, as listed there. */
@@ -41,7 +41,7 @@ export type Ask =
   /** The id of openView names the view. diskBytes ─▶ numbers: bytes. */
   | { readonly kind: 'openView' | 'diskBytes' | 'sync' | 'close' };
 
-export interface Reply {
+export interface StorageReply {
   readonly id: number;
   readonly numbers?: readonly number[];
   readonly packed?: ArrayBufferLike;
@@ -49,7 +49,7 @@ export interface Reply {
 }
 
 export interface Replies {
-  readonly replies: readonly Reply[];
+  readonly replies: readonly StorageReply[];
   /** The oldest message to the thread is done, and the next may come. */
   readonly isHandled: boolean;
 }
@@ -91,7 +91,7 @@ export function unpackBuffers(packed?: ArrayBufferLike): (Buffer | null)[] {
 }
 
 /** A page as packed rows, the start of the next one behind them; numbers: rows, and the bytes they take. */
-export function packPage(page: RangePage, { tag, skip }: Pick<PackOptions, 'tag' | 'skip'>): Omit<Reply, 'id'> {
+export function packPage(page: RangePage, { tag, skip }: Pick<PackOptions, 'tag' | 'skip'>): Omit<StorageReply, 'id'> {
   const next = nextStart(page);
   const bytes = packedBytes(page.rows, skip);
   const out = Buffer.allocUnsafeSlow(bytes + (next?.length ?? 0));
@@ -100,7 +100,7 @@ export function packPage(page: RangePage, { tag, skip }: Pick<PackOptions, 'tag'
   return { numbers: [page.rows.length, bytes], packed: out.buffer };
 }
 
-export function unpackPage({ numbers = [], packed }: Omit<Reply, 'id'>, chunkBytes: number): PackedPage {
+export function unpackPage({ numbers = [], packed }: Omit<StorageReply, 'id'>, chunkBytes: number): PackedPage {
   const [rows = 0, bytes = 0] = numbers;
   const all = Buffer.from(packed ?? new ArrayBuffer(0));
   const next = bytes === all.length ? null : Buffer.from(all.subarray(bytes));
@@ -108,7 +108,7 @@ export function unpackPage({ numbers = [], packed }: Omit<Reply, 'id'>, chunkByt
 }
 
 /** Which memory is handed over with requests or replies. The rest is shared. */
-export function handedOver(messages: readonly (Request | Reply)[]): ArrayBuffer[] {
+export function handedOver(messages: readonly (StorageRequest | StorageReply)[]): ArrayBuffer[] {
   const all: ArrayBuffer[] = [];
   for (const message of messages) {
     if (message.packed instanceof ArrayBuffer) all.push(message.packed);

@@ -1,4 +1,4 @@
-import type { EmptyStretches } from '../empty_stretches.js';
+import type { EmptySpans } from '../empty_spans.js';
 import type { RangePage, RangeScan, Row } from '../engine.js';
 import { rowBounds, type RowRange } from '../keys.js';
 import {
@@ -36,15 +36,15 @@ interface RangeSlice {
 
 /**
  * Reads ranges as they are now, on the calling thread. It never holds the thread for long: deleted rows are
- * passed in pieces, and after some pieces a read ends, perhaps without a row (empty_stretches.ts).
+ * passed in pieces, and after some pieces a read ends, perhaps without a row (empty_spans.ts).
  */
 export class RangeReader {
   private readonly binding: IteratorBinding;
   private readonly db: Database;
-  private readonly stretches: EmptyStretches;
+  private readonly stretches: EmptySpans;
   private readonly nowMs: () => number;
 
-  constructor(binding: IteratorBinding, db: Database, stretches: EmptyStretches, nowMs: () => number) {
+  constructor(binding: IteratorBinding, db: Database, stretches: EmptySpans, nowMs: () => number) {
     this.binding = binding;
     this.db = db;
     this.stretches = stretches;
@@ -129,12 +129,12 @@ export class RocksdbView {
   private readonly binding: RocksdbBinding;
   private readonly iterator: RawIterator;
   /** The state when the view was made. */
-  private readonly stretches: EmptyStretches;
+  private readonly stretches: EmptySpans;
   /** Rows that were read beyond the last page. The next page usually begins with them. */
   private rest: Slice | null = null;
   private last: Promise<unknown> = Promise.resolve();
 
-  constructor(binding: RocksdbBinding, db: Database, stretches: EmptyStretches) {
+  constructor(binding: RocksdbBinding, db: Database, stretches: EmptySpans) {
     this.binding = binding;
     this.stretches = stretches.copy();
     this.iterator = binding.iterator_init(db, { ...allRows, highWaterMarkBytes: viewSliceBytes });

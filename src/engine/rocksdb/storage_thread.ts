@@ -2,7 +2,7 @@ import { mkdirSync } from 'node:fs';
 import { parentPort, workerData } from 'node:worker_threads';
 import { AssertionError, must } from '../../base/assert.js';
 import { messageOf } from '../../base/thrown.js';
-import { EmptyStretches, type Passage } from '../empty_stretches.js';
+import { EmptySpans, type Passage } from '../empty_spans.js';
 import { EngineError, type RangePage, type RangeScan } from '../engine.js';
 import { rowBounds } from '../keys.js';
 import { getManyKeysMax, openLoadersMax, openViewsMax } from '../limits.js';
@@ -28,8 +28,8 @@ import {
   packBuffers,
   packPage,
   type Replies,
-  type Reply,
-  type Request,
+  type StorageReply,
+  type StorageRequest,
   type StorageRefusal,
   unpackBuffers,
 } from './rocksdb_protocol.js';
@@ -50,7 +50,7 @@ interface Scan {
   readonly passage: Passage;
 }
 
-type Answer = Omit<Reply, 'id'>;
+type Answer = Omit<StorageReply, 'id'>;
 
 const done: Answer = Object.freeze({});
 
@@ -69,16 +69,16 @@ class Storage {
   private readonly directory: string;
   private readonly applier: BatchApplier;
   private readonly sizes: SizeMap;
-  private readonly stretches = new EmptyStretches();
+  private readonly stretches = new EmptySpans();
   private readonly reader: RangeReader;
   /** Scans that pass many deleted rows, and scans that came behind such ones. */
   private readonly slowScans: Scan[] = [];
   private readonly reclaimer: SpaceReclaimer;
   private readonly views = new Map<number, RocksdbView>();
   private readonly loaders = new Map<number, RowUnpacker>();
-  private replies: Reply[] = [];
+  private replies: StorageReply[] = [];
   private isMarked = false;
-  private failure: NonNullable<Reply['error']> | null = null;
+  private failure: NonNullable<StorageReply['error']> | null = null;
 
   /** Merged writes that wait for flushWrites(), reads for flushReads(). One of the two is always empty. */
   private readonly writes: number[] = [];
@@ -103,7 +103,7 @@ class Storage {
     }
   }
 
-  handleMessage(requests: readonly Request[]): void {
+  handleMessage(requests: readonly StorageRequest[]): void {
     for (const request of requests) this.handleRequest(request);
     this.flushReads();
     this.flushWrites();
@@ -111,7 +111,7 @@ class Storage {
     this.sendReplies(true);
   }
 
-  private handleRequest({ id, ask, packed }: Request): void {
+  private handleRequest({ id, ask, packed }: StorageRequest): void {
     // In requests none is absent.
     const buffers = unpackBuffers(packed) as readonly Buffer[];
     const [start = none, end = none] = buffers;
@@ -436,7 +436,7 @@ async function open(): Promise<Storage> {
 
 open().then(
   (storage) => {
-    port.on('message', (requests: readonly Request[]) => storage.handleMessage(requests));
+    port.on('message', (requests: readonly StorageRequest[]) => storage.handleMessage(requests));
     port.postMessage(null);
   },
   (error: unknown) => {

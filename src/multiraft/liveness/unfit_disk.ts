@@ -1,6 +1,6 @@
 import { randomInt } from '../../base/runtime.js';
 import type { HostContext } from '../host_context.js';
-import { successorOf } from '../host.js';
+import { chooseTransferTarget } from '../host.js';
 import { handoversPerTickMax } from '../limits.js';
 import type { TurnWriter } from '../turn/turn_writer.js';
 import type { Peer } from '../replica/peer.js';
@@ -66,7 +66,7 @@ export class UnfitDisk {
       // The replicas here do not campaign for now.
       for (const peer of this.peers.values()) if (!peer.isLeader()) peer.core.overrideElectionTimeout(neverTicks);
     }
-    if (host.diskStalled || host.diskRoom !== 'enough') this.handOver();
+    if (host.diskStalled || host.diskSpaceLevel !== 'enough') this.handOver();
     else {
       this.dueTick.clear();
       this.round = [];
@@ -122,6 +122,6 @@ export class UnfitDisk {
     const follows = (replicaId: number): boolean =>
       status.progress.some((p) => p.replicaId === replicaId && p.state === 'replicate');
     const isUnfit = (id: number): boolean => isBehind(id) || isFull(id) || (!host.diskStalled && !follows(id));
-    return successorOf(status, isUnfit) ?? (host.diskStalled ? successorOf(status, isBehind) : null);
+    return chooseTransferTarget(status, isUnfit) ?? (host.diskStalled ? chooseTransferTarget(status, isBehind) : null);
   }
 }

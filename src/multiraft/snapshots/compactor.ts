@@ -40,7 +40,7 @@ export class Compactor {
   }
 
   private async run(): Promise<void> {
-    if (this.host.diskRoom !== 'enough') await this.host.log.trim();
+    if (this.host.diskSpaceLevel !== 'enough') await this.host.log.trim();
     const candidates = await this.candidates();
     if (candidates.size === 0 || !isRunning(this.host)) return;
     await this.host.engine.sync();
@@ -92,7 +92,7 @@ export class Compactor {
     const bytes = peer.log.bytes();
     const isBig = kept >= options.tailEntries + options.entriesMin || bytes >= options.bytesMin;
     const isLogBig = log.liveBytes >= options.logBytesMax;
-    const isWanted = isBig || isLogBig || this.host.diskRoom !== 'enough';
+    const isWanted = isBig || isLogBig || this.host.diskSpaceLevel !== 'enough';
     if (!isWanted && nowMs - peer.seenAppliedMs < options.idleMs) return 0;
     const bytesPerEntry = Math.max(1, bytes / (peer.log.lastIndex() - first + 1));
     const tailOfBytes = Math.floor(options.bytesMin / 2 / bytesPerEntry);

@@ -68,7 +68,7 @@ export class ApplyLoop {
   /** Clients' commands for which nobody waits. A tick puts them into the queue. */
   private unhurried = new Map<Replica, ApplyJob[]>();
   /** Since the last tick. */
-  private unhurriedBytes = 0;
+  private deferredBytes = 0;
   /** Jobs of groups whose next entry has to wait for something outside the group. */
   private readonly held = new Map<Replica, ApplyJob[]>();
   private reading = false;
@@ -103,8 +103,8 @@ export class ApplyLoop {
     const jobs = this.unhurried.get(job.peer);
     if (jobs === undefined) this.unhurried.set(job.peer, [job]);
     else jobs.push(job);
-    this.unhurriedBytes += entriesBytes(job.entries);
-    if (this.unhurriedBytes >= this.host.options.limits.applyBatchBytes) this.hastenAll();
+    this.deferredBytes += entriesBytes(job.entries);
+    if (this.deferredBytes >= this.host.options.limits.applyBatchBytes) this.flushDeferred();
   }
 
   /** Somebody waits for what this group has committed. */
@@ -116,8 +116,8 @@ export class ApplyLoop {
     this.host.wake();
   }
 
-  private hastenAll(): void {
-    this.unhurriedBytes = 0;
+  private flushDeferred(): void {
+    this.deferredBytes = 0;
     if (this.unhurried.size === 0) return;
     for (const jobs of this.unhurried.values()) this.queue.push(...jobs);
     // A new map: see "Garbage" in ../index.ts.
@@ -213,7 +213,7 @@ export class ApplyLoop {
   /** Keeps a group back whose next entry may not be applied yet, or never (INV-46). */
   private hold(peer: Replica, until: 'later' | 'never'): void {
     // It may wait for one of the others.
-    this.hastenAll();
+    this.flushDeferred();
     const jobs = this.queue.filter((job) => job.peer === peer);
     this.queue = this.queue.filter((job) => job.peer !== peer);
     if (until === 'later') this.held.set(peer, jobs);
@@ -335,7 +335,7 @@ export class ApplyLoop {
   }
 
   tick(): void {
-    this.hastenAll();
+    this.flushDeferred();
     if (this.open !== null && ++this.openTicks >= this.host.options.limits.heldTicks) this.close();
   }
 
@@ -396,7 +396,7 @@ function distinct(wanted: readonly Wanted[]): readonly Buffer[] {
 
 /** True when all are clients' commands, as in nearly all entries. */
 function areClients(commands: readonly Command[]): boolean {
-  for (const { kind } of commands) if (kind !== 1) return false;
+  for (const { kind } of commands) if (kind !== 'write') return false;
   return true;
 }
 

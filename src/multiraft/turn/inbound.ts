@@ -131,7 +131,7 @@ export class Inbound implements TransportHandlers {
 
   /** False while disk or log are full, or the disk is far behind. Leaders then send their entries again. */
   private hasRoom(): boolean {
-    if (this.host.diskRoom === 'critical' || this.host.log.nearlyFull) return false;
+    if (this.host.diskSpaceLevel === 'critical' || this.host.log.nearlyFull) return false;
     return this.parts.writer.unsyncedBytes < this.host.options.limits.unsyncedBytes;
   }
 

@@ -115,7 +115,7 @@ export class Outbox {
     this.host.transport.sendBeat(beat.hostId, {
       sequence: this.sequence,
       syncAgeMs: Math.min(Math.round(this.host.syncAgeMs), 0xffff_ffff),
-      diskFull: this.host.diskRoom !== 'enough',
+      diskFull: this.host.diskSpaceLevel !== 'enough',
       clock: this.host.callbacks.clock?.sample(beat.hostId),
       ...takeRows(beat),
     });

@@ -4,7 +4,7 @@ import { messageOf } from '../../base/thrown.js';
 import { AdminCommand } from '../../gen/skerry/v1/kv.js';
 import { ConfChangeType, decodeConfChange } from '../../raft/confchange/conf_change.js';
 import { type Entry, EntryType } from '../../raft/message.js';
-import { decodeEntryPayload, decodeEntryStamp } from '../../wire/entry_codec.js';
+import { type Command, decodeEntryPayload, decodeEntryStamp } from '../../wire/entry_codec.js';
 import { decodeWriteCommand } from '../../wire/write_codec.js';
 import { formatVersion, identityName, parseSegmentName, segmentName } from '../format.js';
 import { inspectEntriesMax } from '../limits.js';
@@ -181,9 +181,9 @@ function confChangeOf(entry: Entry) {
 }
 
 /** `malformed`: the state machine would refuse these bytes, too. */
-function commandOf(kind: 1 | 2, bytes: Buffer) {
+function commandOf(kind: Command['kind'], bytes: Buffer) {
   try {
-    return kind === 1 ? writeOf(bytes) : adminOf(bytes);
+    return kind === 'write' ? writeOf(bytes) : adminOf(bytes);
   } catch (error) {
     return { kind: 'malformed', bytes: bytes.length, reason: messageOf(error) } as const;
   }

@@ -1,11 +1,11 @@
 import type { KnownShard } from '../../client/index.js';
 import { areaOf, keyOfRow, slotOf, slotOfRow, slots } from '../data/rows.js';
-import type { Front, Session, SessionCommand, SessionCommands } from '../front.js';
+import type { Front, RedisSession, SessionCommand, SessionCommands } from '../front.js';
 import { scannedRowsMax } from '../limits.js';
 import { ok, Pairs, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, wordOf } from './command.js';
-import { integerOf } from './numbers.js';
+import { parseIntegerArgument } from './numbers.js';
 import { linesOf } from './server.js';
 
 /** Slots that follow each other and have the same stores. */
@@ -68,7 +68,7 @@ function nodesOf(front: Front, { leader, followers }: SlotRange): NodeView[] {
   return [first, ...others].filter((node) => node !== null);
 }
 
-function listSlots({ front }: Session): Reply {
+function listSlots({ front }: RedisSession): Reply {
   return slotRanges(front.client.shards()).map((range) => [
     range.first,
     range.last,
@@ -76,7 +76,7 @@ function listSlots({ front }: Session): Reply {
   ]);
 }
 
-function listShards({ front }: Session): Reply {
+function listShards({ front }: RedisSession): Reply {
   return slotRanges(front.client.shards()).map((range) => {
     const nodes = nodesOf(front, range).map(
       ({ storeId, host, port }, at) =>
@@ -98,7 +98,7 @@ function listShards({ front }: Session): Reply {
 }
 
 /** As lines of text. Every store is a master of the slots that it leads. */
-function listNodes({ front }: Session): Reply {
+function listNodes({ front }: RedisSession): Reply {
   const ranges = slotRanges(front.client.shards()).map((range) => ({ ...range, node: nodesOf(front, range)[0] }));
   const lines = front.nodes.all().map(({ storeId }) => {
     const { host = '', port = 0 } = nodeOf(front, storeId) ?? {};
@@ -110,7 +110,7 @@ function listNodes({ front }: Session): Reply {
   return `${lines.join('\n')}\n`;
 }
 
-function info({ front }: Session): Reply {
+function info({ front }: RedisSession): Reply {
   const known = front.nodes.all().length;
   return linesOf({
     cluster_enabled: 1,
@@ -124,11 +124,11 @@ function info({ front }: Session): Reply {
   });
 }
 
-async function keysInSlot(session: Session, [slotText, countText]: Request): Promise<Buffer[]> {
+async function keysInSlot(session: RedisSession, [slotText, countText]: Request): Promise<Buffer[]> {
   session.judgeAll('read');
-  const slot = slotText === undefined ? -1 : integerOf(slotText);
+  const slot = slotText === undefined ? -1 : parseIntegerArgument(slotText);
   if (slot < 0 || slot >= slots) throw new RedisError('ERR Invalid slot');
-  const limit = countText === undefined ? undefined : Math.max(integerOf(countText), 1);
+  const limit = countText === undefined ? undefined : Math.max(parseIntegerArgument(countText), 1);
   const found: Buffer[] = [];
   const rows = { start: areaOf(slot, 0), end: areaOf(slot, 1), keysOnly: true, pageSize: scannedRowsMax };
   for await (const { key } of session.front.client.scan(limit === undefined ? rows : { ...rows, limit })) {

@@ -1,12 +1,12 @@
 import type { CollectionType } from '../data/head.js';
-import type { Row } from '../data/draft.js';
+import type { RedisRow } from '../data/draft.js';
 import type { Keys } from '../data/keys.js';
 import { type noArray, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { integerWithin } from './numbers.js';
 
 /** A command on keys. It runs alone on their slots, and takes effect as a whole or not at all. */
-export interface Command {
+export interface RedisCommand {
   /** Arguments, with the name of the command; negative: at least so many. */
   readonly arity: number;
   /** Which arguments are keys; the name does not count. */
@@ -19,36 +19,36 @@ export interface Command {
    * `args` are without the name. May run several times, when others have changed its keys meanwhile.
    * @throws RedisError; then it has changed nothing
    */
-  readonly run: (keys: Keys, args: Request, caller: Caller) => Reply | Promise<Reply>;
+  readonly run: (keys: Keys, args: Request, caller: RedisCaller) => Reply | Promise<Reply>;
   /** The same for a command that looks at nothing but the row of its one key. */
   readonly look?: Look;
   /**
    * The same for one that answers OK: what takes the place of its key's row, whatever that has. Null: this
    * call does more. @throws RedisError
    */
-  readonly put?: (args: Request, nowMs: number) => Row | null;
+  readonly put?: (args: Request, nowMs: number) => RedisRow | null;
   /** Outside of transactions and scripts it waits until there is something for it. */
   readonly waiting?: Waiting;
 }
 
 /** What a row has lasts until something else happens, and so does a reply that is a part of it. */
-type Look = (row: Row | null, args: Request, nowMs: number) => Reply;
+type Look = (row: RedisRow | null, args: Request, nowMs: number) => Reply;
 
 /** A command that looks at nothing but the row of its key, the first argument. */
-export function looking(arity: number, look: Look): Command {
-  const run: Command['run'] = async (keys, args) => look(await keys.row(argument(args, 0)), args, keys.nowMs);
+export function looking(arity: number, look: Look): RedisCommand {
+  const run: RedisCommand['run'] = async (keys, args) => look(await keys.row(argument(args, 0)), args, keys.nowMs);
   return { arity, keys: firstIsKey, access: 'read', look, run };
 }
 
 /** A command on one key, its first argument. */
-export function onKey(access: Command['access'], arity: number, run: Command['run']): Command {
+export function onKey(access: RedisCommand['access'], arity: number, run: RedisCommand['run']): RedisCommand {
   return { arity, keys: firstIsKey, access, run };
 }
 
 /** Who runs a command. */
-export interface Caller {
+export interface RedisCaller {
   /** @throws RedisError NOPERM */
-  judge(name: string, command: Pick<Command, 'access'>, keys: readonly Buffer[]): void;
+  judge(name: string, command: Pick<RedisCommand, 'access'>, keys: readonly Buffer[]): void;
 }
 
 /** What a command waits for: a collection with elements that it can take. */
@@ -80,7 +80,7 @@ export interface KeyPlaces {
 /** In place of an argument that the arity promises. */
 export const none: Buffer = Buffer.alloc(0);
 
-export type Commands = Readonly<Record<string, Command>>;
+export type Commands = Readonly<Record<string, RedisCommand>>;
 
 export const noKeys: KeyPlaces = { first: 1, last: 0, step: 1 };
 export const firstIsKey: KeyPlaces = { first: 0, last: 0, step: 1 };
@@ -97,7 +97,7 @@ export function countedKeys(at: number): (args: Request) => readonly Buffer[] {
 }
 
 /** @throws RedisError */
-export function keysOf({ keys }: Command, args: Request): readonly Buffer[] {
+export function keysOf({ keys }: RedisCommand, args: Request): readonly Buffer[] {
   if (typeof keys === 'function') return keys(args);
   const { first, last, step } = keys;
   const end = last < 0 ? args.length + last : last;
@@ -118,7 +118,7 @@ export function wordOf(text = none): string {
   return text.toString('latin1').toUpperCase();
 }
 
-export function checkArity(name: string, { arity }: Pick<Command, 'arity'>, args: Request): void {
+export function checkArity(name: string, { arity }: Pick<RedisCommand, 'arity'>, args: Request): void {
   const given = args.length + 1;
   if (arity < 0 ? given >= -arity : given === arity) return;
   throw new RedisError(`ERR wrong number of arguments for '${name.toLowerCase()}' command`);

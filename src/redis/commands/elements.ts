@@ -5,18 +5,18 @@ import { Pattern } from '../glob.js';
 import { randomRepeatsMax, scannedRowsMax } from '../limits.js';
 import { Couples, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Command, looking, none, onKey, wordOf } from './command.js';
-import { int64Max, int64Of, integerOf, integerWithin } from './numbers.js';
+import { argument, type RedisCommand, looking, none, onKey, wordOf } from './command.js';
+import { int64Max, parseInt64Argument, parseIntegerArgument, integerWithin } from './numbers.js';
 
 /** What commands on collections have in common. */
 
 /** LLEN, HLEN, SCARD, ZCARD and XLEN. */
-export function sizeOf(type: CollectionType): Command {
+export function sizeOf(type: CollectionType): RedisCommand {
   return looking(2, (row) => contentOf(row, type)?.size ?? 0);
 }
 
 /** HDEL and SREM. */
-export function removing(type: 'hash' | 'set'): Command {
+export function removing(type: 'hash' | 'set'): RedisCommand {
   return onKey('both', -3, async (keys, [key = none, ...names]) => {
     const elements = await Dictionary.open(keys, key, type);
     const removed = await elements.remove(names);
@@ -48,7 +48,7 @@ export function scanOptions(args: Request, special?: 'TYPE' | 'NOVALUES'): ScanO
     }
     const value = argument(args, ++at);
     if (word === 'MATCH') pattern = new Pattern(value);
-    else if (word === 'COUNT') count = integerOf(value);
+    else if (word === 'COUNT') count = parseIntegerArgument(value);
     else if (word === 'TYPE' && special === word) type = value.toString('latin1').toLowerCase();
     else throw syntaxError();
     if (count < 1) throw syntaxError();
@@ -60,7 +60,7 @@ export function scanOptions(args: Request, special?: 'TYPE' | 'NOVALUES'): ScanO
  * HSCAN, SSCAN and ZSCAN. A cursor is the hash of the next element (data/dictionary.ts): every store knows
  * how to go on with it. Elements with the same hash come together.
  */
-export function scanning(type: CollectionType, replyOf: (element: Element) => readonly Reply[]): Command {
+export function scanning(type: CollectionType, replyOf: (element: Element) => readonly Reply[]): RedisCommand {
   return onKey('read', -3, async (keys, [key = none, cursor = none, ...options]) => {
     const from = cursorOf(cursor);
     const found: Reply[] = [];
@@ -92,7 +92,11 @@ function cursorOf(text: Buffer): number | null {
  * HRANDFIELD, SRANDMEMBER and ZRANDMEMBER: `key [count [option]]`. With the option, which sets do not have,
  * `valueOf` gives what stands behind a name.
  */
-export function drawing(type: CollectionType, option: string | null, valueOf: (element: Element) => Reply): Command {
+export function drawing(
+  type: CollectionType,
+  option: string | null,
+  valueOf: (element: Element) => Reply,
+): RedisCommand {
   return onKey('read', -2, async (keys, [key = none, count, word, more]) => {
     const hasValues = word !== undefined;
     if (hasValues && option === null) throw syntaxError();
@@ -112,7 +116,7 @@ export function drawing(type: CollectionType, option: string | null, valueOf: (e
  * reply.
  */
 function drawOf(text: Buffer, partsEach: 1 | 2): { readonly count: number; readonly hasRepeats: boolean } {
-  const given = int64Of(text);
+  const given = parseInt64Argument(text);
   if (given < -int64Max) {
     throw new RedisError(`ERR value is out of range, value must between -${int64Max} and ${int64Max}`);
   }

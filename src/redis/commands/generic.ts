@@ -1,8 +1,17 @@
 import { checkRows, type Keys, typeOf } from '../data/keys.js';
 import { ok, RedisError, Status, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { allAreKeys, type Command, type Commands, firstTwoAreKeys, looking, none, onKey, wordOf } from './command.js';
-import { expiryOf, integerOf } from './numbers.js';
+import {
+  allAreKeys,
+  type RedisCommand,
+  type Commands,
+  firstTwoAreKeys,
+  looking,
+  none,
+  onKey,
+  wordOf,
+} from './command.js';
+import { computeAbsoluteExpiry, parseIntegerArgument } from './numbers.js';
 import { memory, object } from './object.js';
 
 async function deleteKeys(keys: Keys, args: Request): Promise<Reply> {
@@ -19,10 +28,10 @@ async function countKeys(keys: Keys, args: Request): Promise<Reply> {
 }
 
 /** unitMs: of the time that is given; `isLength`: it counts from now on. */
-function expire(name: string, unitMs: number, isLength: boolean): Command {
+function expire(name: string, unitMs: number, isLength: boolean): RedisCommand {
   return onKey('write', -3, async (keys, args) => {
     const [key = none, time = none, ...flags] = args;
-    const expiresAtMs = expiryOf(integerOf(time), unitMs, isLength ? keys.nowMs : 0, name);
+    const expiresAtMs = computeAbsoluteExpiry(parseIntegerArgument(time), unitMs, isLength ? keys.nowMs : 0, name);
     const condition = conditionOf(flags);
     const row = await keys.row(key);
     if (row === null || !condition(row.expiresAtMs || Infinity, expiresAtMs)) return 0;
@@ -57,7 +66,7 @@ function conditionOf(flags: Request): Condition {
 }
 
 /** How long a key lives, or when it ends. -1: for ever, -2: there is none. */
-function timeToLive(unitMs: number, isLength: boolean): Command {
+function timeToLive(unitMs: number, isLength: boolean): RedisCommand {
   return looking(2, (row, _args, nowMs) => {
     if (row === null) return -2;
     if (row.expiresAtMs === 0) return -1;
@@ -87,7 +96,7 @@ async function copyKey(keys: Keys, from: Buffer, to: Buffer): Promise<void> {
   keys.save({ ...target, size: source.size, first: source.first, expiresAtMs: source.expiresAtMs });
 }
 
-function rename(onlyNew: boolean): Command {
+function rename(onlyNew: boolean): RedisCommand {
   return {
     arity: 3,
     keys: firstTwoAreKeys,

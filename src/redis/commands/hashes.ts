@@ -2,16 +2,16 @@ import { Dictionary, type Element } from '../data/dictionary.js';
 import type { Keys } from '../data/keys.js';
 import { ok, Pairs, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Command, type Commands, none, onKey } from './command.js';
+import { argument, type RedisCommand, type Commands, none, onKey } from './command.js';
 import { drawing, removing, scanning, sizeOf } from './elements.js';
-import { floatOf, int64Of, sumOfDecimals, sumOfInt64 } from './numbers.js';
+import { parseFloatArgument, parseInt64Argument, sumOfDecimals, sumOfInt64 } from './numbers.js';
 
 const zero = Buffer.from('0');
 
 const open = (keys: Keys, key: Buffer): Promise<Dictionary> => Dictionary.open(keys, key, 'hash');
 
 /** HSET and its older form. */
-function setFields(name: string, replyOf: (added: number) => Reply): Command {
+function setFields(name: string, replyOf: (added: number) => Reply): RedisCommand {
   return onKey('both', -4, async (keys, [key = none, ...rest]) => {
     if (rest.length % 2 !== 0) throw new RedisError(`ERR wrong number of arguments for '${name}' command`);
     const fields: Element[] = [];
@@ -60,24 +60,24 @@ async function increment(
 }
 
 async function incrementBy(keys: Keys, args: Request): Promise<Reply> {
-  const by = int64Of(argument(args, 2));
+  const by = parseInt64Argument(argument(args, 2));
   const value = await increment(keys, args, (old) =>
-    Buffer.from(String(sumOfInt64(int64Of(old, 'ERR hash value is not an integer'), by))),
+    Buffer.from(String(sumOfInt64(parseInt64Argument(old, 'ERR hash value is not an integer'), by))),
   );
   return BigInt(value.toString('latin1'));
 }
 
 async function incrementByFloat(keys: Keys, args: Request): Promise<Reply> {
   const by = argument(args, 2);
-  if (!Number.isFinite(floatOf(by))) throw new RedisError('ERR value is NaN or Infinity');
+  if (!Number.isFinite(parseFloatArgument(by))) throw new RedisError('ERR value is NaN or Infinity');
   return increment(keys, args, (old) => {
-    floatOf(old, 'ERR hash value is not a float');
+    parseFloatArgument(old, 'ERR hash value is not a float');
     return sumOfDecimals(old, by);
   });
 }
 
 /** All fields, as HGETALL, HKEYS and HVALS show them. */
-function listFields(replyOf: (fields: readonly Element[]) => Reply, keysOnly = false): Command {
+function listFields(replyOf: (fields: readonly Element[]) => Reply, keysOnly = false): RedisCommand {
   return onKey('read', 2, async (keys, [key = none]) => replyOf(await (await open(keys, key)).all(keysOnly)));
 }
 

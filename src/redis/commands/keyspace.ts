@@ -2,7 +2,7 @@ import { Kept } from '../data/kept.js';
 import { typeOf } from '../data/keys.js';
 import { areaOf, keyOfRow, slotOfRow, slots } from '../data/rows.js';
 import { Pattern } from '../glob.js';
-import type { Front, Session, SessionCommands } from '../front.js';
+import type { Front, RedisSession, SessionCommands } from '../front.js';
 import { scannedRowsMax } from '../limits.js';
 import { ok, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
@@ -35,7 +35,7 @@ async function* keysFrom(
   }
 }
 
-async function scan({ front }: Session, args: Request): Promise<Reply> {
+async function scan({ front }: RedisSession, args: Request): Promise<Reply> {
   const place = front.cursors.placeOf(argument(args, 0));
   if (place === null || place.slot >= slots) throw new RedisError('ERR invalid cursor');
   const { count, ...wanted } = scanOptions(args.slice(1), 'TYPE');
@@ -49,7 +49,7 @@ async function scan({ front }: Session, args: Request): Promise<Reply> {
   return ['0', found];
 }
 
-async function listKeys({ front }: Session, args: Request): Promise<Reply> {
+async function listKeys({ front }: RedisSession, args: Request): Promise<Reply> {
   const wanted = { pattern: new Pattern(argument(args, 0)), type: null };
   const found: Buffer[] = [];
   const kept = new Kept();
@@ -59,14 +59,14 @@ async function listKeys({ front }: Session, args: Request): Promise<Reply> {
   return found;
 }
 
-async function countKeys({ front }: Session): Promise<Reply> {
+async function countKeys({ front }: RedisSession): Promise<Reply> {
   let count = 0;
   for await (const { key } of keysFrom(front, areaOf(0, 0), any, scannedRowsMax)) count += key === null ? 0 : 1;
   return count;
 }
 
 /** The next key after a random slot. Keys after empty slots come more often than others. */
-async function randomKey({ front }: Session): Promise<Reply> {
+async function randomKey({ front }: RedisSession): Promise<Reply> {
   const slot = Math.floor(front.runtime.random() * slots);
   for (const start of [areaOf(slot, 0), areaOf(0, 0)]) {
     for await (const { key } of keysFrom(front, start, any, 1)) return key;
@@ -75,7 +75,7 @@ async function randomKey({ front }: Session): Promise<Reply> {
 }
 
 /** One shard after the other; what is written meanwhile may stay. */
-async function flush({ front }: Session): Promise<Reply> {
+async function flush({ front }: RedisSession): Promise<Reply> {
   await front.client.deleteRange({ start: areaOf(0, 0), end });
   return ok;
 }

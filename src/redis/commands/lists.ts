@@ -1,15 +1,15 @@
 import type { Keys } from '../data/keys.js';
-import { List, type Side } from '../data/list.js';
+import { RedisList, type Side } from '../data/list.js';
 import { noArray, ok, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Command, type Commands, firstTwoAreKeys, none, onKey, wordOf } from './command.js';
+import { argument, type RedisCommand, type Commands, firstTwoAreKeys, none, onKey, wordOf } from './command.js';
 import { sizeOf } from './elements.js';
-import { countOf, integerOf, integerWithin, partOf } from './numbers.js';
+import { countOf, parseIntegerArgument, integerWithin, partOf } from './numbers.js';
 import { blockingPop, type Popping, popSeveral, taking } from './taking.js';
 
-function push(side: Side, onlyIfThere: boolean): Command {
+function push(side: Side, onlyIfThere: boolean): RedisCommand {
   return onKey('both', -3, async (keys, [key = none, ...values]) => {
-    const list = await List.open(keys, key);
+    const list = await RedisList.open(keys, key);
     if (onlyIfThere && list.size === 0) return 0;
     list.push(side, values);
     list.save();
@@ -19,14 +19,14 @@ function push(side: Side, onlyIfThere: boolean): Command {
 
 /** Null: there is no such list. */
 async function take(keys: Keys, key: Buffer, side: Side, count: number): Promise<Buffer[] | null> {
-  const list = await List.open(keys, key);
+  const list = await RedisList.open(keys, key);
   if (list.size === 0) return null;
   const values = await list.pop(side, count);
   list.save();
   return values;
 }
 
-function pop(side: Side, name: string): Command {
+function pop(side: Side, name: string): RedisCommand {
   return onKey('both', -2, async (keys, [key = none, count, more]) => {
     if (more !== undefined) throw new RedisError(`ERR wrong number of arguments for '${name}' command`);
     if (count === undefined) return (await take(keys, key, side, 1))?.[0] ?? null;
@@ -38,7 +38,7 @@ const popping: Popping = {
   type: 'list',
   take: (keys, key, where, count) => take(keys, key, sideOf(where), count),
   giveBack: async (keys, key, where, values) => {
-    const list = await List.open(keys, key);
+    const list = await RedisList.open(keys, key);
     list.push(sideOf(where), values.filter((value): value is Buffer => value instanceof Buffer).reverse());
     list.save();
   },
@@ -51,7 +51,7 @@ function sideOf(word: string): Side {
 }
 
 /** Takes an element from one list and adds it to another, or to the same. */
-function move(arity: number, sides: (args: Request) => readonly [Side, Side], isWaiting: boolean): Command {
+function move(arity: number, sides: (args: Request) => readonly [Side, Side], isWaiting: boolean): RedisCommand {
   return taking({
     arity,
     type: 'list',
@@ -60,9 +60,9 @@ function move(arity: number, sides: (args: Request) => readonly [Side, Side], is
     take: async (keys, from, args) => {
       const [fromSide, toSide] = sides(args);
       const to = argument(args, 1);
-      const source = await List.open(keys, from);
+      const source = await RedisList.open(keys, from);
       if (source.size === 0) return null;
-      const target = from.equals(to) ? source : await List.open(keys, to);
+      const target = from.equals(to) ? source : await RedisList.open(keys, to);
       const values = await source.pop(fromSide, 1);
       target.push(toSide, values);
       source.save();
@@ -78,14 +78,14 @@ const sidesGiven = (args: Request): readonly [Side, Side] => [sideOf(wordOf(args
 
 async function range(keys: Keys, [key = none, start = none, end = none]: Request): Promise<Reply> {
   const part = partOf(start, end);
-  const list = await List.open(keys, key);
+  const list = await RedisList.open(keys, key);
   const { from, count } = part(list.size);
   return list.slice(from, count);
 }
 
 async function trim(keys: Keys, [key = none, start = none, end = none]: Request): Promise<Reply> {
   const part = partOf(start, end);
-  const list = await List.open(keys, key);
+  const list = await RedisList.open(keys, key);
   const { from, count } = part(list.size);
   if (count === list.size) return ok;
   await list.cut(from, list.size - from - count);
@@ -94,21 +94,21 @@ async function trim(keys: Keys, [key = none, start = none, end = none]: Request)
 }
 
 /** The place of an index, which counts from the end when it is negative; null: there is none. */
-function placeOf(list: List, index: Buffer): number | null {
+function placeOf(list: RedisList, index: Buffer): number | null {
   if (list.size === 0) return null;
-  const given = integerOf(index);
+  const given = parseIntegerArgument(index);
   const at = given < 0 ? given + list.size : given;
   return at >= 0 && at < list.size ? at : null;
 }
 
 async function getAt(keys: Keys, [key = none, index = none]: Request): Promise<Reply> {
-  const list = await List.open(keys, key);
+  const list = await RedisList.open(keys, key);
   const at = placeOf(list, index);
   return at === null ? null : list.at(at);
 }
 
 async function setAt(keys: Keys, [key = none, index = none, value = none]: Request): Promise<Reply> {
-  const list = await List.open(keys, key);
+  const list = await RedisList.open(keys, key);
   if (list.size === 0) throw new RedisError('ERR no such key');
   const at = placeOf(list, index);
   if (at === null) throw new RedisError('ERR index out of range');
@@ -120,7 +120,7 @@ async function setAt(keys: Keys, [key = none, index = none, value = none]: Reque
 async function insert(keys: Keys, [key = none, where = none, pivot = none, value = none]: Request): Promise<Reply> {
   const word = wordOf(where);
   if (word !== 'BEFORE' && word !== 'AFTER') throw syntaxError();
-  const list = await List.open(keys, key);
+  const list = await RedisList.open(keys, key);
   if (list.size === 0) return 0;
   const [found] = await find(list, pivot, { count: 1 });
   if (found === undefined) return -1;
@@ -131,8 +131,8 @@ async function insert(keys: Keys, [key = none, where = none, pivot = none, value
 
 /** Count 0: all; negative: from the end. */
 async function remove(keys: Keys, [key = none, wanted = none, value = none]: Request): Promise<Reply> {
-  const count = integerOf(wanted);
-  const list = await List.open(keys, key);
+  const count = parseIntegerArgument(wanted);
+  const list = await RedisList.open(keys, key);
   const isReverse = count < 0;
   const found = await find(list, value, { count: Math.abs(count) || Infinity, isReverse });
   if (found.length === 0) return 0;
@@ -150,7 +150,7 @@ interface Search {
   readonly isReverse?: boolean;
 }
 
-async function find(list: List, value: Buffer, search: Search): Promise<number[]> {
+async function find(list: RedisList, value: Buffer, search: Search): Promise<number[]> {
   const { count, skipped = 0, compared = Infinity, isReverse = false } = search;
   const found: number[] = [];
   let matches = 0;
@@ -172,13 +172,13 @@ async function position(keys: Keys, [key = none, value = none, ...options]: Requ
   for (let at = 0; at < options.length; at += 2) {
     const word = wordOf(argument(options, at));
     const given = argument(options, at + 1);
-    if (word === 'RANK') rank = integerOf(given);
+    if (word === 'RANK') rank = parseIntegerArgument(given);
     else if (word === 'COUNT') count = integerWithin(given, 0, "ERR COUNT can't be negative");
     else if (word === 'MAXLEN') compared = integerWithin(given, 0, "ERR MAXLEN can't be negative");
     else throw syntaxError();
     if (rank === 0) throw new RedisError(rankZero);
   }
-  const list = await List.open(keys, key);
+  const list = await RedisList.open(keys, key);
   const found = await find(list, value, {
     skipped: Math.abs(rank) - 1,
     count: count === null ? 1 : count || Infinity,

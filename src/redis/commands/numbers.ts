@@ -19,7 +19,7 @@ export function isInt64(value: bigint): boolean {
  * A signed integer of 64 bits as Redis reads it: no spaces, no plus sign, no leading zeros.
  * @throws RedisError with this text if it is none
  */
-export function int64Of(text: Buffer, problem = 'ERR value is not an integer or out of range'): bigint {
+export function parseInt64Argument(text: Buffer, problem = 'ERR value is not an integer or out of range'): bigint {
   const digits = text.toString('latin1');
   const value = int64Text.test(digits) ? BigInt(digits) : null;
   if (value !== null && isInt64(value)) return value;
@@ -33,8 +33,8 @@ export function sumOfInt64(value: bigint, by: bigint): bigint {
 }
 
 /** An integer that fits a number; larger ones of 64 bits become the nearest that does. */
-export function integerOf(text: Buffer): number {
-  const value = int64Of(text);
+export function parseIntegerArgument(text: Buffer): number {
+  const value = parseInt64Argument(text);
   const max = BigInt(Number.MAX_SAFE_INTEGER);
   return Number(value > max ? max : value < -max ? -max : value);
 }
@@ -57,7 +57,7 @@ export function partOf(
   start: Buffer,
   end: Buffer,
 ): (length: number) => { readonly from: number; readonly count: number } {
-  const [first, last] = [integerOf(start), integerOf(end)];
+  const [first, last] = [parseIntegerArgument(start), parseIntegerArgument(end)];
   return (length) => {
     const from = Math.max(first < 0 ? first + length : first, 0);
     const to = Math.min(last < 0 ? last + length : last, length - 1);
@@ -66,7 +66,7 @@ export function partOf(
 }
 
 /** @throws RedisError with this text if it is none, also for NaN */
-export function floatOf(text: Buffer, problem = notAFloat): number {
+export function parseFloatArgument(text: Buffer, problem = notAFloat): number {
   const written = text.toString('latin1').toLowerCase();
   const infinite = /^([+-]?)inf(inity)?$/.exec(written);
   if (infinite !== null) return infinite[1] === '-' ? -Infinity : Infinity;
@@ -104,7 +104,7 @@ export function sumOfDecimals(one: Buffer, other: Buffer): Buffer {
 
 function decimalOf(text: Buffer): Decimal {
   if (text.length > decimalCharactersMax) throw new RedisError(notAFloat);
-  const value = floatOf(text);
+  const value = parseFloatArgument(text);
   if (!Number.isFinite(value)) throw new RedisError('ERR increment would produce NaN or Infinity');
   if (value === 0) return { units: 0n, places: 0 };
   const [number = '', exponent = '0'] = text.toString('latin1').toLowerCase().split('e');
@@ -129,13 +129,13 @@ const units: Readonly<Record<string, { readonly ms: number; readonly isLength: b
 export function expiryOption(option: string, text: Buffer, nowMs: number, name: string): number {
   const unit = units[option];
   if (unit === undefined) throw syntaxError();
-  const given = integerOf(text);
+  const given = parseIntegerArgument(text);
   if (given <= 0) throw invalidExpiry(name);
-  return expiryOf(given, unit.ms, unit.isLength ? nowMs : 0, name);
+  return computeAbsoluteExpiry(given, unit.ms, unit.isLength ? nowMs : 0, name);
 }
 
 /** @throws RedisError when there is no such time */
-export function expiryOf(given: number, unitMs: number, fromMs: number, name: string): number {
+export function computeAbsoluteExpiry(given: number, unitMs: number, fromMs: number, name: string): number {
   const expiresAtMs = fromMs + given * unitMs;
   if (Math.abs(expiresAtMs) > expiresAtMsMax) throw invalidExpiry(name);
   // 0 stands for "never".

@@ -1,11 +1,11 @@
-import type { Row } from '../data/draft.js';
+import type { RedisRow } from '../data/draft.js';
 import { decodeHead, type Head } from '../data/head.js';
 import { type Keys, type KeyType, typeOf } from '../data/keys.js';
 import { scannedRowsMax } from '../limits.js';
 import { RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Command, none, wordOf } from './command.js';
-import { int64Of, integerOf } from './numbers.js';
+import { argument, type RedisCommand, none, wordOf } from './command.js';
+import { parseInt64Argument, parseIntegerArgument } from './numbers.js';
 
 /** From these sizes on Redis, as it is delivered, stores elements and bytes in another way. */
 const packedElementsMax = 128;
@@ -22,12 +22,12 @@ const largeEncodings: Readonly<Record<Exclude<KeyType, 'string'>, string>> = {
 };
 
 /** What Redis would most likely say: here the bytes of all types lie in rows. */
-function encodingOf(row: Row): string {
+function encodingOf(row: RedisRow): string {
   const type = typeOf(row);
   if (type === 'stream') return type;
   if (type !== 'string') return decodeHead(row.value).size <= packedElementsMax ? 'listpack' : largeEncodings[type];
   try {
-    int64Of(row.value);
+    parseInt64Argument(row.value);
     return 'int';
   } catch {
     return row.value.length <= embeddedBytesMax ? 'embstr' : 'raw';
@@ -35,14 +35,14 @@ function encodingOf(row: Row): string {
 }
 
 /** What OBJECT tells of a key. */
-const facts: Readonly<Record<string, (row: Row) => Reply>> = {
+const facts: Readonly<Record<string, (row: RedisRow) => Reply>> = {
   ENCODING: encodingOf,
   REFCOUNT: () => 1,
   IDLETIME: () => 0,
 };
 
 /** OBJECT: what tools ask of a key's representation. */
-export const object: Command = {
+export const object: RedisCommand = {
   arity: -2,
   keys: (args) => {
     if (args.length === 2) return args.slice(1);
@@ -59,7 +59,7 @@ export const object: Command = {
 };
 
 /** MEMORY USAGE: bytes of a key's rows. Those of a collection are told from its first elements. */
-export const memory: Command = {
+export const memory: RedisCommand = {
   arity: -3,
   keys: (args) => [argument(args, 1)],
   access: 'read',
@@ -79,7 +79,7 @@ export const memory: Command = {
 function samplesOf([option, count, ...more]: Request): number {
   if (option === undefined) return samplesDefault;
   if (wordOf(option) !== 'SAMPLES' || count === undefined || more.length > 0) throw syntaxError();
-  const wanted = integerOf(count);
+  const wanted = parseIntegerArgument(count);
   if (wanted < 0) throw syntaxError();
   return Math.min(wanted || scannedRowsMax, scannedRowsMax);
 }

@@ -1,11 +1,11 @@
 import { type Audience, audiences, type Channels } from '../channels.js';
-import type { Session, SessionCommand, SessionCommands } from '../front.js';
+import type { RedisSession, SessionCommand, SessionCommands } from '../front.js';
 import { Pattern } from '../glob.js';
 import { patternBytesMax, subscriptionsMax } from '../limits.js';
 import { peerCommand, type Peers } from '../peers.js';
 import { Push, RedisError, type Reply, Several, Status, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Command, type Commands, none, onKey, wordOf } from './command.js';
+import { argument, type RedisCommand, type Commands, none, onKey, wordOf } from './command.js';
 
 type Where = Exclude<Audience, 'pattern'>;
 
@@ -27,7 +27,7 @@ async function publish(channels: Channels, peers: Peers, where: Where, [channel 
  * counts this store's clients only.
  */
 export function publishingWithin(channels: Channels, peers: Peers): Commands {
-  const publishing = (where: Where): Command =>
+  const publishing = (where: Where): RedisCommand =>
     onKey('write', 3, ({ draft }, args) => {
       checkNames(args.slice(0, 1));
       draft.afterwards(() => void publish(channels, peers, where, args));
@@ -48,7 +48,7 @@ function publishing(where: Where): SessionCommand {
 }
 
 /** SSUBSCRIBE counts by itself. */
-function countOf({ subscriptions }: Session, audience: Audience): number {
+function countOf({ subscriptions }: RedisSession, audience: Audience): number {
   return audience === 'shard' ? subscriptions.shard.size : subscriptions.channel.size + subscriptions.pattern.size;
 }
 
@@ -95,13 +95,13 @@ function unsubscribing(word: string, audience: Audience): SessionCommand {
   };
 }
 
-async function namesOf({ front: { channels, peers } }: Session, audience: Audience): Promise<Buffer[]> {
+async function namesOf({ front: { channels, peers } }: RedisSession, audience: Audience): Promise<Buffer[]> {
   const elsewhere = await peers.ask(['NAMES', audience]);
   const names = new Set([...channels.names(audience), ...elsewhere.flatMap((names) => names as string[])]);
   return [...names].map((name) => Buffer.from(name, 'latin1'));
 }
 
-async function countSubscribers(session: Session, audience: Audience, names: Request): Promise<Reply> {
+async function countSubscribers(session: RedisSession, audience: Audience, names: Request): Promise<Reply> {
   const { channels, peers } = session.front;
   const elsewhere = (await peers.ask(['COUNTS', audience, ...names])) as number[][];
   return names.flatMap((name, at) => {
@@ -110,7 +110,7 @@ async function countSubscribers(session: Session, audience: Audience, names: Req
   });
 }
 
-async function lookAround(session: Session, [verb, ...args]: Request): Promise<Reply> {
+async function lookAround(session: RedisSession, [verb, ...args]: Request): Promise<Reply> {
   const word = wordOf(verb);
   const [pattern] = args;
   switch (word) {
@@ -133,7 +133,7 @@ async function lookAround(session: Session, [verb, ...args]: Request): Promise<R
 }
 
 /** What other stores ask; it gives nothing that their callers may not have. */
-function answerPeer(session: Session, [verb, where, ...args]: Request): Reply {
+function answerPeer(session: RedisSession, [verb, where, ...args]: Request): Reply {
   if (session.rights() !== null) throw new RedisError(`NOPERM ${peerCommand} is for stores`);
   const { channels } = session.front;
   const audience = audiences.find((name) => name === where?.toString('latin1'));

@@ -1,10 +1,10 @@
-import type { Session, SessionCommands } from '../front.js';
+import type { RedisSession, SessionCommands } from '../front.js';
 import { Pattern } from '../glob.js';
 import { Members, ok, Pairs, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { wordOf } from './command.js';
 
-async function script(session: Session, [verb, ...args]: Request): Promise<Reply> {
+async function script(session: RedisSession, [verb, ...args]: Request): Promise<Reply> {
   const { scripts } = session.front;
   const word = wordOf(verb);
   const [first] = args;
@@ -24,7 +24,7 @@ async function script(session: Session, [verb, ...args]: Request): Promise<Reply
   throw new RedisError(`ERR unknown subcommand '${word.slice(0, 128)}'. Try LOAD, EXISTS or FLUSH.`);
 }
 
-async function functionCommand(session: Session, [verb, ...args]: Request): Promise<Reply> {
+async function functionCommand(session: RedisSession, [verb, ...args]: Request): Promise<Reply> {
   const { functions } = session.front.scripts;
   const word = wordOf(verb);
   const [first = '', ...more] = args.map((arg) => arg.toString('latin1'));
@@ -41,7 +41,7 @@ async function functionCommand(session: Session, [verb, ...args]: Request): Prom
 }
 
 /** FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE] */
-async function listOf(session: Session, args: readonly string[]): Promise<Reply> {
+async function listOf(session: RedisSession, args: readonly string[]): Promise<Reply> {
   const words = args.filter((arg) => arg !== '');
   const withCode = words.at(-1)?.toUpperCase() === 'WITHCODE';
   const [option, pattern = '*', ...more] = withCode ? words.slice(0, -1) : words;

@@ -1,8 +1,8 @@
 import { Pattern } from '../glob.js';
 import { ok, Pairs, RedisError, type Reply, Verbatim } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import type { Session, SessionCommands } from '../front.js';
-import { argument, type Command, keysOf, wordOf } from './command.js';
+import type { RedisSession, SessionCommands } from '../front.js';
+import { argument, type RedisCommand, keysOf, wordOf } from './command.js';
 
 /** The version of Redis whose commands are served; clients look at it. */
 export const redisVersion = '7.2.0';
@@ -13,7 +13,7 @@ export function linesOf(facts: Readonly<Record<string, string | number>>): strin
   return lines.join('');
 }
 
-function info({ front }: Session, sections: Request): Reply {
+function info({ front }: RedisSession, sections: Request): Reply {
   const { runtime, connections, sinceMs, waiters } = front;
   const facts: Readonly<Record<string, Readonly<Record<string, string | number>>>> = {
     Server: {
@@ -45,7 +45,7 @@ const settings: Readonly<Record<string, string>> = {
   timeout: '0',
 };
 
-function config(_connection: Session, [verb, ...patterns]: Request): Reply {
+function config(_connection: RedisSession, [verb, ...patterns]: Request): Reply {
   const word = wordOf(verb);
   if (word === 'GET') {
     const wanted = patterns.map((pattern) => new Pattern(Buffer.from(pattern.toString('latin1').toLowerCase())));
@@ -59,13 +59,13 @@ function config(_connection: Session, [verb, ...patterns]: Request): Reply {
 }
 
 /** Name, arity, flags, first key, last key, step, as COMMAND has them. */
-function describe(name: string, { arity, access, keys }: Command): Reply {
+function describe(name: string, { arity, access, keys }: RedisCommand): Reply {
   const flags = [access === 'read' ? 'readonly' : 'write', ...(typeof keys === 'function' ? ['movablekeys'] : [])];
   const { first, last, step } = typeof keys === 'function' ? { first: -1, last: -1, step: 0 } : keys;
   return [name.toLowerCase(), arity, flags, first + 1, last < 0 && step > 0 ? last : last + 1, step, [], [], [], []];
 }
 
-function command({ front: { commands } }: Session, [verb, ...args]: Request): Reply {
+function command({ front: { commands } }: RedisSession, [verb, ...args]: Request): Reply {
   const names = Object.keys(commands);
   const asked = args.map(wordOf);
   switch (verb && wordOf(verb)) {
@@ -92,12 +92,12 @@ function command({ front: { commands } }: Session, [verb, ...args]: Request): Re
   }
 }
 
-function describeClient({ id, name, sinceMs, protocol, front }: Session): string {
+function describeClient({ id, name, sinceMs, protocol, front }: RedisSession): string {
   const ageSeconds = Math.floor((front.runtime.wallMs() - sinceMs) / 1000);
   return `id=${id} name=${name} age=${ageSeconds} db=0 resp=${protocol}\n`;
 }
 
-function client(session: Session, [verb, ...args]: Request): Reply {
+function client(session: RedisSession, [verb, ...args]: Request): Reply {
   const word = wordOf(verb);
   switch (word) {
     case 'ID':

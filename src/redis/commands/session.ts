@@ -1,6 +1,6 @@
 import { hashOfToken } from '../../access/token.js';
 import { redactSecrets } from '../../base/redact.js';
-import type { Session, SessionCommand, SessionCommands } from '../front.js';
+import type { RedisSession, SessionCommand, SessionCommands } from '../front.js';
 import { ok, Pairs, RedisError, Status, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { type PlainCommand, plainCommands } from '../scripts/scripts.js';
@@ -11,7 +11,7 @@ import { scriptingCommands } from './scripting.js';
 import { redisVersion, serverCommands } from './server.js';
 import { transactionCommands } from './transactions.js';
 
-function authenticate(session: Session, token: string): void {
+function authenticate(session: RedisSession, token: string): void {
   const before = session.credentials;
   session.credentials = { ...before, tokenHash: hashOfToken(token) };
   const { error } = session.front.admit(session.credentials);
@@ -20,13 +20,13 @@ function authenticate(session: Session, token: string): void {
   throw new RedisError('WRONGPASS invalid username-password pair or user is disabled.');
 }
 
-function auth(session: Session, args: Request): Reply {
+function auth(session: RedisSession, args: Request): Reply {
   if (args.length > 2) throw syntaxError();
   authenticate(session, args.at(-1)?.toString('latin1') ?? '');
   return ok;
 }
 
-function hello(session: Session, args: Request): Reply {
+function hello(session: RedisSession, args: Request): Reply {
   const [version3, ...options] = args.map((arg) => arg.toString('latin1'));
   const protocol = version3 === undefined ? session.protocol : Number(version3);
   if (protocol !== 2 && protocol !== 3) throw new RedisError('NOPROTO unsupported protocol version');

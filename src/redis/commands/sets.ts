@@ -4,7 +4,7 @@ import { countUpTo } from '../data/draft.js';
 import type { Keys } from '../data/keys.js';
 import { Members, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { allAreKeys, type Command, type Commands, countedKeys, firstTwoAreKeys, none, onKey } from './command.js';
+import { allAreKeys, type RedisCommand, type Commands, countedKeys, firstTwoAreKeys, none, onKey } from './command.js';
 import { drawing, limitOf, removing, scanning, sizeOf } from './elements.js';
 import { countOf } from './numbers.js';
 
@@ -58,7 +58,7 @@ async function* combined(
   for await (const { name } of combine(await openAll(keys, names, 'set'))) yield name;
 }
 
-function show(combine: Combine, arity = -2): Command {
+function show(combine: Combine, arity = -2): RedisCommand {
   return {
     arity,
     keys: allAreKeys,
@@ -72,7 +72,7 @@ function show(combine: Combine, arity = -2): Command {
 }
 
 /** Replaces whatever was there, also by nothing. */
-function store(combine: Combine): Command {
+function store(combine: Combine): RedisCommand {
   return {
     arity: -3,
     keys: allAreKeys,

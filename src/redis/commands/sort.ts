@@ -1,11 +1,11 @@
 import { Dictionary } from '../data/dictionary.js';
 import type { Keys } from '../data/keys.js';
-import { List } from '../data/list.js';
+import { RedisList } from '../data/list.js';
 import { SortedSet } from '../data/sorted_set.js';
 import { RedisError, syntaxError, type Reply, wrongType } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Command, type Commands, firstIsKey, wordOf } from './command.js';
-import { floatOf, integerOf } from './numbers.js';
+import { argument, type RedisCommand, type Commands, firstIsKey, wordOf } from './command.js';
+import { parseFloatArgument, parseIntegerArgument } from './numbers.js';
 
 interface SortOptions {
   readonly isSorted: boolean;
@@ -28,7 +28,7 @@ function sortOptionsOf(options: Request, mayStore: boolean): SortOptions {
     const word = wordOf(next());
     if (word === 'ASC' || word === 'DESC') isDescending = word === 'DESC';
     else if (word === 'ALPHA') isAlphabetic = true;
-    else if (word === 'LIMIT') [from, count] = [integerOf(next()), integerOf(next())];
+    else if (word === 'LIMIT') [from, count] = [parseIntegerArgument(next()), parseIntegerArgument(next())];
     else if (word === 'STORE' && mayStore) target = next();
     else if (word === 'BY') {
       if (next().includes('*')) throw withKeys(word);
@@ -52,7 +52,7 @@ async function elementsOf(keys: Keys, key: Buffer): Promise<Buffer[]> {
     case null:
       return [];
     case 'list':
-      return (await List.open(keys, key)).slice();
+      return (await RedisList.open(keys, key)).slice();
     case 'set':
       return (await (await Dictionary.open(keys, key, 'set')).all(true)).map(({ name }) => name);
     case 'zset':
@@ -70,7 +70,9 @@ function sorted(elements: readonly Buffer[], isAlphabetic: boolean): Buffer[] {
 }
 
 function weightOf(element: Buffer): number {
-  return element.length === 0 ? 0 : floatOf(element, "ERR One or more scores can't be converted into double");
+  return element.length === 0
+    ? 0
+    : parseFloatArgument(element, "ERR One or more scores can't be converted into double");
 }
 
 async function sort(keys: Keys, key: Buffer, options: SortOptions): Promise<Reply> {
@@ -86,7 +88,7 @@ async function sort(keys: Keys, key: Buffer, options: SortOptions): Promise<Repl
   if (target === null) return found;
   await keys.delete(target);
   if (found.length === 0) return 0;
-  const list = await List.open(keys, target);
+  const list = await RedisList.open(keys, target);
   list.push('right', found);
   list.save();
   return list.size;
@@ -97,7 +99,7 @@ function keysOf(args: Request): readonly Buffer[] {
   return target === null ? args.slice(0, 1) : [argument(args, 0), target];
 }
 
-function command(mayStore: boolean): Command {
+function command(mayStore: boolean): RedisCommand {
   return {
     arity: -2,
     keys: mayStore ? keysOf : firstIsKey,

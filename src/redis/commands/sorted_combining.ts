@@ -4,9 +4,9 @@ import type { Keys } from '../data/keys.js';
 import { compareScored, scoreOf, type Scored } from '../data/sorted_set.js';
 import { RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Command, type Commands, wordOf } from './command.js';
+import { argument, type RedisCommand, type Commands, wordOf } from './command.js';
 import { limitOf } from './elements.js';
-import { floatOf, integerOf } from './numbers.js';
+import { parseFloatArgument, parseIntegerArgument } from './numbers.js';
 import { storeScored } from './sorted_ranges.js';
 import { scoredReply } from './sorted_sets.js';
 
@@ -30,7 +30,7 @@ interface Combining {
 /** The keys of `numkeys key [key ...]`, which stand after so many others. */
 function keysAfter(at: number, name: string): (args: Request) => readonly Buffer[] {
   return (args) => {
-    const count = integerOf(argument(args, at));
+    const count = parseIntegerArgument(argument(args, at));
     if (count < 1) throw new RedisError(`ERR at least 1 input key is needed for '${name}' command`);
     if (count > args.length - at - 1) throw syntaxError();
     return args.slice(at + 1, at + 1 + count);
@@ -44,7 +44,9 @@ function combiningOf(options: Request, keys: number, isWeighed: boolean, isStore
   for (let at = 0; at < options.length; at++) {
     const word = wordOf(options[at]);
     if (word === 'WEIGHTS' && isWeighed && at + keys < options.length) {
-      weights = options.slice(at + 1, at + 1 + keys).map((text) => floatOf(text, 'ERR weight value is not a float'));
+      weights = options
+        .slice(at + 1, at + 1 + keys)
+        .map((text) => parseFloatArgument(text, 'ERR weight value is not a float'));
       at += keys;
     } else if (word === 'AGGREGATE' && isWeighed && at + 1 < options.length) {
       const named = aggregates[wordOf(options[++at])];
@@ -57,7 +59,7 @@ function combiningOf(options: Request, keys: number, isWeighed: boolean, isStore
 }
 
 /** ZUNION and its like; with a target, which comes first, ZUNIONSTORE and its like. */
-function combining(name: string, combine: Combine, hasTarget: boolean): Command {
+function combining(name: string, combine: Combine, hasTarget: boolean): RedisCommand {
   const at = hasTarget ? 1 : 0;
   const keysOf = keysAfter(at, name);
   return {

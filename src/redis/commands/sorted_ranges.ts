@@ -2,8 +2,8 @@ import type { Keys } from '../data/keys.js';
 import { afterScore, everything, justAfter, type Part, placeOf, type Scored, SortedSet } from '../data/sorted_set.js';
 import { RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Command, type Commands, firstTwoAreKeys, none, onKey, wordOf } from './command.js';
-import { floatOf, integerOf, partOf } from './numbers.js';
+import { argument, type RedisCommand, type Commands, firstTwoAreKeys, none, onKey, wordOf } from './command.js';
+import { parseFloatArgument, parseIntegerArgument, partOf } from './numbers.js';
 import { removeScored, scoredReply } from './sorted_sets.js';
 
 /** By what elements are chosen. */
@@ -41,7 +41,7 @@ const closedMark = 0x5b;
 /** `1.5`, `(1.5`, `-inf`: where a range by score begins or, with isMax, ends. */
 function scorePlace(text: Buffer, isMax: boolean): Buffer {
   const isOpen = text[0] === openMark;
-  const score = floatOf(isOpen ? text.subarray(1) : text, 'ERR min or max is not a float');
+  const score = parseFloatArgument(isOpen ? text.subarray(1) : text, 'ERR min or max is not a float');
   return isOpen === isMax ? placeOf(score) : afterScore(score);
 }
 
@@ -78,7 +78,7 @@ function rangeOf(
     const word = wordOf(argument(options, at));
     if (word === 'WITHSCORES' && !hasTarget) hasScores = true;
     else if (word === 'LIMIT' && at + 2 < options.length) {
-      limit = [integerOf(argument(options, ++at)), integerOf(argument(options, ++at))];
+      limit = [parseIntegerArgument(argument(options, ++at)), parseIntegerArgument(argument(options, ++at))];
     } else if (word === 'REV' && named.reverse === undefined) reverse = true;
     else if (word === 'BYSCORE' && named.order === undefined) order = 'score';
     else if (word === 'BYLEX' && named.order === undefined) order = 'name';
@@ -97,7 +97,7 @@ function rangeOf(
   return { ...choiceOf(order ?? 'rank', reverse ?? false, min, max, slice), hasScores };
 }
 
-function range(order?: Order, reverse?: boolean): Command {
+function range(order?: Order, reverse?: boolean): RedisCommand {
   return onKey('read', -4, async (keys, [key = none, ...rest]) => {
     const choice = rangeOf(rest, { order, reverse }, false);
     return scoredReply(await choose(await SortedSet.open(keys, key), choice), choice.hasScores);
@@ -118,7 +118,7 @@ async function storeRange(keys: Keys, [to = none, from = none, ...rest]: Request
   return storeScored(keys, to, await choose(await SortedSet.open(keys, from), choice));
 }
 
-function count(order: 'score' | 'name'): Command {
+function count(order: 'score' | 'name'): RedisCommand {
   return onKey('read', 4, async (keys, [key = none, min = none, max = none]) => {
     const { part } = choiceOf(order, false, min, max);
     const set = await SortedSet.open(keys, key);
@@ -126,7 +126,7 @@ function count(order: 'score' | 'name'): Command {
   });
 }
 
-function remove(order: Order): Command {
+function remove(order: Order): RedisCommand {
   return onKey('both', 4, async (keys, [key = none, min = none, max = none]) => {
     const choice = choiceOf(order, false, min, max);
     const set = await SortedSet.open(keys, key);

@@ -3,9 +3,9 @@ import { everything, scoreOf, type Scored, SortedSet } from '../data/sorted_set.
 import { elementsChangedMax } from '../limits.js';
 import { Couples, Double, doubleText, noArray, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Command, type Commands, none, onKey, wordOf } from './command.js';
+import { argument, type RedisCommand, type Commands, none, onKey, wordOf } from './command.js';
 import { drawing, scanning, sizeOf } from './elements.js';
-import { countOf, floatOf } from './numbers.js';
+import { countOf, parseFloatArgument } from './numbers.js';
 import { blockingPop, type Popping, popSeveral } from './taking.js';
 
 export function scoredReply(elements: readonly Scored[], hasScores: boolean): Reply {
@@ -43,7 +43,7 @@ function addOptionsOf(args: Request): AddOptions {
   }
   const elements: Scored[] = [];
   for (let pair = 0; pair < rest.length; pair += 2) {
-    elements.push({ name: argument(rest, pair + 1), score: floatOf(argument(rest, pair)) });
+    elements.push({ name: argument(rest, pair + 1), score: parseFloatArgument(argument(rest, pair)) });
   }
   return { words, elements };
 }
@@ -120,7 +120,7 @@ async function scoresOf(keys: Keys, [key = none, ...names]: Request): Promise<(D
 }
 
 /** ZRANK and ZREVRANK: cost as much as reading the elements before that one. */
-function rank(reverse: boolean): Command {
+function rank(reverse: boolean): RedisCommand {
   return onKey('read', -3, async (keys, [key = none, name = none, option, more]) => {
     const hasScore = wordOf(option) === 'WITHSCORE';
     if (more !== undefined || (option !== undefined && !hasScore)) throw syntaxError();
@@ -141,7 +141,7 @@ async function take(keys: Keys, key: Buffer, reverse: boolean, count: number): P
   return found;
 }
 
-function pop(reverse: boolean): Command {
+function pop(reverse: boolean): RedisCommand {
   return onKey('both', -2, async (keys, [key = none, count, more]) => {
     if (more !== undefined) throw syntaxError();
     const wanted = count === undefined ? 1 : countOf(count);
@@ -173,7 +173,7 @@ const incr: ReadonlySet<string> = new Set(['INCR']);
 export const sortedSetCommands: Commands = {
   ZADD: onKey('both', -4, (keys, [key = none, ...rest]) => addElements(keys, key, addOptionsOf(rest))),
   ZINCRBY: onKey('both', 4, (keys, [key = none, by = none, name = none]) =>
-    addElements(keys, key, { words: incr, elements: [{ name, score: floatOf(by) }] }),
+    addElements(keys, key, { words: incr, elements: [{ name, score: parseFloatArgument(by) }] }),
   ),
   ZREM: onKey('both', -3, removeNamed),
   ZCARD: sizeOf('zset'),

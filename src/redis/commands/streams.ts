@@ -3,9 +3,9 @@ import { firstId, idAfter, idBefore, isLess, lastId, Stream, type StreamEntry, t
 import { elementsChangedMax } from '../limits.js';
 import { Entries, noArray, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Command, type Commands, none, onKey, wordOf } from './command.js';
+import { argument, type RedisCommand, type Commands, none, onKey, wordOf } from './command.js';
 import { sizeOf } from './elements.js';
-import { integerOf, integerWithin } from './numbers.js';
+import { parseIntegerArgument, integerWithin } from './numbers.js';
 
 const partMax = lastId.serial;
 
@@ -104,14 +104,14 @@ function boundOf(text: string, isStart: boolean): StreamId {
   return isStart ? idAfter(id) : idBefore(id);
 }
 
-function range(reverse: boolean): Command {
+function range(reverse: boolean): RedisCommand {
   return onKey('read', -4, async (keys, [key = none, first = none, second = none, option, count]) => {
     const [from, to] = (reverse ? [second, first] : [first, second]).map((text) => text.toString('latin1'));
     const bounds = [boundOf(from ?? '', true), boundOf(to ?? '', false)] as const;
     if (option !== undefined && (wordOf(option) !== 'COUNT' || count === undefined)) {
       throw syntaxError();
     }
-    const wanted = count === undefined ? Infinity : integerOf(count);
+    const wanted = count === undefined ? Infinity : parseIntegerArgument(count);
     if (wanted <= 0) return noArray;
     const stream = await Stream.open(keys, key);
     return entriesOf(stream, bounds[0], bounds[1], wanted, reverse);
@@ -158,7 +158,7 @@ function readingOf(args: Request): Reading {
   for (; wordOf(argument(args, at)) !== 'STREAMS'; at += 2) {
     const word = wordOf(argument(args, at));
     const value = argument(args, at + 1);
-    if (word === 'COUNT') count = Math.max(integerOf(value), 0) || Infinity;
+    if (word === 'COUNT') count = Math.max(parseIntegerArgument(value), 0) || Infinity;
     else if (word === 'BLOCK') blockMs = integerWithin(value, 0, 'ERR timeout is not an integer or out of range');
     else throw syntaxError();
   }

@@ -1,11 +1,18 @@
-import type { Row } from '../data/draft.js';
+import type { RedisRow } from '../data/draft.js';
 import { stringTag } from '../data/head.js';
 import { type Keys, stringOf, typeOf } from '../data/keys.js';
 import { argumentBytesMax } from '../limits.js';
 import { ok, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { allAreKeys, argument, type Command, type Commands, looking, none, onKey, wordOf } from './command.js';
-import { expiryOption, int64Of, integerOf, isInt64, sumOfDecimals, sumOfInt64 } from './numbers.js';
+import { allAreKeys, argument, type RedisCommand, type Commands, looking, none, onKey, wordOf } from './command.js';
+import {
+  expiryOption,
+  parseInt64Argument,
+  parseIntegerArgument,
+  isInt64,
+  sumOfDecimals,
+  sumOfInt64,
+} from './numbers.js';
 
 const zero = Buffer.from('0');
 
@@ -35,7 +42,7 @@ function setOptionsOf(args: Request, nowMs: number): SetOptions {
 }
 
 /** SET as most use it. */
-function putOf(args: Request, nowMs: number): Row | null {
+function putOf(args: Request, nowMs: number): RedisRow | null {
   const { condition, returnsOld, keepsExpiry, expiresAtMs } = setOptionsOf(args, nowMs);
   const hasPassed = expiresAtMs !== 0 && expiresAtMs <= nowMs;
   if (condition !== null || returnsOld || keepsExpiry || hasPassed) return null;
@@ -60,7 +67,7 @@ async function put(keys: Keys, key: Buffer, value: Buffer, expiresAtMs: number):
   else keys.setString(key, value, expiresAtMs);
 }
 
-function setFor(option: 'EX' | 'PX', name: string): Command {
+function setFor(option: 'EX' | 'PX', name: string): RedisCommand {
   return onKey('write', 4, async (keys, [key = none, time = none, value = none]) => {
     await put(keys, key, value, expiryOption(option, time, keys.nowMs, name));
     return ok;
@@ -73,7 +80,7 @@ function checkSize(bytes: number): void {
 }
 
 /** Changes a string and keeps its expiry. */
-async function change(keys: Keys, key: Buffer, next: (old: Row | null) => Buffer): Promise<Buffer> {
+async function change(keys: Keys, key: Buffer, next: (old: RedisRow | null) => Buffer): Promise<Buffer> {
   const old = await keys.string(key);
   const value = next(old);
   checkSize(value.length);
@@ -81,11 +88,11 @@ async function change(keys: Keys, key: Buffer, next: (old: Row | null) => Buffer
   return value;
 }
 
-function counter(arity: number, by: (args: Request) => bigint): Command {
+function counter(arity: number, by: (args: Request) => bigint): RedisCommand {
   return onKey('both', arity, async (keys, args) => {
     const difference = by(args);
     const value = await change(keys, argument(args, 0), (old) => {
-      return Buffer.from(String(sumOfInt64(old === null ? 0n : int64Of(old.value), difference)));
+      return Buffer.from(String(sumOfInt64(old === null ? 0n : parseInt64Argument(old.value), difference)));
     });
     return BigInt(value.toString('latin1'));
   });
@@ -97,7 +104,7 @@ async function incrementByFloat(keys: Keys, [key = none, by = none]: Request): P
 
 /** Unlike in lists, an end before the first byte means the first byte. */
 const getRange = looking(4, (row, [, start = none, end = none]) => {
-  const [first, last] = [integerOf(start), integerOf(end)];
+  const [first, last] = [parseIntegerArgument(start), parseIntegerArgument(end)];
   const value = stringOf(row)?.value ?? none;
   if (first < 0 && last < 0 && first > last) return none;
   const at = (index: number): number => Math.max(index < 0 ? index + value.length : index, 0);
@@ -105,7 +112,7 @@ const getRange = looking(4, (row, [, start = none, end = none]) => {
 });
 
 async function setRange(keys: Keys, [key = none, offset = none, value = none]: Request): Promise<Reply> {
-  const at = integerOf(offset);
+  const at = parseIntegerArgument(offset);
   if (at < 0) throw new RedisError('ERR offset is out of range');
   const old = (await keys.string(key))?.value ?? none;
   if (value.length === 0) return old.length;
@@ -129,7 +136,7 @@ async function getAndExpire(keys: Keys, args: Request): Promise<Reply> {
   return old?.value ?? null;
 }
 
-function setSeveral(onlyNew: boolean): Command {
+function setSeveral(onlyNew: boolean): RedisCommand {
   return {
     arity: -3,
     keys: { first: 0, last: -1, step: 2 },
@@ -197,9 +204,9 @@ export const stringCommands: Commands = {
   MSETNX: setSeveral(true),
   INCR: counter(2, () => 1n),
   DECR: counter(2, () => -1n),
-  INCRBY: counter(3, ([, by = none]) => int64Of(by)),
+  INCRBY: counter(3, ([, by = none]) => parseInt64Argument(by)),
   DECRBY: counter(3, ([, by = none]) => {
-    const value = -int64Of(by);
+    const value = -parseInt64Argument(by);
     if (!isInt64(value)) throw new RedisError('ERR decrement would overflow');
     return value;
   }),

@@ -2,23 +2,23 @@ import type { CollectionType } from '../data/head.js';
 import type { Keys } from '../data/keys.js';
 import { noArray, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Command, type Waiting, wordOf } from './command.js';
-import { floatOf, integerWithin } from './numbers.js';
+import { argument, type RedisCommand, type Waiting, wordOf } from './command.js';
+import { parseFloatArgument, integerWithin } from './numbers.js';
 
 /** How a command takes elements from the first of several collections that has some. */
 export interface Taking
   extends Pick<Waiting, 'type' | 'sources' | 'take' | 'giveBack'>, Partial<Pick<Waiting, 'nothing'>> {
   readonly arity: number;
   /** All keys that it touches; without it, the sources. */
-  readonly keys?: Command['keys'];
+  readonly keys?: RedisCommand['keys'];
   /** Where the time stands for which it waits for an element. Without it, it does not wait. */
   readonly timeoutAt?: (args: Request) => number;
 }
 
 /** In a transaction or a script it never waits, as in Redis. */
-export function taking(how: Taking): Command {
+export function taking(how: Taking): RedisCommand {
   const { arity, sources, take, nothing = noArray, timeoutAt } = how;
-  const run: Command['run'] = async (keys, args) => {
+  const run: RedisCommand['run'] = async (keys, args) => {
     if (timeoutAt !== undefined) timeoutOf(argument(args, timeoutAt(args)));
     for (const source of sources(args)) {
       const reply = await take(keys, source, args);
@@ -34,7 +34,7 @@ export function taking(how: Taking): Command {
 
 /** Seconds, with fractions; 0: for ever. In milliseconds. */
 function timeoutOf(text: Buffer): number {
-  const seconds = floatOf(text, 'ERR timeout is not a float or out of range');
+  const seconds = parseFloatArgument(text, 'ERR timeout is not a float or out of range');
   if (seconds < 0) throw new RedisError('ERR timeout is negative');
   if (seconds * 1000 > Number.MAX_SAFE_INTEGER) throw new RedisError('ERR timeout is out of range');
   return Math.ceil(seconds * 1000);
@@ -50,7 +50,7 @@ export interface Popping {
 }
 
 /** `key [key ...] timeout`: BLPOP and its like. */
-export function blockingPop(popping: Popping, where: string): Command {
+export function blockingPop(popping: Popping, where: string): RedisCommand {
   return taking({
     arity: -3,
     type: popping.type,
@@ -65,7 +65,7 @@ export function blockingPop(popping: Popping, where: string): Command {
 }
 
 /** `[timeout] numkeys key [key ...] WHERE [COUNT count]`: LMPOP, BLMPOP and their like. */
-export function popSeveral(popping: Popping, isWaiting: boolean): Command {
+export function popSeveral(popping: Popping, isWaiting: boolean): RedisCommand {
   const at = isWaiting ? 1 : 0;
   return taking({
     arity: -4 - at,

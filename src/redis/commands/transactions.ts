@@ -1,4 +1,4 @@
-import type { OpenTransaction, Session, SessionCommands } from '../front.js';
+import type { OpenTransaction, RedisSession, SessionCommands } from '../front.js';
 import type { Keys } from '../data/keys.js';
 import { keyRow } from '../data/rows.js';
 import { transactionTurnMs, watchedKeysMax } from '../limits.js';
@@ -42,7 +42,7 @@ export const transactionCommands: SessionCommands = {
   },
 };
 
-async function watch(session: Session, keys: Request): Promise<Reply> {
+async function watch(session: RedisSession, keys: Request): Promise<Reply> {
   session.judge('watch', { access: 'read' }, keys);
   const all = new Set([...session.watched.keys(), ...keys.map((key) => key.toString('latin1'))]);
   if (all.size > watchedKeysMax) throw new RedisError(`ERR a connection watches at most ${watchedKeysMax} keys`);
@@ -58,7 +58,7 @@ async function watch(session: Session, keys: Request): Promise<Reply> {
   });
 }
 
-async function execute(session: Session): Promise<Reply> {
+async function execute(session: RedisSession): Promise<Reply> {
   const { transaction } = session;
   if (transaction === null) throw new RedisError('ERR EXEC without MULTI');
   const watched = [...session.watched.values()];
@@ -77,7 +77,7 @@ async function execute(session: Session): Promise<Reply> {
   });
 }
 
-async function runAll(keys: Keys, { commands }: OpenTransaction, session: Session): Promise<Reply> {
+async function runAll(keys: Keys, { commands }: OpenTransaction, session: RedisSession): Promise<Reply> {
   const { runtime } = session.front;
   const replies: Reply[] = [];
   let sinceMs = runtime.nowMs();

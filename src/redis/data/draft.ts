@@ -9,7 +9,7 @@ import { nameOf } from './rows.js';
 const none = Buffer.alloc(0);
 
 /** A row as commands see it. */
-export interface Row {
+export interface RedisRow {
   readonly value: Buffer;
   readonly tag: number;
   /** Milliseconds since the Unix epoch; 0: never. */
@@ -17,10 +17,10 @@ export interface Row {
 }
 
 /** What a command will do to a row; null: delete it. */
-type Change = { readonly key: Buffer; readonly row: Row | null };
+type Change = { readonly key: Buffer; readonly row: RedisRow | null };
 
 /** A part of the rows: those with a prefix, or of them those from `start` on and before `end`. */
-export interface RowRange {
+export interface RedisRowRange {
   readonly prefix: Buffer;
   readonly start?: Buffer | undefined;
   readonly end?: Buffer | undefined;
@@ -115,7 +115,7 @@ export class Draft {
   }
 
   /** Rows of keys, which must not change until the commit. */
-  async read(keys: readonly Buffer[]): Promise<(Row | null)[]> {
+  async read(keys: readonly Buffer[]): Promise<(RedisRow | null)[]> {
     await this.load(keys);
     return keys.map((key) => this.present(key, this.lookAt(key)?.row ?? null));
   }
@@ -126,9 +126,9 @@ export class Draft {
   }
 
   /** Rows of elements. */
-  async elements(keys: readonly Buffer[]): Promise<(Row | null)[]> {
+  async elements(keys: readonly Buffer[]): Promise<(RedisRow | null)[]> {
     const unknown = keys.filter((key) => this.changeOf(key) === undefined);
-    const found = new Map<string, Row | null>();
+    const found = new Map<string, RedisRow | null>();
     if (unknown.length > 0) {
       this.reads++;
       this.isJoint = true;
@@ -143,7 +143,7 @@ export class Draft {
    * afterwards: an element that is there was so until the collection was gone. Others may have gone with it.
    * A transaction that also looks at the key by another command needs both to be of one moment.
    */
-  async element(key: Buffer): Promise<Row | null> {
+  async element(key: Buffer): Promise<RedisRow | null> {
     const change = this.changeOf(key);
     if (change !== undefined) return change.row;
     this.reads++;
@@ -154,7 +154,7 @@ export class Draft {
   }
 
   /** Rows in order, with what this draft changes. */
-  async *scan(range: RowRange): AsyncGenerator<{ readonly key: Buffer; readonly row: Row }, void, undefined> {
+  async *scan(range: RedisRowRange): AsyncGenerator<{ readonly key: Buffer; readonly row: RedisRow }, void, undefined> {
     const { prefix, start, end, reverse = false, keysOnly = false, pageSize } = range;
     const changed = this.changesIn(range);
     const sign = reverse ? -1 : 1;
@@ -174,7 +174,7 @@ export class Draft {
   }
 
   /** Null: deletes it. @throws RedisError when all changes take too much memory */
-  set(key: Buffer, row: Row | null): void {
+  set(key: Buffer, row: RedisRow | null): void {
     const name = nameOf(key);
     this.hold(heldBytesOf({ key, row }));
     const before = this.changes.get(name);
@@ -309,12 +309,12 @@ export class Draft {
     return this.changes.get(nameOf(key));
   }
 
-  private present(key: Buffer, found: Row | null): Row | null {
+  private present(key: Buffer, found: RedisRow | null): RedisRow | null {
     const change = this.changeOf(key);
     return change === undefined ? found : change.row;
   }
 
-  private changesIn({ prefix, start, end, reverse = false }: RowRange): Change[] {
+  private changesIn({ prefix, start, end, reverse = false }: RedisRowRange): Change[] {
     if (this.changes.size === 0) return [];
     const within = [...this.changes.values()].filter(
       ({ key }) =>

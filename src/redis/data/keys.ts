@@ -1,7 +1,7 @@
 import type { Runtime } from '../../base/runtime.js';
 import { elementsChangedMax, elementsMadeMax, redisKeyBytesMax } from '../limits.js';
 import { RedisError, wrongType } from '../protocol/reply.js';
-import type { Draft, Row } from './draft.js';
+import type { Draft, RedisRow } from './draft.js';
 import {
   type CollectionType,
   decodeHead,
@@ -47,13 +47,13 @@ export class Keys {
   }
 
   /** The row of a key of any type. */
-  async row(key: Buffer): Promise<Row | null> {
+  async row(key: Buffer): Promise<RedisRow | null> {
     const [row = null] = await this.draft.read([rowKeyOf(key)]);
     return row;
   }
 
   /** @throws RedisError WRONGTYPE */
-  async string(key: Buffer): Promise<Row | null> {
+  async string(key: Buffer): Promise<RedisRow | null> {
     return stringOf(await this.row(key));
   }
 
@@ -127,16 +127,16 @@ export abstract class Collection {
   }
 }
 
-function headOf(key: Buffer, { value, expiresAtMs }: Row, content = decodeHead(value)): Head {
+function headOf(key: Buffer, { value, expiresAtMs }: RedisRow, content = decodeHead(value)): Head {
   return { key, ...content, elements: elementsOf(key, content.generation), expiresAtMs };
 }
 
-export function typeOf({ tag, value }: Row): KeyType {
+export function typeOf({ tag, value }: RedisRow): KeyType {
   return tag === headTag ? decodeHead(value).type : 'string';
 }
 
 /** What the row of a collection's key has; null: there is no such key. @throws RedisError WRONGTYPE */
-export function contentOf(row: Row | null, type: CollectionType): HeadContent | null {
+export function contentOf(row: RedisRow | null, type: CollectionType): HeadContent | null {
   if (row === null) return null;
   const content = row.tag === headTag ? decodeHead(row.value) : null;
   if (content?.type !== type) throw wrongType();
@@ -144,7 +144,7 @@ export function contentOf(row: Row | null, type: CollectionType): HeadContent | 
 }
 
 /** @throws RedisError WRONGTYPE */
-export function stringOf(row: Row | null): Row | null {
+export function stringOf(row: RedisRow | null): RedisRow | null {
   if (row !== null && row.tag === headTag) throw wrongType();
   return row;
 }

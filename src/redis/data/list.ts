@@ -14,10 +14,10 @@ const positionZero = 2 ** 47;
  *
  * Indexes count from 0 and lie within the list.
  */
-export class List extends Collection {
+export class RedisList extends Collection {
   /** @throws RedisError WRONGTYPE */
-  static async open(keys: Keys, key: Buffer): Promise<List> {
-    return new List(keys, await keys.collection(key, 'list'));
+  static async open(keys: Keys, key: Buffer): Promise<RedisList> {
+    return new RedisList(keys, await keys.collection(key, 'list'));
   }
 
   async at(index: number): Promise<Buffer | null> {

@@ -4,8 +4,8 @@ import {
   argumentsMax,
   inlineBytesMax,
   requestBytesMax,
-  strangerArgumentBytesMax,
-  strangerArgumentsMax,
+  unauthenticatedArgumentBytesMax,
+  unauthenticatedArgumentsMax,
 } from '../limits.js';
 import { RedisError } from './reply.js';
 
@@ -83,7 +83,7 @@ export class RequestParser {
         this.missing = 0;
         return [];
       }
-      if (this.missing > strangerArgumentsMax) this.judgeLarge();
+      if (this.missing > unauthenticatedArgumentsMax) this.judgeLarge();
     }
     while (this.missing > 0) {
       const argument = this.argument();
@@ -104,7 +104,7 @@ export class RequestParser {
     }
     const length = this.count(begin + 1, lineEnd, argumentBytesMax, 'invalid bulk length');
     if (length < 0) throw new RedisError('ERR Protocol error: invalid bulk length');
-    if (length > strangerArgumentBytesMax) this.judgeLarge();
+    if (length > unauthenticatedArgumentBytesMax) this.judgeLarge();
     if (this.openBytes + length > requestBytesMax) throw new RedisError('ERR Protocol error: too big a request');
     const end = this.at + length;
     if (end + 2 > this.bytes.length) {

@@ -3,8 +3,8 @@ import { Double, Members, noArray, Pairs, RedisError, type Reply, Shaped, Status
 import { fieldOf, isTable, listOf, type LuaTable, type LuaValue, recordOf } from './lua_value.js';
 
 /** What a script sees of a reply. With RESP2 null is false, since a table cannot hold nil. */
-export function luaOf(reply: Reply, protocol: 2 | 3): LuaValue {
-  const of = (one: Reply): LuaValue => luaOf(one, protocol);
+export function replyToLua(reply: Reply, protocol: 2 | 3): LuaValue {
+  const of = (one: Reply): LuaValue => replyToLua(one, protocol);
   if (reply === null || reply === noArray) return protocol === 3 ? undefined : false;
   if (typeof reply === 'number') return reply;
   if (typeof reply === 'bigint') return Number(reply);

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import type { Logger } from '../../base/logger.js';
 import type { SkerryClient } from '../../client/index.js';
-import { type Caller, checkArity, type Command, type Commands, keysOf, none } from '../commands/command.js';
-import { integerOf } from '../commands/numbers.js';
+import { type RedisCaller, checkArity, type RedisCommand, type Commands, keysOf, none } from '../commands/command.js';
+import { parseIntegerArgument } from '../commands/numbers.js';
 import { Kept } from '../data/kept.js';
 import type { Keys } from '../data/keys.js';
 import { scriptRow, scriptRows } from '../data/rows.js';
@@ -10,7 +10,7 @@ import { scriptsKnownBytesMax, scriptsKnownMax } from '../limits.js';
 import { ok, RedisError, type Reply, Status } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { Functions } from './functions.js';
-import { luaOf, replyOf } from './lua_replies.js';
+import { replyToLua, replyOf } from './lua_replies.js';
 import { fieldOf, isTable, shownOf } from './lua_value.js';
 import type { ScriptCall } from './messages.js';
 import type { ScriptEnd, ScriptHost, ScriptThreads } from './script_threads.js';
@@ -90,7 +90,7 @@ export class Scripts {
     await this.client.deleteRange({ prefix: scriptRows });
   }
 
-  private evaluating(access: Command['access'], find: (text: string) => string | Promise<string>): Command {
+  private evaluating(access: RedisCommand['access'], find: (text: string) => string | Promise<string>): RedisCommand {
     return {
       arity: -3,
       keys: keysOfScript,
@@ -104,7 +104,7 @@ export class Scripts {
     };
   }
 
-  private async run(script: Script, values: Request, count: number, keys: Keys, caller: Caller): Promise<Reply> {
+  private async run(script: Script, values: Request, count: number, keys: Keys, caller: RedisCaller): Promise<Reply> {
     const { source, isReadOnly } = withoutShebang(script);
     const texts = values.map((value) => value.toString('latin1'));
     let digest: string | null = null;
@@ -112,7 +112,7 @@ export class Scripts {
       call: async (call) => {
         const reply = await this.call(call, isReadOnly, keys, caller);
         if (reply instanceof RedisError) return { ok: false, error: reply.message };
-        return { ok: true, value: luaOf(reply, call.protocol) };
+        return { ok: true, value: replyToLua(reply, call.protocol) };
       },
       log: (text) => this.logger.info({ script: (digest ??= digestOf(script.source)), text }, 'a script says'),
     };
@@ -121,7 +121,7 @@ export class Scripts {
   }
 
   /** A command that fails gives its error and has changed nothing. Other errors end the script. */
-  private async call({ args }: ScriptCall, isReadOnly: boolean, keys: Keys, caller: Caller): Promise<Reply> {
+  private async call({ args }: ScriptCall, isReadOnly: boolean, keys: Keys, caller: RedisCaller): Promise<Reply> {
     const [name = '', ...rest] = args;
     const word = name.toUpperCase();
     const request = rest.map((arg) => Buffer.from(arg, 'latin1'));
@@ -181,7 +181,7 @@ function digestOf(source: string): string {
 
 /** `script numkeys key [key ...] arg [arg ...]`; there may be no keys. */
 function keysOfScript(args: Request): readonly Buffer[] {
-  const count = integerOf(args[1] ?? none);
+  const count = parseIntegerArgument(args[1] ?? none);
   if (count < 0) throw new RedisError("ERR Number of keys can't be negative");
   if (count > args.length - 2) throw new RedisError("ERR Number of keys can't be greater than number of args");
   return args.slice(2, 2 + count);
@@ -201,13 +201,13 @@ function withoutShebang({ source, isReadOnly }: Script): { readonly source: stri
 }
 
 /** @throws RedisError */
-function allowed(name: string, command: Command | undefined, isReadOnly: boolean): Command {
+function allowed(name: string, command: RedisCommand | undefined, isReadOnly: boolean): RedisCommand {
   if (command === undefined) throw new RedisError(`ERR Unknown Redis command called from script: '${name}'`);
   if (!isReadOnly || command.access === 'read') return command;
   throw new RedisError('ERR Write commands are not allowed from read-only scripts.');
 }
 
-function checkArguments(name: string, command: Command, args: Request): void {
+function checkArguments(name: string, command: RedisCommand, args: Request): void {
   try {
     checkArity(name, command, args);
   } catch {

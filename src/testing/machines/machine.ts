@@ -9,7 +9,7 @@ import { type MemoryNetwork, MemoryTransport } from '../simulated/memory_network
 import { type VirtualClock, VirtualRuntime } from '../simulated/virtual_runtime.js';
 import type { Name, SimNet } from './net.js';
 
-export interface Surroundings {
+export interface MachineEnvironment {
   readonly clock: VirtualClock;
   readonly net: SimNet;
   /** Of the placement members that the cluster began with. */
@@ -47,7 +47,7 @@ const operationMs = 0.05;
  */
 export abstract class Machine {
   readonly name: Name;
-  protected readonly around: Surroundings;
+  protected readonly around: MachineEnvironment;
   protected readonly prng: Prng;
   disk: MemoryDisk;
   engine: MemoryEngine;
@@ -65,7 +65,7 @@ export abstract class Machine {
   /** Called when the process serves, or has ended. */
   private readonly waiting: (() => void)[] = [];
 
-  constructor(name: Name, around: Surroundings, seed: number) {
+  constructor(name: Name, around: MachineEnvironment, seed: number) {
     this.name = name;
     this.around = around;
     this.prng = new Prng(seed);

@@ -2,7 +2,7 @@ import { Prng } from '../../base/prng.js';
 import { AdminClient, type CreateKeyspaceOptions, SkerryError } from '../../client/index.js';
 import type { Store } from '../../../store/store.js';
 import { type VirtualClock, VirtualRuntime } from '../simulated/virtual_runtime.js';
-import type { Surroundings } from './machine.js';
+import type { MachineEnvironment } from './machine.js';
 import { SimNet } from './net.js';
 import { PlacementMachine } from './placement_machine.js';
 import { StoreMachine } from './store_machine.js';
@@ -22,7 +22,7 @@ interface ClusterShape {
 export class MachineCluster {
   readonly clock: VirtualClock;
   readonly net: SimNet;
-  readonly around: Surroundings;
+  readonly around: MachineEnvironment;
   readonly stores: readonly StoreMachine[];
   /** Those that were removed included. */
   readonly placements: PlacementMachine[];
@@ -33,7 +33,7 @@ export class MachineCluster {
     clock: VirtualClock,
     { stores, placements, clockDrift, syncMs, diskBytes }: ClusterShape,
     seed: number,
-    hooks: Pick<Surroundings, 'note' | 'unexpected'>,
+    hooks: Pick<MachineEnvironment, 'note' | 'unexpected'>,
   ) {
     this.prng = new Prng(seed);
     this.clock = clock;

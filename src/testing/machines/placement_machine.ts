@@ -9,7 +9,7 @@ import { RecoverService } from '../../gen/skerry/v1/recover.js';
 import type { RaftLog } from '../../raftlog/raft_log.js';
 import { MemberDirectories } from '../../../placement/group/member_directories.js';
 import { findCluster } from '../../../placement/group/join_cluster.js';
-import { MemberLines } from '../../../placement/members/member_lines.js';
+import { MemberConnections } from '../../../placement/members/member_connections.js';
 import type { AuditEntry } from '../../../placement/audit_log.js';
 import type { LeaderWorkSettings } from '../../../placement/leader/leader_work.js';
 import { moveLimitsDefault, shardSizesDefault } from '../../../placement/planning/planning_settings.js';
@@ -73,7 +73,7 @@ export class PlacementMachine extends Machine {
       directories: this.directories,
       joined,
       settings: this.settings,
-      lines: new MemberLines(members, net.rpc.dial(this.name, runtime)),
+      lines: new MemberConnections(members, net.rpc.dial(this.name, runtime)),
       ...parts,
       engine: this.engine,
       fatal: this.fatal(runtime),

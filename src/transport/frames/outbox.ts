@@ -31,7 +31,7 @@ export function newEnvelope(): OpenEnvelope {
  * The messages that wait for one host. They gather in the newest envelope, and leave in as few frames as the
  * limit on frames allows. Past its limits nothing is accepted: the methods that add return whether it was.
  */
-export class Outbox {
+export class FrameQueue {
   private readonly full: OpenEnvelope[] = [];
   private open = newEnvelope();
   length = 0;

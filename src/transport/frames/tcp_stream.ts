@@ -13,7 +13,14 @@ import {
   type UnfinishedBytes,
 } from './frame_format.js';
 import type { FrameListener, FrameStream, StreamClose } from './frame_stream.js';
-import { failureTextMax, hostPace, lingerMs, type Pace, strangerPace, streamBytesInFlightMax } from '../limits.js';
+import {
+  failureTextMax,
+  hostPace,
+  lingerMs,
+  type Pace,
+  unauthenticatedPace,
+  streamBytesInFlightMax,
+} from '../limits.js';
 
 const aliveFrame = encodeFrameHead('alive', 0);
 
@@ -146,7 +153,8 @@ export class TcpStream implements FrameStream {
     } catch (error) {
       if (!(error instanceof FramingError)) throw error;
       // It may be a client whose token counts no more, and whose user wonders what is wrong.
-      if (this.pace === strangerPace) this.send('refusal', Buffer.from(`${error.message}: its token does not count`));
+      if (this.pace === unauthenticatedPace)
+        this.send('refusal', Buffer.from(`${error.message}: its token does not count`));
       this.handleClose({ kind: error.otherVersion ? 'refused' : 'failed', reason: error.message });
       this.finish();
     }
@@ -154,7 +162,7 @@ export class TcpStream implements FrameStream {
 
   private handleFrame(kind: FrameKind, payload: Buffer): void {
     if (kind === 'data') {
-      if (this.pace !== strangerPace) this.trust();
+      if (this.pace !== unauthenticatedPace) this.trust();
       this.listener?.frame(payload);
     } else if (kind === 'refusal') {
       this.handleClose({ kind: 'refused', reason: payload.subarray(0, failureTextMax).toString() });

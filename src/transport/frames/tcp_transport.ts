@@ -1,7 +1,7 @@
 import { TLSSocket } from 'node:tls';
 import type { Identity } from '../../base/identity.js';
 import type { TlsDialler } from '../../tls/tls_dialler.js';
-import { clientPace, strangerPace, unfinishedBytesMax } from '../limits.js';
+import { clientPace, unauthenticatedPace, unfinishedBytesMax } from '../limits.js';
 import { dial } from '../port/host_port.js';
 import type { FramesAcceptor } from '../port/port_listener.js';
 import { StreamTransport, type StreamTransportOptions } from '../stream_transport.js';
@@ -29,7 +29,7 @@ export class TcpTransport extends StreamTransport {
       const isStranger = socket instanceof TLSSocket && identity.kind === 'anonymous';
       const stream =
         kind === 'client'
-          ? new TcpStream(socket, kind, this.runtime, isStranger ? strangerPace : clientPace, this.unfinished)
+          ? new TcpStream(socket, kind, this.runtime, isStranger ? unauthenticatedPace : clientPace, this.unfinished)
           : new TcpStream(socket, kind ?? 'exchange', this.runtime);
       if (kind === 'exchange') this.acceptExchange(stream);
       else if (kind === 'snapshot') this.acceptSnapshot(stream);

@@ -28,10 +28,10 @@ export type AddMetric = (
   labelNames?: readonly string[],
 ) => void;
 
-export type Meter = ReturnType<typeof meterOf>;
+export type Meter = ReturnType<typeof createMeter>;
 
 /** Adds metrics to a registry, whose names begin with the prefix. */
-export function meterOf(registry: Registry, prefix = 'skerry') {
+export function createMeter(registry: Registry, prefix = 'skerry') {
   type Config = CounterConfiguration<string> & GaugeConfiguration<string>;
   const adder = (make: (config: Config) => Pick<Gauge, 'inc' | 'reset'>): AddMetric => {
     return (name, help, read, labelNames = []) => {
@@ -80,7 +80,7 @@ export function startMetricsServer(
   tls: ServerTls | null = null,
 ): Promise<SocketServer> {
   collectDefaultMetrics({ register: registry });
-  const { gauge } = meterOf(registry);
+  const { gauge } = createMeter(registry);
   gauge('build_info', '1, with the version.', () => [[{ version: packageVersion }, 1]], ['version']);
   gauge(
     'certificate_expires_seconds',

@@ -2,12 +2,12 @@ import { constants, type X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { createServer, type Server, TLSSocket, type TlsOptions } from 'node:tls';
 import type { Metadata, ServerUnaryCall } from '@grpc/grpc-js';
-import { authorizationKey, bearerOf, hashOfToken } from '../../access/token.js';
+import { authorizationKey, parseBearerToken, hashOfToken } from '../../access/token.js';
 import { anonymous, identityOfNames, type Identity, type ServerRole } from '../../base/identity.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import { certificatesIn } from '../../tls/revoked_keys.js';
 import type { TlsFiles, TlsMaterial } from '../../tls/tls_files.js';
-import { certificateChainMax, handshakeWaitMsMax, revokedLookMs } from '../limits.js';
+import { certificateChainMax, handshakeWaitMsMax, revocationCheckMs } from '../limits.js';
 
 /** How a server proves who it is, and whom it believes. */
 export interface ServerTls {
@@ -48,7 +48,7 @@ export function identityOfCall(call: Pick<ServerUnaryCall<unknown, unknown>, 'ge
 /** SHA-256 of the token that came with a gRPC call; null: none did. */
 export function tokenHashOf(metadata: Metadata): Buffer | null {
   const [authorization] = metadata.get(authorizationKey);
-  const token = authorization === undefined ? null : bearerOf(authorization.toString());
+  const token = authorization === undefined ? null : parseBearerToken(authorization.toString());
   return token === null ? null : hashOfToken(token);
 }
 
@@ -122,7 +122,7 @@ export class TlsAcceptor {
     this.settings = tls;
     this.runtime = runtime;
     // Connections are ended when their keys are revoked, also while no new ones are made.
-    this.looking = runtime.every(revokedLookMs, () => tls.files.current());
+    this.looking = runtime.every(revocationCheckMs, () => tls.files.current());
     this.server = newTlsServer(tls, { ALPNProtocols: ['h2'] });
     this.server.on('secureConnection', (socket) => {
       const name = nameOf(socket);

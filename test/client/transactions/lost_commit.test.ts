@@ -3,7 +3,7 @@ import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { SkerryError } from '../../../src/client/errors.js';
 import { type Operation, WriteOperation } from '../../../src/client/router/operation.js';
 import { Session } from '../../../src/client/router/session.js';
-import { LockKeeper } from '../../../src/client/transactions/lock_keeper.js';
+import { LockReleaser } from '../../../src/client/transactions/lock_releaser.js';
 import type { TransactionPort } from '../../../src/client/transactions/steps.js';
 import { Transactions } from '../../../src/client/transactions/transaction.js';
 import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
@@ -38,7 +38,7 @@ t.test('a commit without an answer whose record others have ended is not tried a
     const init = { key: Buffer.from('a'), consistency: 0, deadlineMs: Infinity, bytes: 0, reject: () => undefined };
     const mutations = [set('a'), set('b')];
     const write = new WriteOperation(init, [Buffer.from('b')], mutations, () => undefined);
-    new Transactions(port, new LockKeeper(port)).allow(write, { mutations, checks: [], report: false });
+    new Transactions(port, new LockReleaser(port)).allow(write, { mutations, checks: [], report: false });
     write.coordinate?.([[0], [1]]);
   });
   t.equal(end, 'UNDETERMINED');

@@ -69,7 +69,7 @@ t.test('shards whose clocks are far apart write together all the same', async (t
   const command = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations: [] };
   const bytes = encodeWriteCommand({ ...command, transaction });
   const group = must(world.leaderOf(last).store?.multi.group(last), 'the group');
-  await world.resolve(new Promise((resolve) => group.propose({ kind: 1, bytes }, resolve)));
+  await world.resolve(new Promise((resolve) => group.propose({ kind: 'write', bytes }, resolve)));
   // The shard that is ahead decides.
   const answer = await world.resolve(client.write({ mutations: [set('a', '1'), set('y', '1'), set('z', '1')] }));
   t.ok(revisionOf(answer) > before + aheadUs);

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { batchOpsMax } from '../../../src/client/limits.js';
-import { OpenWatches } from '../../../src/client/lines/open_watches.js';
+import { OpenWatches } from '../../../src/client/connections/open_watches.js';
 import { ResultKind } from '../../../src/wire/kv_codec.js';
 
 t.test('what is to be said of very many watches goes into several frames', async (t) => {

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { authorizationKey, authorizationOf } from '../../../src/access/token.js';
+import { authorizationKey, formatAuthorization } from '../../../src/access/token.js';
 import type { Data } from '../../../src/dashboard/answers.js';
 import { prefixOf } from '../../../src/dashboard/key_input.js';
 import { keyText } from '../../../src/dashboard/key_text.js';
@@ -23,7 +23,7 @@ async function browser(keyspace?: CreateKeyspaceOptions): Promise<{
   const channel = dial(must(placement, 'a placement member').name);
   const clusterId = must(placement?.member, 'a member').state.clusterId;
   const look = async (about: Record<string, string>, token = guarded.adminToken): Promise<Data | string> => {
-    const headers = { [authorizationKey]: authorizationOf(token) };
+    const headers = { [authorizationKey]: formatAuthorization(token) };
     const request = { clusterId, page: 'data', about };
     const { json, error } = await guarded.world.resolve(
       channel.unary(DashboardService.look, request, { timeoutMs: 10_000, headers }),

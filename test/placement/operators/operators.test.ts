@@ -11,7 +11,7 @@ import {
 import { OperatorController } from '../../../placement/operators/controller.js';
 import { IdPool } from '../../../placement/operators/id_pool.js';
 import type { Operator, OperatorState } from '../../../placement/operators/operator.js';
-import { effectOf, mayTransition, transition } from '../../../placement/operators/operator.js';
+import { computePlanEffect, mayTransition, transition } from '../../../placement/operators/operator.js';
 import type { Step } from '../../../placement/operators/step.js';
 import { evaluateStep } from '../../../placement/operators/step.js';
 import type { Driven } from '../support/driven_controller.js';
@@ -357,10 +357,10 @@ t.test('without ids no operator starts, and ids are asked for once', async (t) =
 });
 
 t.test('the effect of a plan is what its steps add, remove and lead to', async (t) => {
-  t.same(effectOf({ steps: [add, { kind: 'transferLeader', storeId: 2 }, joint, { kind: 'leaveJoint' }] }), {
+  t.same(computePlanEffect({ steps: [add, { kind: 'transferLeader', storeId: 2 }, joint, { kind: 'leaveJoint' }] }), {
     adds: [4],
     removes: [3],
     leaderTo: 2,
   });
-  t.same(effectOf({ steps: [remove] }), { adds: [], removes: [3], leaderTo: 0 });
+  t.same(computePlanEffect({ steps: [remove] }), { adds: [], removes: [3], leaderTo: 0 });
 });

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { failedPrecondition } from '../../../src/base/wire_errors.js';
-import { mergeTimeoutMs, stepResendMs, stepTimeoutMsShort, takeBackTimeoutMs } from '../../../placement/limits.js';
+import { mergeTimeoutMs, stepResendMs, stepTimeoutMsShort, rollbackTimeoutMs } from '../../../placement/limits.js';
 import type { Operator, OperatorPlan } from '../../../placement/operators/operator.js';
 import { outlivesLeader } from '../../../placement/operators/operator_journal.js';
 import { fromRecord, toRecord } from '../../../placement/operators/operator_record.js';
@@ -91,7 +91,7 @@ t.test('a merge that was quicker than its cancellation ends as what it is', (t) 
 });
 
 t.test('a merge that takes too long is taken back by itself, and waited for no longer than any step', (t) => {
-  t.equal(mergeTimeoutMs + takeBackTimeoutMs, stepTimeoutMsShort);
+  t.equal(mergeTimeoutMs + rollbackTimeoutMs, stepTimeoutMsShort);
   const back = merging();
   back.report(2, true);
   back.pass(mergeTimeoutMs);
@@ -106,7 +106,7 @@ t.test('a merge that takes too long is taken back by itself, and waited for no l
   const stuck = merging();
   stuck.report(2, true);
   stuck.pass(mergeTimeoutMs + 1);
-  stuck.pass(takeBackTimeoutMs);
+  stuck.pass(rollbackTimeoutMs);
   t.equal(stuck.operator.state, 'running');
   stuck.pass(1);
   t.equal(stuck.operator.state, 'timeout');

@@ -2,7 +2,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { CheckResult } from '../../../placement/planning/checkers/check_result.js';
 import { checkShard } from '../../../placement/planning/checkers/check_shard.js';
-import { describeObstacle } from '../../../placement/planning/obstacle.js';
+import { describeBlockingReason } from '../../../placement/planning/blocking_reason.js';
 import { describeStep } from '../../../placement/operators/step.js';
 import { balanceLeaders } from '../../../placement/planning/schedulers/balance_leaders.js';
 import { balanceReplicas } from '../../../placement/planning/schedulers/balance_replicas.js';
@@ -25,7 +25,7 @@ const schedulers: Readonly<Record<string, Scheduler>> = {
 function described(result: CheckResult): string {
   if (result.kind === 'sound') return 'sound';
   if (result.kind === 'plan') return `${result.plan.kind}: ${result.plan.steps.map(describeStep).join('; ')}`;
-  return `${result.kind}: ${result.wants.reason}; ${describeObstacle(result.obstacle, nowMs)}`;
+  return `${result.kind}: ${result.wants.reason}; ${describeBlockingReason(result.obstacle, nowMs)}`;
 }
 
 function checked({ view: spec, perStore }: PlacementCase): string {

@@ -5,7 +5,7 @@ import { limitReached } from '../../../placement/planning/move_limits.js';
 import type { OperatorPlan } from '../../../placement/operators/operator.js';
 import { balanceLeaders } from '../../../placement/planning/schedulers/balance_leaders.js';
 import { balanceReplicas } from '../../../placement/planning/schedulers/balance_replicas.js';
-import { Cursors } from '../../../placement/planning/schedulers/cursors.js';
+import { SchedulerCursors } from '../../../placement/planning/schedulers/cursors.js';
 import type { Scheduler } from '../../../placement/planning/schedulers/scheduler.js';
 import { evenEnough, planRound } from '../../../placement/planning/schedulers/scheduler.js';
 import type { ShardSpec } from '../support/fixed_view.js';
@@ -57,7 +57,7 @@ t.test('shares are even within one shard, or one in a hundred', async (t) => {
 });
 
 t.test('a round goes on where the last one stopped, and looks at each shard once', async (t) => {
-  const cursors = new Cursors();
+  const cursors = new SchedulerCursors();
   const set = new Set([1, 2, 3]);
   const first = cursors.through('x', set);
   t.equal(first.next().value, 1);
@@ -67,7 +67,7 @@ t.test('a round goes on where the last one stopped, and looks at each shard once
 });
 
 t.test('a round looks at no more shards than it may, and the next one at the rest', async (t) => {
-  const cursors = new Cursors();
+  const cursors = new SchedulerCursors();
   const set = new Set(Array.from({ length: candidatesPerRoundMax + 10 }, (_, i) => i));
   t.equal([...cursors.through('x', set)].length, candidatesPerRoundMax);
   t.equal(cursors.isSpent, true);

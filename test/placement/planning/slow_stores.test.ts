@@ -1,5 +1,5 @@
 import t from 'tap';
-import { slowAfterMs, slowSyncUs, soundAfterMs } from '../../../placement/limits.js';
+import { slowAfterMs, slowSyncUs, healthyAfterMs } from '../../../placement/limits.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
 import { LeaderTable } from '../../../placement/view/leader_table.js';
@@ -8,7 +8,7 @@ import { StoreReport } from '../../../src/gen/skerry/v1/placement.js';
 
 /** Each store says for a while how long its syncs take: as long as a slow one's, or hardly. */
 function hear(slow: SlowStores, slowIds: readonly number[], stores: number, fromMs: number): number {
-  const untilMs = fromMs + Math.max(slowAfterMs, soundAfterMs);
+  const untilMs = fromMs + Math.max(slowAfterMs, healthyAfterMs);
   for (const nowMs of [fromMs, untilMs]) {
     for (let storeId = 1; storeId <= stores; storeId++)
       slow.heard(storeId, slowIds.includes(storeId) ? slowSyncUs : 0, nowMs);

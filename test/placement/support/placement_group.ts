@@ -3,7 +3,7 @@ import { MetaClient } from '../../../src/client/meta_client.js';
 import { AdminClient } from '../../../src/client/admin_client.js';
 import type { LeaderWorkSettings } from '../../../placement/leader/leader_work.js';
 import type { PlacementMember } from '../../../placement/group/placement_member.js';
-import type { Surroundings } from '../../../src/testing/machines/machine.js';
+import type { MachineEnvironment } from '../../../src/testing/machines/machine.js';
 import { SimNet } from '../../../src/testing/machines/net.js';
 import { PlacementMachine } from '../../../src/testing/machines/placement_machine.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
@@ -16,7 +16,7 @@ export class PlacementGroup {
   readonly clock = new VirtualClock();
   readonly net: SimNet;
   readonly machines: PlacementMachine[];
-  private readonly around: Surroundings;
+  private readonly around: MachineEnvironment;
   private readonly callers = new VirtualRuntime(this.clock, 99);
 
   /** A process ended itself. */

@@ -68,7 +68,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'writes-without-turns',
     area: 'sessions',
-    file: 'src/client/router/entrance.js',
+    file: 'src/client/router/admission_control.js',
     find: '!this.#turns.enter(operation)',
     replace: '(this.#turns, false)',
     about: 'a write overtakes an earlier one of its client to the same key, which rests or lies in a broken connection',
@@ -84,7 +84,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'read-without-asking',
     area: 'reads',
-    file: 'store/kv/read_gatherer.js',
+    file: 'store/kv/read_batcher.js',
     find: 'group.readIndex((failure) => {',
     replace: 'void Promise.resolve(null).then((failure) => {',
     about: 'a replica answers a linearizable read from what it has (thesis §6.4)',
@@ -141,7 +141,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'read-past-a-lock',
     area: 'transactions',
-    file: 'store/kv/read_gatherer.js',
+    file: 'store/kv/read_batcher.js',
     find: 'const met = locks.inWayOfReader(key);',
     replace: 'const met = null;',
     about: 'a read gives what a committed transaction has replaced (INV-49)',
@@ -149,7 +149,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'expire-by-the-leaders-own-clock',
     area: 'expiry',
-    file: 'store/kv/row_judge.js',
+    file: 'store/kv/expiry_filter.js',
     find: 'this.isClockBehind = true;',
     replace: 'return true;',
     about: 'an entry that one leader found expired comes back under another one (INV-48)',

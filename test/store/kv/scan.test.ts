@@ -6,7 +6,7 @@ import { MemoryEngine } from '../../../src/engine/memory/memory_engine.js';
 import { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { encodeCopyOp, encodeScanOp, OpKind } from '../../../src/wire/kv_codec.js';
 import { scanStepRowsMax } from '../../../store/limits.js';
-import { RowJudge } from '../../../store/kv/row_judge.js';
+import { ExpiryFilter } from '../../../store/kv/expiry_filter.js';
 import { scanShard } from '../../../store/kv/scan_shard.js';
 import { ShardKeys } from '../../../store/shard/shard_keys.js';
 import { LockTable } from '../../../store/transactions/lock_table.js';
@@ -41,7 +41,7 @@ t.test('a prefix in a hash keyspace is looked for in few steps, however few rows
     engine.steps = engine.rows = 0;
     const bounds = { startKey: none, endKey: none, reverse: false, keysOnly: false };
     const request = { ...bounds, limit, prefix: Buffer.from(prefix) };
-    const page = await scanShard(engine, shard, new RowJudge(0, null), request, null);
+    const page = await scanShard(engine, shard, new ExpiryFilter(0, null), request, null);
     return 'rows' in page ? page.rows.length : -1;
   };
   t.equal(await scan('rare', 1), 1);
@@ -74,7 +74,7 @@ t.test('a scan in several steps waits for a committed entry behind its last row,
   locks.lock(must(second, 'a key'), { id, primaryKey: Buffer.from('a'), revision: 5, write, timeMs: 0 });
   const bounds = { startKey: none, endKey: none, reverse: false, keysOnly: false };
   const request = { ...bounds, limit: 10, prefix: Buffer.from('p/') };
-  t.match(await scanShard(engine, shard, new RowJudge(0, null), request, locks), { lock: { id } });
+  t.match(await scanShard(engine, shard, new ExpiryFilter(0, null), request, locks), { lock: { id } });
 });
 
 const refused = { error: 'invalidArgument KEY_TOO_LARGE' };

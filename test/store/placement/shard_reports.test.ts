@@ -61,19 +61,19 @@ t.test('a replica that caught up is reported once, at the next short interval', 
   const reports = new ShardReports(led.replicas(), runtime);
   reports.reset();
   t.same(pendingOf(reports).length, 3);
-  reports.lookAtCatchingUp();
+  reports.checkCatchingUp();
   t.notOk(reports.pending, 'nothing changed');
   led.learnerMatch.set(2, 9);
-  reports.lookAtCatchingUp();
+  reports.checkCatchingUp();
   t.same(pendingOf(reports), [[2, false]]);
   led.learnerMatch.set(1, 9);
   led.learnerMatch.set(3, 9);
-  reports.lookAtCatchingUp();
+  reports.checkCatchingUp();
   t.same(pendingOf(reports), [
     [1, false],
     [3, false],
   ]);
-  reports.lookAtCatchingUp();
+  reports.checkCatchingUp();
   t.notOk(reports.pending);
   t.end();
 });
@@ -84,9 +84,9 @@ t.test('a look takes so many shards, and the next one goes on with the others', 
   reports.reset();
   pendingOf(reports);
   for (const shardId of led.learnerMatch.keys()) led.learnerMatch.set(shardId, 9);
-  reports.lookAtCatchingUp();
+  reports.checkCatchingUp();
   t.equal(pendingOf(reports).length, catchingUpShardsMax);
-  reports.lookAtCatchingUp();
+  reports.checkCatchingUp();
   t.equal(pendingOf(reports).length, 10);
   t.end();
 });

@@ -1,15 +1,15 @@
 import t from 'tap';
 import { MemoryEngine } from '../../../src/engine/memory/memory_engine.js';
 import type { Check, Folding, Mutation } from '../../../src/wire/kv_codec.js';
-import { decodeRow, type Entry } from '../../../src/wire/row_codec.js';
-import { RowJudge } from '../../../store/kv/row_judge.js';
+import { decodeRow, type DecodedRow } from '../../../src/wire/row_codec.js';
+import { ExpiryFilter } from '../../../store/kv/expiry_filter.js';
 import type { WriteOutcome } from '../../../store/shard/write_outcome.js';
 import { del, MachineDriver, set, swap, write } from '../support/machine_driver.js';
 
-async function entryOf(driver: MachineDriver, key: string): Promise<Entry | null> {
+async function entryOf(driver: MachineDriver, key: string): Promise<DecodedRow | null> {
   const { timeUs, shardKeys } = driver.machine;
   const found = await driver.engine.getMany([shardKeys.engineKey(Buffer.from(key))]);
-  const [row] = new RowJudge(timeUs, null).live(found);
+  const [row] = new ExpiryFilter(timeUs, null).live(found);
   return row === null || row === undefined ? null : decodeRow(row);
 }
 

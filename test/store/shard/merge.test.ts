@@ -6,7 +6,7 @@ import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { ReplicaRole, Shard as ShardMessage } from '../../../src/gen/skerry/v1/meta.js';
 import type { Command } from '../../../src/wire/entry_codec.js';
 import { mergedShardsMax } from '../../../store/limits.js';
-import { commitMerge, fateOf, prepareMerge } from '../../../store/shard/merge_rules.js';
+import { commitMerge, findMergeOutcome, prepareMerge } from '../../../store/shard/merge_rules.js';
 import { MachineDriver, recordOf, sessionsOf, set, testShard, write } from '../support/machine_driver.js';
 import { sessionsIn } from '../support/session_writes.js';
 
@@ -25,7 +25,7 @@ function prepared(source: Shard, target: Shard): Shard {
 }
 
 function admin(command: NonNullable<AdminCommand['command']>): Command {
-  return { kind: 2, bytes: Buffer.from(AdminCommand.encode({ command }).finish()) };
+  return { kind: 'admin', bytes: Buffer.from(AdminCommand.encode({ command }).finish()) };
 }
 
 t.test('two neighbours become one shard with the union of their ranges and a version above both', async (t) => {
@@ -66,12 +66,12 @@ t.test('the state of the target shows whether a merge is open, done, ruled out, 
     epoch: { confVer, version },
     merge: { into: undefined, merged: merged.map((shardId) => ({ shardId, version: shardId })) },
   });
-  t.equal(fateOf(1, into, state(1, 1, [])), 'open');
-  t.equal(fateOf(1, into, state(2, 1, [])), 'ruledOut', 'a split came first');
-  t.equal(fateOf(1, into, state(1, 2, [])), 'ruledOut', 'a membership change came first');
-  t.equal(fateOf(1, into, state(9, 1, [1])), 'merged', 'and what it looks like since is of no matter');
+  t.equal(findMergeOutcome(1, into, state(1, 1, [])), 'open');
+  t.equal(findMergeOutcome(1, into, state(2, 1, [])), 'ruledOut', 'a split came first');
+  t.equal(findMergeOutcome(1, into, state(1, 2, [])), 'ruledOut', 'a membership change came first');
+  t.equal(findMergeOutcome(1, into, state(9, 1, [1])), 'merged', 'and what it looks like since is of no matter');
   const many = Array.from({ length: mergedShardsMax }, (_, at) => 100 + at);
-  t.equal(fateOf(1, into, state(200, 1, many)), 'forgotten', 'past the bound nobody guesses');
+  t.equal(findMergeOutcome(1, into, state(200, 1, many)), 'forgotten', 'past the bound nobody guesses');
 });
 
 t.test('a source that waits takes no write, no split and no membership change, until it is taken back', async (t) => {
@@ -141,16 +141,16 @@ t.test(
   async (t) => {
     const { source, target, commit, forbid } = await waiting();
     const into = must(source.machine.shard.merge?.into, 'a target');
-    t.equal(fateOf(1, into, snapshotOf(target)), 'open', 'a snapshot of before leaves it open');
+    t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'open', 'a snapshot of before leaves it open');
     // In one batch, as a replica applies them that was behind.
     const [first, second] = await target.batch([[forbid], [commit]]);
     t.match([first, second], [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
     t.equal(target.machine.readiness([commit]), 'alone', 'a replica without the source need not wait for it');
     t.same(target.host.merges.ended, [], 'the source was not taken');
-    t.equal(fateOf(1, into, snapshotOf(target)), 'ruledOut');
+    t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'ruledOut');
     const restarted = await target.restarted();
     t.match(await restarted.entry(commit), [{ kind: 'refused', reason: 'epoch' }], 'nor does it after a restart');
-    t.equal(fateOf(1, into, snapshotOf(restarted)), 'ruledOut');
+    t.equal(findMergeOutcome(1, into, snapshotOf(restarted)), 'ruledOut');
     const back = admin({ $case: 'rollbackMerge', value: { epoch: source.machine.shard.epoch } });
     t.match(await source.batch([[back], [back]]), [[{ kind: 'changed' }], [{ kind: 'refused' }]], 'once');
     t.match(await source.entry(write([set('a', '2')])), [{ kind: 'written' }]);
@@ -165,10 +165,10 @@ t.test(
     const into = must(source.machine.shard.merge?.into, 'a target');
     const [first, second] = await target.batch([[commit], [forbid]]);
     t.match([first, second], [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
-    t.equal(fateOf(1, into, snapshotOf(target)), 'merged');
+    t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'merged');
     const restarted = await target.restarted();
     t.match(await restarted.entry(forbid), [{ kind: 'refused' }]);
-    t.equal(fateOf(1, into, snapshotOf(restarted)), 'merged');
+    t.equal(findMergeOutcome(1, into, snapshotOf(restarted)), 'merged');
     t.equal((await recordOf(target.engine, 1))?.state, ReplicaState.TOMBSTONE);
   },
 );

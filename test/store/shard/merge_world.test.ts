@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { replicaKey } from '../../../src/engine/keys.js';
 import { ReplicaState } from '../../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
-import { mergePatienceMs, staleReplicaMs } from '../../../store/limits.js';
+import { mergeRollbackAfterMs, staleReplicaMs } from '../../../store/limits.js';
 import { decodeReplicaRecord } from '../../../store/shard/replica_records.js';
 import { set } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
@@ -95,7 +95,7 @@ t.test(
     t.same(await world.get(1, 'x', { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
     t.same(await world.write(1, [set('x', '9')], {}, { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
     t.same(await world.get(1, 'a'), { value: '1' }, 'the target serves its own keys');
-    await world.clock.advance(2 * mergePatienceMs);
+    await world.clock.advance(2 * mergeRollbackAfterMs);
     t.equal(descriptor(world, 1, 2)?.merge?.into, undefined);
     t.match(descriptor(world, 1, 1), { endKey: Buffer.from('m'), epoch: { version: 2 } }, 'the target ruled it out');
     t.same(await world.write(await world.leaderOf(2), [set('x', '9')], {}, { shardId: 2 }), applied);
@@ -118,12 +118,12 @@ t.test('a merge that has begun is taken back when placement asks, wherever the t
     const beganAtMs = world.clock.nowMs;
     await cancel(world, descriptor(world, rightLeader, 2)?.epoch);
     await world.clock.until(() => descriptor(world, rightLeader, 2)?.merge?.into === undefined, 'it is taken back');
-    t.ok(world.clock.nowMs - beganAtMs < mergePatienceMs, 'before the stores would have given up by themselves');
+    t.ok(world.clock.nowMs - beganAtMs < mergeRollbackAfterMs, 'before the stores would have given up by themselves');
     const target = descriptor(world, rightLeader, 1);
     t.match(target, { endKey: Buffer.from('m'), epoch: { version: 2 } }, 'the target ruled it out');
     t.same(await world.write(await world.leaderOf(2), [set('x', '9')], {}, { shardId: 2 }), applied);
     await world.startStore(3);
-    await world.clock.advance(2 * mergePatienceMs);
+    await world.clock.advance(2 * mergeRollbackAfterMs);
     t.same(await world.get(await world.leaderOf(2), 'x', { shardId: 2 }), { value: '9' }, 'and it is not begun again');
     await untilMergedByAsking(world);
     t.same(await world.get(await world.leaderOf(1), 'x'), { value: '9' }, 'unless asked for');
@@ -156,7 +156,7 @@ t.test(
     // The source has two of three left, the target one.
     await world.clock.resolve(world.store(2).store.replicas.destroy(1, 12));
     await cancel(world, descriptor(world, 1, 2)?.epoch);
-    await world.clock.advance(4 * mergePatienceMs);
+    await world.clock.advance(4 * mergeRollbackAfterMs);
     t.not(descriptor(world, 1, 2)?.merge?.into, undefined, 'it waits');
     t.same(await world.get(await world.leaderOf(2), 'x', { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
     await world.startStore(3);
@@ -185,7 +185,7 @@ t.test(
       for (const id of victims) await world.crashStore(id);
       await world.clock.advance(seed * 80);
       for (const id of victims) await world.startStore(id);
-      await world.clock.advance(3 * mergePatienceMs);
+      await world.clock.advance(3 * mergeRollbackAfterMs);
       const ended = [1, 2, 3].map((id) => isMerged(world, id));
       t.ok(
         ended.every((end) => end === ended[0]),
@@ -215,7 +215,7 @@ t.test('power fails at any moment of a merge: each store ends with both shards o
     for (const id of victims) await world.crashStore(id);
     await world.clock.advance(seed * 80);
     for (const id of victims) await world.startStore(id);
-    await world.clock.advance(3 * mergePatienceMs);
+    await world.clock.advance(3 * mergeRollbackAfterMs);
     const ended = [1, 2, 3].map((id) => isMerged(world, id));
     t.ok(
       ended.every((end) => end === ended[0]),

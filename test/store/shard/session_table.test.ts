@@ -3,7 +3,7 @@ import t from 'tap';
 import { commandOpsMax } from '../../../src/base/limits.js';
 import { SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
 import { encodeSessionRecord } from '../../../store/shard/replica_records.js';
-import { sessionFindingsMax } from '../../../store/limits.js';
+import { sessionResultsMax } from '../../../store/limits.js';
 import { SessionTable } from '../../../store/shard/session_table.js';
 import { sessionIdFor } from '../../../src/access/session_owner.js';
 import { first, retry, sessionsIn, took } from '../support/session_writes.js';
@@ -85,7 +85,7 @@ t.test('the highest sequence that there is can be forgotten, too, and the row st
 t.test('past the limit of findings the floor rises over the oldest ones, so that the row stays small', async (t) => {
   const table = new SessionTable();
   const findings = Array.from({ length: commandOpsMax }, () => ({ found: true, counter: Buffer.alloc(8) }));
-  const count = sessionFindingsMax / commandOpsMax + 2;
+  const count = sessionResultsMax / commandOpsMax + 2;
   for (let sequence = 1; sequence <= count; sequence++) table.record(first(7, sequence), 10, { revision: 1, findings });
   t.equal(table.judge(retry(7, 2)), 'expired');
   t.equal(table.judge(retry(7, 3)), 'duplicate');

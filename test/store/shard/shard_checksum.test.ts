@@ -17,7 +17,7 @@ import { initialClusterVersion } from '../../../src/base/cluster_version.js';
 import { RecordedVersion } from '../../../store/placement/recorded_version.js';
 
 const checksum = (checkId: number): Command => ({
-  kind: 2,
+  kind: 'admin',
   bytes: Buffer.from(
     AdminCommand.encode({ command: { $case: 'checksum', value: { checkId, bytesPerSecond: 1e9 } } }).finish(),
   ),
@@ -196,8 +196,8 @@ t.test('checksums that cannot be sent to placement are kept, the latest ones up 
       held: () => [],
       take: () => ({ shards: [], noLongerLed: [] }),
       pending: false,
-      lookAtProgress: () => undefined,
-      lookAtCatchingUp: () => undefined,
+      checkProgress: () => undefined,
+      checkCatchingUp: () => undefined,
     } as never,
     executor: { execute: () => Promise.resolve(null) },
     reportIntervalMs: 1_000,

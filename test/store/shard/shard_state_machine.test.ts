@@ -82,9 +82,9 @@ t.test('a replica stops at a command that it does not know, and writes nothing o
   const junk = Buffer.from([0x2a, 0xff]);
   const laterAdminCommand = Buffer.from([(15 << 3) | 2, 1, 0]);
   const unknown = [
-    { kind: 1, bytes: junk },
-    { kind: 2, bytes: junk },
-    { kind: 2, bytes: laterAdminCommand },
+    { kind: 'write', bytes: junk },
+    { kind: 'admin', bytes: junk },
+    { kind: 'admin', bytes: laterAdminCommand },
   ] as const;
   for (const command of unknown) {
     const driver = new MachineDriver(new MemoryEngine());

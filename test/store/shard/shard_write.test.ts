@@ -10,7 +10,7 @@ t.test('a command is decoded once, and malformed bytes are not skipped', async (
   const decoded = ShardWrite.of(good, keys);
   t.same(decoded?.keys, [keys.engineKey(Buffer.from('a')), keys.engineKey(Buffer.from('b'))]);
   t.equal(ShardWrite.of(good, keys), decoded);
-  const bad: Command = { kind: 1, bytes: Buffer.from([0xff]) };
+  const bad: Command = { kind: 'write', bytes: Buffer.from([0xff]) };
   t.throws(() => ShardWrite.of(bad, keys), { name: 'UnknownCommandError' });
 });
 

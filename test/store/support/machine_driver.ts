@@ -14,7 +14,7 @@ import type { ConfChange } from '../../../src/raft/confchange/conf_change.js';
 import type { ConfState } from '../../../src/raft/message.js';
 import type { Mutation, WriteCommand } from '../../../src/wire/kv_codec.js';
 import { encodeWriteCommand } from '../../../src/wire/kv_codec.js';
-import { ExpiryHints } from '../../../store/expiry/expiry_hints.js';
+import { TtlIndex } from '../../../store/expiry/ttl_index.js';
 import type { ChecksumRequest } from '../../../store/shard/checksums.js';
 import { decodeReplicaRecord, initialPosition } from '../../../store/shard/replica_records.js';
 import { SessionTable } from '../../../store/shard/session_table.js';
@@ -41,7 +41,7 @@ export function testShard(change: Partial<Shard> = {}): Shard {
 export class TestShardHost implements ShardHost {
   readonly storeId = 1;
   readonly engine: Engine;
-  readonly hints = new ExpiryHints();
+  readonly hints = new TtlIndex();
   readonly loading = pLimit(1);
   readonly children: SplitChild[] = [];
   readonly merges = new TestMergeHost();
@@ -132,11 +132,14 @@ export const swap = (key: string, expected: string | null, value: string | null)
 
 export function write(mutations: readonly Mutation[], session: Partial<WriteCommand> = {}): Command {
   const command = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations, ...session };
-  return { kind: 1, bytes: encodeWriteCommand(command) };
+  return { kind: 'write', bytes: encodeWriteCommand(command) };
 }
 
 export function split(command: SplitCommand): Command {
-  return { kind: 2, bytes: Buffer.from(AdminCommand.encode({ command: { $case: 'split', value: command } }).finish()) };
+  return {
+    kind: 'admin',
+    bytes: Buffer.from(AdminCommand.encode({ command: { $case: 'split', value: command } }).finish()),
+  };
 }
 
 /** Applies entries to one machine the way the host does: read, evaluate, one batch, effects. */

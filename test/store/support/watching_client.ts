@@ -12,7 +12,7 @@ import {
   type WireOp,
   type WireResult,
 } from '../../../src/wire/kv_codec.js';
-import { causeOf, decodeRow, revisionOf } from '../../../src/wire/row_codec.js';
+import { readTombstoneCause, decodeRow, revisionOf } from '../../../src/wire/row_codec.js';
 import { BatchStream } from '../../../store/kv/batch_stream.js';
 import type { KvService } from '../../../store/kv/kv_service.js';
 
@@ -80,7 +80,7 @@ export class WatchingClient {
     const { changes, sinceRevision } = decodeWatchResult(body);
     if (sinceRevision > 0 || changes.length === 0) heard?.push('read');
     for (const { key, row } of changes) {
-      const cause = causeOf(row);
+      const cause = readTombstoneCause(row);
       heard?.push(
         cause === null ? `${key.toString()}=${decodeRow(row).value.toString()}` : `${key.toString()} ${cause}`,
       );

@@ -1,10 +1,10 @@
 import { libraryRuntime } from '../../base/node_runtime.js';
 import type { Runtime } from '../../base/runtime.js';
 import { placementMembersMax } from '../../base/limits.js';
-import { timeoutMsOf, tokenOf } from '../arguments.js';
+import { validateTimeoutMs, validateToken } from '../arguments.js';
 import { invalidArgument } from '../errors.js';
 import { timeoutMsDefault } from '../limits.js';
-import { dialOf, type DialOptions } from './dialling.js';
+import { createDial, type DialOptions } from './dialling.js';
 import { PlacementClient, type PlacementOptions } from './placement_client.js';
 
 /** What every client takes. */
@@ -27,10 +27,10 @@ export function checkedOptions(options: ClusterOptions): PlacementOptions & { re
   return {
     addresses: addressesOf(options.placement),
     runtime,
-    dial: dialOf(options, runtime),
-    token: tokenOf(options.token),
+    dial: createDial(options, runtime),
+    token: validateToken(options.token),
     clusterId: options.clusterId,
-    timeoutMs: timeoutMsOf(timeoutMs),
+    timeoutMs: validateTimeoutMs(timeoutMs),
   };
 }
 
@@ -53,14 +53,14 @@ function addressesOf(placement: ClusterOptions['placement'] | undefined): string
 }
 
 /** For a client that calls placement alone. */
-export interface PlacementLine {
+export interface PlacementConnection {
   readonly placement: PlacementClient;
   readonly runtime: Runtime;
   readonly timeoutMs: number;
 }
 
 /** @throws SkerryError PLACEMENT_UNAVAILABLE, FAILED_PRECONDITION (not bootstrapped), INVALID_ARGUMENT */
-export async function connectToPlacement(options: ClusterOptions): Promise<PlacementLine> {
+export async function connectToPlacement(options: ClusterOptions): Promise<PlacementConnection> {
   const checked = checkedOptions(options);
   const { runtime, timeoutMs } = checked;
   return { placement: await PlacementClient.connect(checked, runtime.nowMs() + timeoutMs), runtime, timeoutMs };

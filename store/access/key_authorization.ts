@@ -6,9 +6,9 @@ import type { TransactionId } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Mutation, WireOp } from '../../src/wire/kv_codec.js';
 import { decodeCopyOp, decodeKeyList, decodeScanOp, decodeWriteCommand, OpKind } from '../../src/wire/kv_codec.js';
-import { guestClockAheadMsMax } from '../limits.js';
+import { nonAdminRevisionLeadMsMax } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import { clockOf, type KeyedStep, ShardWrite } from '../shard/shard_write.js';
+import { highestStepRevision, type KeyedStep, ShardWrite } from '../shard/shard_write.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
 
 /**
@@ -22,7 +22,7 @@ import type { RevisionBounds } from '../clock/revision_bounds.js';
  */
 
 /** For an operation that is not decoded yet. @throws WireError */
-export function refusalOfOp(
+export function authorizeOperation(
   rights: Rights,
   machine: ShardStateMachine,
   { kind, body }: WireOp,
@@ -31,17 +31,17 @@ export function refusalOfOp(
   const { shard, shardKeys } = machine;
   switch (kind) {
     case OpKind.write:
-      return refusalOfWrite(rights, machine, new ShardWrite(decodeWriteCommand(body), shardKeys), revisions);
+      return authorizeWrite(rights, machine, new ShardWrite(decodeWriteCommand(body), shardKeys), revisions);
     case OpKind.get:
     case OpKind.exists:
-      return refusalOfReads(rights, shard, [body]);
+      return authorizeReads(rights, shard, [body]);
     case OpKind.batchGet:
-      return refusalOfReads(rights, shard, decodeKeyList(body));
+      return authorizeReads(rights, shard, decodeKeyList(body));
     case OpKind.scan:
     case OpKind.watch:
-      return refusalOfScan(rights, shard, decodeScanOp(body));
+      return authorizeScan(rights, shard, decodeScanOp(body));
     case OpKind.copy:
-      return refusalOfScan(rights, shard, decodeCopyOp(body));
+      return authorizeScan(rights, shard, decodeCopyOp(body));
     case OpKind.watchMore:
     case OpKind.unknown:
       return denied(rights, 'of a server', shard);
@@ -49,7 +49,7 @@ export function refusalOfOp(
 }
 
 /** The range of a scan, watch or copy that touches keys of several shards is judged as a whole. */
-export function refusalOfScan(
+export function authorizeScan(
   rights: Rights,
   shard: Shard,
   { startKey, endKey, prefix }: KeySpan & { readonly prefix?: Buffer },
@@ -59,17 +59,17 @@ export function refusalOfScan(
   return hasPrefix || hasRange(read, shard, startKey, endKey) ? null : denied(rights, 'read', shard);
 }
 
-export function refusalOfReads(rights: Rights, shard: Shard, userKeys: readonly Buffer[]): TypedError | null {
+export function authorizeReads(rights: Rights, shard: Shard, userKeys: readonly Buffer[]): TypedError | null {
   const { read } = rights.in(shard.keyspaceId);
   return read.isAll || userKeys.every((key) => read.has(key)) ? null : denied(rights, 'read', shard);
 }
 
 /** Where the shards of a keyspace begin, which may be keys, is for those who have any grant there. */
-export function refusalOfRoutes(rights: Rights | null, shard: Shard): TypedError | null {
+export function authorizeRoutes(rights: Rights | null, shard: Shard): TypedError | null {
   return rights === null || rights.in(shard.keyspaceId).any ? null : denied(rights, 'read', shard);
 }
 
-export function refusalOfWrite(
+export function authorizeWrite(
   rights: Rights,
   { shard }: ShardStateMachine,
   write: ShardWrite,
@@ -93,8 +93,8 @@ export function refusalOfWrite(
       mutations.every((one) => !isRead(one) || there.read.has(one.key)));
   if (!mayRead) return denied(rights, 'read', shard);
   // It raises the shard's revision, which makes the commits of other users miss their deadline.
-  const clock = Math.max(command.after ?? 0, step === null ? 0 : clockOf(step));
-  if (!there.admin && !revisions.allows(clock, guestClockAheadMsMax)) {
+  const clock = Math.max(command.after ?? 0, step === null ? 0 : highestStepRevision(step));
+  if (!there.admin && !revisions.allows(clock, nonAdminRevisionLeadMsMax)) {
     return invalidArgument('revision', 'REVISION_TOO_LATE', 'a revision is too far ahead of the clock');
   }
   if (step === null) return null;

@@ -28,7 +28,7 @@ interface KnownUser {
 }
 
 /** Finds out what a caller may do. Each placement member and store has one, and judges by itself. */
-export class Doorkeeper {
+export class Authenticator {
   private present = AccessRules.create();
   private tokens = new Map<string, Token>();
   private readonly users = new Map<string, KnownUser>();

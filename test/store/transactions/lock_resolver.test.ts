@@ -12,7 +12,7 @@ import {
   ResultKind,
 } from '../../../src/wire/kv_codec.js';
 import { PlacementCalls } from '../../../store/placement/placement_calls.js';
-import { LeftOvers } from '../../../store/transactions/left_overs.js';
+import { LockResolver } from '../../../store/transactions/lock_resolver.js';
 import { StoreWorld } from '../support/store_world.js';
 
 t.test('what a client left behind is ended in the right order, and in time', async (t) => {
@@ -21,7 +21,7 @@ t.test('what a client left behind is ended in the right order, and in time', asy
   const { store, runtime } = world.store(await world.leaderOf(1));
   const machine = must(store.replicas.machine(1), 'the shard');
   const settled: string[] = [];
-  const leftOvers = new LeftOvers({
+  const lockResolver = new LockResolver({
     clusterId: 1,
     storeId: store.kv.storeId,
     runtime,
@@ -45,7 +45,7 @@ t.test('what a client left behind is ended in the right order, and in time', asy
   const id = { sessionId: 9, number: 1 };
   const met = async (key: string, primaryKey: string): Promise<string[]> => {
     const lock = { id, revision: 1, primaryKey: Buffer.from(primaryKey), write: undefined, timeMs: 0 };
-    leftOvers.met(machine, { key: dataKey(keyspaceId, Buffer.from(key)), lock });
+    lockResolver.met(machine, { key: dataKey(keyspaceId, Buffer.from(key)), lock });
     await world.clock.advance(10);
     return settled.splice(0);
   };
@@ -65,7 +65,7 @@ t.test('what a client left behind is ended in the right order, and in time', asy
   const endedAfter = async (): Promise<number> => {
     const begun = world.clock.nowMs;
     while (settled.length === 0) {
-      leftOvers.met(machine, { key: dataKey(keyspaceId, Buffer.from('a')), lock });
+      lockResolver.met(machine, { key: dataKey(keyspaceId, Buffer.from('a')), lock });
       await world.clock.advance(100);
     }
     return world.clock.nowMs - begun;

@@ -22,12 +22,12 @@ export interface DialOptions {
 }
 
 /** How placement is reached. @throws SkerryError INVALID_ARGUMENT */
-export function dialOf({ dial, tls }: DialOptions, runtime: Runtime): Dial {
+export function createDial({ dial, tls }: DialOptions, runtime: Runtime): Dial {
   return dial ?? dialGrpc(runtime, tlsOf(tls, runtime));
 }
 
 /** How stores are reached. @throws SkerryError INVALID_ARGUMENT */
-export function storeDialOf(
+export function createStoreDial(
   { dial, tls, storeProtocol = 'tcp' }: DialOptions & { readonly storeProtocol?: StoreProtocol | undefined },
   runtime: Runtime,
 ): StreamDial {

@@ -12,7 +12,7 @@ interface Wanted {
  * Ends the locks and records of this client's transactions, together for each turn of the event loop. What
  * fails here is done by the store that leads the shard.
  */
-export class LockKeeper {
+export class LockReleaser {
   readonly #port: TransactionPort;
   #wanted: Wanted[] = [];
   /** Records whose transactions are settled. There is no hurry, so they go in batches. */

@@ -12,9 +12,9 @@ import { busyRetryAfterMs, existsBytesMax, fetchBytesMax, fetchesInFlightMax, sc
 import type { Replicas } from '../replicas/replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { expiredMeanwhile } from '../transactions/apply_step.js';
-import type { LockMet } from '../transactions/lock_table.js';
+import type { LockConflict } from '../transactions/lock_table.js';
 import type { KvCall } from './kv_call.js';
-import type { Rows } from './row_judge.js';
+import type { Rows } from './expiry_filter.js';
 import { leaderError } from './wrong_replica.js';
 
 /** A read that passed all checks. */
@@ -34,7 +34,7 @@ type Fetch = readonly ShardRead[];
 
 interface FetchQueueOptions {
   /** Fetches that run at a time. */
-  readonly underWayMax: number;
+  readonly inFlightMax: number;
   /** Keys of one fetch. A read with more keys goes alone. */
   readonly keysMax: number;
   /** Starts the reads. Settles when they are answered; never rejects. */
@@ -86,7 +86,7 @@ export class FetchQueue {
   }
 
   private goOn(): void {
-    while (this.underWay < this.options.underWayMax) {
+    while (this.underWay < this.options.inFlightMax) {
       const next = this.parts.shift() ?? this.takeWaiting();
       if (next.length === 0) return;
       const able: ShardRead[] = [];
@@ -129,7 +129,7 @@ export class FetchQueue {
  * The size of values is known only once they are read. So a getMany has a bound, and what exceeds it is read
  * again in halves.
  */
-export class ReadGatherer {
+export class ReadBatcher {
   private readonly replicas: Pick<Replicas, 'engine' | 'damaged'>;
   private readonly fatal: (error: unknown) => void;
   /** Reads that wait for the end of their frame, by group. */
@@ -138,7 +138,7 @@ export class ReadGatherer {
   private readonly exists = this.queueOf(1, getManyKeysMax);
   private readonly scans = this.queueOf(scansInFlightMax, 1);
   private readonly answers = new FetchQueue({
-    underWayMax: 1,
+    inFlightMax: 1,
     keysMax: 1,
     begin: async ([read]) => read?.finish([], read.call.machine.timeUs),
   });
@@ -197,8 +197,8 @@ export class ReadGatherer {
     for (const queue of [this.answers, this.values, this.exists, this.scans]) queue.resume();
   }
 
-  private queueOf(underWayMax: number, keysMax: number): FetchQueue {
-    return new FetchQueue({ underWayMax, keysMax, begin: (reads) => this.fetch(reads) });
+  private queueOf(inFlightMax: number, keysMax: number): FetchQueue {
+    return new FetchQueue({ inFlightMax, keysMax, begin: (reads) => this.fetch(reads) });
   }
 
   private queueFor({ call, engineKeys }: ShardRead): FetchQueue {
@@ -244,7 +244,7 @@ export class ReadGatherer {
   }
 
   /** Reads again once a lock is gone. The read point that the read has stays good. */
-  waitForLock(read: ShardRead, met: LockMet): void {
+  waitForLock(read: ShardRead, met: LockConflict): void {
     read.call.waitForLock(met, () => this.run(read));
   }
 
@@ -299,7 +299,7 @@ export class ReadGatherer {
 }
 
 /** The first lock because of which these keys cannot be read now; null: none. */
-export function lockOnKeys({ locks }: ShardStateMachine, engineKeys: readonly Buffer[]): LockMet | null {
+export function lockOnKeys({ locks }: ShardStateMachine, engineKeys: readonly Buffer[]): LockConflict | null {
   if (locks.isEmpty) return null;
   for (const key of engineKeys) {
     const met = locks.inWayOfReader(key);
@@ -314,7 +314,7 @@ export function lockOnExpired(
   engineKeys: readonly Buffer[],
   rows: Rows,
   timeUs: number,
-): LockMet | null {
+): LockConflict | null {
   if (locks.isEmpty) return null;
   for (const [at, row] of rows.entries()) {
     const key = engineKeys[at];

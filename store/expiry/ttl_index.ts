@@ -17,7 +17,7 @@ const empty: Buffer = Buffer.alloc(0);
  * is renewed keeps its hint, however often, and gets the next one when that is due. One that is set anew may
  * have had any expiry, or none. Hints of long lives are at round times, so that these sets share them.
  */
-export class ExpiryHints {
+export class TtlIndex {
   /** No earlier hint is left to be looked at; Infinity: none at all. 0 at the start: look at all. */
   earliestSecond = 0;
 
@@ -29,7 +29,7 @@ export class ExpiryHints {
     const spacing = 2 ** Math.floor(Math.log2(Math.max(1, lifeMs / 1000 / hintsPerLife)));
     const exact = hintSecondOf(expiresAtMs);
     const second = exact - (exact % spacing);
-    this.lookFrom(second);
+    this.scanFrom(second);
     const { keep } = batch;
     batch.keep = false;
     batch.put(hintKey(second, dataKey), empty);
@@ -37,7 +37,7 @@ export class ExpiryHints {
   }
 
   /** Makes the next round begin no later than at this second. */
-  lookFrom(second: number): void {
+  scanFrom(second: number): void {
     this.earliestSecond = Math.min(this.earliestSecond, second);
   }
 }
@@ -48,7 +48,7 @@ export function hintSecondOf(expiresAtMs: number): number {
 }
 
 /** Makes the hints of all entries of a shard: after a snapshot, which has none, or when they were lost. */
-export async function makeHints(engine: Engine, hints: ExpiryHints, shard: Shard): Promise<void> {
+export async function rebuildTtlIndex(engine: Engine, hints: TtlIndex, shard: Shard): Promise<void> {
   const { start, end } = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
   const limits = { limit: pageRowsMax, maxBytes: scanBytesMax, valueBytesMax: rowHeadBytesMax };
   for (let next: Buffer | null = start; next !== null;) {

@@ -1,12 +1,12 @@
 import { must } from '../base/assert.js';
 import { firstIndex } from '../base/first_index.js';
 import { Prng } from '../base/prng.js';
-import { emptyStretchesMax, fencesMax, fenceStride, slowStepMs, suspectsMax } from './limits.js';
+import { emptySpansMax, fencesMax, fenceStride, slowStepMs, suspectsMax } from './limits.js';
 import { firstKey, pastEveryKey, type RowRange } from './keys.js';
 import { keyAfter } from './scan_options.js';
 
 /** [start, end) holds no row. */
-interface Stretch extends RowRange {
+interface EmptySpan extends RowRange {
   /** What it is worth to know it, besides the fences in it. */
   readonly worth: number;
 }
@@ -34,11 +34,11 @@ export interface Passage {
  * After a restart there are no fences among rows that were deleted before. So a stretch that was slow to pass
  * twice is kept even without a fence.
  */
-export class EmptyStretches {
+export class EmptySpans {
   /** Of the scans that go on later. */
   readonly passages = new Set<Passage>();
   /** In order, and apart from each other. */
-  private stretches: Stretch[] = [];
+  private stretches: EmptySpan[] = [];
   /** Around the last put, up to the next stretches. Puts come nearly in order, so the next is there, too. */
   private gap: RowRange | null = null;
   private fences: Buffer[] = [];
@@ -56,8 +56,8 @@ export class EmptyStretches {
   }
 
   /** A copy of the present state, for views that read the present data later. */
-  copy(): EmptyStretches {
-    const copy = new EmptyStretches();
+  copy(): EmptySpans {
+    const copy = new EmptySpans();
     copy.stretches = this.stretches.slice();
     return copy;
   }
@@ -67,7 +67,7 @@ export class EmptyStretches {
     if (this.stretches.length === 0) return;
     const { gap } = this;
     if (gap !== null && Buffer.compare(key, gap.end) < 0 && Buffer.compare(key, gap.start) >= 0) return;
-    const at = this.stretchAt(key);
+    const at = this.spanAt(key);
     const stretch = this.stretches[at];
     if (stretch === undefined || Buffer.compare(key, stretch.end) >= 0) {
       this.gap = { start: stretch?.end ?? firstKey, end: this.stretches[at + 1]?.start ?? pastEveryKey };
@@ -95,7 +95,7 @@ export class EmptyStretches {
 
   /** Where the next row from `key` on may be. */
   skipUp(key: Buffer): Buffer {
-    const stretch = this.stretches[this.stretchAt(key)];
+    const stretch = this.stretches[this.spanAt(key)];
     return stretch !== undefined && Buffer.compare(key, stretch.end) < 0 ? stretch.end : key;
   }
 
@@ -160,19 +160,19 @@ export class EmptyStretches {
     return false;
   }
 
-  private isWorthWhile({ start, end, worth }: Stretch): boolean {
+  private isWorthWhile({ start, end, worth }: EmptySpan): boolean {
     if (Buffer.compare(start, end) >= 0) return false;
     return worth > 0 || countBelow(this.fences, end, same) > countBelow(this.fences, start, same);
   }
 
   private bound(): void {
-    if (this.stretches.length <= emptyStretchesMax) return;
+    if (this.stretches.length <= emptySpansMax) return;
     this.nextVictim = (this.nextVictim + 1) % this.stretches.length;
     this.stretches.splice(this.nextVictim, 1);
   }
 
   /** The last stretch that does not start after `key`. */
-  private stretchAt(key: Buffer): number {
+  private spanAt(key: Buffer): number {
     return countUpTo(this.stretches, key, startOf) - 1;
   }
 }
@@ -190,8 +190,8 @@ const worthMs = 0.1;
 const slowWorth = 64;
 
 const same = (key: Buffer): Buffer => key;
-const startOf = ({ start }: Stretch): Buffer => start;
-const endOf = ({ end }: Stretch): Buffer => end;
+const startOf = ({ start }: EmptySpan): Buffer => start;
+const endOf = ({ end }: EmptySpan): Buffer => end;
 
 /** How many of the items, which are in order, have a key of at most `key`. */
 function countUpTo<T>(items: readonly T[], key: Buffer, keyOf: (item: T) => Buffer): number {

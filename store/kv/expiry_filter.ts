@@ -11,7 +11,7 @@ export type Rows = readonly (Buffer | null)[];
  * The shard's clock stands still while nothing is written. So for a linearizable read the leader's own clock
  * counts, too: a row that has expired by it makes the read wait until the shard's clock has moved.
  */
-export class RowJudge {
+export class ExpiryFilter {
   /** The leader's clock is past the expiry of a row that the shard's clock still lets live. */
   isClockBehind = false;
   private readonly timeUs: number;

@@ -3,12 +3,12 @@ import type { TimingWheel } from '../../base/timing_wheel.js';
 import type { SkerryError } from '../errors.js';
 import { ClientAdmission } from '../load/client_admission.js';
 import type { LoadControl } from '../load/load_control.js';
-import { KeyTurns } from './key_turns.js';
+import { KeyQueues } from './key_queues.js';
 import { type Operation, WriteOperation } from './operation.js';
 import { overloadedError } from './operation_errors.js';
 import type { RouterLimits } from './router_port.js';
 
-/** What the entrance asks of the router behind it. */
+/** What the admissionControl asks of the router behind it. */
 interface Inside {
   /** The operation has its room and its turn. */
   start(operation: Operation): void;
@@ -20,7 +20,7 @@ interface Inside {
  *
  *   enter() ─▶ room ─▶ turn ─▶ start ... leave() ─▶ letIn()
  */
-export class Entrance {
+export class AdmissionControl {
   readonly #inside: Inside;
   readonly #runtime: Pick<Runtime, 'nowMs'>;
   readonly #load: LoadControl;
@@ -28,7 +28,7 @@ export class Entrance {
   readonly #wheel: TimingWheel<Operation>;
   /** Who has room. The router says when an operation waits for something else than a store's answer. */
   readonly admission: ClientAdmission<Operation>;
-  readonly #turns = new KeyTurns<WriteOperation>();
+  readonly #turns = new KeyQueues<WriteOperation>();
   /** True while waiting operations are admitted. Who ends meanwhile leaves its room to the same loop. */
   #lettingIn = false;
 

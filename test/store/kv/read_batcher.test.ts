@@ -7,7 +7,7 @@ import type { Group } from '../../../src/multiraft/host.js';
 import { OpKind } from '../../../src/wire/kv_codec.js';
 import { decodeRow } from '../../../src/wire/row_codec.js';
 import { DeadlineWheel, KvCall, noKvCounts } from '../../../store/kv/kv_call.js';
-import { FetchQueue, ReadGatherer, type ShardRead } from '../../../store/kv/read_gatherer.js';
+import { FetchQueue, ReadBatcher, type ShardRead } from '../../../store/kv/read_batcher.js';
 import { StoreAdmission } from '../../../store/kv/store_admission.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { MachineDriver, set, write } from '../support/machine_driver.js';
@@ -18,9 +18,9 @@ t.test('reads that went to the engine together are answered in one pass', async 
   const runtime = new VirtualRuntime(new VirtualClock(), 1);
   const deadlines = new DeadlineWheel(runtime);
   const { engine, machine } = driver;
-  const gatherer = new ReadGatherer({ engine, damaged: () => undefined }, (error) => t.fail(String(error)));
+  const batcher = new ReadBatcher({ engine, damaged: () => undefined }, (error) => t.fail(String(error)));
   const counters = { ...noKvCounts };
-  const context = { admission: new StoreAdmission(), deadlines, counters, lockMet: () => undefined };
+  const context = { admission: new StoreAdmission(), deadlines, counters, lockConflict: () => undefined };
   // What is read without a read point does not ask it.
   const group = {} as unknown as Group;
   const op = { id: 1, shardId: 1, confVer: 0, version: 0, timeoutMs: 0, allowForward: false, body: Buffer.alloc(0) };
@@ -41,7 +41,7 @@ t.test('reads that went to the engine together are answered in one pass', async 
           if (events.length === 1) queueMicrotask(() => events.push('the pass is over'));
           resolve();
         };
-        gatherer.run({ call, engineKeys, finish });
+        batcher.run({ call, engineKeys, finish });
       }),
   );
   await Promise.all(answered);
@@ -56,7 +56,7 @@ t.test('also under constant load a read that was put aside has its turn again', 
     begun.push(must(read, 'a read'));
     return new Promise((resolve) => (finished = resolve));
   };
-  const queue = new FetchQueue({ underWayMax: 1, keysMax: 1, begin });
+  const queue = new FetchQueue({ inFlightMax: 1, keysMax: 1, begin });
   const call = { settled: false, hasRoom: false };
   const aside = { call, engineKeys: [] } as unknown as ShardRead;
   const other = { call: { settled: false, hasRoom: true }, engineKeys: [] } as unknown as ShardRead;

@@ -13,15 +13,15 @@ import {
   ResultKind,
   type WriteResult,
 } from '../../src/wire/kv_codec.js';
-import { leftOversMax, lockSightingsMax } from '../limits.js';
+import { lockResolutionsMax, lockSightingsMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
-import type { LockMet } from './lock_table.js';
+import type { LockConflict } from './lock_table.js';
 
 type Step = NonNullable<TransactionStep['step']>;
 
-interface LeftOversOptions extends Pick<
+interface LockResolverOptions extends Pick<
   StoreParts,
   'clusterId' | 'storeId' | 'runtime' | 'logger' | 'members' | 'connector'
 > {
@@ -37,22 +37,23 @@ interface LeftOversOptions extends Pick<
  * status from the primary shard, then commits or rolls back the locks in the order of docs/protocol.md. It
  * runs when a request meets an old lock, and in the background (lock_sweeper.ts), which retries failures.
  */
-export class LeftOvers {
-  private readonly options: LeftOversOptions;
+export class LockResolver {
+  private readonly options: LockResolverOptions;
   private readonly underWay = new Set<string>();
   /** When locks from the future were met first, by the monotonic clock; the oldest first. */
   private readonly sightings = new Map<string, number>();
 
-  constructor(options: LeftOversOptions) {
+  constructor(options: LockResolverOptions) {
     this.options = options;
   }
 
   /** A request has met a lock. Resolves it if it is older than a transaction may take. */
-  met(machine: ShardStateMachine, met: LockMet): void {
+  met(machine: ShardStateMachine, met: LockConflict): void {
     const { id, revision } = met.lock;
     if (id === undefined) return;
     const name = transactionName(id);
-    if (!this.isLeftBehind(name, revision) || this.underWay.has(name) || this.underWay.size >= leftOversMax) return;
+    if (!this.isLeftBehind(name, revision) || this.underWay.has(name) || this.underWay.size >= lockResolutionsMax)
+      return;
     this.underWay.add(name);
     void this.resolve(machine, [met]).finally(() => this.underWay.delete(name));
   }
@@ -61,7 +62,11 @@ export class LeftOvers {
    * Resolves locks of one transaction in one shard. A failure is logged, and the locks stay for the next
    * sweep. `unavailable` collects the shards that failed, so that a sweep waits for each of them only once.
    */
-  async resolve(machine: ShardStateMachine, locks: readonly LockMet[], unavailable = new Set<number>()): Promise<void> {
+  async resolve(
+    machine: ShardStateMachine,
+    locks: readonly LockConflict[],
+    unavailable = new Set<number>(),
+  ): Promise<void> {
     const { shard, shardKeys } = machine;
     const held = locks.map(({ key, lock }) => ({ key: shardKeys.userKey(key), lock }));
     try {
@@ -87,7 +92,10 @@ export class LeftOvers {
   }
 
   /** `held` has user keys. */
-  private async end(held: readonly LockMet[], take: (key: Buffer, step: Step) => Promise<WriteResult>): Promise<void> {
+  private async end(
+    held: readonly LockConflict[],
+    take: (key: Buffer, step: Step) => Promise<WriteResult>,
+  ): Promise<void> {
     const first = must(held[0], 'a lock');
     const { id, revision } = first.lock;
     // A record is at the primary key itself.
@@ -116,7 +124,7 @@ export class LeftOvers {
 
   /** Takes a step in whichever shard of the keyspace has the key. */
   private async take(shard: Shard, key: Buffer, step: Step, unavailable: Set<number>): Promise<WriteResult> {
-    const { shardId, leaderStoreId } = await this.routeOf(shard.keyspaceId, encodeKey(shard.partitioning, key));
+    const { shardId, leaderStoreId } = await this.buildRoute(shard.keyspaceId, encodeKey(shard.partitioning, key));
     if (unavailable.has(shardId)) throw new Error(`shard ${shardId} is unavailable`);
     try {
       return await this.send(shardId, leaderStoreId, step);
@@ -150,7 +158,7 @@ export class LeftOvers {
   }
 
   /** A replica here knows its leader, also while placement is down. */
-  private async routeOf(keyspaceId: number, key: Buffer): Promise<{ shardId: number; leaderStoreId: number }> {
+  private async buildRoute(keyspaceId: number, key: Buffer): Promise<{ shardId: number; leaderStoreId: number }> {
     const { clusterId, replicas, members, connector } = this.options;
     const { shardId = 0 } = replicas.ranges.find(keyspaceId, key) ?? {};
     const leaderStoreId = replicas.machine(shardId)?.hostOf(replicas.group(shardId)?.leaderId() ?? 0) ?? 0;
@@ -165,6 +173,6 @@ export function transactionName({ sessionId, number }: TransactionId): string {
   return `${sessionId}/${number}`;
 }
 
-function isRecord({ lock }: LockMet): boolean {
+function isRecord({ lock }: LockConflict): boolean {
   return lock.primaryKey.length === 0;
 }

@@ -10,7 +10,7 @@ export const forwardedKey = 'skerry-forwarded';
 const marked = { [forwardedKey]: '1' };
 
 /** This member's connections to the other members. Each one is opened at its first use. */
-export class MemberLines {
+export class MemberConnections {
   readonly dial: Dial;
   private readonly addresses: Map<number, string>;
   private readonly channels = new Map<number, RpcChannel>();

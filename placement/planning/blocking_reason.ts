@@ -21,7 +21,7 @@ const plainTexts = {
  * What holds a decision back, as data. Checkers and schedulers return it, and `skerry shard why` prints it.
  * So the explanation is the very reason of the decision.
  */
-export type Obstacle =
+export type BlockingReason =
   | { readonly kind: keyof typeof plainTexts }
   /** No store may take the replica. */
   | { readonly kind: 'noCandidate'; readonly rejected: readonly Rejection[] }
@@ -80,7 +80,7 @@ export interface NeighbourRejection {
 const namedStoresMax = 8;
 
 /** Describes an obstacle for people. nowMs: to say how long a rest still lasts. */
-export function describeObstacle(obstacle: Obstacle, nowMs: number): string {
+export function describeBlockingReason(obstacle: BlockingReason, nowMs: number): string {
   switch (obstacle.kind) {
     case 'noCandidate':
       if (obstacle.rejected.length === 0) return 'there is no other store';

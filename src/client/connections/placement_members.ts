@@ -1,4 +1,4 @@
-import { authorizationKey, authorizationOf } from '../../access/token.js';
+import { authorizationKey, formatAuthorization } from '../../access/token.js';
 import { type Runtime, sleep } from '../../base/runtime.js';
 import type { Error as ErrorReply } from '../../gen/skerry/v1/error.js';
 import type { MemberList } from '../../gen/skerry/v1/members.js';
@@ -9,7 +9,7 @@ import { MemberRotation } from '../../rpc/member_rotation.js';
 import { SkerryError, withKeyspaceName } from '../errors.js';
 import { memberConnectMs, retryDelays } from '../limits.js';
 import { placementCallTimeoutMs } from '../../base/limits.js';
-import { failureKindOf, retryTable, skerryErrorOf } from '../router/retry_table.js';
+import { classifyFailure, retryTable, toSkerryError } from '../router/retry_table.js';
 
 /** Every reply of the placement service carries its typed error like this. */
 export interface TypedReply {
@@ -39,7 +39,7 @@ export class PlacementMembers {
   #closed = false;
 
   constructor(addresses: readonly string[], runtime: Runtime, dial: Dial, token?: string) {
-    this.#headers = token === undefined ? {} : { [authorizationKey]: authorizationOf(token) };
+    this.#headers = token === undefined ? {} : { [authorizationKey]: formatAuthorization(token) };
     this.#rotation = new MemberRotation(addresses);
     this.#runtime = runtime;
     this.#dial = dial;
@@ -85,8 +85,8 @@ export class PlacementMembers {
       if (outcome.reply !== null && outcome.reply.error === undefined) return outcome.reply;
       if (outcome.reply?.error !== undefined) {
         const error = outcome.reply.error;
-        const { action } = retryTable[failureKindOf(error)];
-        if (action !== 'rotate' && action !== 'backOff') throw skerryErrorOf(withKeyspaceName(error, request));
+        const { action } = retryTable[classifyFailure(error)];
+        if (action !== 'rotate' && action !== 'backOff') throw toSkerryError(withKeyspaceName(error, request));
         reasons.set(address, error.message);
       } else {
         // With little time left an attempt tells less than the one before it.

@@ -12,7 +12,7 @@ import { clusterMismatch } from '../../base/wire_errors.js';
 import { currentWireVersion, valuesWireVersion } from '../../wire/wire_version.js';
 import { SkerryError } from '../errors.js';
 import { routesPageMax, retryDelays } from '../limits.js';
-import { skerryErrorOf } from '../router/retry_table.js';
+import { toSkerryError } from '../router/retry_table.js';
 import { PlacementMembers } from './placement_members.js';
 
 /** The calls of a client to the placement service. All of them may be repeated. */
@@ -184,7 +184,7 @@ async function findCluster(
     if (info.clusterId !== 0 && !isOther) return info;
     const pauseMs = backoffMs(attempt, retryDelays, runtime.random());
     if (runtime.nowMs() + pauseMs >= deadlineMs) {
-      if (isOther) throw skerryErrorOf(clusterMismatch(wantedId, info.clusterId));
+      if (isOther) throw toSkerryError(clusterMismatch(wantedId, info.clusterId));
       throw new SkerryError('FAILED_PRECONDITION', 'the cluster is not bootstrapped yet: start its stores', {
         retryable: true,
         details: { reason: 'NOT_BOOTSTRAPPED' },

@@ -1,10 +1,10 @@
 import fc from 'fast-check';
 import t from 'tap';
-import type { KeyPlace, TurnTaker } from '../../src/client/router/key_turns.js';
-import { KeyTurns } from '../../src/client/router/key_turns.js';
+import type { KeyPlace, QueuedWrite } from '../../src/client/router/key_queues.js';
+import { KeyQueues } from '../../src/client/router/key_queues.js';
 import { must } from '../../src/base/assert.js';
 
-class Write implements TurnTaker {
+class Write implements QueuedWrite {
   readonly key: Buffer;
   readonly moreKeys: readonly Buffer[];
   readonly holder = this;
@@ -34,7 +34,7 @@ t.test('a write has its turn when no earlier one has a key of it, whatever ends 
   });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
-      const turns = new KeyTurns<Write>();
+      const turns = new KeyQueues<Write>();
       /** In the order of their calls; parts stand where the whole stood. */
       const model: Write[] = [];
       const begun = new Set<Write>();

@@ -5,7 +5,7 @@ const noKey: Buffer = Buffer.alloc(0);
 const justAfter: Buffer = Buffer.from([0]);
 
 /** Operations that wait for routes, by one look-up at a time. Who arrives meanwhile shares the next. */
-export class LookUps {
+export class RouteLookups {
   readonly #ask: (startKey: Buffer, endKey: Buffer) => void;
   #next = new Set<Operation>();
   #now = new Set<Operation>();

@@ -8,7 +8,7 @@ export interface KeyPlace {
   /** Encoded. */
   readonly key: Buffer;
   /** The write that has the place. */
-  readonly holder: TurnTaker;
+  readonly holder: QueuedWrite;
   /** -1: in no queue. */
   keyHash: number;
   /** The first place of the next key in the same slot. */
@@ -19,7 +19,7 @@ export interface KeyPlace {
 }
 
 /** A write is its own place for its first key, so that a write to one key costs no further object. */
-export interface TurnTaker extends KeyPlace {
+export interface QueuedWrite extends KeyPlace {
   readonly moreKeys: readonly Buffer[];
   moreKeyPlaces: readonly KeyPlace[] | null;
   /** In how many queues another write is ahead of it. */
@@ -33,7 +33,7 @@ export interface TurnTaker extends KeyPlace {
  * A hash table of queues, linked through the writes themselves. A write joins the queues of all of its keys
  * at once, so writes never deadlock.
  */
-export class KeyTurns<T extends TurnTaker> {
+export class KeyQueues<T extends QueuedWrite> {
   /** The first places of the keys, by slot. */
   readonly #firsts: (KeyPlace | null)[] = new Array<KeyPlace | null>(keyTurnSlots).fill(null);
   /** Waiting writes whose turn has come. They have no key in common, so they may start in any order. */
@@ -145,7 +145,7 @@ export class KeyTurns<T extends TurnTaker> {
   }
 }
 
-function placeOf(key: Buffer, holder: TurnTaker): KeyPlace {
+function placeOf(key: Buffer, holder: QueuedWrite): KeyPlace {
   return { key, holder, keyHash: -1, nextKey: null, ahead: null, behind: null };
 }
 
