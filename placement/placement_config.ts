@@ -28,38 +28,52 @@ const windows = z
 const milliseconds = z.int().min(1);
 
 export const placementConfigSchema = z.object({
-  memberId: z.int().min(0).default(0).describe('id of this member, one of members; 0: a joining member gets its id'),
-  members: members.default([]).describe('the first members of the placement group: id=host:port'),
+  memberId: z
+    .int()
+    .min(0)
+    .default(0)
+    .describe('id of this member in the member list; leave it at 0 when joining, because the group assigns the id'),
+  members: members.default([]).describe('initial members of the placement group, each as id=host:port'),
   join: z
     .array(z.string())
     .default([])
-    .describe('members of a running group to join, host:port; needs an address and an empty directory'),
-  address: z.string().default('').describe('host:port to listen at; default: this member’s address'),
-  dataDir: z.string().min(1).describe('directory for everything that this member keeps'),
-  metricsAddress: z.string().default('127.0.0.1:0').describe('host:port of /metrics; empty: none; port 0: a free one'),
+    .describe('host:port of members of a running group to join; requires a listen address and an empty data directory'),
+  address: z
+    .string()
+    .default('')
+    .describe('host:port to listen on; defaults to the address of this member in the member list'),
+  dataDir: z.string().min(1).describe('directory in which the member keeps its data'),
+  metricsAddress: z
+    .string()
+    .default('127.0.0.1:0')
+    .describe('host:port of the /metrics endpoint; port 0 selects a free port, and an empty value disables it'),
   dashboardAddress: z
     .string()
     .default('127.0.0.1:0')
-    .describe('host:port of the dashboard for browsers; empty: none; port 0: a free one'),
+    .describe('host:port of the web dashboard; port 0 selects a free port, and an empty value disables it'),
   openAccess: z
     .boolean()
     .default(false)
-    .describe('serve everybody again, as skerry access open: for administrators who have no token any more'),
+    .describe('disable access control, like skerry access open; use it when no administrator has a valid token'),
   auditLog: z
     .string()
     .default('')
-    .describe('file for what administrators do, JSON lines; stderr: standard error; empty: nowhere'),
+    .describe('file for the audit log, or stderr for standard error; an empty value disables the audit log'),
   ...serverSettings,
   storeDisconnectMs: milliseconds
     .default(10_000)
-    .describe('milliseconds of silence after which a store counts as disconnected'),
+    .describe('time without a report after which a store is considered disconnected, in milliseconds'),
   storeDownMs: milliseconds
     .default(30 * 60_000)
-    .describe('milliseconds of silence after which its replicas are rebuilt elsewhere'),
-  balance: z.boolean().default(true).describe('move replicas and leaders to spread them evenly'),
-  balanceWindows: windows.default([]).describe('when balance may work: "CRON for MINUTES"; none: always'),
-  patrolIntervalMs: milliseconds.default(250).describe('milliseconds between checks of shards and operators'),
-  scheduleIntervalMs: milliseconds.default(500).describe('milliseconds between rounds of balance'),
+    .describe('time without a report after which the replicas of a store are rebuilt elsewhere, in milliseconds'),
+  balance: z.boolean().default(true).describe('balance replicas and leaders across the stores'),
+  balanceWindows: windows
+    .default([])
+    .describe('time windows for balancing, each as "CRON for MINUTES"; an empty list allows balancing at any time'),
+  patrolIntervalMs: milliseconds
+    .default(250)
+    .describe('interval between checks of shards and operators, in milliseconds'),
+  scheduleIntervalMs: milliseconds.default(500).describe('interval between balancing rounds, in milliseconds'),
   engine: engineSelectionSchema.prefault({}),
   limits: moveLimits.prefault({}),
   shards: shardSizes.prefault({}),
@@ -69,22 +83,30 @@ export const placementConfigSchema = z.object({
         .string()
         .default('0 3 * * *')
         .superRefine(refusing((text) => [text.trim() === '' ? null : cronProblem(text)]))
-        .describe('when the replicas of all shards are compared, a cron expression; empty: only when asked'),
+        .describe('cron schedule for comparing the replicas of all shards; an empty value disables scheduled scrubs'),
       bytesPerSecond: z
         .int()
         .min(scrubBytesPerSecondMin)
         .default(scrubBytesPerSecondDefault)
-        .describe('bytes per second that a store may read to compare replicas'),
+        .describe('maximum rate at which a store reads data to compare replicas, in bytes per second'),
     })
     .prefault({}),
   raft: z
     .object({
-      tickMs: milliseconds.default(100).describe('milliseconds of a Raft tick'),
-      electionTicks: z.int().min(5).default(10).describe('ticks without a leader before a member campaigns'),
+      tickMs: milliseconds
+        .default(100)
+        .describe('length of a Raft tick, in milliseconds; must be the same on all members'),
+      electionTicks: z
+        .int()
+        .min(5)
+        .default(10)
+        .describe('minimum election timeout, in ticks; must be the same on all members'),
       leases: z
         .boolean()
         .default(true)
-        .describe('the leader answers under a lease; false: it asks the other members each time'),
+        .describe(
+          'serve reads under a leader lease; disable it if machines can be paused; must be the same on all members',
+        ),
     })
     .prefault({}),
 });

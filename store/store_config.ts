@@ -12,77 +12,106 @@ const amount = whole.nonnegative();
 
 /** Configuration of skerry-store. Spelling in files, environment and flags: src/base/config_schema.ts. */
 export const storeConfigSchema = z.object({
-  address: hostPort.default('127.0.0.1:0').describe('host:port to listen at; port 0 takes a free one'),
-  advertiseAddress: hostPort.optional().describe('host:port that clients and other stores dial; default: address'),
+  address: hostPort.default('127.0.0.1:0').describe('host:port to listen on; port 0 selects a free port'),
+  advertiseAddress: hostPort
+    .optional()
+    .describe('host:port at which clients and other stores connect to this store; defaults to the listen address'),
   placement: z.array(hostPort).min(1, 'names at least one member').describe('addresses of the placement members'),
-  dataDir: z.string().min(1, 'must not be empty').describe('directory of all data'),
+  dataDir: z.string().min(1, 'must not be empty').describe('directory in which the store keeps its data'),
   labels: z
     .record(z.string().min(1), z.string().min(1, 'a label has a value: key=value'))
     .default({})
-    .describe('where the store is, for example host=h1,zone=a'),
-  metricsAddress: hostPort.default('127.0.0.1:0').describe('host:port of /metrics; port 0 takes a free one'),
-  redisAddress: hostPort.optional().describe('host:port for Redis clients; default: none are served'),
-  redisAdvertiseAddress: hostPort.optional().describe('host:port that Redis clients dial; default: redis_address'),
+    .describe('labels that describe the location of the store, for example host=h1,zone=a'),
+  metricsAddress: hostPort
+    .default('127.0.0.1:0')
+    .describe('host:port of the /metrics endpoint; port 0 selects a free port'),
+  redisAddress: hostPort.optional().describe('host:port of the Redis listener, which is disabled if this is not set'),
+  redisAdvertiseAddress: hostPort
+    .optional()
+    .describe('host:port at which Redis clients connect to this store; defaults to redis_address'),
   redisCluster: z
     .boolean()
     .default(false)
-    .describe('answer MOVED for slots that other stores lead, for clients of a Redis Cluster; false: serve every slot'),
-  redisKeyspace: z.string().min(1).default('redis').describe('keyspace of the Redis clients’ keys; created if need be'),
-  denoKvAddress: hostPort.optional().describe('host:port for Deno KV clients; default: none are served'),
-  denoKvKeyspace: z.string().min(1).default('deno').describe('keyspace of the Deno KV database; created if need be'),
+    .describe('act as a Redis Cluster node: reply with MOVED for slots that other stores lead instead of serving them'),
+  redisKeyspace: z
+    .string()
+    .min(1)
+    .default('redis')
+    .describe('keyspace that holds the Redis data; created if it does not exist'),
+  denoKvAddress: hostPort
+    .optional()
+    .describe('host:port of the Deno KV listener, which is disabled if this is not set'),
+  denoKvKeyspace: z
+    .string()
+    .min(1)
+    .default('deno')
+    .describe('keyspace that holds the Deno KV data; created if it does not exist'),
   ...serverSettings,
-  capacityBytes: amount.default(0).describe('bytes that placement may count on; 0: the disk'),
+  capacityBytes: amount.default(0).describe('capacity reported to placement, in bytes; 0 uses the size of the disk'),
   diskReserveBytes: amount
     .default(256 * 1024 * 1024)
-    .describe('free bytes below which writes are refused; RocksDB needs some free space to open again'),
-  reportIntervalMs: whole.min(50).default(1_000).describe('milliseconds between reports to placement'),
+    .describe('free disk space below which writes are rejected, in bytes; RocksDB needs free space to reopen'),
+  reportIntervalMs: whole.min(50).default(1_000).describe('interval between reports to placement, in milliseconds'),
   raft: z
     .object({
-      tickMs: whole.min(5).default(100).describe('milliseconds of a Raft tick'),
-      heartbeatTicks: whole.min(1).default(2).describe('ticks between heartbeats'),
-      electionTicks: whole.min(3).default(10).describe('fewest ticks without a leader before an election'),
+      tickMs: whole
+        .min(5)
+        .default(100)
+        .describe('length of a Raft tick, in milliseconds; must be the same on all stores'),
+      heartbeatTicks: whole.min(1).default(2).describe('heartbeat interval, in ticks'),
+      electionTicks: whole
+        .min(3)
+        .default(10)
+        .describe('minimum election timeout, in ticks; must be the same on all stores'),
       leases: z
         .boolean()
         .default(true)
         .describe(
-          'leaders serve reads under a lease; false: each read takes a round of heartbeats, for machines that may be paused',
+          'serve reads under a leader lease; disable it if machines can be paused; must be the same on all stores',
         ),
       hibernateAfterTicks: amount
         .default(30)
-        .describe('ticks without use after which a shard hibernates and costs no CPU; 0: never'),
+        .describe('idle ticks after which a shard hibernates and stops using CPU; 0 disables hibernation'),
       diskStallMs: whole
         .min(50)
         .optional()
         .describe(
-          'milliseconds that a write may wait for its sync before the store hands its leaderships over; default: 2 elections',
+          'sync delay after which the store transfers its leaderships, in milliseconds; defaults to two election timeouts',
         ),
-      segmentBytes: bytes.default(64 * 1024 * 1024).describe('bytes of a Raft log segment'),
-      cacheBytes: bytes.default(128 * 1024 * 1024).describe('bytes of recent entries kept in memory'),
+      segmentBytes: bytes.default(64 * 1024 * 1024).describe('size of a Raft log segment, in bytes'),
+      cacheBytes: bytes.default(128 * 1024 * 1024).describe('size of the cache of recent log entries, in bytes'),
     })
     .prefault({})
     .refine((raft) => raft.electionTicks > 2 * raft.heartbeatTicks, 'election_ticks must exceed twice heartbeat_ticks')
     .refine((raft) => (raft.diskStallMs ?? Infinity) > raft.tickMs, 'disk_stall_ms must exceed tick_ms'),
   snapshotBytesPerSecond: bytes
     .default(64 * 1024 * 1024)
-    .describe('bytes per second that the store sends for snapshots'),
+    .describe('maximum rate at which the store sends snapshots, in bytes per second'),
   engine: z
     .object({
       ...engineSelectionSchema.shape,
       cacheBytes: bytes
         .max(0xffff_ffff, 'must be less than 4 GiB')
         .default(256 * 1024 * 1024)
-        .describe('bytes of the block cache, less than 4 GiB; about an eighth of the memory for 16 to 64 GiB of data'),
+        .describe(
+          'size of the block cache, in bytes, below 4 GiB; use about an eighth of the memory for 16 to 64 GiB of data',
+        ),
       valueCacheBytes: amount
         .refine((size) => size === 0 || size >= cacheBytesMin, `must be 0 or at least ${cacheBytesMin}`)
         .default(cacheBytesDefault)
-        .describe('bytes of values cached in the process, so that reading them needs no engine call; 0: none'),
-      writeBufferBytes: bytes.optional().describe('bytes of rows not in files yet; only used with compression'),
-      compression: z.boolean().default(false).describe('compress lower levels'),
+        .describe('size of the in-process value cache, in bytes; 0 disables the cache'),
+      writeBufferBytes: bytes
+        .optional()
+        .describe('memory budget for memtables, in bytes; used only with compression; defaults to 256 MiB'),
+      compression: z
+        .boolean()
+        .default(false)
+        .describe('compress the lower RocksDB levels (all levels with the harper binding)'),
       backgroundJobs: whole
         .min(1)
         .max(64)
         .default(2)
-        .describe('threads that write and merge files; about a quarter of the cores'),
+        .describe('number of flush and compaction threads; use about a quarter of the cores'),
     })
     .prefault({}),
 });

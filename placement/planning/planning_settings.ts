@@ -6,27 +6,37 @@ const amount = z.int().min(0);
 
 /** How many changes may be in flight at once. Repairs may use more than balance. */
 export const moveLimits = z.object({
-  movesPerStore: count.default(12).describe('replicas that balance moves to or from one store at a time'),
-  repairsPerStore: count.default(24).describe('repairs at one store at a time'),
-  movesInCluster: count.default(64).describe('replicas that move in the cluster at a time'),
-  transfersPerStore: count.default(16).describe('leader transfers at one store at a time'),
-  transfersInCluster: count.default(64).describe('leader transfers in the cluster at a time'),
-  mergesInCluster: amount.default(8).describe('merges of small shards at a time; 0: only requested ones'),
+  movesPerStore: count.default(12).describe('maximum concurrent balancing moves to or from one store'),
+  repairsPerStore: count.default(24).describe('maximum concurrent repair and drain moves to or from one store'),
+  movesInCluster: count.default(64).describe('maximum concurrent replica moves in the cluster'),
+  transfersPerStore: count.default(16).describe('maximum concurrent leader transfers to one store'),
+  transfersInCluster: count.default(64).describe('maximum concurrent leader transfers in the cluster'),
+  mergesInCluster: amount.default(8).describe('maximum concurrent merges of small shards; 0 disables automatic merges'),
 });
 export type MoveLimits = Readonly<z.output<typeof moveLimits>>;
 export const moveLimitsDefault: MoveLimits = moveLimits.parse({});
 
 /** When shards are split or merged automatically. */
 export const shardSizes = z.object({
-  splitBytes: amount.default(256 * mebibyte).describe('bytes above which a shard is split; 0: never'),
-  splitKeys: amount.default(4_000_000).describe('keys above which a shard is split; 0: never'),
-  splitWork: amount.default(20_000).describe('operations per second above which a shard is split; 0: never'),
-  mergeBytes: amount.default(16 * mebibyte).describe('bytes below which a shard may be merged; 0: never'),
-  mergeKeys: amount.default(200_000).describe('keys below which a shard may be merged'),
-  perStore: amount.default(4).describe('shards for each store that an ordered keyspace is split into early; 0: none'),
+  splitBytes: amount
+    .default(256 * mebibyte)
+    .describe('size above which a shard is split, in bytes; 0 disables splitting by size'),
+  splitKeys: amount
+    .default(4_000_000)
+    .describe('number of keys above which a shard is split; 0 disables splitting by key count'),
+  splitWork: amount
+    .default(20_000)
+    .describe('operations per second above which a shard is split; 0 disables splitting by load'),
+  mergeBytes: amount
+    .default(16 * mebibyte)
+    .describe('size below which a shard may be merged, in bytes; 0 disables automatic merges'),
+  mergeKeys: amount.default(200_000).describe('number of keys below which a shard may be merged'),
+  perStore: amount
+    .default(4)
+    .describe('shards per store into which a growing ordered keyspace is split early; 0 disables early splits'),
   restMs: amount
     .default(60 * 60_000)
-    .describe('milliseconds after a split or merge before the shard is automatically split or merged again'),
+    .describe('cooldown after a split or merge before the next automatic one on that shard, in milliseconds'),
 });
 export type ShardSizes = Readonly<z.output<typeof shardSizes>>;
 export const shardSizesDefault: ShardSizes = shardSizes.parse({});

@@ -14,33 +14,36 @@ import type { ServerTls } from '../transport/port/tls_acceptor.js';
 export const serverSettings = {
   tls: z
     .object({
-      cert: z.string().optional().describe('PEM file of this server’s certificate; turns TLS on'),
-      key: z.string().optional().describe('PEM file of the certificate’s key'),
-      passphrase: z.string().optional().describe('passphrase of the key, if it is encrypted'),
-      ca: z.string().optional().describe('PEM file of the authorities that vouch for the other servers'),
-      clientCa: z.string().optional().describe('PEM file of the authorities that vouch for clients; default: ca'),
+      cert: z.string().optional().describe('PEM file with the certificate of this server; enables TLS'),
+      key: z.string().optional().describe('PEM file with the private key of the certificate'),
+      passphrase: z.string().optional().describe('passphrase of the private key, if it is encrypted'),
+      ca: z.string().optional().describe('PEM file with the CA certificates that verify other servers'),
+      clientCa: z
+        .string()
+        .optional()
+        .describe('PEM file with the CA certificates that verify clients; defaults to tls.ca'),
       revoked: z
         .string()
         .optional()
-        .describe('PEM file of certificates whose keys have leaked: nobody with these keys is served'),
+        .describe('PEM file with revoked certificates; any certificate with one of their keys is rejected'),
       requireCertificate: z
         .boolean()
         .default(true)
-        .describe('refuse clients without a certificate; false: for clients that come with tokens'),
+        .describe('reject clients without a certificate; disable it for clients that authenticate with a token'),
       minVersion: z
         .preprocess((given) => (typeof given === 'number' ? String(given) : given), z.enum(tlsVersions))
         .default('1.3')
-        .describe('oldest version of TLS that is accepted: 1.2 or 1.3'),
+        .describe('minimum TLS version: 1.2 or 1.3'),
     })
     .prefault({}),
   insecure: z
     .boolean()
     .default(false)
-    .describe('listen beyond this machine without TLS: whoever reaches the port then owns the cluster'),
+    .describe('allow non-loopback addresses without TLS; anyone who can reach a port then has full access'),
   logLevel: z
     .enum(['trace', 'debug', 'info', 'warn', 'error', 'fatal', 'silent'])
     .default('info')
-    .describe('lowest level to log'),
+    .describe('minimum log level: trace, debug, info, warn, error, fatal or silent'),
 };
 
 export type SecuritySettings = Pick<z.output<z.ZodObject<typeof serverSettings>>, 'tls' | 'insecure'>;

@@ -13,12 +13,14 @@ export const engineSelectionSchema = z.object({
     .enum(['rocksdb', 'rocksdb-dev', 'any'])
     .default('rocksdb')
     .describe(
-      'rocksdb-dev: for development only, where rocksdb has no binary; it may lose data. any: the first that runs here',
+      'storage engine: rocksdb, rocksdb-dev (for development only; can lose data), or any (the first that loads)',
     ),
   binding: z
     .enum(['auto', ...bindingNames])
     .default('auto')
-    .describe('the RocksDB binding; auto: that of the data directory, or for a new one the first that loads'),
+    .describe(
+      'RocksDB binding: nxtedition, harper, or auto (the one recorded in the data directory, or the first that loads)',
+    ),
 });
 
 /** What the selection needs of a data directory. */
