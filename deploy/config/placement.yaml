@@ -1,4 +1,6 @@
-# skerry-placement --config placement.yaml. Flags win over the environment (SKERRY_PLACEMENT_...), the environment over this file.
+# Usage: skerry-placement --config placement.yaml
+# Flags override environment variables (SKERRY_PLACEMENT_...), which override this file.
+# docs/configuration.md lists all settings.
 member_id: 1
 members:
   1: placement1.example.net:4000
@@ -12,15 +14,15 @@ tls:
   revoked: /etc/skerry/certs/revoked.pem
 data_dir: /var/lib/skerry/placement
 metrics_address: 127.0.0.1:9101
-# For browsers on this machine; from elsewhere through ssh -L 9102:127.0.0.1:9102.
+# The dashboard listens on loopback. To reach it remotely, use ssh -L 9102:127.0.0.1:9102.
 dashboard_address: 127.0.0.1:9102
 log_level: info
-# What administrators do, as JSON lines; or the name of a file.
+# Administrative requests are logged as JSON lines, to stderr or to the file named here.
 audit_log: stderr
-# A store that has not been heard of for this long has its replicas rebuilt elsewhere.
+# If a store has not reported for this long, its replicas are rebuilt on other stores.
 store_down_ms: 1800000
 scrub:
-  # When the replicas of every shard are compared, in this server's time zone; "" for never.
+  # Cron schedule for comparing the replicas of all shards, in this server's time zone. "" disables it.
   schedule: 0 3 * * *
-  # What one store may read for it.
+  # The maximum rate at which each store reads data for the comparison.
   bytes_per_second: 33554432

@@ -1,6 +1,8 @@
-# skerry-store --config store.yaml. Flags win over the environment (SKERRY_STORE_...), the environment over this file.
+# Usage: skerry-store --config store.yaml
+# Flags override environment variables (SKERRY_STORE_...), which override this file.
+# docs/configuration.md lists all settings.
 address: 0.0.0.0:4100
-# What clients and other stores dial.
+# The address at which clients and other stores connect to this store.
 advertise_address: store1.example.net:4100
 placement:
   - placement1.example.net:4000
@@ -12,7 +14,7 @@ tls:
   ca: /etc/skerry/certs/ca.pem
   revoked: /etc/skerry/certs/revoked.pem
 data_dir: /var/lib/skerry/store
-# Two replicas of a shard never share a host; zones are kept apart where there are enough of them.
+# Placement never puts two replicas of a shard on one host, and spreads them over as many zones as possible.
 labels:
   host: store1
   zone: a
