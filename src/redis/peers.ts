@@ -78,7 +78,7 @@ class Link {
  * time misses it, and is left alone for as long.
  */
 export class Peers {
-  private readonly nodes: Nodes;
+  private readonly nodes: Pick<Nodes, 'own' | 'all'>;
   private readonly tls: TlsDialler | null;
   private readonly runtime: Runtime;
   private readonly logger: Logger;
@@ -87,7 +87,7 @@ export class Peers {
   private readonly lostAtMs = new Map<string, number>();
   private isClosed = false;
 
-  constructor(nodes: Nodes, tls: TlsDialler | null, runtime: Runtime, logger: Logger) {
+  constructor(nodes: Pick<Nodes, 'own' | 'all'>, tls: TlsDialler | null, runtime: Runtime, logger: Logger) {
     this.nodes = nodes;
     this.tls = tls;
     this.runtime = runtime;

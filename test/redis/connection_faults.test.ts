@@ -7,7 +7,6 @@ import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { filesOf, writeCertificates } from '../../src/cli/certificates.js';
 import { tlsOfServer } from '../../src/config/tls_settings.js';
-import type { Nodes } from '../../src/redis/nodes.js';
 import { Peers } from '../../src/redis/peers.js';
 import { startCluster } from '../../src/testing/index.js';
 import { eventually } from '../cluster/support.js';
@@ -42,7 +41,7 @@ t.test('a reply that is not JSON, from another server at the address of a store,
   await once(other.listen(0, '127.0.0.1'), 'listening');
   t.teardown(() => void other.close());
   const address = `127.0.0.1:${(other.address() as AddressInfo).port}`;
-  const nodes = { own: { storeId: 1, address: '' }, all: () => [{ storeId: 2, address }] } as Nodes;
+  const nodes = { own: { storeId: 1, address: '' }, all: () => [{ storeId: 2, address }] };
   const peers = new Peers(nodes, null, runtime, silentLogger);
   t.teardown(() => peers.close());
   t.same(await peers.ask(['NAMES', 'plain']), []);

@@ -7,7 +7,7 @@ import type * as Library from '../../../src/client/index.js';
 import { pick } from './network.js';
 import { clientSettings, runWorkload } from './workload.js';
 
-/** An application that uses the client library. It catches only a SkerryError from a promise that it awaits. */
+/** An application of the client library. It catches only a SkerryError from a promise that it awaits. */
 
 const { name, seed, root, placement, storeProtocol, tls, movesReplicas = false } = clientSettings();
 const library = (await import(pathToFileURL(join(root, 'dist/src/client/index.js')).href)) as typeof Library;
@@ -19,12 +19,13 @@ class WatchIsLate extends Error {}
 const isExpected = (error: unknown): boolean => error instanceof library.SkerryError || error instanceof WatchIsLate;
 
 async function retry<T>(attempt: () => Promise<T>): Promise<T> {
-  for (; ; await sleep(200)) {
+  for (;;) {
     try {
       return await attempt();
     } catch (error) {
       if (!isExpected(error)) throw error;
-      console.error(`starting: ${String(error)}`);
+      console.error(`retrying: ${String(error)}`);
+      await sleep(200);
     }
   }
 }

@@ -107,10 +107,12 @@ export class FaultCluster {
 
   /** Waits until no socket is leaked. The clients must be paused. Returns the leaks that remain. */
   async lastingLeaks(): Promise<string[]> {
-    for (const deadlineMs = performance.now() + hangMs; ; await sleep(500)) {
+    const deadlineMs = performance.now() + hangMs;
+    for (;;) {
       this.assertRunning();
       const leaks = this.findLeaks();
       if (leaks.length === 0 || performance.now() > deadlineMs) return leaks;
+      await sleep(500);
     }
   }
 

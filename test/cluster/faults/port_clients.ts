@@ -6,7 +6,7 @@ import { Prng } from '../../../src/base/prng.js';
 import { pick } from './network.js';
 import { clientSettings, runWorkload } from './workload.js';
 
-/** Impatient clients of the Redis, Deno KV, dashboard and metrics ports. Each request has a new connection. */
+/** Impatient clients of the Redis, Deno KV, dashboard and metrics ports. Each request dials again. */
 
 const { seed, tls, ports } = clientSettings();
 const random = new Prng(seed);
@@ -28,7 +28,7 @@ async function request(address: string, alpn: string, exchange: Exchange, expect
       const fail = (reason: string): void =>
         reject(new RequestFailed(`${reason}; received: ${response.slice(0, 200)}`));
       timer = setTimeout(() => fail('timed out'), pick(random, [20, 1_000, 6_000, 6_000]));
-      socket.on('error', ({ message }) => fail(message)).on('close', () => fail('the connection was closed'));
+      socket.on('error', ({ message }: Error) => fail(message)).on('close', () => fail('the connection was closed'));
       socket.once(credentials ? 'secureConnect' : 'connect', () => {
         exchange(socket, (text) => expected.test((response += text)) && resolve());
       });

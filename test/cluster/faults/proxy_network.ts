@@ -114,7 +114,9 @@ export class ProxyNetwork implements FaultyNetwork {
     };
     const disturb: Fault = {
       name: 'disturb open connections',
-      run: async () => void (await Promise.all(this.servers.map((host) => host.command({ kind: 'disturb' })))),
+      run: async () => {
+        await Promise.all(this.servers.map((host) => host.command({ kind: 'disturb' })));
+      },
     };
     const outages = [members, [pick(random, members)], [pick(random, stores)], [pick(random, stores)]].map(outage);
     return [...outages, disturb, disturb, disturb, disturb];

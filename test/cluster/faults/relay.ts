@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 export const connectionFaults = ['delay', 'stall', 'half-close', 'reset', 'abandon'] as const;
 
 export interface ConnectionFault {
-  /** `abandon` drops everything from then on, including the close of either side, as a lost NAT entry does. */
+  /** `abandon` drops all further data and the close of either side, as a lost NAT entry does. */
   readonly kind: (typeof connectionFaults)[number];
   readonly direction: 'toServer' | 'toClient';
   /** The fault begins after this many more bytes in its direction, wherever in a frame that is. */
@@ -48,7 +48,9 @@ export class Relay {
 
   private forward(from: Socket, to: Socket, direction: ConnectionFault['direction']): void {
     let queue = Promise.resolve();
-    from.on('data', (chunk: Buffer) => (queue = queue.then(() => this.forwardChunk(chunk, to, direction))));
+    from.on('data', (chunk: Buffer) => {
+      queue = queue.then(() => this.forwardChunk(chunk, to, direction));
+    });
     from.on('end', () => {
       queue = queue.then(async () => {
         await this.stalled;

@@ -51,12 +51,14 @@ export function runWorkload({ activities, intervalMs, isExpected, close }: Workl
     }
   };
   const repeat = async (name: string, activity: () => Promise<unknown>): Promise<void> => {
-    for (; state !== 'closed'; await sleep(intervalMs)) {
-      if (state === 'paused') continue;
-      const one = attempt(name, activity);
-      running.add(one);
-      await one;
-      running.delete(one);
+    while (state !== 'closed') {
+      if (state === 'running') {
+        const one = attempt(name, activity);
+        running.add(one);
+        await one;
+        running.delete(one);
+      }
+      await sleep(intervalMs);
     }
   };
   for (const [name, activity] of Object.entries(activities)) void repeat(name, activity);
