@@ -7,7 +7,14 @@ import { reasonOfError, type TlsDialler } from '../tls/tls_dialler.js';
 import type { Dial, Headers, RpcChannel, RpcMethod, RpcStream, StreamHandlers, UnaryOptions } from './channel.js';
 import { RpcError } from './channel.js';
 import { framed, MessageParser, statusOf, type GrpcStatus } from './grpc_format.js';
-import { closeGraceMs, connectAttemptMs, pingIntervalMs, pingTimeoutMs, receiveWindowBytes } from './limits.js';
+import {
+  closeGraceMs,
+  connectAttemptMs,
+  idlePingIntervalMs,
+  pingIntervalMs,
+  pingTimeoutMs,
+  receiveWindowBytes,
+} from './limits.js';
 
 type ChannelRuntime = Pick<Runtime, 'nextTurn' | 'after'>;
 
@@ -103,6 +110,7 @@ class GrpcChannel implements RpcChannel {
   /** The connection to use now. */
   private present(): Line {
     if (this.line !== null && (this.closed || !this.line.isSpent)) return this.line;
+    this.line?.close();
     this.line = new Line(this.address, this.runtime, this.tls);
     if (this.closed) this.line.close();
     return this.line;
@@ -147,6 +155,8 @@ class Line {
   private readonly calls = new Set<() => void>();
   /** The only timer: the connect timeout, the next ping, the ping timeout or the grace period. */
   private timer: TimerHandle | null = null;
+  /** Whether the timer waits for the next ping of an idle connection. */
+  private isIdle = false;
 
   constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null) {
     this.address = address;
@@ -216,7 +226,7 @@ class Line {
     };
     const learn = (received: IncomingHttpHeaders): void => void (status ??= statusOf(received));
     this.calls.add(end);
-    if (this.state === 'open' && this.timer === null) this.schedulePing();
+    if (this.state === 'open' && this.isIdle) this.schedulePing();
     stream.on('response', learn);
     stream.on('trailers', learn);
     stream.on('error', (error: Error) => {
@@ -261,8 +271,7 @@ class Line {
   private handleOpen(): void {
     if (this.state !== 'connecting') return;
     this.state = 'open';
-    this.cancelTimer();
-    if (this.calls.size > 0) this.schedulePing();
+    this.schedulePing();
     this.settleReady(null);
   }
 
@@ -281,7 +290,7 @@ class Line {
     if (this.state === 'destroyed') return;
     this.state = 'destroyed';
     this.reason ??= reason;
-    this.cancelTimer();
+    this.timer?.cancel();
     this.session.destroy();
     this.settleReady(`no connection to ${this.address}: ${this.reason}`);
     // This may be a callback of the session's native code, which still uses the socket.
@@ -292,18 +301,18 @@ class Line {
   }
 
   /**
-   * Pings until no call is open. A ping also follows a call that has ended by then: otherwise calls with
-   * short timeouts would keep using a dead connection.
+   * Pings often while calls are open, and rarely otherwise. The end of a call does not postpone the next
+   * ping, because calls with short timeouts would then keep using a dead connection.
    */
   private schedulePing(): void {
-    this.schedule(pingIntervalMs, () => {
+    this.isIdle = this.calls.size === 0;
+    this.schedule(this.isIdle ? idlePingIntervalMs : pingIntervalMs, () => {
+      this.isIdle = false;
       this.schedule(pingTimeoutMs, () => this.destroy('no answer to a ping'));
       // Node.js may have destroyed the session without having reported it yet.
       if (this.session.destroyed) return;
       this.session.ping((error) => {
-        if (error !== null || this.state !== 'open') return;
-        if (this.calls.size > 0) this.schedulePing();
-        else this.cancelTimer();
+        if (error === null && this.state === 'open') this.schedulePing();
       });
     });
   }
@@ -311,10 +320,5 @@ class Line {
   private schedule(delayMs: number, fn: () => void): void {
     this.timer?.cancel();
     this.timer = this.runtime.after(delayMs, fn);
-  }
-
-  private cancelTimer(): void {
-    this.timer?.cancel();
-    this.timer = null;
   }
 }

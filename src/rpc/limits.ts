@@ -2,6 +2,8 @@
 export const connectAttemptMs = 2_000;
 /** The interval between pings while a connection is in use. Nothing else detects a paused server. */
 export const pingIntervalMs = 1_000;
+/** The interval between pings on an idle connection, so that a dead one does not keep its socket. */
+export const idlePingIntervalMs = 20_000;
 /** A connection is closed if a ping is not acknowledged within this time. */
 export const pingTimeoutMs = 1_000;
 /**

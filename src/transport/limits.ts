@@ -93,6 +93,11 @@ export const metricsConnectionsMax = 256;
 export const httpRequestMsMax = 5_000;
 /** Requests that a connection of HTTP/2 may have open. Its client makes further ones wait. */
 export const httpStreamsMax = 256;
+/** The interval at which an HTTP/2 connection of the Deno KV port is checked. */
+export const httpCheckIntervalMs = 1_000;
+/** After this many checks without a byte its client is pinged, and after the second number it is dropped. */
+export const httpSilentChecksBeforePing = 15;
+export const httpSilentChecksMax = 45;
 /** After such a silence the system asks whether a client is still there. Some seconds later it is gone. */
 export const clientKeepaliveMs = 60_000;
 /** An ended connection is kept this long, so that its last bytes arrive, as the reason of a refusal. */

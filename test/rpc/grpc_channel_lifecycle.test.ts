@@ -7,7 +7,13 @@ import t, { type Test } from 'tap';
 import type { Runtime } from '../../src/base/runtime.js';
 import type { RpcChannel } from '../../src/rpc/channel.js';
 import { dialGrpc } from '../../src/rpc/grpc_channel.js';
-import { closeGraceMs, connectAttemptMs, pingIntervalMs, pingTimeoutMs } from '../../src/rpc/limits.js';
+import {
+  closeGraceMs,
+  connectAttemptMs,
+  idlePingIntervalMs,
+  pingIntervalMs,
+  pingTimeoutMs,
+} from '../../src/rpc/limits.js';
 import { eventually } from '../cluster/support.js';
 import { followClientSockets } from '../support/client_sockets.js';
 import { echoMethod } from './answering_worker.js';
@@ -157,6 +163,15 @@ t.test('a dead connection is detected even if every call times out before a ping
   await released();
 });
 
+t.test('a dead connection is released although no call uses it', async (t) => {
+  const { channel, timers, silence, released } = await setUp(t);
+  t.equal(await channel.connected(60_000), null);
+  silence();
+  timers.advance(idlePingIntervalMs);
+  timers.advance(pingTimeoutMs);
+  await released();
+});
+
 t.test('a request that cannot be serialized leaves no stream or timer behind', async (t) => {
   const { channel, timers } = await setUp(t);
   t.equal(await channel.connected(60_000), null);
@@ -164,5 +179,8 @@ t.test('a request that cannot be serialized leaves no stream or timer behind', a
     throw new RangeError('not a uint32');
   };
   await t.rejects(channel.unary({ ...echoMethod, requestSerialize }, null, { timeoutMs: 60_000 }), RangeError);
-  t.equal(timers.pending.size, 0);
+  t.same(
+    [...timers.pending].map(({ dueMs }) => dueMs),
+    [idlePingIntervalMs],
+  );
 });

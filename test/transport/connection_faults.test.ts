@@ -1,8 +1,8 @@
 import dns from 'node:dns';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { constants } from 'node:http2';
-import { connect, type Socket } from 'node:net';
+import { connect as connectHttp2, constants, createServer, type Http2Session } from 'node:http2';
+import { type AddressInfo, connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
@@ -12,10 +12,13 @@ import { tlsOfServer } from '../../src/config/tls_settings.js';
 import { dialGrpc } from '../../src/rpc/grpc_channel.js';
 import { TlsDialler } from '../../src/tls/tls_dialler.js';
 import { TlsFiles } from '../../src/tls/tls_files.js';
+import { TcpStream } from '../../src/transport/frames/tcp_stream.js';
+import { httpSilentChecksBeforePing, httpSilentChecksMax } from '../../src/transport/limits.js';
 import { startGrpcServer } from '../../src/transport/port/grpc_server.js';
 import { dial } from '../../src/transport/port/host_port.js';
-import { startHttpExchanges } from '../../src/transport/port/http_server.js';
+import { startHttpExchanges, superviseSession } from '../../src/transport/port/http_server.js';
 import { SocketServer } from '../../src/transport/port/socket_server.js';
+import { standingStill } from '../support/standing_still.js';
 import { eventually } from '../cluster/support.js';
 import { followServerSockets } from '../support/server_sockets.js';
 import { echoMethod, echoService } from './support/echo.js';
@@ -114,6 +117,42 @@ t.test('the gRPC port releases connections whose clients became silent, in every
     t.ok(await allClosed(accepted, beginnings.length));
   });
   await Promise.all(released);
+});
+
+t.test('an idle HTTP/2 connection stays open only while its client acknowledges pings', async (t) => {
+  const server = createServer();
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => void server.close());
+  const { port } = server.address() as AddressInfo;
+  const accepted = followServerSockets(t, port);
+  const client = connectHttp2(`http://127.0.0.1:${port}`).on('error', () => undefined);
+  t.teardown(() => client.destroy());
+  const [session] = (await once(server, 'session')) as [Http2Session];
+  await once(session, 'localSettings');
+  const socket = await eventually('the connection is accepted', () => accepted[0] ?? null);
+  let check = (): void => undefined;
+  const every = (_periodMs: number, fn: () => void): { cancel(): void } => {
+    check = fn;
+    return { cancel: () => undefined };
+  };
+  superviseSession(socket, session, { every });
+  for (let checks = 0; checks < 2 * httpSilentChecksMax; checks += httpSilentChecksBeforePing + 1) {
+    const { bytesRead } = socket;
+    for (let count = 0; count <= httpSilentChecksBeforePing; count++) check();
+    await eventually('the ping is acknowledged', () => socket.bytesRead > bytesRead || null);
+  }
+  t.notOk(socket.destroyed);
+  // No acknowledgement can arrive within this loop.
+  for (let count = 0; count <= httpSilentChecksMax; count++) check();
+  t.ok(socket.destroyed);
+});
+
+t.test('a stream that is ended before the other side has answered releases its socket', async (t) => {
+  const dialler = new TlsDialler(new TlsFiles({ ca, ...user }, runtime, () => undefined), 'any');
+  const socket = dial((await standingStill(t)).address, dialler);
+  t.teardown(() => void socket.destroy());
+  new TcpStream(socket, 'snapshot', runtime).end();
+  t.ok(await allClosed([socket], 1));
 });
 
 t.test('closing a TLS port closes the connections that are still in their handshake', async (t) => {

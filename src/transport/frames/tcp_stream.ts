@@ -215,7 +215,8 @@ export class TcpStream implements FrameStream {
     this.silentIntervals = isAlive ? 0 : this.silentIntervals + 1;
     this.heard = false;
     const { silentIntervalsMax, intervalMs } = this.pace;
-    if (this.wasHeard && this.silentIntervals >= silentIntervalsMax) {
+    // Until the other end has answered, the owner's timeout applies. An owner that has called end() has none.
+    if ((this.wasHeard || this.ended) && this.silentIntervals >= silentIntervalsMax) {
       this.cut(`nothing came for ${silentIntervalsMax * intervalMs} ms`);
     }
   }

@@ -5,7 +5,14 @@ import type { Readable, Writable } from 'node:stream';
 import { TLSSocket } from 'node:tls';
 import { libraryRuntime } from '../../base/node_runtime.js';
 import type { Runtime } from '../../base/runtime.js';
-import { flowControlWindowBytes, httpRequestMsMax, httpStreamsMax, lingerMs } from '../limits.js';
+import {
+  flowControlWindowBytes,
+  httpCheckIntervalMs,
+  httpRequestMsMax,
+  httpSilentChecksBeforePing,
+  httpSilentChecksMax,
+  httpStreamsMax,
+} from '../limits.js';
 import { readBeginning, SocketServer, type SocketServerOptions } from './socket_server.js';
 import { refusalOn } from './tls_acceptor.js';
 
@@ -107,7 +114,7 @@ export function startHttpExchanges(
       socket.setTimeout(0);
       if (version === 2) {
         // The server creates the session within emit(), unless it rejects the connection.
-        const follow = (session: Http2Session): void => destroyAfterSession(socket, session, runtime);
+        const follow = (session: Http2Session): void => superviseSession(socket, session, runtime);
         http2.once('session', follow).emit('connection', socket);
         http2.off('session', follow);
       } else {
@@ -120,13 +127,20 @@ export function startHttpExchanges(
 }
 
 /**
- * Destroys a socket that outlives its session. Node.js can keep it indefinitely when the session ends during
- * a write or after a GOAWAY, and emits no event in that state, so the session is polled.
+ * Destroys a socket that outlives its session, or whose client does not acknowledge a ping. Node.js can keep
+ * the socket indefinitely when the connection ends during a write or after a GOAWAY, and emits no event in
+ * that state, so the session is polled.
  */
-function destroyAfterSession(socket: Socket, session: Http2Session, runtime: Runtime): void {
+export function superviseSession(socket: Socket, session: Http2Session, runtime: Pick<Runtime, 'every'>): void {
   let wasDestroyed = false;
-  const timer = runtime.every(lingerMs, () => {
-    if (wasDestroyed) socket.destroy();
+  let { bytesRead } = socket;
+  let silentChecks = 0;
+  const timer = runtime.every(httpCheckIntervalMs, () => {
+    silentChecks = socket.bytesRead === bytesRead ? silentChecks + 1 : 0;
+    bytesRead = socket.bytesRead;
+    if (wasDestroyed || silentChecks >= httpSilentChecksMax) socket.destroy();
+    // The acknowledgement counts as bytes read, so its callback has nothing to do.
+    else if (silentChecks === httpSilentChecksBeforePing && !session.destroyed) session.ping(() => undefined);
     wasDestroyed = session.destroyed;
   });
   socket.once('close', () => timer.cancel());
