@@ -19,4 +19,4 @@ export const signalMs = 100;
 /** A target is loaded for so long before each of its runs, seconds: others had the machine before it. */
 export const settleSeconds = 0.3;
 /** Lines of docs/benchmarks.md. */
-export const pageLinesMax = 100;
+export const pageLinesMax = 120;
