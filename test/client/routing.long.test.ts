@@ -151,7 +151,7 @@ t.test('operations that come before any route share look-ups', async (t) => {
   t.teardown(() => late.close());
   await Promise.all(Array.from({ length: 100 }, (_, i) => late.set(`k${i}`, '')));
   t.ok((cluster.calls.get('listRoutes') ?? 0) <= 2, 'the first one asks, the others wait and ask together');
-  t.equal(client.stats().routeLookups, 0);
+  t.equal(client.stats().lookUps, 0);
 });
 
 t.test('a stream that breaks after the write took effect does not make it take effect twice', async (t) => {

@@ -90,7 +90,7 @@ export class Router {
       inFlight: this.#admissionControl.admission.inFlight,
       waiting: this.#admissionControl.admission.waiting,
       retries: this.#retries,
-      routeLookups: this.#routeLookups.count,
+      lookUps: this.#routeLookups.count,
       failures: { ...this.#failures },
     };
   }

@@ -22,7 +22,8 @@ export interface RouterStats {
   readonly waiting: number;
   /** Attempts beyond the first of each operation. */
   readonly retries: number;
-  readonly routeLookups: number;
+  /** Route lookups that were sent to placement. */
+  readonly lookUps: number;
   /** Failures by their row in the retry table. */
   readonly failures: Readonly<Partial<Record<FailureKind, number>>>;
 }
