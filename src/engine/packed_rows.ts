@@ -88,7 +88,7 @@ export class RowUnpacker {
 
   /** The number of rows. @throws EngineError `corruption` unless the closing count was there and right */
   finish(): number {
-    if (!this.ended || this.begunBytes > 0) throw malformed('the packed rows end early');
+    if (!this.ended || this.begunBytes > 0) throw malformed('the packed rows are truncated');
     return this.rows;
   }
 
@@ -121,7 +121,7 @@ export class RowUnpacker {
   }
 
   private row(bytes: Buffer, at: number): void {
-    if (this.ended) throw malformed('packed rows go on after their end');
+    if (this.ended) throw malformed('the packed rows continue after their end marker');
     const tag = bytes[at] ?? 0;
     const keyLength = bytes.readUInt32BE(at + 1);
     if (tag !== endTag) {
@@ -138,7 +138,7 @@ export class RowUnpacker {
 
 function rowBytes(bytes: Buffer, at: number): number {
   const length = headBytes + bytes.readUInt32BE(at + 1) + bytes.readUInt32BE(at + 5);
-  if (length > packedRowBytesMax) throw malformed(`a packed row of ${length} bytes`);
+  if (length > packedRowBytesMax) throw malformed(`a packed row of ${length} bytes is too large`);
   return length;
 }
 
@@ -150,7 +150,7 @@ export function rowLoader(targets: readonly LoadTarget[], put: (key: Buffer, val
   }
   return new RowUnpacker((tag, bytes, at, keyLength, valueLength) => {
     const target = byTag.get(tag);
-    if (target === undefined) throw malformed('a packed row of an unknown kind');
+    if (target === undefined) throw malformed('a packed row has an unknown tag');
     const { prefix, start, end } = target;
     const keyAt = at + headBytes;
     // The head has been read: the prefix takes its last bytes, so that the key need not be copied.

@@ -7,7 +7,7 @@ export function assertScan(options: RangeScan): void {
   const { start, end, limit, maxBytes } = options;
   assert(Number.isSafeInteger(limit) && limit > 0, 'a scan asks for at least one row');
   assert(Number.isSafeInteger(maxBytes) && maxBytes > 0, 'a scan asks for at least one byte');
-  assert((options.valueBytesMax ?? 0) >= 0, 'a scan asks for no less than nothing of each value');
+  assert((options.valueBytesMax ?? 0) >= 0, 'valueBytesMax of a scan is not negative');
   assert(start.length <= engineKeyBytesMax && end.length <= engineKeyBytesMax, 'range bounds are engine keys');
 }
 

@@ -81,7 +81,7 @@ export class ValueCache {
     this.slabBytes = Math.min(cacheSlabBytesMax, powerOfTwoUpTo((bytes - tableBytes) / cacheSlabsMin));
     const slabCount = Math.floor((bytes - tableBytes) / this.slabBytes);
     assert(slabCount >= cacheSlabsMin, 'a cache has a few slabs');
-    assert((slabCount * this.slabBytes) / 8 < absent, 'every place has a number');
+    assert((slabCount * this.slabBytes) / 8 < absent, 'every cache position fits an index slot');
     this.entryBytesMax = this.slabBytes / 4;
     this.slabs = new Array<Slab | null>(slabCount).fill(null);
     this.ends = new Array<number>(slabCount).fill(0);

@@ -83,7 +83,7 @@ assert(commandBytesMax <= hostLimits.groupProposalBytes, 'the largest command fi
 assert(hostLimits.groupProposalBytes <= hostLimits.hostProposalBytes, 'one group cannot take more than all');
 assert(
   (hostLimits.hostProposalBytes + hostLimits.unsyncedBytes) * 1.5 <= logBytesHardMaxDefault * (1 - nearlyFullShare),
-  'entries in flight when the log begins to refuse others still have room',
+  'the entries in flight still fit when the log starts rejecting proposals',
 );
 assert(engineValueBytesMax <= hostLimits.applyReadBytes, 'any one value can be read');
 assert(hostLimits.entryBytes <= hostLimits.applyBatchBytes, 'a common entry fits an engine batch');

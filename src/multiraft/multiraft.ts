@@ -119,7 +119,7 @@ export class MultiRaft {
       assert(fits && !running.storage.isInstalling, `group ${String(groupId)} is already here`);
       void this.stopGroup(groupId);
     }
-    assert(!this.host.closed, 'a closed host takes no groups');
+    assert(!this.host.closed, 'no group is added to a closed host');
     const isNew = this.host.log.group(groupId) === undefined;
     const placed = { ...spec, applied: spec.applied.index > 0 ? spec.applied : (bootstrap ?? spec.applied) };
     const { log, synced } = prepareLog(this.host.log, placed);
@@ -221,7 +221,7 @@ export class MultiRaft {
   private quarantine(groupId: number): void {
     const peer = this.peers.get(groupId);
     if (peer === undefined) return;
-    this.host.logger.error({ groupId }, 'data of a group is damaged; its replica is stopped');
+    this.host.logger.error({ groupId }, 'the data of a group is corrupt; stopping its replica');
     void this.stopGroup(groupId);
     this.host.callbacks.dataLost?.(groupId, peer.replicaId);
   }
@@ -267,7 +267,7 @@ export class MultiRaft {
       wake: () => this.parts.turn.wake(),
       fail: (error) => {
         if (host.failed || host.closed) {
-          host.logger.warn({ err: error }, 'another failure after the host had failed or was closed');
+          host.logger.warn({ err: error }, 'an error occurred after the host had already failed or closed');
           return;
         }
         host.failed = true;

@@ -117,7 +117,7 @@ export class Core {
   }
 
   send(m: Message): void {
-    assert(m.to !== this.id, 'raft: only answers that wait for the disk go to oneself');
+    assert(m.to !== this.id, 'raft: only responses that wait for a sync are self-addressed');
     assert(m.to !== none, 'raft: a message has a receiver');
     this.outbox = added(this.outbox, m);
   }

@@ -69,7 +69,7 @@ export const batchBytesBounds: readonly number[] = [1, 4, 16, 64, 256, 1_024, 4_
 assert(commandBytesMax * 2 <= segmentBytesDefault, 'the largest command fits a segment twice');
 assert(spareSegmentsMax + 4 <= reserveSegments, 'the reserve holds the spares, the segment made ahead, and three more');
 assert(logBytesMaxDefault < logBytesHardMaxDefault * pressureShare, 'garbage is collected before any refusal');
-assert(pressureShare < nearlyFullShare, 'compaction is pressed before entries are refused');
-assert(arenaBytesMax * 4 <= cacheBytesMaxDefault, 'the cache can forget in small steps');
+assert(pressureShare < nearlyFullShare, 'compaction is forced before entries are rejected');
+assert(arenaBytesMax * 4 <= cacheBytesMaxDefault, 'the cache can evict in small steps');
 assert(arenaBytesMax < (batchBytesBounds.at(-1) ?? 0), 'batches lie between bounds');
 assert(commandBytesMax <= loadedBytesMax, 'the largest entry can be loaded');

@@ -226,7 +226,7 @@ export class LogWriter {
     batch.frame = frame;
     this.buffer.pos = start + totalBytes;
     segment.tail = batch.offset + totalBytes;
-    assert(segment.roomBytes >= 0 && this.buffer.roomBytes >= 0, 'the seal keeps its room');
+    assert(segment.roomBytes >= 0 && this.buffer.roomBytes >= 0, 'space remains for the seal record');
   }
 
   private writeNext(): void {
@@ -262,7 +262,7 @@ export class LogWriter {
     while (this.writtenSegment !== batch.segment) {
       // Looked up each time, since the collector may remove segments from the front meanwhile.
       const list = this.table.list;
-      const next = must(list[list.indexOf(this.writtenSegment) + 1], 'segment behind the current one');
+      const next = must(list[list.indexOf(this.writtenSegment) + 1], 'segment after the current one');
       await next.ready;
       const seal = this.bareFrame(LogFrameKind.seal, batch.sequence);
       await this.writtenSegment.openFile().writeThrough([seal], this.writtenSegment.tail);
@@ -284,7 +284,7 @@ export class LogWriter {
   /** Latches the failure: rejects everything that waits, and reports to the owner once (INV-24). */
   readonly fail = (cause: unknown): void => {
     if (this.failure !== null) return;
-    this.failure = new RaftLogError('failed', 'the Raft log failed to write or sync; the process must end', { cause });
+    this.failure = new RaftLogError('failed', 'the Raft log failed to write or sync; the process must exit', { cause });
     this.queue.length = 0;
     this.open = null;
     for (const waiter of this.waiters.splice(0)) waiter.reject(this.failure);

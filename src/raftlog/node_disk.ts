@@ -100,7 +100,7 @@ class NodeFile implements DiskFile {
         const rest = error === null ? skipBytes(buffers, written) : [];
         if (error !== null) reject(error);
         else if (rest.length === 0) resolve();
-        else if (written === 0) reject(new Error('write took no bytes'));
+        else if (written === 0) reject(new Error('the write call wrote 0 bytes'));
         else this.writeAll(fd, rest, position + written).then(resolve, reject);
       };
       const only = buffers[0];

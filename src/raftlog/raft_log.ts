@@ -130,14 +130,14 @@ export class RaftLog {
         this.watcher?.synced(sequence);
       },
       onFailure: (error) => {
-        options.logger.fatal({ err: error }, 'raft log failed; nothing is acknowledged after this');
+        options.logger.fatal({ err: error }, 'raft log failed; no further writes are acknowledged');
         options.onFatal(error);
         this.watcher?.failed(error);
       },
     });
     host.onDamagedEntry = (group, index) => {
       if (this.refusal() !== null || this.groups.get(group.groupId) !== group) return;
-      options.logger.error({ group: group.groupId, index }, 'raft log entry does not fit its checksum');
+      options.logger.error({ group: group.groupId, index }, 'raft log entry failed its checksum');
       this.markDamaged(group);
       this.watcher?.damaged(group.groupId);
       this.writer.kick();

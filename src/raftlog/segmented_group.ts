@@ -328,7 +328,7 @@ export class SegmentedGroup {
     for (const { index, address, entry } of found) {
       if (entry === null && this.addressOf(index) === address) {
         this.host.onDamagedEntry(this, index);
-        throw new RaftLogError('entryDamaged', `group ${this.groupId}: entry ${index} does not fit its checksum`);
+        throw new RaftLogError('entryDamaged', `group ${this.groupId}: entry ${index} failed its checksum`);
       }
       if (entry === null) return;
       entries.push(entry);

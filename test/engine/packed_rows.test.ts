@@ -78,7 +78,7 @@ void t.test('a wrong count, rows after the end and an early end are refused', (t
   const row = { key: Buffer.from('a'), value: Buffer.from('1') };
   const whole = packed([row, row]);
   t.equal(unpacked([whole]).length, 2);
-  t.throws(() => unpacked([whole.subarray(0, -1)]), /end early/);
+  t.throws(() => unpacked([whole.subarray(0, -1)]), /truncated/);
   t.throws(() => unpacked([whole, packed([])]), /after their end/);
   t.throws(() => unpacked([packed([row]).subarray(0, 11), packedEnd(2)]), /count of packed rows/);
   t.end();

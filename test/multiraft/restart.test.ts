@@ -125,7 +125,7 @@ t.test('a replica whose state is older than its log begins is refused, and named
   const record: ToyRecord = { groupId: 1, replicaId: 11, index: 20, term: 5, confState, hosts: { 11: 1 } };
   await t.rejects(cluster.addReplica(host, record), ReplicaDataLostError);
   await t.rejects(cluster.addReplica(host, record), /shard 1 lost data .* 21 to 50/);
-  await t.rejects(cluster.addReplica(host, { ...record, groupId: 2 }), /does not know it/);
+  await t.rejects(cluster.addReplica(host, { ...record, groupId: 2 }), /has no record of it/);
   t.equal(host.multiRaft.groupCount, 0);
   await cluster.close();
 });

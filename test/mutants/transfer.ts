@@ -133,7 +133,7 @@ export const transfer: readonly Mutant[] = [
     'INV-9, thesis §4.3',
     'membership',
     'roles/leader',
-    '  // Leaving a joint configuration may have been refused meanwhile, and nobody else asks for it again.\n  onApplied(core);\n',
+    '  // Retry leaving a joint configuration: the proposal may have been dropped during the transfer.\n  onApplied(core);\n',
     '',
   ),
 ];

@@ -68,7 +68,7 @@ const newestNodeOnLinux = 20;
 export async function loadDevBinding(name = packageName): Promise<DevModule> {
   try {
     if (process.platform === 'linux' && Number.parseInt(process.versions.node) > newestNodeOnLinux) {
-      throw new Error(`its binary ends the process under Node.js ${process.versions.node}; use ${newestNodeOnLinux}`);
+      throw new Error(`its binary crashes under Node.js ${process.versions.node}; use ${newestNodeOnLinux}`);
     }
     const module = (await import(name)) as { default: DevModule };
     return module.default;
@@ -136,7 +136,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
     batch.seal();
     const { bytes } = batch;
     if (this.writeBacklogBytes + bytes > (this.options.writeBacklogBytesMax ?? writeBacklogBytesMax)) {
-      this.latch(new EngineError('stalled', `${this.writeBacklogBytes} bytes of writes wait`, { fatal: true }));
+      this.latch(new EngineError('stalled', `${this.writeBacklogBytes} bytes of writes are queued`, { fatal: true }));
     }
     if (this.refusal() !== null) return this.queued(() => Promise.resolve());
     const payload = Buffer.concat(batch.packed);
@@ -211,7 +211,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
 
   protected override read<T>(work: () => T | Promise<T>): Promise<T> {
     if (this.readBacklog >= (this.options.readBacklogMax ?? readBacklogMax)) {
-      return Promise.reject(new EngineError('busy', `${this.readBacklog} reads wait`));
+      return Promise.reject(new EngineError('busy', `${this.readBacklog} reads are queued`));
     }
     this.readBacklog++;
     return this.queued(work).finally(() => this.readBacklog--);

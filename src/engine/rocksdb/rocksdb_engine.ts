@@ -62,11 +62,11 @@ export async function openRocksdbEngine(options: RocksdbEngineOptions): Promise<
 }
 
 const corruptionRemedy =
-  '; start this store on an empty data directory: it joins as a new one, and placement makes the lost replicas again';
+  '; start this store on an empty data directory: it joins as a new store, and the lost replicas are re-created';
 
 /** Waits until the storage thread has opened the database. If it could not, waits for the thread's end. */
 function opened(worker: Worker, path: string): Promise<void> {
-  let failure = new EngineError('died', `the storage thread of ${path} ended before it opened the engine`);
+  let failure = new EngineError('died', `the storage thread of ${path} exited before it opened the engine`);
   return new Promise((resolve, reject) => {
     worker.once('exit', () => reject(failure));
     worker.once('error', (cause: Error) => {
@@ -123,7 +123,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     worker.on('exit', () => {
       // After close() it answers everything before it ends.
       if (this.closing === null || this.pending.size > 0)
-        this.latch(new EngineError('died', 'the storage thread ended', { fatal: true }));
+        this.latch(new EngineError('died', 'the storage thread exited unexpectedly', { fatal: true }));
     });
   }
 
@@ -131,7 +131,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     assert(batch instanceof OpBatch, 'the batch is of this engine');
     batch.seal();
     if (this.writeBacklogBytes + batch.bytes > (this.options.writeBacklogBytesMax ?? writeBacklogBytesMax)) {
-      const message = `${this.writeBacklogBytes} bytes of writes wait for the storage thread`;
+      const message = `${this.writeBacklogBytes} bytes of writes are queued for the storage thread`;
       this.latch(new EngineError('stalled', message, { fatal: true }));
     }
     const parts = batch.parts.map(({ slab, start, end }) => ({ memory: slab.bytes.buffer, start, end }));
@@ -238,7 +238,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
 
   private overload(): EngineError | null {
     if (this.readBacklog < (this.options.readBacklogMax ?? readBacklogMax)) return null;
-    return new EngineError('busy', `${this.readBacklog} reads wait for the storage thread`);
+    return new EngineError('busy', `${this.readBacklog} reads are queued for the storage thread`);
   }
 
   private register(ask: Ask, buffers: readonly Buffer[] | null, pending: Pending): void {

@@ -78,7 +78,7 @@ export class HostLiveness {
     const { tick, logger, options } = this.host;
     if (this.heardTick.has(hostId)) this.heardTick.set(hostId, tick);
     if (this.silent.delete(hostId)) {
-      logger.info({ hostId }, 'a connected host sends beats again');
+      logger.info({ hostId }, 'a connected host resumed sending heartbeats');
       this.back(hostId);
     }
     if (diskFull) this.full.add(hostId);
@@ -92,7 +92,7 @@ export class HostLiveness {
     const suspectMs = options.diskStallMs + options.electionTicks * options.tickMs;
     if (syncAgeMs < suspectMs || this.suspectTick.has(hostId)) return false;
     this.suspectTick.set(hostId, tick);
-    logger.warn({ hostId, syncAgeMs }, 'the disk of a host does not sync; its leaders are ignored');
+    logger.warn({ hostId, syncAgeMs }, 'another host has a stalled disk; its leaders are ignored');
     return true;
   }
 
@@ -112,7 +112,7 @@ export class HostLiveness {
     for (const [hostId, heardTick] of this.heardTick) {
       if (tick - heardTick < options.electionTicks || this.silent.has(hostId)) continue;
       this.silent.add(hostId);
-      this.host.logger.warn({ hostId }, 'a connected host sends no beats');
+      this.host.logger.warn({ hostId }, 'a connected host stopped sending heartbeats');
       this.lost(hostId);
     }
   }

@@ -57,7 +57,7 @@ export class UnfitDisk {
       if (!host.diskStalled) {
         host.diskStalled = true;
         host.counters.diskStalls++;
-        host.logger.warn({ syncAgeMs: host.syncAgeMs }, 'the disk does not sync; leaderships are handed over');
+        host.logger.warn({ syncAgeMs: host.syncAgeMs }, 'the disk has stalled; transferring leaderships');
       }
     } else if (host.diskStalled && host.tick - this.lastStalledTick >= electionTicks) {
       this.end();
@@ -92,7 +92,7 @@ export class UnfitDisk {
     const { host } = this;
     const { electionTicks } = host.options;
     host.diskStalled = false;
-    host.logger.info({ syncAgeMs: host.syncAgeMs }, 'the disk syncs again');
+    host.logger.info({ syncAgeMs: host.syncAgeMs }, 'the disk has recovered from its stall');
     for (const peer of this.peers.values()) {
       if (peer.isLeader()) continue;
       peer.core.overrideElectionTimeout(electionTicks + randomInt(host.runtime, 0, electionTicks - 1));

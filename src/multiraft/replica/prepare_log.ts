@@ -13,7 +13,7 @@ export class ReplicaDataLostError extends Error {
 
   constructor(groupId: number, detail: string) {
     super(
-      `shard ${String(groupId)} lost data on this store: ${detail}. Remove this replica and let placement make a new one, or restore the data directory`,
+      `shard ${String(groupId)} lost data on this store: ${detail}. Remove this replica and let the placement service create a new one, or restore the data directory`,
     );
   }
 }
@@ -45,18 +45,18 @@ export function prepareLog(raftLog: RaftLog, spec: GroupSpec): PreparedLog {
   assert(applied.index >= (bootstrap?.index ?? 0), 'a group begins at its bootstrap position');
   // A reset would clear the mark. Then nobody would know that votes and acknowledged entries were lost (Raft
   // §5.2, §5.4).
-  if (raftLog.damaged.has(groupId)) throw new ReplicaDataLostError(groupId, 'its part of the Raft log is damaged');
+  if (raftLog.damaged.has(groupId)) throw new ReplicaDataLostError(groupId, 'its records in the Raft log are corrupt');
   const log = raftLog.group(groupId);
   if (log === undefined) {
     if (bootstrap === undefined ? applied.index > 0 : applied.index > bootstrap.index) {
-      throw new ReplicaDataLostError(groupId, 'the Raft log does not know it');
+      throw new ReplicaDataLostError(groupId, 'the Raft log has no record of it');
     }
     return reset(raftLog, groupId, applied, zero);
   }
   if (applied.index < log.firstIndex() - 1) {
     const from = String(applied.index + 1);
     const to = String(log.firstIndex() - 1);
-    throw new ReplicaDataLostError(groupId, `entries ${from} to ${to} are neither in its state nor in the Raft log`);
+    throw new ReplicaDataLostError(groupId, `entries ${from} to ${to} are neither applied nor in the Raft log`);
   }
   if (applied.index > log.lastIndex() || log.term(applied.index) !== applied.term) {
     return reset(raftLog, groupId, applied, log.hardState ?? zero);

@@ -40,7 +40,7 @@ export class SnapshotReceiver {
     const { groupId } = head;
     const meta = head.message.snapshot;
     if (!isRunning(this.host)) throw new SnapshotRefusedError('the host is closing');
-    if (meta === null) throw new SnapshotRefusedError('a snapshot without its position');
+    if (meta === null) throw new SnapshotRefusedError('the snapshot has no metadata');
     if (this.receiving.has(groupId)) throw new SnapshotRefusedError('another snapshot of the group is being received');
     if (this.receiving.size >= this.host.options.limits.snapshotsReceiving) {
       throw new SnapshotRefusedError('too many snapshots are being received');
@@ -82,7 +82,7 @@ export class SnapshotReceiver {
   private checkWanted(fromHost: number, head: SnapshotHeadInfo): Replica {
     if (!isRunning(this.host)) throw new SnapshotRefusedError('the host is closing');
     const peer = this.replicaFor(fromHost, head.groupId, head.message);
-    if (peer === null) throw new SnapshotRefusedError('the group is not here');
+    if (peer === null) throw new SnapshotRefusedError('this host has no replica of the group');
     if (peer.term() > head.message.term) throw new SnapshotRefusedError('the snapshot comes from an earlier term');
     const readVersion = peer.stateMachine.snapshotFormatVersion;
     if (head.formatVersion !== readVersion) {
@@ -92,7 +92,7 @@ export class SnapshotReceiver {
     }
     if (peer.storage.hasSnapshot) throw new SnapshotRefusedError('a snapshot is being installed');
     if (!this.isAccepted(head)) {
-      throw new SnapshotRefusedError('the disk has no room for the snapshot, or it overlaps another replica');
+      throw new SnapshotRefusedError('the snapshot does not fit on the disk or overlaps another replica');
     }
     return peer;
   }

@@ -133,7 +133,7 @@ export class StagedFileWriter {
 /** Opens a staged file again, after a crash during its installation. @throws StagedFileError */
 export async function openStagedSnapshot(disk: Disk, path: string): Promise<StagedSnapshot> {
   const file = await disk.open(path, { create: false }).catch((error: unknown) => {
-    throw hasCode(error, 'ENOENT') ? new StagedFileError(`${path} is not there`, { cause: error }) : error;
+    throw hasCode(error, 'ENOENT') ? new StagedFileError(`${path} does not exist`, { cause: error }) : error;
   });
   try {
     const size = await file.size();
@@ -142,7 +142,7 @@ export async function openStagedSnapshot(disk: Disk, path: string): Promise<Stag
       throw new StagedFileError(`${path} has no trailer`);
     }
     if (trailer.readUInt32LE(12) !== crc32(trailer.subarray(0, 12))) {
-      throw new StagedFileError(`${path} has a damaged trailer`);
+      throw new StagedFileError(`${path} has a corrupt trailer`);
     }
     return stagedSnapshot(disk, path, trailer.readDoubleLE(4));
   } finally {
@@ -165,7 +165,7 @@ async function* readChunks(disk: Disk, path: string, chunks: number): AsyncItera
     while (left > 0) {
       const block: Buffer = await (ahead ?? file.read(position, length));
       const { found, used, wanted } = wholeChunks(block, left, path);
-      if (found.length === 0 && block.length < length) throw new StagedFileError(`${path} ends before its last chunk`);
+      if (found.length === 0 && block.length < length) throw new StagedFileError(`${path} is truncated`);
       left -= found.length;
       position += used;
       length = Math.max(stagedReadBytes, wanted);
@@ -186,11 +186,11 @@ function wholeChunks(block: Buffer, limit: number, path: string): { found: Buffe
   let used = 0;
   while (found.length < limit && used + chunkPrefixBytes <= block.length) {
     const length = block.readUInt32LE(used);
-    if (length > stagedChunkBytesMax) throw new StagedFileError(`${path} ends before its last chunk`);
+    if (length > stagedChunkBytesMax) throw new StagedFileError(`${path} is truncated`);
     const start = used + chunkPrefixBytes;
     if (start + length > block.length) return { found, used, wanted: chunkPrefixBytes + length };
     const chunk = block.subarray(start, start + length);
-    if (crc32(chunk) !== block.readUInt32LE(used + 4)) throw new StagedFileError(`${path} has a damaged chunk`);
+    if (crc32(chunk) !== block.readUInt32LE(used + 4)) throw new StagedFileError(`${path} has a corrupt chunk`);
     found.push(chunk);
     used = start + length;
   }

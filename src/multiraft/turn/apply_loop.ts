@@ -238,11 +238,11 @@ export class ApplyLoop {
     const overlay = await this.read(wanted, (keys) => readKeys(this.host, keys, bytesMax));
     if (overlay !== null) return { jobs, overlay };
     const [first] = jobs;
-    assert(first !== undefined, 'somebody wants to read');
+    assert(first !== undefined, 'at least one job has keys to read');
     if (jobs.length === 1 && first.entries.length === 1) {
       const whole = new Set(this.wantedBy(jobs, true).flatMap(({ keys }) => keys.map(overlayKey)));
       const heads = await this.read(wanted, (keys) => readHeads(this.host, keys, bytesMax, whole));
-      return { jobs, overlay: must(heads, 'heads are never too large') };
+      return { jobs, overlay: must(heads, 'value headers always fit the read limit') };
     }
     this.queue.unshift(...jobs);
     if (jobs.length === 1) this.cut(first, 0, first.entries.length >> 1);
@@ -293,7 +293,7 @@ export class ApplyLoop {
   }
 
   private evaluate(jobs: readonly ApplyJob[], overlay: Overlay | null, isPlain: boolean): void {
-    assert(isPlain || this.open === null, 'what is not plain has a batch of its own');
+    assert(isPlain || this.open === null, 'a non-plain entry gets its own batch');
     const batch = (this.open ??= this.host.engine.newBatch());
     const pass = new ApplyPass(batch, overlay);
     const touched: Replica[] = [];

@@ -25,7 +25,7 @@ export class ApplyPass implements ApplyContext {
 
   read(key: Buffer): Buffer | null {
     const value = this.overlay?.get(overlayKey(key));
-    if (value === undefined) throw new Error('the state machine reads a key that it did not ask for');
+    if (value === undefined) throw new Error('the state machine read a key that it did not declare');
     return value;
   }
 

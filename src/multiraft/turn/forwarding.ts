@@ -18,7 +18,7 @@ export class ForwardError extends Error {
   readonly reason: ForwardFailure;
 
   constructor(reason: ForwardFailure) {
-    super(`request to another host: ${reason}`);
+    super(`a request to another host failed: ${reason}`);
     this.reason = reason;
   }
 }

@@ -145,7 +145,7 @@ export class TurnWriter implements LogWatcher {
     this.held.splice(0, given);
     if (this.held.length > 0) return;
     const heldMs = this.host.runtime.nowMs() - this.heldSinceMs;
-    this.host.logger.info({ heldMs }, 'the Raft log has room again');
+    this.host.logger.info({ heldMs }, 'the Raft log is no longer full');
   }
 
   private beginHolding(): void {
@@ -153,7 +153,7 @@ export class TurnWriter implements LogWatcher {
     const { diskBytes, diskBytesMax, liveBytes } = this.host.log.stats();
     this.host.logger.error(
       { diskBytes, diskBytesMax, liveBytes },
-      'the Raft log is full: entries wait until compaction has made room',
+      'the Raft log is full; new entries wait until compaction frees space',
     );
   }
 }

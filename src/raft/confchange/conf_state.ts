@@ -70,11 +70,11 @@ function isAscending(ids: readonly number[]): boolean {
 export function checkConfState(conf: ConfState): void {
   for (const id of conf.learners) assert(!isVoter(conf, id), 'raft: a learner is in neither half of the voters');
   for (const id of conf.learnersNext) {
-    assert(conf.votersOutgoing.includes(id), 'raft: a learner to be is an outgoing voter');
-    assert(!conf.voters.includes(id), 'raft: a learner to be is no incoming voter');
+    assert(conf.votersOutgoing.includes(id), 'raft: a pending learner is an outgoing voter');
+    assert(!conf.voters.includes(id), 'raft: a pending learner is not an incoming voter');
   }
   if (!isJoint(conf)) {
-    assert(conf.learnersNext.length === 0, 'raft: learners to be only while joint');
+    assert(conf.learnersNext.length === 0, 'raft: pending learners exist only in a joint configuration');
     assert(!conf.autoLeave, 'raft: auto-leave only while joint');
   }
 }

@@ -165,7 +165,7 @@ export class CoreLog {
 
   /** The log begins anew after the snapshot. */
   restore(snapshot: SnapshotMeta): void {
-    assert(snapshot.index > this.commitIndex, 'raft: a snapshot never takes the log back');
+    assert(snapshot.index > this.commitIndex, 'raft: a restored snapshot is ahead of the commit index');
     this.commitIndex = snapshot.index;
     this.unstable = [];
     this.offset = snapshot.index + 1;

@@ -106,7 +106,7 @@ function sendTimeoutNow(core: Core, leadership: Leadership): void {
 /** The target did not take over in time: this leader accepts proposals again. */
 export function abortTransfer(core: Core, leadership: Leadership): void {
   leadership.transferee = none;
-  // Leaving a joint configuration may have been refused meanwhile, and nobody else asks for it again.
+  // Retry leaving a joint configuration: the proposal may have been dropped during the transfer.
   onApplied(core);
 }
 

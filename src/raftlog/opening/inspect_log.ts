@@ -56,7 +56,7 @@ export async function inspectRaftLog(source: LogSource, directory: string) {
     damagedStretches: scanned?.replay.lossCount ?? 0,
     /** Why the log cannot be opened, or null. */
     missing:
-      scanned === null ? 'the directory held a Raft log, but none of its segments is there' : whatIsMissing(scanned),
+      scanned === null ? 'the directory held a Raft log, but none of its segments exists' : whatIsMissing(scanned),
   };
   return {
     report,
@@ -84,7 +84,7 @@ async function otherFiles(source: LogSource, directory: string, names: readonly 
 }
 
 async function* pagesOf(groupId: number, group: SegmentedGroup | undefined, table: SegmentTable) {
-  if (group === undefined) throw new RaftLogError('entriesGone', `the log does not know group ${groupId}`);
+  if (group === undefined) throw new RaftLogError('entriesGone', `the log has no record of group ${groupId}`);
   for (let index = group.firstIndex(); index <= group.lastIndex(); index += inspectEntriesMax) {
     const wanted: WantedEntry[] = [];
     const end = Math.min(index + inspectEntriesMax, group.lastIndex() + 1);

@@ -78,7 +78,7 @@ export async function openSegments(source: LogSource, directory: string, names: 
       if (!belongs || !follows || (await file.size()) !== sizeBytes) {
         throw new RaftLogError(
           'segmentForeign',
-          `${name} is not segment ${parsed.sequence} of this log: renamed, cut or foreign`,
+          `${name} is not segment ${parsed.sequence} of this log: it was renamed or truncated, or belongs to another log`,
         );
       }
       const segment = new Segment(sequence, base, sizeBytes, segmentSeed(logId, sequence));
@@ -96,7 +96,7 @@ async function readHeader(file: DiskFile, name: string): Promise<SegmentHeader> 
   const bytes = await file.read(0, headerCopyOffset + segmentHeaderBytes);
   const decoded = decodeSegmentHeader(bytes) ?? decodeSegmentHeader(bytes.subarray(headerCopyOffset));
   if (decoded === null)
-    throw new RaftLogError('segmentHeaderDamaged', `both copies of the header of ${name} are damaged`);
+    throw new RaftLogError('segmentHeaderDamaged', `both copies of the header of ${name} are corrupt`);
   checkVersion(decoded.version, name);
   return decoded.header;
 }
@@ -150,7 +150,7 @@ export function whatIsMissing({ replay, tail, firstAfterGap }: ScannedLog): stri
   if (replay.firstSegment < firstAfterGap) {
     return `segments ${replay.firstSegment} to ${firstAfterGap - 1} are needed, but not all of them exist`;
   }
-  if (tail.sealed) return `segment ${tail.segment.sequence + 1} is missing: the one before it says that it existed`;
+  if (tail.sealed) return `segment ${tail.segment.sequence + 1} is missing: the previous segment is sealed`;
   return null;
 }
 

@@ -36,10 +36,10 @@ export async function recover(o: RecoveryOptions): Promise<Recovered> {
   const { held, identityGood, logId: found, segments } = await openSegments(o.disk, o.directory, names);
   if (held && !identityGood) {
     // Every segment's header has the id, too.
-    o.logger.warn({ directory: o.directory }, 'raft log: the identity file is damaged and is written anew');
+    o.logger.warn({ directory: o.directory }, 'raft log: rewriting the corrupt identity file');
   }
   if (held && segments.length === 0) {
-    throw new RaftLogError('segmentMissing', `${o.directory} held a Raft log, but none of its segments is there`);
+    throw new RaftLogError('segmentMissing', `${o.directory} held a Raft log, but none of its segments exists`);
   }
   const random32 = (): number => randomInt(o.runtime, 0, 2 ** 32 - 1);
   const logId = found ?? Buffer.from(Uint32Array.of(random32(), random32()).buffer);
@@ -128,7 +128,10 @@ async function mendTail(scan: SegmentScan, replay: Replay, logger: Logger): Prom
   }
   const cut = Math.min(Math.max(scan.tornBytes, frameHeaderBytes), tail.sizeBytes - scan.end);
   if (scan.tornBytes > 0) {
-    logger.warn({ segment: tail.sequence, offset: scan.end, bytes: scan.tornBytes }, 'raft log: torn tail cut off');
+    logger.warn(
+      { segment: tail.sequence, offset: scan.end, bytes: scan.tornBytes },
+      'raft log: truncated a torn write at the tail',
+    );
   }
   await file.write([Buffer.alloc(cut)], scan.end);
   await file.datasync();

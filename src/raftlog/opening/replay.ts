@@ -83,7 +83,7 @@ export class Replay implements RecordSink {
     const lost = groupIds ?? [...this.groups.keys()];
     this.logger.error(
       { segment: segment.sequence, offset, groups: groupIds === null ? 'all' : lost },
-      'raft log: a batch before the end is damaged',
+      'raft log: found a corrupt batch before the tail',
     );
     for (const groupId of lost) {
       const group = this.groupFor(groupId);

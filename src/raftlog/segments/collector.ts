@@ -66,7 +66,7 @@ export class Collector {
     if (!first.needed) return true;
     const { sealedBytes: sealed, liveBytes: needed, addedBytes } = this.log.table;
     const above = sealed > this.log.logBytesMax;
-    if (above && !this.saidFull) this.log.logger.warn({ sealed, needed }, 'raft log is above its size bound');
+    if (above && !this.saidFull) this.log.logger.warn({ sealed, needed }, 'raft log exceeds its size limit');
     this.saidFull = above;
     const cost = first.liveBytes + first.anchors * restingRecordBytes;
     // A few groups pin a segment that is otherwise garbage: cheap to free, but not worth it in a small log.

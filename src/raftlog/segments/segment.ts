@@ -167,7 +167,7 @@ export class SegmentTable {
   private findNew(address: number): Segment {
     const { newest } = this;
     if (newest !== null && address >= newest.base && address < newest.end) return newest;
-    this.newest = must(this.find(address), 'segment of something new');
+    this.newest = must(this.find(address), 'segment of a new record');
     return this.newest;
   }
 }
