@@ -28,7 +28,7 @@ export class DiskWatch {
     await this.look();
     this.timer = this.parts.runtime.every(diskWatchMs, () => {
       this.look().catch((error: unknown) => {
-        if (this.timer !== null) this.parts.logger.warn({ err: error }, 'cannot read how much space the disk has');
+        if (this.timer !== null) this.parts.logger.warn({ err: error }, 'cannot read the free disk space');
       });
     });
     this.reclaimTimer = this.parts.runtime.every(reclaimSpaceMs, () => {
@@ -78,7 +78,7 @@ export class DiskWatch {
     else if (room === 'full') {
       const { diskBytes, diskBytesMax, liveBytes } = log;
       logger.error({ diskBytes, diskBytesMax, liveBytes }, 'the Raft log is near its size bound: writes are refused');
-    } else logger.info({ freeBytes }, 'the disk has room again');
+    } else logger.info({ freeBytes }, 'the disk has free space again: writes are accepted');
     this.setRoom(room);
   }
 

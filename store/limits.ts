@@ -256,10 +256,10 @@ assert(Math.max(writeBytesMax, shardLockedBytesMax) * 1.25 <= packedRowBytesMax,
 assert(writeBytesMax * 1.5 <= frameBytesMax, 'the largest write fits a frame between stores, with room');
 assert(shardBytesMax <= storeBytesMax, 'one shard fits the bounds of the store');
 assert(streamBytesMax >= commandBytesMax, 'the largest command fits the bounds of a stream');
-assert(writeWindowOpsMin < storeOpsMax, 'the window of writes has room to move in');
+assert(writeWindowOpsMin < storeOpsMax, 'the write window can grow above its minimum');
 assert(
   busyRetryAfterMs <= writeDelayTargetMs && writeDelayTargetMs <= busyRetryAfterMsMax,
-  'a hint covers the delay aimed at',
+  'the retry delay covers the target latency',
 );
 assert(
   checksumsInFlightMax + copiesMax <= openViewsMax / 2,
@@ -268,8 +268,8 @@ assert(
 assert(engineBacklogBytesMax <= writeBacklogBytesMax / 2, 'writes are refused well before the engine gives up');
 assert(2 * commandOpsMax <= getManyKeysMax, 'the keys of two of the largest reads fit one call of the engine');
 assert(valueBytesMax + keyBytesMax < replyBytesMax + frameBytesMax, 'one result always fits a reply frame');
-assert(snapshotsLoadingMax <= openLoadersMax, 'each has a loader');
+assert(snapshotsLoadingMax <= openLoadersMax, 'each loading snapshot has a loader');
 assert(snapshotChunkBytesMax * 4 <= snapshotLoadBytesMax, 'the engine works on some chunks while others come');
-assert(valueBytesMax <= fetchBytesMax && fetchBytesMax <= frameBytesMax / 2, 'what is read at once fits an answer');
+assert(valueBytesMax <= fetchBytesMax && fetchBytesMax <= frameBytesMax / 2, 'the values of one fetch fit a response');
 assert(watchedBytesMax <= watchedBytesTotalMax, 'the changes of one watch fit the bound of all');
 assert(scanBytesMax < streamReplyBytesMax, 'one scan page does not stop a stream by itself');

@@ -207,7 +207,7 @@ export class Store {
         stranger: (groupId, message) => this.replicas.stranger(groupId, message),
         gone: (groupId, replicaId) => this.unwanted.ask(groupId, replicaId),
         dataLost: (groupId, replicaId) =>
-          this.replicas.quarantine(groupId, replicaId, 'its part of the Raft log or of the engine is damaged'),
+          this.replicas.quarantine(groupId, replicaId, 'its data in the Raft log or the engine is damaged'),
         forwarded: (_fromHost, payload) => this.kv.forwarded(payload),
         fatal: (error) => this.fail(error),
       },

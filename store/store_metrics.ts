@@ -29,42 +29,38 @@ export function storeMetrics(store: Store, raftLog: RaftLog, transport: StreamTr
 
 function hostMetrics({ counter, gauge }: Meter, store: Store): void {
   const host = (): ReturnType<Store['multi']['stats']> => store.multi.stats();
-  gauge('groups', 'Raft groups with a replica here.', () => host().groups);
-  gauge('leaders', 'Raft groups led here.', () => store.multi.leaderCount);
+  gauge('groups', 'Raft groups with a replica on this store.', () => host().groups);
+  gauge('leaders', 'Raft groups that this store leads.', () => store.multi.leaderCount);
   gauge(
     'quarantined_replicas',
-    'Replicas that lost data to damage and wait to be replaced.',
+    'Replicas that lost data to corruption and are waiting to be replaced.',
     () => store.replicas.quarantinedCount,
   );
   const checksums = (): Store['checksums']['stats'] => store.checksums.stats;
   gauge('checksums_running', 'Checksums of replicas that are being computed.', () => checksums().running);
   counter('checksums_total', 'Checksums of replicas computed.', () => checksums().finished);
-  counter('checksums_failed_total', 'Checksums asked for and not computed.', () => checksums().failed);
+  counter('checksums_failed_total', 'Requested checksums that could not be computed.', () => checksums().failed);
   counter('checksum_read_bytes_total', 'Bytes read for checksums.', () => checksums().bytesRead);
-  counter('turns_total', 'Turns of the host.', () => host().turns);
-  counter('proposals_total', 'Commands proposed here.', () => host().proposals);
-  counter('entries_proposed_total', 'Raft entries that the proposals became.', () => host().entriesProposed);
-  counter(
-    'entries_committed_total',
-    'Committed Raft entries handed over to be applied.',
-    () => host().entriesCommitted,
-  );
+  counter('turns_total', 'Iterations of the Multi-Raft loop.', () => host().turns);
+  counter('proposals_total', 'Commands proposed on this store.', () => host().proposals);
+  counter('entries_proposed_total', 'Raft entries into which proposals were batched.', () => host().entriesProposed);
+  counter('entries_committed_total', 'Committed Raft entries queued for apply.', () => host().entriesCommitted);
   counter('entries_applied_total', 'Raft entries applied.', () => host().entriesApplied);
   counter('apply_batches_total', 'Engine batches of applied entries.', () => host().applyBatches);
   counter('read_rounds_total', 'ReadIndex rounds.', () => host().readRounds);
-  counter('read_points_total', 'Read points asked for.', () => host().reads);
-  counter('read_points_by_lease_total', 'Read points served under a lease.', () => host().readsByLease);
-  counter('read_points_by_round_total', 'Read points that took a ReadIndex round.', () => host().readsByRound);
+  counter('read_points_total', 'Read index requests.', () => host().reads);
+  counter('read_points_by_lease_total', 'Read index requests served by a lease.', () => host().readsByLease);
+  counter('read_points_by_round_total', 'Read index requests that needed a quorum round.', () => host().readsByRound);
   counter(
     'lease_stalls_total',
-    'Times that the leases were given up because the event loop stalled or the clock stepped.',
+    'Times that leases were dropped because the event loop stalled or the clock jumped.',
     () => host().leaseStalls,
   );
-  gauge('shards_hibernating', 'Replicas of idle shards: they do not tick.', () => host().hibernating);
+  gauge('shards_hibernating', 'Hibernating replicas, which do not tick.', () => host().hibernating);
   gauge('shards_awake', 'Replicas that tick.', () => host().groups - host().hibernating);
-  counter('hibernations_total', 'Times that a replica went to sleep.', () => host().hibernations);
+  counter('hibernations_total', 'Times that a replica entered hibernation.', () => host().hibernations);
   counter('wakes_total', 'Times that a hibernating replica woke.', () => host().wakes);
-  counter('elections_started_total', 'Elections started here.', () => host().electionsStarted);
+  counter('elections_started_total', 'Elections started on this store.', () => host().electionsStarted);
   counter('snapshots_sent_total', 'Snapshots sent.', () => host().snapshotsSent);
   counter('snapshots_received_total', 'Snapshots received.', () => host().snapshotsReceived);
   gauge(
@@ -74,11 +70,11 @@ function hostMetrics({ counter, gauge }: Meter, store: Store): void {
   );
   gauge('disk_stalled', '1 while the disk is too slow for this store to lead.', () => (host().diskStalled ? 1 : 0));
   counter('disk_stalls_total', 'Times that the disk stalled.', () => host().diskStalls);
-  counter('disk_stall_handovers_total', 'Leaderships offered because of a stalled disk.', () => host().handovers);
+  counter('disk_stall_handovers_total', 'Leader transfers caused by a stalled disk.', () => host().handovers);
   counter('beats_sent_total', 'Store heartbeats sent.', () => host().beatsSent);
   counter(
     'raft_messages_dropped_total',
-    'Raft messages that found no store, no connection or a full mailbox.',
+    'Raft messages dropped because of an unknown store, a missing connection or a full mailbox.',
     () => host().messagesDropped,
   );
   counter('log_compactions_total', 'Raft log compactions.', () => host().compactions);
@@ -91,7 +87,7 @@ function logMetrics({ counter, gauge, histogram }: Meter, raftLog: RaftLog): voi
   counter('raftlog_entries_total', 'Entries written to the Raft log.', () => log().entries);
   counter('raftlog_written_bytes_total', 'Bytes written to the Raft log.', () => log().bytesWritten);
   gauge('raftlog_disk_bytes', 'Bytes of the Raft log on disk.', () => log().diskBytes);
-  gauge('raftlog_disk_max_bytes', 'Bound of the bytes of the Raft log on disk.', () => log().diskBytesMax);
+  gauge('raftlog_disk_max_bytes', 'Size limit of the Raft log on disk.', () => log().diskBytesMax);
   gauge('raftlog_live_bytes', 'Bytes of the entries that shards still need.', () => log().liveBytes);
   gauge('raftlog_cache_bytes', 'Bytes of recent entries in memory.', () => log().cacheBytes);
   gauge('raftlog_under_pressure', '1 while the Raft log is so full that shards must compact.', () =>
@@ -106,8 +102,8 @@ function logMetrics({ counter, gauge, histogram }: Meter, raftLog: RaftLog): voi
 }
 
 function diskMetrics({ gauge }: Meter, { diskWatch, kv }: Store): void {
-  gauge('disk_total_bytes', 'Size of the disk that has the data directory.', () => diskWatch.totalBytes);
-  gauge('disk_free_bytes', 'Free space of that disk.', () => diskWatch.freeBytes);
+  gauge('disk_total_bytes', 'Size of the disk that holds the data directory.', () => diskWatch.totalBytes);
+  gauge('disk_free_bytes', 'Free space on the disk of the data directory.', () => diskWatch.freeBytes);
   gauge('disk_used_bytes', 'Bytes that this store uses.', () => diskWatch.usedBytes);
   gauge('disk_full', '1 while writes are refused because the disk is nearly full.', () => (kv.diskFull ? 1 : 0));
 }
@@ -116,7 +112,7 @@ function clockMetrics({ counter, gauge }: Meter, { clock, timeRepair }: Store): 
   counter('clock_jumps_total', 'Jumps of the wall clock against the monotonic clock.', () => clock.trusted.jumps);
   gauge(
     'clock_error_seconds',
-    'How far the wall clock is ahead of the cluster time; negative: behind.',
+    'How far the wall clock is ahead of the cluster time (negative if it is behind).',
     () => clock.wallErrorMs / 1000,
   );
   gauge('clock_verified', '1 while a majority of the stores confirms the cluster time.', () =>
@@ -143,44 +139,44 @@ const noCache: CacheStats = { hits: 0, misses: 0, entries: 0, bytes: 0 };
 
 function serviceMetrics({ counter, gauge, histogram }: Meter, store: Store): void {
   const kv = store.kv.counters;
-  histogram('write_seconds', 'How long writes took here, from their proposal until they were applied.', () =>
+  histogram('write_seconds', 'Write latency on this store, from proposal to apply.', () =>
     inSeconds(store.kv.load.writes),
   );
   counter('writes_total', 'Writes accepted.', () => kv.writes);
   counter('reads_total', 'Reads by key accepted.', () => kv.reads);
   counter('follower_reads_total', 'Reads accepted that any voter may serve.', () => kv.followerReads);
-  counter('stale_reads_total', 'Reads served without a read point.', () => kv.staleReads);
+  counter('stale_reads_total', 'Reads served without a read index.', () => kv.staleReads);
   counter('scans_total', 'Scans accepted.', () => kv.scans);
-  counter('forwards_total', 'Operations passed on to the leader.', () => kv.forwards);
+  counter('forwards_total', 'Operations forwarded to the leader.', () => kv.forwards);
   counter('busy_rejections_total', 'Operations refused with ServerIsBusy.', () => kv.busy);
   counter(
     'admission_refusals_total',
-    'Operations refused because too many, or too many bytes, are in flight, or writes take too long, by limit; among skerry_busy_rejections_total.',
+    'Operations rejected by admission control, by limit. Included in skerry_busy_rejections_total.',
     () => Object.entries(store.kv.admission.refusals).map(([limit, count]) => [{ limit }, count]),
     ['limit'],
   );
   counter(
     'expired_entries_total',
-    'Entries removed because they had expired, or looked at because they were renewed.',
+    'Entries that the expiry sweeper removed, or checked and found renewed.',
     () => store.expiry.removed,
   );
   counter('deadlines_expired_total', 'Operations whose deadline passed.', () => kv.expired);
   gauge('watches', 'Open watches of clients.', () => store.kv.watches.count);
-  gauge('operations_in_flight', 'Operations accepted and not answered yet.', () => store.kv.admission.store.ops);
+  gauge('operations_in_flight', 'Operations accepted but not yet completed.', () => store.kv.admission.store.ops);
   gauge('operations_in_flight_bytes', 'Bytes of the operations in flight.', () => store.kv.admission.store.bytes);
   const { writes } = store.kv.admission;
   gauge('writes_under_way', 'Writes proposed that have no outcome yet.', () => writes.ops);
   gauge(
     'write_window',
-    'How many writes may be without an outcome; lowered while all of them take too long.',
+    'Adaptive limit on writes in flight. It shrinks while write latency stays above its target.',
     () => writes.opsMax,
   );
   const { engine } = store.replicas;
-  gauge('engine_write_backlog_bytes', 'Bytes on their way to the engine.', () => engine.writeBacklogBytes);
+  gauge('engine_write_backlog_bytes', 'Bytes waiting to be written to the engine.', () => engine.writeBacklogBytes);
   const cache = (): CacheStats => engine.cacheStats ?? noCache;
-  counter('value_cache_hits_total', 'Values read from the cache in the process.', () => cache().hits);
+  counter('value_cache_hits_total', 'Values read from the in-process cache.', () => cache().hits);
   counter('value_cache_misses_total', 'Values read from the engine.', () => cache().misses);
-  gauge('value_cache_bytes', 'Bytes of the cache of values in use.', () => cache().bytes);
+  gauge('value_cache_bytes', 'Bytes used by the value cache.', () => cache().bytes);
   gauge('value_cache_entries', 'Values in the cache.', () => cache().entries);
   gauge('placement_session_up', '1 while a session with placement is open.', () => (store.session.connected ? 1 : 0));
 }

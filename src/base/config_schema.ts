@@ -233,5 +233,5 @@ function messageOf(issue: z.core.$ZodIssue): string {
 
 function spellings(keys: readonly ConfigKey[], name: string): string {
   const key = keys.find((k) => k.name === name);
-  return key === undefined ? 'set it in the file' : `give --${key.flag} or set it in the file`;
+  return key === undefined ? 'set it in the file' : `pass --${key.flag} or set it in the file`;
 }

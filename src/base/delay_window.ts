@@ -44,9 +44,9 @@ export class DelayWindow {
         limits.opsMin <= limits.opsFirst &&
         limits.opsFirst <= limits.opsMax &&
         limits.growthOps >= 1,
-      'a window has room to move in',
+      'the limits of a window are positive and in order',
     );
-    assert(limits.targetMs > 0 && limits.intervalMs > 0, 'a window has a target and looks at it');
+    assert(limits.targetMs > 0 && limits.intervalMs > 0, 'the target and interval of a window are positive');
     this.#limits = limits;
     this.#opsMax = limits.opsFirst;
   }
@@ -82,7 +82,7 @@ export class DelayWindow {
 
   /** An operation has ended. If its duration tells something about a queue, pass that to observe(). */
   leave(): void {
-    assert(this.#ops > 0, 'what is over had begun');
+    assert(this.#ops > 0, 'an operation that completes was admitted');
     this.#ops--;
   }
 

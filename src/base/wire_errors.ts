@@ -23,24 +23,24 @@ export function notLeader(
   leader: { readonly replicaId: number; readonly storeId: number },
   term: number,
 ): TypedError {
-  const where = leader.replicaId === 0 ? 'no leader is known' : `store ${leader.storeId} leads`;
+  const where = leader.replicaId === 0 ? 'no leader is known' : `the leader is on store ${leader.storeId}`;
   const value = { shardId, leaderReplicaId: leader.replicaId, leaderStoreId: leader.storeId, term };
-  return typed('notLeader', value, `shard ${shardId} is not led here; ${where}`);
+  return typed('notLeader', value, `this store is not the leader of shard ${shardId}; ${where}`);
 }
 
 export function epochNotMatch(currentShards: readonly Shard[]): TypedError {
   const names = currentShards.map((s) => `${s.shardId}@${s.epoch?.confVer ?? 0}.${s.epoch?.version ?? 0}`).join(', ');
-  const message = `the request was routed by another epoch; current: ${names}`;
+  const message = `the shard epoch of the request does not match; current shards: ${names}`;
   return typed('epochNotMatch', { currentShards: [...currentShards] }, message);
 }
 
 export function shardNotFound(shardId: number): TypedError {
-  return typed('shardNotFound', { shardId }, `there is no shard ${shardId} here`);
+  return typed('shardNotFound', { shardId }, `this store has no replica of shard ${shardId}`);
 }
 
 export function keyNotInShard(shard: Shard, key: Uint8Array): TypedError {
   const { shardId, startKey, endKey } = shard;
-  return typed('keyNotInShard', { shardId, key, startKey, endKey }, `the key lies outside of shard ${shardId}`);
+  return typed('keyNotInShard', { shardId, key, startKey, endKey }, `the key is outside the range of shard ${shardId}`);
 }
 
 export function storeNotMatch(requestedStoreId: number, actualStoreId: number): TypedError {
@@ -49,7 +49,7 @@ export function storeNotMatch(requestedStoreId: number, actualStoreId: number): 
 }
 
 export function clusterMismatch(requestedClusterId: number, actualClusterId: number): TypedError {
-  const message = `the request names cluster ${requestedClusterId}; this is cluster ${actualClusterId}`;
+  const message = `the request is meant for cluster ${requestedClusterId}; this is cluster ${actualClusterId}`;
   return typed('clusterMismatch', { requestedClusterId, actualClusterId }, message);
 }
 
@@ -76,12 +76,12 @@ export function invalidArgument(field: string, reason: string, message?: string)
 }
 
 export function keyspaceNotFound(name: string, keyspaceId: number): TypedError {
-  const what = name === '' ? keyspaceId : `${JSON.stringify(name)}: skerry keyspace create ${name} makes it`;
+  const what = name === '' ? keyspaceId : `${JSON.stringify(name)}: create it with skerry keyspace create ${name}`;
   return typed('keyspaceNotFound', { name, keyspaceId }, `no keyspace ${what}`);
 }
 
 export function alreadyExists(resource: string): TypedError {
-  return typed('alreadyExists', { resource }, `${resource} exists already`);
+  return typed('alreadyExists', { resource }, `${resource} already exists`);
 }
 
 /** reason: stable and upper case, for example NOT_BOOTSTRAPPED. storeIds: the stores that are the reason. */
@@ -91,8 +91,8 @@ export function failedPrecondition(reason: string, message?: string, storeIds: r
 
 /** leaderAddress empty: no leader is known. */
 export function placementUnavailable(leaderAddress: string): TypedError {
-  const where = leaderAddress === '' ? 'no leader is known' : `${leaderAddress} leads`;
-  return typed('placementUnavailable', { leaderAddress }, `this placement member cannot answer; ${where}`);
+  const where = leaderAddress === '' ? 'no leader is known' : `the leader is ${leaderAddress}`;
+  return typed('placementUnavailable', { leaderAddress }, `this placement member cannot serve the request; ${where}`);
 }
 
 export function sessionExpired(sessionId: number): TypedError {
@@ -102,7 +102,7 @@ export function sessionExpired(sessionId: number): TypedError {
 
 /** An unfinished transaction has the key. Nothing took effect. */
 export function keyLocked(): TypedError {
-  return typed('keyLocked', {}, 'an unfinished transaction has the key');
+  return typed('keyLocked', {}, 'the key is locked by an unfinished transaction');
 }
 
 /**
@@ -115,16 +115,16 @@ export function permissionDenied(
   keyspaceId: number,
   keyspace = 'the keyspace',
 ): TypedError {
-  const where = keyspaceId === 0 ? '' : ` for all of this in ${keyspace}`;
+  const where = keyspaceId === 0 ? '' : ` for the requested keys in ${keyspace}`;
   const who = user === '' ? 'the caller' : `user ${user}`;
-  const message = `${who} lacks the grant ${grant}${where}; skerry role set gives a role its grants`;
+  const message = `${who} lacks the grant ${grant}${where}; add the grant to a role with skerry role set`;
   return typed('permissionDenied', { user, grant, keyspaceId }, message);
 }
 
 const unauthenticatedTexts = Object.freeze({
-  MISSING: 'this cluster wants to know who asks: give a token (SKERRY_TOKEN) or a certificate',
-  TOKEN_UNKNOWN: 'the token does not count: it was revoked, or is of another cluster; skerry token create makes one',
-  TOKEN_EXPIRED: 'the token has expired; skerry token create makes a new one',
+  MISSING: 'this cluster requires authentication: provide a token (SKERRY_TOKEN) or a client certificate',
+  TOKEN_UNKNOWN: 'the token is not valid: it was revoked or belongs to another cluster; run skerry token create',
+  TOKEN_EXPIRED: 'the token has expired; create a new one with skerry token create',
 });
 
 /** Nothing took effect. */
@@ -133,7 +133,7 @@ export function unauthenticated(reason: keyof typeof unauthenticatedTexts): Type
 }
 
 export function diskFull(storeId: number): TypedError {
-  return typed('diskFull', { storeId }, `store ${storeId} keeps its last free space: delete data, or add a store`);
+  return typed('diskFull', { storeId }, `the disk of store ${storeId} is nearly full: delete data, or add a store`);
 }
 
 export function storeNotFound(storeId: number): TypedError {

@@ -172,7 +172,7 @@ function readColumns(reader: Reader): GroupHeartbeat[] {
   const rows = groupIds.length;
   for (const list of lists)
     if (list.length !== rows && (list !== sleeps || list.length > 0))
-      throw new WireError('the columns of a beat differ in length');
+      throw new WireError('the columns of a store heartbeat differ in length');
   return groupIds.map((groupId, i) => ({
     groupId,
     from: from[i] ?? 0,

@@ -14,7 +14,7 @@ export function encodeRare<T>(codec: Codec<T>, message: T): Buffer {
 
 /** @throws WireError */
 export function decodeRare<T>(codec: Codec<T>, bytes: Buffer): T {
-  if (bytes.length > rareBytesMax) throw new WireError(`a message of ${bytes.length} bytes where a short one belongs`);
+  if (bytes.length > rareBytesMax) throw new WireError(`a message of ${bytes.length} bytes exceeds the size limit`);
   return decoded(codec, bytes);
 }
 

@@ -136,7 +136,7 @@ export class Reader {
       this.countItem();
       into.push(this.varint());
     }
-    if (this.pos > end) throw new WireError('a number reaches past its list');
+    if (this.pos > end) throw new WireError('a number extends past the end of its list');
     return true;
   }
 

@@ -74,7 +74,7 @@ export function readTombstoneCause(row: Buffer): Cause | null {
 
 /** Of a row, of its head, or of a mark. @throws WireError */
 export function revisionOf(row: Buffer): number {
-  if (row.length < plainHeadBytes) throw new WireError('a row without its head');
+  if (row.length < plainHeadBytes) throw new WireError('a row is shorter than its header');
   return readU64(row, revisionAt);
 }
 

@@ -121,7 +121,7 @@ function decodeHead(bytes: Buffer): FrameOf<'head'> {
     else reader.skip(tag);
   }
   if (message.type !== MsgType.MsgSnap || message.snapshot === null) {
-    throw new WireError('a snapshot head without its MsgSnap');
+    throw new WireError('a snapshot header has no MsgSnap');
   }
   return { kind: 'head', hello, snapshotId, head: { groupId, message, descriptor, formatVersion } };
 }

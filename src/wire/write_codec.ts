@@ -329,10 +329,10 @@ function readMutation(reader: Reader): Mutation {
       kind = 'deleteRange';
       value = reader.bytes();
     } else if (tag === mutationDeleteTag) {
-      if (!reader.bool()) throw new WireError('a delete that says false');
+      if (!reader.bool()) throw new WireError('the delete field of a mutation is false');
       kind = 'delete';
     } else if (tag === mutationTouchTag) {
-      if (!reader.bool()) throw new WireError('a touch that says false');
+      if (!reader.bool()) throw new WireError('the touch field of a mutation is false');
       kind = 'touch';
     } else if (tag === mutationSwapTag) {
       kind = 'swap';
@@ -356,7 +356,7 @@ function readMutation(reader: Reader): Mutation {
       return { kind, key, expected, value };
     case 'fold': {
       const by = foldingOf(folding);
-      if (by === undefined || value?.length !== counterBytes) throw new WireError('a malformed fold');
+      if (by === undefined || value?.length !== counterBytes) throw new WireError('a malformed counter operation');
       return { kind, key, by, operand: value, expireInMs };
     }
     case 'touch':

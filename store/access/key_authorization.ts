@@ -78,7 +78,7 @@ export function authorizeWrite(
   const there = rights.in(shard.keyspaceId);
   const { mutations, step, command } = write;
   if (!mayUseSession(command.sessionId, rights.userNumber)) {
-    return permissionDenied(rights.user, "to write in another user's session (if it is its own: connect again)", 0);
+    return permissionDenied(rights.user, "to write in another user's session (reconnect to start a new session)", 0);
   }
   const { checks = [], report = false } = command;
   const mayWrite = (one: Mutation): boolean =>

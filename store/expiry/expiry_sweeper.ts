@@ -68,7 +68,7 @@ export class ExpirySweeper {
       this.round = this.sweep(from, nowSecond)
         .catch((error: unknown) => {
           replicas.hints.scanFrom(from);
-          if (this.timer !== null) logger.warn({ err: error }, 'cannot remove what has expired; trying again');
+          if (this.timer !== null) logger.warn({ err: error }, 'cannot remove expired entries; retrying');
         })
         .finally(() => (this.round = null));
     });

@@ -79,7 +79,7 @@ export class BatchStream implements Caller {
   private isStranger = true;
   private blocked = false;
   /** In the wheel while the connection is blocked. */
-  private readonly patience: Due = { ...notInWheel, expire: () => this.end('it does not take its answers') };
+  private readonly patience: Due = { ...notInWheel, expire: () => this.end('the client does not read its responses') };
   private paused = false;
   private closed = false;
   private ending = false;
@@ -269,7 +269,7 @@ export class ClientStreams {
 
   accept(stream: TcpStream, identity: Identity): void {
     if (this.streams.size >= this.max) {
-      stream.destroy(`this store serves no more than ${this.max} clients at a time`);
+      stream.destroy(`this store has reached its limit of ${this.max} client connections`);
       return;
     }
     const batch: BatchStream = new BatchStream(this.service, {

@@ -35,7 +35,7 @@ export function checkWrite(
     // What is not judged below must not get into the log.
     if (endsOrAsks(step)) {
       if (mutations.length + checks.length === 0) return null;
-      return invalidArgument('transaction', 'MALFORMED', 'a step that settles or asks has no mutations or checks');
+      return invalidArgument('transaction', 'MALFORMED', 'a settle or ask step must not have mutations or checks');
     }
   }
   if (mutations.length + checks.length === 0)
@@ -80,10 +80,10 @@ export function checkWrite(
     return wrong('BATCH_TOO_LARGE', `a write deletes at most ${deletedRangesMax} ranges`);
   }
   if (changesTwice(mutations)) {
-    return wrong('KEY_TWICE', 'a counter or expiry that a write changes is changed by it only once');
+    return wrong('KEY_TWICE', 'a write can change the counter or expiry of a key only once');
   }
   if (bytes > commandBytesMax) {
-    const what = `where a new expiry or a swap counts as ${wholeEntryBytes} at least`;
+    const what = `where an expiry change or a swap counts as at least ${wholeEntryBytes}`;
     return wrong('BATCH_TOO_LARGE', `the keys and values of a write have at most ${commandBytesMax} bytes, ${what}`);
   }
   return null;
@@ -95,7 +95,7 @@ function wrong(reason: string, message: string): TypedError {
 
 /** For a write that is too long before anything is known of its content. */
 export function writeTooLarge(): TypedError {
-  return wrong('BATCH_TOO_LARGE', `a write has at most ${writeBytesMax} bytes as it is encoded`);
+  return wrong('BATCH_TOO_LARGE', `a write has at most ${writeBytesMax} bytes when encoded`);
 }
 
 function checkStep(
@@ -111,7 +111,7 @@ function checkStep(
   // Those in other shards.
   const others = content.$case === 'commit' ? content.value.keys : [];
   if (Math.max(others.length, step.keys.length) > commandOpsMax) {
-    return invalidArgument('transaction', 'BATCH_TOO_LARGE', `a step names at most ${commandOpsMax} keys`);
+    return invalidArgument('transaction', 'BATCH_TOO_LARGE', `a transaction step has at most ${commandOpsMax} keys`);
   }
   for (const key of others) {
     const wrongKey = checkKey(key);
@@ -121,20 +121,20 @@ function checkStep(
     return invalidArgument('transaction', 'REVISION_TOO_LATE', 'a revision is more than a year ahead of the clock');
   }
   if (content.$case !== 'prepare' || mutations.every(({ kind }) => kind !== 'deleteRange')) return null;
-  return wrong('RANGE_IN_TRANSACTION', 'a range is deleted within one shard only');
+  return wrong('RANGE_IN_TRANSACTION', 'a range delete cannot be part of a write that spans shards');
 }
 
 /** What goes into the head of a row. */
 function checkHead(mutation: Mutation): TypedError | null {
   if ('tag' in mutation && (mutation.tag ?? 0) > 0xff)
-    return invalidArgument('tag', 'TAG_TOO_LARGE', 'a tag is a byte');
+    return invalidArgument('tag', 'TAG_TOO_LARGE', 'a tag must be between 0 and 255');
   if ('expireInMs' in mutation && (mutation.expireInMs ?? 0) > expireInMsMax)
-    return invalidArgument('expire_in_ms', 'EXPIRY_TOO_LATE', `an entry expires within ${expireInMsMax} ms, or never`);
+    return invalidArgument('expire_in_ms', 'EXPIRY_TOO_LATE', `a TTL must be at most ${expireInMsMax} ms`);
   if ('expiresAtMs' in mutation && (mutation.expiresAtMs ?? 0) > 0) {
     if ((mutation.expiresAtMs ?? 0) > expiresAtMsMax)
-      return invalidArgument('expires_at_ms', 'EXPIRY_TOO_LATE', 'an entry expires before the year 2200, or never');
+      return invalidArgument('expires_at_ms', 'EXPIRY_TOO_LATE', 'an expiry time must be before the year 2200');
     if ((mutation.expireInMs ?? 0) > 0)
-      return invalidArgument('expires_at_ms', 'EXPIRY_TWICE', 'an expiry is a length or a time, not both');
+      return invalidArgument('expires_at_ms', 'EXPIRY_TWICE', 'set either a TTL or an expiry time, not both');
   }
   return null;
 }
@@ -167,7 +167,7 @@ export function checkKeys(shard: Shard, keys: ShardKeys, userKeys: readonly Buff
     if (error !== null) return error;
   }
   if (userKeys.length > commandOpsMax) {
-    return invalidArgument('keys', 'BATCH_TOO_LARGE', `at most ${commandOpsMax} keys`);
+    return invalidArgument('keys', 'BATCH_TOO_LARGE', `a request has at most ${commandOpsMax} keys`);
   }
   return engineKeys;
 }
@@ -184,12 +184,12 @@ function checkRange(start: Buffer, end: Buffer): TypedError | null {
   if (start.length > boundBytesMax || end.length > boundBytesMax)
     return invalidArgument('delete_range', 'KEY_TOO_LARGE', `a bound has at most ${boundBytesMax} bytes`);
   if (end.length > 0 && Buffer.compare(start, end) >= 0)
-    return invalidArgument('delete_range', 'RANGE_EMPTY', 'a range must end above its start');
+    return invalidArgument('delete_range', 'RANGE_EMPTY', 'the end of a range must be greater than its start');
   return null;
 }
 
 function checkKey(key: Uint8Array): TypedError | null {
-  if (key.length === 0) return invalidArgument('key', 'KEY_EMPTY', 'a key has at least one byte');
+  if (key.length === 0) return invalidArgument('key', 'KEY_EMPTY', 'a key must not be empty');
   if (key.length > keyBytesMax)
     return invalidArgument('key', 'KEY_TOO_LARGE', `a key has at most ${keyBytesMax} bytes`);
   return null;

@@ -170,7 +170,7 @@ export class KvReads {
     }
     this.clockWaits.set(group, []);
     proposeWrite(group, [], (outcome) => {
-      const next = must(this.clockWaits.get(group), 'a list while a write is under way');
+      const next = must(this.clockWaits.get(group), 'the waiters of a write in flight');
       this.clockWaits.delete(group);
       if (next.length > 0) this.moveClock(group, next);
       // If the outcome is not known, the reads go to the next leader: an empty write does no harm.

@@ -81,9 +81,8 @@ const linearizableGet = { kind: OpKind.get, consistency: Consistency.LINEARIZABL
 const nothingWritten = { applied: false, current: null, revision: 0, failedChecks: [], findings: [] } as const;
 
 const foldErrors = {
-  NOT_A_COUNTER:
-    'the entry is no counter: only entries that sum(), min(), max() or increment() made can be counted with',
-  COUNTER_OVERFLOW: 'the sum does not fit a signed integer of 64 bits; the counter stays as it is',
+  NOT_A_COUNTER: 'the value is not a counter; counters are created by increment(), sum(), min() or max()',
+  COUNTER_OVERFLOW: 'the sum overflows a signed 64-bit integer; the counter is unchanged',
 } as const;
 
 /** Who asks for what another store has passed on. That store has judged the client. */
@@ -304,7 +303,7 @@ export class KvService {
       }
       case OpKind.watchMore:
       case OpKind.unknown:
-        return invalidArgument('op', 'MALFORMED', 'this store does not know this kind of operation');
+        return invalidArgument('op', 'MALFORMED', 'this store does not support this kind of operation');
     }
   }
 
@@ -392,7 +391,7 @@ export class KvService {
 
   private answerWrite(call: KvCall, result: Parameters<typeof writeAnswerOf>[0]): void {
     const answer = writeAnswerOf(result, call.machine.shardId);
-    if (answer === null) this.options.fatal(new Error(`a client's write came to ${result.kind}`));
+    if (answer === null) this.options.fatal(new Error(`a client write had the unexpected outcome ${result.kind}`));
     else if (Buffer.isBuffer(answer)) call.settle(ResultKind.write, answer);
     else call.fail(answer);
   }

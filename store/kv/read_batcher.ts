@@ -250,7 +250,7 @@ export class ReadBatcher {
 
   /** Divides reads whose values are too large to be read at once. */
   private divide(reads: Fetch): void {
-    const read = must(reads[0], 'a read of too much');
+    const read = must(reads[0], 'the oversized read');
     const { engineKeys } = read;
     if (reads.length > 1) {
       const middle = reads.length >> 1;

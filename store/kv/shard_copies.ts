@@ -60,7 +60,7 @@ export class ShardCopies {
     }
     const copy = this.copies.get(id);
     if (copy?.shard.keyspaceId !== call.machine.shard.keyspaceId) {
-      call.fail(failedPrecondition('VIEW_GONE', 'the view of this copy is closed: begin the shard anew'));
+      call.fail(failedPrecondition('VIEW_GONE', 'the view of this shard copy is closed: restart from the first page'));
       return;
     }
     const { shard, view, revision } = copy;

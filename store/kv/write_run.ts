@@ -34,7 +34,8 @@ export function followingCommands(
   for (const bytes of followingWrites) {
     const write = new ShardWrite(decodeWriteCommand(bytes), keys);
     if (!mayFollow(previous, write)) {
-      const message = 'a write run has unconditional sets and deletes of one key and session, in ascending sequence';
+      const message =
+        'a write run allows only unconditional sets and deletes of one key and session, in sequence order';
       return invalidArgument('following_writes', 'MALFORMED', message);
     }
     if (!isAcceptable(write)) break;

@@ -64,7 +64,7 @@ export class CommandExecutor {
   /** null: done. Rejects only when the store itself has failed. */
   async execute({ command }: StoreCommand): Promise<TypedError | null> {
     if (command === undefined)
-      return invalidArgument('command', 'UNKNOWN_COMMAND', 'this version does not know the command');
+      return invalidArgument('command', 'UNKNOWN_COMMAND', 'this store does not support the command');
     switch (command.$case) {
       case 'createShards':
         return this.replicas.create(command.value.shards, command.value.firstLeaders);
@@ -122,9 +122,9 @@ export class CommandExecutor {
     } catch (error) {
       return this.unreadable(machine, error);
     }
-    if (key === null) return failedPrecondition('TOO_FEW_KEYS', `shard ${shardId} has too few keys to find a middle`);
+    if (key === null) return failedPrecondition('TOO_FEW_KEYS', `shard ${shardId} has too few keys to be split`);
     if (!isSplitKey(shard, key))
-      return invalidArgument('split_key', 'SPLIT_KEY', 'the key is not a boundary inside the shard');
+      return invalidArgument('split_key', 'SPLIT_KEY', 'the key is not a valid split key inside the shard');
     const replicas = shard.replicas.map((old, at) => ({ ...old, replicaId: into?.replicaIds[at] ?? 0 }));
     const command = { epoch, splitKey: key, newShard: { ...shard, shardId: into?.shardId ?? 0, replicas } };
     const dryRun = splitShard(shard, command);
@@ -154,7 +154,8 @@ export class CommandExecutor {
     const { machine, group } = led;
     if (!sameEpoch(machine.shard.epoch, epoch)) return epochNotMatch([machine.shard]);
     const target = this.replicas.machine(targetShardId);
-    if (target?.phase !== 'normal') return failedPrecondition('MERGE_NO_TARGET', `no shard ${targetShardId} here`);
+    if (target?.phase !== 'normal')
+      return failedPrecondition('MERGE_NO_TARGET', `this store has no shard ${targetShardId}`);
     const refusal = mergeRefusal(machine.shard, target.shard);
     if (refusal !== null)
       return failedPrecondition(mergeReasons[refusal], `shard ${shardId} cannot be merged into shard ${targetShardId}`);
@@ -220,7 +221,7 @@ function transferLeader({ machine, group }: Led, { toReplicaId }: TransferLeader
   if (machine.hostOf(toReplicaId) === 0)
     return failedPrecondition('NOT_A_MEMBER', `replica ${toReplicaId} is not a member`);
   if (group.transferLeader(toReplicaId)) return null;
-  return failedPrecondition('REPLICA_AWAY', `the store of replica ${toReplicaId} does not answer`);
+  return failedPrecondition('REPLICA_AWAY', `the store of replica ${toReplicaId} is unreachable`);
 }
 
 async function proposed(

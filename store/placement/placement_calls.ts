@@ -75,7 +75,10 @@ export class PlacementCalls extends MemberRotation {
     if ((detail?.$case !== 'clusterMismatch' && !isNew) || this.isNamed(address)) return false;
     if (!this.strangers.has(address)) {
       const known = { address, problem: message };
-      logger.warn(known, 'another cluster has this address: start the members in `placement`, or name present ones');
+      logger.warn(
+        known,
+        'this address belongs to another cluster: start the members in `placement`, or list current ones',
+      );
     }
     this.strangers.add(address);
     return true;

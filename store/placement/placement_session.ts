@@ -89,7 +89,7 @@ export class PlacementSession {
   checksumTaken(report: ReplicaChecksum): void {
     if (this.checksums.length >= checksumReportsMax) {
       const dropped = this.checksums.shift();
-      this.options.logger.warn({ shardId: dropped?.shardId }, 'a checksum is dropped: placement cannot be reached');
+      this.options.logger.warn({ shardId: dropped?.shardId }, 'dropped a checksum: placement is unreachable');
     }
     this.checksums.push(report);
     this.scheduleFlush();
@@ -142,7 +142,7 @@ export class PlacementSession {
       return;
     }
     if (response.leaderAddress !== '') {
-      this.ended(address, 'it does not lead', response.leaderAddress);
+      this.ended(address, 'the member is not the leader', response.leaderAddress);
       return;
     }
     this.connected = true;
@@ -185,7 +185,7 @@ export class PlacementSession {
     logger.debug({ commandId, kind: command.command?.$case }, 'command from placement');
     executor.execute(command).then((error) => {
       if (error === null) return;
-      logger.info({ commandId, kind: command.command?.$case, error: error.message }, 'a command of placement failed');
+      logger.info({ commandId, kind: command.command?.$case, error: error.message }, 'a placement command failed');
       this.results.push({ commandId, error });
       this.scheduleFlush();
     }, fatal);

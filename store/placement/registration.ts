@@ -149,7 +149,7 @@ export class Registration {
       await sleep(runtime, members.failed(address, leader));
       if (this.stopped) throw new Error('the store is stopping');
       const known = { address, problem, members: members.addresses };
-      if (!warned) logger.warn(known, 'placement does not answer yet: asking again');
+      if (!warned) logger.warn(known, 'placement does not answer yet: retrying');
     }
   }
 }

@@ -92,7 +92,10 @@ export class MergeDriver {
     const fate = target === undefined ? 'unseen' : findMergeOutcome(machine.shardId, into, target);
     switch (fate) {
       case 'ruledOut':
-        logger.info({ shardId: machine.shardId, into: into.shardId }, 'a merge was ruled out: its source serves again');
+        logger.info(
+          { shardId: machine.shardId, into: into.shardId },
+          'a merge was rolled back: its source shard is serving again',
+        );
         this.propose(source, group, { $case: 'rollbackMerge', value: { epoch: machine.shard.epoch } });
         return;
       case 'open':
@@ -130,8 +133,8 @@ export class MergeDriver {
     if (!isCancelled && machine.shard.replicas.every(hasLastEntry)) {
       this.propose(source, targetGroup, { $case: 'commitMerge', value: { source: machine.shard } });
     } else if (isCancelled || this.ageMs(source) > mergeRollbackAfterMs) {
-      const reason = isCancelled ? 'placement cancelled it' : 'some replicas do not have its last entry in time';
-      this.options.logger[isCancelled ? 'info' : 'warn']({ shardId: machine.shardId, reason }, 'ruling a merge out');
+      const reason = isCancelled ? 'placement cancelled it' : 'some replicas did not receive its last entry in time';
+      this.options.logger[isCancelled ? 'info' : 'warn']({ shardId: machine.shardId, reason }, 'aborting a merge');
       this.propose(source, targetGroup, { $case: 'forbidMerge', value: { epoch: into.epoch } });
     }
   }
@@ -156,7 +159,7 @@ export class MergeDriver {
     proposeAdmin(group, command, ({ status }) => {
       // The outcome shows in the descriptors, and the next look begins with them.
       source.proposing = false;
-      this.options.logger.debug({ shardId, kind: command.$case, status }, 'a step of a merge');
+      this.options.logger.debug({ shardId, kind: command.$case, status }, 'proposed a merge step');
     });
   }
 

@@ -88,7 +88,10 @@ export class Merges implements MergeHost {
   takeSource(source: Shard, into: MergingInto): ShardStateMachine {
     const machine = this.replicas.held(source.shardId)?.machine;
     const waits = machine?.phase === 'normal' && machine.shard.merge?.into?.index === into.index;
-    assert(machine !== undefined && waits, `INV-46: shard ${source.shardId} waits here until its target takes it in`);
+    assert(
+      machine !== undefined && waits,
+      `INV-46: shard ${source.shardId} stays on this store until it is merged into its target`,
+    );
     this.replicas.retire(machine);
     return machine;
   }

@@ -158,7 +158,7 @@ export class ReplicaRecovery {
     // What was merged into it stays known. It is in no merge itself: obstacle() and applyAll() saw to that.
     const shard: Shard = { ...machine.shard, epoch, replicas: [alone] };
     const from = { shardId, replicaId, index, term, epoch };
-    logger.warn(from, 'a shard that lost its majority goes on from this replica alone');
+    logger.warn(from, 'recovering a shard that lost its quorum from this replica alone');
     const sessions = SessionTable.load(new Map(machine.sessionRows()));
     const locks = new LockTable();
     locks.take(machine.locks);

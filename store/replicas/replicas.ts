@@ -426,7 +426,10 @@ export class Replicas implements ShardHost {
     const batch = this.engine.newBatch();
     for (const { machine, fromHost } of arrivals) {
       const { shardId, replicaId, shard } = machine;
-      this.options.logger.info({ shardId, replicaId, fromHost }, 'a leader on another store wants a replica here');
+      this.options.logger.info(
+        { shardId, replicaId, fromHost },
+        'creating a replica at the request of a leader on another store',
+      );
       batch.put(replicaKey(shardId), encodeReplicaRecord({ replicaId, state: ReplicaState.UNINITIALIZED, shard }));
     }
     await this.engine.write(batch);
@@ -447,7 +450,7 @@ export class Replicas implements ShardHost {
     if (others.length === 0 && this.claim(groupId, shard)) return true;
     const { logger } = this.options;
     const overlaps = others.map((range) => range.shardId);
-    logger.info({ shardId: groupId, overlaps }, 'a snapshot must wait: another replica has a part of its range');
+    logger.info({ shardId: groupId, overlaps }, 'a snapshot must wait: its range overlaps another replica');
     return false;
   }
 

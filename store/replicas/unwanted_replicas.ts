@@ -81,7 +81,7 @@ export class UnwantedReplicas {
       shard = route?.shard;
       wasDropped = error?.detail?.$case === 'keyspaceNotFound';
     } catch (error) {
-      logger.debug({ shardId, err: error }, 'placement does not answer about a shard without a leader');
+      logger.debug({ shardId, err: error }, 'cannot query placement about a leaderless shard');
       return;
     }
     const own = replicas.machineHeld(shardId, replicaId)?.shard;

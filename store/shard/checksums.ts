@@ -64,9 +64,9 @@ export class Checksums {
   take(request: ChecksumRequest): void {
     if (this.stopped) return;
     if (request.changes === null) {
-      this.fail(request, 'the replica was restored from a snapshot at that moment');
+      this.fail(request, 'the replica was restored from a snapshot during the request');
     } else if (this.running.size >= checksumsInFlightMax) {
-      this.fail(request, `the store already computes ${checksumsInFlightMax} checksums`);
+      this.fail(request, `the store is already computing ${checksumsInFlightMax} checksums`);
     } else {
       const run: Promise<void> = this.run(request, request.changes, this.options.engine.openView()).finally(() =>
         this.running.delete(run),

@@ -244,7 +244,7 @@ export function applyToRow(
     case 'fold': {
       const row = liveRow(key, timeUs, ctx);
       const counter = fold(mutation, row);
-      if (typeof counter === 'string') throw new Error(`a write that cannot take effect was let through: ${counter}`);
+      if (typeof counter === 'string') throw new Error(`an invalid write passed validation: ${counter}`);
       // Like a set, it replaces the expiry if it names one. Otherwise a counter keeps its own.
       const earlierMs = row === null ? 0 : expiresAtMsOf(row);
       const expiresAtMs = computeExpiry(mutation, timeUs) || earlierMs;

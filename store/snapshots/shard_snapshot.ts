@@ -64,7 +64,7 @@ export async function openShardSnapshot(engine: Engine, shardId: number): Promis
     const bytes = await valueIn(view, replicaKey(shardId));
     const record = bytes === null ? null : decodeReplicaRecord(bytes);
     if (record?.state !== ReplicaState.NORMAL || record.shard === undefined) {
-      throw new Error(`shard ${shardId} has no state to make a snapshot of`);
+      throw new Error(`shard ${shardId} has no state to snapshot`);
     }
     const chunks = chunksOf(view, record.shard);
     return {
@@ -211,7 +211,7 @@ async function pipe(chunks: AsyncIterable<Buffer>, loader: EngineLoader): Promis
     underWay.push({ bytes: chunk.length, written });
     bytes += chunk.length;
     while (bytes > snapshotLoadBytesMax) {
-      const oldest = must(underWay.shift(), 'bytes under way belong to a chunk');
+      const oldest = must(underWay.shift(), 'bytes in flight belong to a chunk');
       bytes -= oldest.bytes;
       await oldest.written;
     }

@@ -214,7 +214,7 @@ export class LockTable {
 
   private drop(held: Held): void {
     const wasThere = this.held.delete(held.key.toString('latin1'));
-    assert(wasThere, 'what is dropped from the table was in it');
+    assert(wasThere, 'a removed item was in the table');
     this.count -= held.locks.length + held.records.length;
     this.bytes -= held.bytes;
     if (this.held.size === 0) this.held = nothingHeld;

@@ -58,7 +58,7 @@ t.test('a refusal names the keyspace as people do, whoever refuses', async (t) =
   const adminAsAda = await world.resolve(world.cluster.admin(ada.token));
   const lacks = (grant: string) => ({
     code: 'PERMISSION_DENIED',
-    message: new RegExp(`lacks the grant ${grant} for all of this in keyspace ${keyspaceName};`),
+    message: new RegExp(`lacks the grant ${grant} for the requested keys in keyspace ${keyspaceName};`),
   });
   await t.rejects(world.resolve(client.set('a', 'x')), lacks('write'), 'a store');
   await t.rejects(world.connect({ token: bob.token }), lacks('read'), 'placement');

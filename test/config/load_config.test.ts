@@ -140,7 +140,7 @@ t.test('a store needs more than two heartbeats in an election timeout', async (t
 t.test('a missing key is named with the ways to give it', async (t) => {
   t.same(
     problemsOf(() => load(['--placement', 'p'])),
-    ['data_dir: is required; give --data-dir or set it in the file'],
+    ['data_dir: is required; pass --data-dir or set it in the file'],
   );
 });
 

@@ -188,7 +188,7 @@ t.test('past the limit on connections a client is refused, until one has gone', 
     stream.write(request(1));
     t.same(await nextIds(stream), [1]);
   }
-  t.match(await port.dial(t).over, { kind: 'refused', reason: /no more than 2 clients/ });
+  t.match(await port.dial(t).over, { kind: 'refused', reason: /limit of 2 client connections/ });
   first.close();
   // The store hears of it in its own time.
   for (let answered = false; !answered;) {

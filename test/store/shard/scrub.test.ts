@@ -224,7 +224,7 @@ t.test('past the bound of checksums at once a store refuses, and says so', async
   await world.clock.until(() => heard().length === 5, 'five answers', 200_000);
   t.match(
     heard().filter((c) => c.failure !== ''),
-    [{ checkId: 5, failure: 'the store already computes 4 checksums' }],
+    [{ checkId: 5, failure: 'the store is already computing 4 checksums' }],
   );
   t.match(world.store(leader).store.checksums.stats, { running: 0, finished: 4, failed: 1 });
   ask(6);
