@@ -72,7 +72,7 @@ function wall(folder, forbidden, files = [`${folder}/**/*.ts`]) {
         {
           patterns: patterns.map((name) => ({
             regex: name,
-            message: `${folder} must not import this (ARCHITECTURE.md, "The rooms, bottom-up").`,
+            message: `${folder} must not import this (ARCHITECTURE.md, "Modules").`,
           })),
         },
       ],
