@@ -82,7 +82,7 @@ async function watchFrom(kv: Kv, callback: WatchCallback): Promise<() => void> {
     const { code, message } = error;
     if (code === 'ABORTED' || code === 'CLIENT_CLOSED') return;
     // unstorage has nobody to tell, and without its watch the application can go on.
-    process.emitWarning(`a watched storage is told of no more changes: ${message}`, { code });
+    process.emitWarning(`the storage watch has stopped and will report no more changes: ${message}`, { code });
   });
   return () => end.abort();
 }

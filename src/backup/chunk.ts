@@ -50,7 +50,7 @@ export async function readChunk(target: BackupTarget, { sha256, entries }: Chunk
     unpacker.push(content);
     if (found.length !== entries) throw new Error(`it has ${found.length} entries, not ${entries}`);
   } catch (error) {
-    throw new BackupError('DAMAGED', `${name} is damaged: ${messageOf(error)}`, error);
+    throw new BackupError('DAMAGED', `${name} is corrupt: ${messageOf(error)}`, error);
   }
   return found;
 }

@@ -141,7 +141,10 @@ async function checkChunks(target: BackupTarget, manifest: Manifest): Promise<vo
   const there = new Set(await target.list(chunkFolder));
   for (const { sha256 } of chunksOf(manifest)) {
     if (there.has(chunkName(sha256))) continue;
-    throw new BackupError('DAMAGED', 'another backup at this place removed parts of this one: make it again');
+    throw new BackupError(
+      'DAMAGED',
+      'another backup at this location removed chunks of this one: run the backup again',
+    );
   }
 }
 
@@ -245,8 +248,8 @@ async function interruptedBackups(target: BackupTarget, runtime: Runtime): Promi
 }
 
 function isRunning(name: string): BackupError {
-  const cure = 'wait until it has ended or been silent for a minute';
-  return new BackupError('RUNNING', `backup ${name} is being made here: ${cure}`);
+  const cure = 'wait until it has finished or has been inactive for a minute';
+  return new BackupError('RUNNING', `backup ${name} is in progress at this location: ${cure}`);
 }
 
 /** Writes down now and then what a backup has so far. */

@@ -108,15 +108,19 @@ export async function backupNames(target: BackupTarget, drafts = false): Promise
 export async function readManifest(target: BackupTarget, name: string, draft = false): Promise<Manifest> {
   const file = `${folder}/${name}${draft ? draftEnd : wholeEnd}`;
   const bytes = await target.get(file);
-  if (bytes === null) throw new BackupError('NOT_FOUND', `there is no backup ${name}; \`skerry backup list\` has them`);
+  if (bytes === null)
+    throw new BackupError(
+      'NOT_FOUND',
+      `there is no backup ${name}; \`skerry backup list\` shows the available backups`,
+    );
   try {
     const { sha256, manifest } = fileSchema.parse(JSON.parse(bytes.toString('utf8')));
-    if (hashOf(JSON.stringify(manifest)) !== sha256) throw new Error('its checksum is another one');
+    if (hashOf(JSON.stringify(manifest)) !== sha256) throw new Error('checksum mismatch');
     return manifestSchema.parse(manifest);
   } catch (error) {
     throw new BackupError(
       'DAMAGED',
-      `${file} is damaged, or of another version of Skerry: make new backups at another place`,
+      `${file} is corrupt or was written by another version of Skerry: use another location for new backups`,
       error,
     );
   }

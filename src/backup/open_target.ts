@@ -6,6 +6,7 @@ import { S3Target } from './s3_target.js';
 export function openTarget(place: string, environment: NodeJS.ProcessEnv): BackupTarget {
   if (place.startsWith('s3://')) return S3Target.open(place, environment);
   const scheme = /^([a-z0-9+.-]+):\/\//i.exec(place);
-  if (scheme !== null) throw new BackupError('PLACE', `backups go to a directory or to s3://, not to ${scheme[1]}://`);
+  if (scheme !== null)
+    throw new BackupError('PLACE', `a backup location must be a directory or an s3:// URL, not ${scheme[1]}://`);
   return new DirectoryTarget(place);
 }

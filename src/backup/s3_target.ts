@@ -29,7 +29,7 @@ export class S3Target implements BackupTarget {
       .split('/')
       .filter((part) => part !== '');
     const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } = environment;
-    if (bucket === '') throw new BackupError('PLACE', 'name a bucket: s3://bucket/prefix');
+    if (bucket === '') throw new BackupError('PLACE', 'specify a bucket: s3://bucket/prefix');
     if (accessKeyId === undefined || secretAccessKey === undefined) {
       throw new BackupError('PLACE', 'set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to reach the bucket');
     }

@@ -33,9 +33,10 @@ function* gapsIn({ keyspaces }: Manifest): Generator<string, void, undefined> {
   for (const { name, shards } of keyspaces) {
     let end = '';
     for (const [at, shard] of shards.entries()) {
-      if (shard.start !== end || (at > 0 && end === '')) yield `keyspace ${name} lacks the keys before ${shard.start}`;
+      if (shard.start !== end || (at > 0 && end === ''))
+        yield `keyspace ${name} is missing the keys before ${shard.start}`;
       end = shard.end;
     }
-    if (end !== '' || shards.length === 0) yield `keyspace ${name} lacks its last keys`;
+    if (end !== '' || shards.length === 0) yield `keyspace ${name} is missing its last keys`;
   }
 }

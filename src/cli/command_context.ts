@@ -32,7 +32,7 @@ export function wholeNumber(min: number): (text: string) => number {
   return (text) => {
     const value = Number(text);
     if (!/^\d+$/.test(text) || !Number.isSafeInteger(value) || value < min) {
-      throw new InvalidArgumentError(`It must be a whole number from ${min}.`);
+      throw new InvalidArgumentError(`It must be a whole number of at least ${min}.`);
     }
     return value;
   };
@@ -42,31 +42,34 @@ export function addCommonOptions(program: Command): Command {
   return program
     .addOption(new Option('--placement <members>', 'placement members as host:port,host:port').env('SKERRY_PLACEMENT'))
     .addOption(
-      new Option('--token <token>', 'who you are; in the environment other users do not see it').env('SKERRY_TOKEN'),
+      new Option('--token <token>', 'access token; prefer the environment variable, which other users cannot see').env(
+        'SKERRY_TOKEN',
+      ),
     )
     .addOption(
-      new Option('--tls-ca <file>', 'connect with TLS to servers that these authorities vouch for').env(
+      new Option('--tls-ca <file>', 'connect with TLS, and verify servers against these CA certificates').env(
         'SKERRY_TLS_CA',
       ),
     )
-    .addOption(new Option('--tls-cert <file>', 'certificate of the user').env('SKERRY_TLS_CERT'))
+    .addOption(new Option('--tls-cert <file>', 'client certificate').env('SKERRY_TLS_CERT'))
     .addOption(
-      new Option('--tls-key <file>', 'its key; if it is encrypted, set SKERRY_TLS_PASSPHRASE').env('SKERRY_TLS_KEY'),
+      new Option(
+        '--tls-key <file>',
+        'private key of the client certificate; if it is encrypted, set SKERRY_TLS_PASSPHRASE',
+      ).env('SKERRY_TLS_KEY'),
     )
     .addOption(
       new Option('--tls-servername <name>', 'name to expect in server certificates instead of the host').env(
         'SKERRY_TLS_SERVERNAME',
       ),
     )
-    .addOption(
-      new Option('--tls', 'connect with TLS; authorities: --tls-ca, or those that Node trusts').env('SKERRY_TLS'),
-    )
+    .addOption(new Option('--tls', 'connect with TLS, using --tls-ca or the CAs that Node.js trusts').env('SKERRY_TLS'))
     .addOption(new Option('--output <format>', 'how to print results').choices(['table', 'json']).default('table'))
     .option('--timeout <ms>', 'timeout of one operation', wholeNumber(1), 10_000);
 }
 
 export function keyspaceOption(): Option {
-  return new Option('--keyspace <name>', 'keyspace to work in').default('default').env('SKERRY_KEYSPACE');
+  return new Option('--keyspace <name>', 'keyspace to use').default('default').env('SKERRY_KEYSPACE');
 }
 
 export function commonOptions(command: Command): CommonOptions {
@@ -81,7 +84,7 @@ function placementOf(options: CommonOptions): string {
   if (options.placement === undefined || options.placement === '') {
     throw new CommandError(
       exitCodes.usage,
-      'no placement members named: pass --placement host:port or set SKERRY_PLACEMENT',
+      'no placement members specified: pass --placement host:port or set SKERRY_PLACEMENT',
     );
   }
   return options.placement;

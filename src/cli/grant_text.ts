@@ -15,15 +15,18 @@ export function parseGrants(text: string, keyspaces: readonly Keyspace[]): Grant
   const permission = Object.entries(Permission).find(([, value]) => value > 0 && nameOf(value) === name)?.[1];
   if (permission === undefined) {
     const names = Object.values(Permission).filter((value) => value > 0);
-    throw wrong(text, `a grant begins with ${names.map(nameOf).join(', ')}`);
+    throw wrong(text, `a grant must begin with ${names.map(nameOf).join(', ')}`);
   }
   const hasPlace = permission <= Permission.ADMIN;
   if (hasPlace !== (keyspace !== undefined)) {
-    throw wrong(text, hasPlace ? `name a keyspace: ${name}:orders, or ${name}:* for all` : `${name} has no keyspace`);
+    throw wrong(
+      text,
+      hasPlace ? `specify a keyspace: ${name}:orders, or ${name}:* for all` : `${name} does not take a keyspace`,
+    );
   }
   const found = keyspaces.find((one) => one.name === keyspace);
   if (hasPlace && keyspace !== everyKeyspace && found === undefined) {
-    throw wrong(text, `there is no such keyspace; skerry keyspace create ${keyspace ?? ''} makes it`);
+    throw wrong(text, `there is no such keyspace; create it with skerry keyspace create ${keyspace ?? ''}`);
   }
   const keyspaceId = found?.keyspaceId ?? 0;
   const prefixes = prefix === undefined || prefix === '' ? [Buffer.alloc(0)] : KeyCodec.reachOf(prefixOf(prefix));
@@ -56,7 +59,7 @@ function prefixOf(text: string): string | readonly KeyPart[] {
   try {
     return JSON.parse(text) as readonly KeyPart[];
   } catch {
-    throw wrong(text, 'a prefix of tuples is a JSON array');
+    throw wrong(text, 'a tuple prefix must be a JSON array');
   }
 }
 
@@ -65,5 +68,5 @@ function nameOf(permission: number): string {
 }
 
 function wrong(text: string, why: string): CommandError {
-  return new CommandError(exitCodes.usage, `${JSON.stringify(text)} is no grant: ${why}`);
+  return new CommandError(exitCodes.usage, `${JSON.stringify(text)} is not a valid grant: ${why}`);
 }

@@ -55,7 +55,7 @@ export function program(json: boolean): Command {
 }
 
 function throwInsteadOfExit(command: Command, json: boolean): void {
-  command.exitOverride().showHelpAfterError('(--help shows what there is)').showSuggestionAfterError();
+  command.exitOverride().showHelpAfterError('(use --help for usage)').showSuggestionAfterError();
   // Commander prints usage errors itself.
   command.configureOutput({ outputError: (text, write) => write(redactSecrets(text)) });
   if (json) command.configureOutput({ writeErr: () => undefined });
@@ -70,7 +70,7 @@ function asksForJson(args: readonly string[]): boolean {
 }
 
 function usageError({ code, message: text }: CommanderError): CommandError {
-  const words = code === 'commander.help' ? 'name a command; --help shows what there is' : text;
+  const words = code === 'commander.help' ? 'specify a command; use --help to list them' : text;
   return new CommandError(exitCodes.usage, words.replace(/^error: /, ''));
 }
 

@@ -10,5 +10,5 @@ export async function standardInput(): Promise<Buffer> {
 
 /** On a terminal, tells the user that the command waits for input. */
 export function sayWhatIsRead(what: string): void {
-  if (process.stdin.isTTY) message(`reading ${what} from standard input; Ctrl-D on a line of its own ends it`);
+  if (process.stdin.isTTY) message(`reading ${what} from standard input; press Ctrl-D on an empty line to finish`);
 }

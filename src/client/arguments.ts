@@ -120,7 +120,7 @@ export function checkOptionNames(options: object, allowed: ReadonlySet<string>):
 export function checkIsObject(value: unknown, wanted: string): void {
   if (typeof value === 'object' && value !== null && !Array.isArray(value)) return;
   const given = Array.isArray(value) ? 'an array' : value === undefined || value === null ? value : `a ${typeof value}`;
-  throw invalidArgument('options', 'WRONG_TYPE', `an object such as ${wanted} belongs here, not ${String(given)}`);
+  throw invalidArgument('options', 'WRONG_TYPE', `expected an object such as ${wanted}, not ${String(given)}`);
 }
 
 function bytesOf(value: unknown, field: string): Buffer {
@@ -139,7 +139,7 @@ export function keyBytesOf(key: KeyLike, field: string): Buffer {
 
 export function keyOf(key: KeyLike): Buffer {
   const bytes = keyBytesOf(key, 'key');
-  if (bytes.length === 0) throw invalidArgument('key', 'KEY_EMPTY', 'a key has at least one byte');
+  if (bytes.length === 0) throw invalidArgument('key', 'KEY_EMPTY', 'a key must have at least one byte');
   return bytes;
 }
 
@@ -156,7 +156,7 @@ export interface KeyBounds {
 export function checkRange(range: object): void {
   checkOptionNames(range, rangeOptionNames);
   if (Object.prototype.toString.call(range) === '[object Object]') return;
-  throw invalidArgument('range', 'WRONG_TYPE', 'a range is a plain object such as { prefix } or { start, end }');
+  throw invalidArgument('range', 'WRONG_TYPE', 'a range must be a plain object such as { prefix } or { start, end }');
 }
 
 /** For reads, null counts as an absent bound. */
@@ -165,7 +165,7 @@ export function boundsOf(range: UserKeyRange): KeyBounds {
   const end = bound('end');
   // The protocol uses an empty end for an open range, which is the opposite of what the caller has asked for.
   if (end.length === 0 && (range.end ?? null) !== null) {
-    throw invalidArgument('end', 'KEY_EMPTY', 'no key is below an empty end: omit it for a range without an end');
+    throw invalidArgument('end', 'KEY_EMPTY', 'end must not be empty: omit it for an unbounded range');
   }
   return { start: bound('start'), end, prefix: bound('prefix'), fullScan: range.fullScan ?? false };
 }
@@ -182,14 +182,14 @@ export function deletionBoundsOf(range: UserKeyRange): KeyBounds {
 }
 
 export function unboundedError(): SkerryError {
-  const message = 'name a prefix, a start or an end that is not empty; drop the keyspace to delete all';
+  const message = 'specify a non-empty prefix, start or end; to delete all keys, drop the keyspace';
   return invalidArgument('range', 'RANGE_UNBOUNDED', message);
 }
 
 export function valueOf(value: ValueLike, field = 'value'): Buffer {
   const bytes = bytesOf(value, field);
   if (bytes.length <= valueBytesMax) return bytes;
-  const message = `a value of ${bytes.length} bytes; at most ${valueBytesMax} are allowed: divide it over several keys`;
+  const message = `the value has ${bytes.length} bytes; at most ${valueBytesMax} are allowed: split it across several keys`;
   throw invalidArgument(field, 'VALUE_TOO_LARGE', message);
 }
 
@@ -206,7 +206,7 @@ export function checkCommandBytes(
     mutation !== null && takesEntry(mutation) ? wholeEntryBytes : 0;
   const bytes = items.reduce((sum, { bytes, content }) => sum + Math.max(bytes, countOf(content)), 0);
   if (bytes <= commandBytesMax) return;
-  const message = `an atomic batch of ${bytes} bytes; at most ${commandBytesMax} are allowed`;
+  const message = `the atomic batch has ${bytes} bytes; at most ${commandBytesMax} are allowed`;
   throw invalidArgument('mutations', 'BATCH_TOO_LARGE', message);
 }
 
@@ -235,20 +235,20 @@ export function consistencyOf(name: ConsistencyName | undefined): number {
     case 'stale':
       return consistencyStale;
     default:
-      throw invalidArgument('consistency', 'UNKNOWN_VALUE', 'consistency is linearizable, follower or stale');
+      throw invalidArgument('consistency', 'UNKNOWN_VALUE', 'consistency must be linearizable, follower or stale');
   }
 }
 
 export function validateTimeoutMs(timeoutMs: number): number {
   if (Number.isFinite(timeoutMs) && timeoutMs > 0 && timeoutMs <= timeoutMsMax) return timeoutMs;
-  const message = `timeoutMs is a number of milliseconds above 0, at most ${timeoutMsMax}`;
+  const message = `timeoutMs must be a number of milliseconds above 0 and at most ${timeoutMsMax}`;
   throw invalidArgument('timeoutMs', 'OUT_OF_RANGE', message);
 }
 
 export function validateToken(token: string | undefined): string | undefined {
   // The message does not have it.
   if (token === undefined || (/^[\x21-\x7e]+$/.test(token) && token.length <= tokenBytesMax)) return token;
-  throw invalidArgument('token', 'MALFORMED', 'a token is one word, as skerry token create prints it');
+  throw invalidArgument('token', 'MALFORMED', 'token must be a single word, as printed by skerry token create');
 }
 
 /** A timeout for each step, and a deadline for all of them. */
@@ -280,5 +280,5 @@ export function validatePositiveInteger(value: number, field: string, max = Numb
 /** Of an entry that a write checks. 0: there must be none. */
 export function validateRevision(value: number): number {
   if (Number.isSafeInteger(value) && value >= 0 && value < anyRevision) return value;
-  throw invalidArgument('revision', 'OUT_OF_RANGE', 'a revision is a whole number, as reads and writes return it');
+  throw invalidArgument('revision', 'OUT_OF_RANGE', 'revision must be a whole number returned by a read or a write');
 }

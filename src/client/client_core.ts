@@ -242,7 +242,7 @@ export class ClientCore implements RouterPort, TransactionPort {
         if (error instanceof SkerryError && error.retryable) this.openSession();
         else {
           const isKnown = error instanceof SkerryError && error.code !== 'INVALID_ARGUMENT';
-          const unknown = new SkerryError('INTERNAL', 'no session could be opened', { cause: error });
+          const unknown = new SkerryError('INTERNAL', 'could not open a session', { cause: error });
           this.#router.sessionRefused(isKnown ? error : unknown);
         }
       },

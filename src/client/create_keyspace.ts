@@ -56,7 +56,10 @@ export async function createKeyspace(
   while (runtime.nowMs() < deadlineMs) {
     const found = await findOrCreate(calls, shape.name);
     if (found !== null && !isAsWished(found, shape)) {
-      throw new SkerryError('ALREADY_EXISTS', `keyspace ${JSON.stringify(shape.name)} exists and is another one`);
+      throw new SkerryError(
+        'ALREADY_EXISTS',
+        `keyspace ${JSON.stringify(shape.name)} already exists with different settings`,
+      );
     }
     if (found !== null && (!shape.wait || found.state === KeyspaceState.READY)) return found;
     await sleep(runtime, keyspaceCheckMs);

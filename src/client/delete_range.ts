@@ -33,7 +33,7 @@ export async function deleteRange(context: BatchContext, bounds: KeyBounds): Pro
 /** Once something was deleted, no error may say that there was no effect. */
 function failureAfter(parts: number, error: unknown): unknown {
   if (parts === 0) return error;
-  const message = 'a part of the range was deleted, the rest may be there: delete it again';
+  const message = 'the range may have been only partly deleted: delete it again';
   return new SkerryError('UNDETERMINED', message, { cause: error, details: { partsApplied: parts } });
 }
 

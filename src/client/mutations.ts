@@ -79,7 +79,7 @@ export function wireMutation(mutation: ClientMutation): Mutation {
         expiresAtMs: check.validateExpiryTime(mutation.expiresAtMs ?? 0),
       };
     default: {
-      const message = 'a mutation is of type set, delete, compareAndSwap, fold or touch';
+      const message = 'the type of a mutation must be set, delete, compareAndSwap, fold or touch';
       throw invalidArgument('mutations', 'UNKNOWN_VALUE', message);
     }
   }
@@ -105,7 +105,11 @@ export function bytesOfMutation(mutation: Mutation): number {
 
 function operandOf(operand: bigint): Buffer {
   if (typeof operand !== 'bigint' || BigInt.asIntN(64, operand) !== operand) {
-    throw invalidArgument('operand', 'OUT_OF_RANGE', 'a counter is combined with a bigint of at most 64 bits');
+    throw invalidArgument(
+      'operand',
+      'OUT_OF_RANGE',
+      'the operand of a counter operation must be a bigint of at most 64 bits',
+    );
   }
   const bytes = Buffer.allocUnsafe(counterBytes);
   bytes.writeBigInt64BE(operand);

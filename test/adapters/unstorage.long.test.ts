@@ -93,5 +93,7 @@ t.test('a watch that cannot go on ends with a warning, and the application goes 
   await storage.watch(() => undefined);
   const warned = once(process, 'warning');
   await entries.typed({ tag: 99, encode: () => Buffer.alloc(0), decode: () => 'x' }).set('a', 'x');
-  t.match(await warned, [{ code: 'UNREADABLE', message: /told of no more changes: a value has the tag 99/ }]);
+  t.match(await warned, [
+    { code: 'UNREADABLE', message: /will report no more changes: the value has the unknown codec tag 99/ },
+  ]);
 });

@@ -76,7 +76,7 @@ t.test('a backup of a busy cluster has all that was acknowledged before', async 
   t.same(await admin.getKeyspacePolicy('copy'), await admin.getKeyspacePolicy('default'));
   const copy = await entriesOf('copy');
   for (const [key, value] of before) if (copy.get(key) !== value) t.fail(`${key} is ${copy.get(key) ?? 'missing'}`);
-  t.match(restored.stderr, `${copy.size} entries are back in copy`);
+  t.match(restored.stderr, `restored ${copy.size} entries to copy`);
   t.notOk(copy.has('key-0-short'), 'what has expired does not return');
   t.ok(copy.has('key-0-long'));
   const again = await backup('restore', '--from', place, '--keyspace', 'default', '--as', 'copy');
@@ -92,7 +92,7 @@ t.test('users and metadata come back on demand', async (t) => {
   await meta.delete('flag');
   await admin.changeAccess({ $case: 'deleteUser', value: 'web' });
   const back = await backup('restore', '--from', place, '--no-entries', '--access', '--metadata');
-  t.match(back, { code: 0, stderr: /1 users are back, with 1 tokens/ });
+  t.match(back, { code: 0, stderr: /restored 1 users and 1 tokens/ });
   t.equal((await meta.get('flag'))?.value.toString(), 'on');
   meta.close();
 });
@@ -108,7 +108,7 @@ t.test('an incremental backup writes what has changed', async (t) => {
   const list = await backup('list', '--from', place, '--output', 'json');
   t.equal((JSON.parse(list.stdout.toString()) as unknown[]).length, 3);
   t.equal((await backup('create', '--to', place, '--incremental', '--keep', '1')).code, 0);
-  t.match((await backup('verify', '--from', place)).stderr, /is whole/);
+  t.match((await backup('verify', '--from', place)).stderr, /is intact/);
 });
 
 t.test('damage is found and named', async (t) => {
@@ -121,12 +121,15 @@ t.test('damage is found and named', async (t) => {
   rmSync(must(missing, 'another chunk').path);
   const verified = await backup('verify', '--from', place);
   t.equal(verified.code, exitCodes.failure);
-  t.match(verified.stderr, new RegExp(`${name} is damaged`));
+  t.match(verified.stderr, new RegExp(`${name} is corrupt`));
   t.match(verified.stderr, new RegExp(`${must(missing, 'another chunk').name} is missing`));
 });
 
 t.test('a backup that failed is a finding until the next one is whole', async (t) => {
   const health = async (): Promise<string> => (await runSkerry(['cluster', 'health'], { env })).stdout.toString();
+  const json = await runSkerry(['cluster', 'health', '--output', 'json'], { env });
+  const report = JSON.parse(json.stdout.toString()) as { health: string; healthy: boolean; sound: boolean };
+  t.strictSame([report.healthy, report.sound], [report.health === 'sound', report.health === 'sound']);
   const file = join(place, 'file');
   writeFileSync(file, '');
   t.equal((await backup('create', '--to', file)).code, exitCodes.failure);

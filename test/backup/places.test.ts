@@ -55,8 +55,8 @@ t.test('a directory has whole files by name', async (t) => {
 });
 
 t.test('places that cannot be are refused with the cure', async (t) => {
-  t.throws(() => openTarget('ftp://host/x', {}), { code: 'PLACE', message: /directory or to s3/ });
-  t.throws(() => openTarget('s3://', {}), { code: 'PLACE', message: /name a bucket/ });
+  t.throws(() => openTarget('ftp://host/x', {}), { code: 'PLACE', message: /a directory or an s3/ });
+  t.throws(() => openTarget('s3://', {}), { code: 'PLACE', message: /specify a bucket/ });
   t.throws(() => openTarget('s3://bucket', {}), { code: 'PLACE', message: /AWS_ACCESS_KEY_ID/ });
 });
 

@@ -14,12 +14,12 @@ t.test('skerry cert makes what is missing, and renews only what is named', async
   const read = (name: string): Promise<string> => readFile(join(dir, name), 'utf8');
   t.same(await cert(), { code: 0, said: files('ca', 'store', 'placement', 'user-admin') });
   const before = await Promise.all(['ca.pem', 'store.pem', 'user-admin.pem', 'user-admin-key.pem'].map(read));
-  t.match(await cert(), { code: exitCodes.usage, said: /has certificates already: name --hosts or --users/ });
+  t.match(await cert(), { code: exitCodes.usage, said: /already contains certificates: pass --hosts or --users/ });
   t.same(await cert('--users', 'ada,admin'), { code: 0, said: files('ca', 'user-ada', 'user-admin') });
   const after = await Promise.all(['ca.pem', 'store.pem', 'user-admin.pem', 'user-admin-key.pem'].map(read));
   t.same(
     after.map((text, i) => text === before[i]),
     [true, true, false, true],
   );
-  t.match(await cert('--users', 'a/b'), { code: exitCodes.usage, said: /"a\/b" is no name of a user/ });
+  t.match(await cert('--users', 'a/b'), { code: exitCodes.usage, said: /"a\/b" is not a valid user name/ });
 });

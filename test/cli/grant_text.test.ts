@@ -19,11 +19,11 @@ t.test('a grant reads back as it was written, with the locks of its prefix', asy
 
 t.test('what is no grant is refused with what was meant, perhaps', async (t) => {
   const refusals: Readonly<Record<string, RegExp>> = {
-    nonsense: /begins with read, write, admin, cluster-read, cluster, recover, metadata-read, metadata$/,
+    nonsense: /must begin with read, write, admin, cluster-read, cluster, recover, metadata-read, metadata$/,
     read: /read:orders, or read:\* for all$/,
-    'cluster:orders': /cluster has no keyspace$/,
-    'read:shop': /there is no such keyspace; skerry keyspace create shop makes it$/,
-    'read:orders:[1': /a prefix of tuples is a JSON array$/,
+    'cluster:orders': /cluster does not take a keyspace$/,
+    'read:shop': /there is no such keyspace; create it with skerry keyspace create shop$/,
+    'read:orders:[1': /a tuple prefix must be a JSON array$/,
   };
   for (const [text, message] of Object.entries(refusals)) t.throws(() => parseGrants(text, keyspaces), { message });
 });

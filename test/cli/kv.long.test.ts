@@ -139,7 +139,7 @@ t.test('skerry kv', async (t) => {
       const shown = await onTerminal(`${skerryInShell()} kv get shown`, '', environment);
       t.equal(shown, 'hello\r\n');
       const typed = await onTerminal(`${skerryInShell()} kv set typed`, 'by hand\n\u0004', environment);
-      t.match(typed, /reading the value from standard input; Ctrl-D/);
+      t.match(typed, /reading the value from standard input; press Ctrl-D/);
       t.equal((await kv(['get', 'typed'])).stdout.toString(), 'by hand\n');
     },
   );

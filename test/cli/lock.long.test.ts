@@ -42,7 +42,7 @@ t.test('a command runs with a lock, and its exit code is the result', async (t) 
   t.match(await said(first, '\n'), /^job [0-9a-f]{20}\n$/);
   const refused = await skerry('lock', 'job', '--no-wait', '--', 'echo', 'never');
   t.equal(refused.code, exitCodes.conflict);
-  t.match(refused.stderr, /somebody else has the lock job/);
+  t.match(refused.stderr, /another client holds the lock job/);
   const next = ended(locked('job', '--', 'echo', 'next'));
   const end = ended(first);
   first.stdin?.end('go\n');
@@ -145,7 +145,7 @@ t.test('what a holder writes that was stopped past its lease has no effect', asy
 t.test('writes have conditions and an expiry, and counters add up', async (t) => {
   t.equal((await skerry('kv', 'set', 'once', '1', '--if-revision', 'none')).code, 0);
   const again = await skerry('kv', 'set', 'once', '2', '--if-revision', 'none');
-  t.match(again, { code: exitCodes.conflict, stderr: /another revision/ });
+  t.match(again, { code: exitCodes.conflict, stderr: /a different revision/ });
   const { revision } = JSON.parse((await skerry('kv', 'get', 'once', '--output', 'json')).stdout.toString()) as Record<
     string,
     string

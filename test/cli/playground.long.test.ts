@@ -169,5 +169,5 @@ t.test('a playground whose port is taken says which address to use instead', asy
   const said: string[] = [];
   const cluster = await startLocalCluster({ stores: 1, placementPort: port, onProgress: (text) => said.push(text) });
   t.teardown(() => cluster.stop());
-  t.match(said.join('\n'), `where a page says 127.0.0.1:${port}, use ${cluster.placement}`);
+  t.match(said.join('\n'), `use ${cluster.placement} where the documentation says 127.0.0.1:${port}`);
 });

@@ -151,7 +151,7 @@ t.test('a damaged log ends with failure, names the shards, and stays as it is', 
   const text = await runSkerry(['store', 'inspect', path]);
   t.equal(text.code, exitCodes.failure);
   t.match(text.stdout.toString(), /damage: segment 1 at \d+, hits shard 1\n/);
-  t.match(text.stdout.toString(), /neither vote nor lead until refilled: shard 1\n/);
+  t.match(text.stdout.toString(), /cannot vote or lead until restored from other replicas: shard 1\n/);
   t.equal(fingerprint(path), before);
 });
 
@@ -170,11 +170,11 @@ t.test(
     await refused([path], exitCodes.conflict, new RegExp(`in use by process ${process.pid}`));
     t.equal(fingerprint(path), before);
     running.close();
-    await refused([join(root, 'nothing')], exitCodes.notFound, /no directory/);
+    await refused([join(root, 'nothing')], exitCodes.notFound, /is not a directory/);
     mkdirSync(join(root, 'empty'));
     await refused([join(root, 'empty')], exitCodes.notFound, /holds no Raft log \[noLog\]/);
     await refused([path, '--shard', '9'], exitCodes.notFound, /no shard 9/);
-    await refused([path, '--entries'], exitCodes.usage, /--entries needs --shard/);
+    await refused([path, '--entries'], exitCodes.usage, /--entries requires --shard/);
     writeFileSync(join(path, 'identity'), 'garbage');
     await refused([path], exitCodes.failure, /identity is damaged/);
   },

@@ -145,7 +145,7 @@ t.test('scan by prefix finds the keys with it in every shard, and one hash tag i
   t.equal(cluster.operations.length, 1, 'one shard was asked');
   const refused = await errorOf(client.scan({ prefix: 'a/', fullScan: false }).next());
   t.equal(refused.details['reason'], 'NEEDS_FULL_SCAN');
-  t.match(refused.message, /fullScan.*hash tag.*range keyspace/s, 'it names the cures');
+  t.match(refused.message, /fullScan.*hash tag.*ordered keyspace/s, 'it names the cures');
   t.equal(cluster.operations.length, 1, 'nothing was asked for it');
   t.equal(
     (await client.scan({ prefix: '{a}', fullScan: false }).next()).done,

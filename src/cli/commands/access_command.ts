@@ -11,13 +11,15 @@ async function tellOfChange(
   const { storesBehind } = await change;
   message(done);
   if (storesBehind.length === 0) return;
-  message(`stores ${storesBehind.join(', ')} cannot be reached and judge by earlier rules until they are back`);
+  message(
+    `stores ${storesBehind.join(', ')} cannot be reached and will enforce the previous rules until they reconnect`,
+  );
 }
 
 /** `skerry access`: whether the cluster asks who somebody is. */
 export function accessCommand(): Command {
   const status = adminCommand('status')
-    .description('say whether users are asked who they are, and who is an administrator')
+    .description('show whether authentication is required, and list the administrators')
     .run(async (admin) => {
       const { required, users } = await admin.accessRules();
       const administrators = users.filter(({ roles }) => roles.includes('admin')).map(({ name }) => name);
@@ -29,10 +31,15 @@ export function accessCommand(): Command {
     adminCommand(name)
       .description(description)
       .run((admin) => tellOfChange(admin.changeAccess({ $case: 'require', value }), done));
-  const about = 'serve only known users, from now on; asks for your own admin token';
+  const about = 'require authentication; you must present an admin token to run this';
   const require = change('require', true, about, 'access is required');
-  const open = change('open', false, 'serve everybody again; the rules are kept', 'everybody is served');
-  return noun('access', 'whether only known users are served', [status, require, open]);
+  const open = change(
+    'open',
+    false,
+    'stop requiring authentication; users and roles are kept',
+    'authentication is no longer required',
+  );
+  return noun('access', 'enable or disable authentication', [status, require, open]);
 }
 
 /** `skerry role`: named sets of grants. */
@@ -51,7 +58,7 @@ export function roleCommand(): Command {
       ]);
     });
   const set = adminCommand('set')
-    .description('make a role, or replace its grants')
+    .description('create a role, or replace its grants')
     .argument('<role>')
     .argument('[grants...]', 'cluster, read:orders, write:orders:user/, write:orders:["user"], admin:*, ...')
     .run(async (admin, name: string, texts: string[]) => {
@@ -66,7 +73,7 @@ export function roleCommand(): Command {
     .run((admin, name: string) =>
       tellOfChange(admin.changeAccess({ $case: 'deleteRole', value: name }), `role ${name} is deleted`),
     );
-  return noun('role', 'what users may do, by roles; the role admin may do everything', [list, set, remove]);
+  return noun('role', 'manage roles and their permissions; the admin role has all permissions', [list, set, remove]);
 }
 
 /** `skerry user`. */
@@ -87,7 +94,7 @@ export function userCommand(): Command {
       ]);
     });
   const set = adminCommand('set')
-    .description('make a user, or replace its roles; a client certificate with this name is this user')
+    .description('create a user, or replace its roles; a client certificate with this name authenticates as the user')
     .argument('<user>')
     .argument('[roles...]')
     .run(async (admin, name: string, roles: string[]) => {
@@ -100,7 +107,7 @@ export function userCommand(): Command {
     .run((admin, name: string) =>
       tellOfChange(admin.changeAccess({ $case: 'deleteUser', value: name }), `user ${name} is deleted`),
     );
-  return noun('user', 'who may use the cluster', [list, set, remove]);
+  return noun('user', 'manage users', [list, set, remove]);
 }
 
 const unitsMs: Readonly<Record<string, number>> = { m: 60_000, h: 3_600_000, d: 86_400_000 };
@@ -109,14 +116,14 @@ const unitsMs: Readonly<Record<string, number>> = { m: 60_000, h: 3_600_000, d: 
 function duration(text: string): number {
   const [, count = '', unit = ''] = /^([1-9]\d{0,5})([mhd])$/.exec(text) ?? [];
   const unitMs = unitsMs[unit];
-  if (unitMs === undefined) throw new InvalidArgumentError('It is a number with m, h or d, as 90d.');
+  if (unitMs === undefined) throw new InvalidArgumentError('It must be a number followed by m, h or d, such as 90d.');
   return Number(count) * unitMs;
 }
 
 /** `skerry token`: how programs say who they are. */
 export function tokenCommand(): Command {
   const create = adminCommand('create')
-    .description('make a token for a user and print it; it is never shown again')
+    .description('create a token for a user and print it; it is never shown again')
     .argument('<user>')
     .option('--expires-in <time>', 'for example 90d; default: never', duration)
     .run(async (admin, user: string, flags: { expiresIn?: number }) => {
@@ -127,7 +134,7 @@ export function tokenCommand(): Command {
       message(`token ${tokenId} of ${user}; give it to clients as SKERRY_TOKEN`);
     });
   const list = adminCommand('list')
-    .description('list tokens, without what they are')
+    .description('list tokens, without their secrets')
     .run(async (admin) => {
       const { tokens } = await admin.accessRules();
       const dateOf = (ms: number): string | null => (ms === 0 ? null : new Date(ms).toISOString());
@@ -145,10 +152,10 @@ export function tokenCommand(): Command {
       ]);
     });
   const revoke = adminCommand('revoke')
-    .description('end a token, also for connections that are open')
+    .description('revoke a token, including on open connections')
     .argument('<token>', 'its number', wholeNumber(1))
     .run((admin, tokenId: number) =>
       tellOfChange(admin.changeAccess({ $case: 'deleteToken', value: tokenId }), `token ${tokenId} is revoked`),
     );
-  return noun('token', 'how programs say who they are', [create, list, revoke]);
+  return noun('token', 'manage access tokens', [create, list, revoke]);
 }

@@ -53,7 +53,7 @@ interface CreateFlags {
 /** The last backup, or the one that was named. */
 async function chosen(target: BackupTarget, name: string | undefined): Promise<{ name: string; manifest: Manifest }> {
   const last = name ?? (await backupNames(target)).at(-1);
-  if (last === undefined) throw new CommandError(exitCodes.notFound, 'there is no backup at this place');
+  if (last === undefined) throw new CommandError(exitCodes.notFound, 'there is no backup at this location');
   return { name: last, manifest: await readManifest(target, last) };
 }
 
@@ -66,15 +66,15 @@ async function create(cluster: BackupCluster, flags: CreateFlags): Promise<Backu
     ...options,
     progress: (bytes, share) => progress.add(bytes, share),
   }).finally(() => progress.finish());
-  message(`backup ${name} is whole; ${bytesForPeople(writtenBytes)} of entries were new`);
-  for (const what of leftOut) message(`not in it: ${what}`);
+  message(`backup ${name} is complete; ${bytesForPeople(writtenBytes)} of entries were new`);
+  for (const what of leftOut) message(`not included: ${what}`);
   if (removed.length > 0) message(`removed ${removed.join(', ')}`);
   return viewOf(name, manifest);
 }
 
 /** Makes a backup, and tells placement what came of it. */
 async function createAndReport(command: Command, flags: CreateFlags): Promise<BackupView> {
-  let report: BackupReport = { endedAtMs: 0, problem: 'it was not begun' };
+  let report: BackupReport = { endedAtMs: 0, problem: 'the backup did not start' };
   try {
     const view = await withCluster(command, (cluster) => create(cluster, flags));
     report = { endedAtMs: Date.now(), problem: null };
@@ -85,7 +85,7 @@ async function createAndReport(command: Command, flags: CreateFlags): Promise<Ba
   } finally {
     const place = flags.to.includes('://') ? flags.to : resolve(flags.to);
     await withMeta(command, (meta) => meta.set(`${backupReportPrefix}${place}`, JSON.stringify(report))).catch(
-      (error: unknown) => message(`the cluster could not be told of this backup: ${describeError(error)}`),
+      (error: unknown) => message(`could not report this backup to the cluster: ${describeError(error)}`),
     );
   }
 }
@@ -94,7 +94,7 @@ async function createAndReport(command: Command, flags: CreateFlags): Promise<Ba
 const missedRunMs = 3_600_000;
 
 function keepMakingBackups(command: Command, flags: CreateFlags, expression: string): void {
-  message(`making backups at "${expression}" until this process is ended`);
+  message(`making backups at "${expression}" until this process is stopped`);
   schedule(
     expression,
     async () => {
@@ -109,14 +109,18 @@ function keepMakingBackups(command: Command, flags: CreateFlags, expression: str
 function createCommand(): Command {
   const names = (name: string, before: readonly string[]): readonly string[] => [...before, name];
   return new Command('create')
-    .description('save all entries while the cluster is in use, with users, policies and the metadata table')
-    .requiredOption('--to <place>', 'a directory, or s3://bucket/prefix')
+    .description('back up a running cluster: all entries, users, policies and the metadata table')
+    .requiredOption('--to <location>', 'a directory, or s3://bucket/prefix')
     .option('--keyspace <name>', 'only this keyspace; may be repeated', names, [])
-    .option('--incremental', 'neither send nor write what has not changed since the last backup at this place')
-    .option('--keep <count>', 'remove older backups at this place when this one is whole', wholeNumber(1))
-    .option('--parallel <count>', 'shards that are read at a time', wholeNumber(1), backupParallelDefault)
-    .option('--bytes-per-second <bytes>', 'read no faster; default: as fast as possible', wholeNumber(1))
-    .option('--schedule <cron>', 'go on, and make a backup each time, for example "0 3 * * *"', (text) => {
+    .option('--incremental', 'skip data that has not changed since the last backup at this location')
+    .option(
+      '--keep <count>',
+      'number of backups to keep; older ones are removed once this one is complete',
+      wholeNumber(1),
+    )
+    .option('--parallel <count>', 'number of shards to read concurrently', wholeNumber(1), backupParallelDefault)
+    .option('--bytes-per-second <bytes>', 'limit the read rate (default: unlimited)', wholeNumber(1))
+    .option('--schedule <cron>', 'keep running and back up on this cron schedule, for example "0 3 * * *"', (text) => {
       const problem = cronProblem(text);
       if (problem !== null) throw new InvalidArgumentError(problem);
       return text;
@@ -130,8 +134,8 @@ function createCommand(): Command {
 
 function listCommand(): Command {
   return new Command('list')
-    .description('list the backups at a place')
-    .requiredOption('--from <place>', 'a directory, or s3://bucket/prefix')
+    .description('list the backups at a location')
+    .requiredOption('--from <location>', 'a directory, or s3://bucket/prefix')
     .action(async (flags: { from: string }) => {
       const target = openTarget(flags.from, process.env);
       const names = await backupNames(target);
@@ -142,9 +146,9 @@ function listCommand(): Command {
 
 function verifyCommand(): Command {
   return new Command('verify')
-    .description('read a whole backup and compare it with its counts and checksums')
-    .argument('[backup]', 'default: the last one')
-    .requiredOption('--from <place>', 'a directory, or s3://bucket/prefix')
+    .description('read a whole backup and verify its entry counts and checksums')
+    .argument('[backup]', 'backup name (default: the latest)')
+    .requiredOption('--from <location>', 'a directory, or s3://bucket/prefix')
     .action(async (name: string | undefined, flags: { from: string }) => {
       const target = openTarget(flags.from, process.env);
       const backup = await chosen(target, name);
@@ -157,7 +161,7 @@ function verifyCommand(): Command {
       if (result.problems.length > 0) {
         throw new CommandError(exitCodes.failure, `backup ${backup.name} has ${result.problems.length} problems`);
       }
-      message(`backup ${backup.name} is whole: ${result.entries} entries in ${result.chunks} chunks`);
+      message(`backup ${backup.name} is intact: ${result.entries} entries in ${result.chunks} chunks`);
     });
 }
 
@@ -172,23 +176,26 @@ interface RestoreFlags {
 }
 
 function notSaved(what: string): CommandError {
-  return new CommandError(exitCodes.notFound, `the backup has no ${what}: whoever made it may not read them`);
+  return new CommandError(
+    exitCodes.notFound,
+    `the backup has no ${what}: the user who created it lacked permission to read them`,
+  );
 }
 
 async function bringBackUsers({ admin }: BackupCluster, { access }: Manifest): Promise<void> {
   if (access === undefined) throw notSaved('users');
   const { users, tokens, kept, missing, isOpen } = await restoreAccess(admin, access);
-  message(`${users} users are back, with ${tokens} tokens`);
-  if (kept.length > 0) message(`these exist here, and stay as they are: ${kept.join(', ')}`);
-  for (const name of missing) message(`there is no keyspace ${name} here: grants for it were left out`);
-  if (isOpen) message('everybody may do everything here, until you run: skerry access require');
+  message(`restored ${users} users and ${tokens} tokens`);
+  if (kept.length > 0) message(`these already exist and were left unchanged: ${kept.join(', ')}`);
+  for (const name of missing) message(`keyspace ${name} does not exist in this cluster: its grants were skipped`);
+  if (isOpen) message('this cluster does not require authentication; to enable it, run: skerry access require');
 }
 
 async function bringBackMetadata({ meta }: BackupCluster, target: BackupTarget, manifest: Manifest): Promise<void> {
   if (manifest.metadata === undefined) throw notSaved('metadata');
   const { entries, kept } = await restoreMetadata(meta, await readChunk(target, manifest.metadata));
-  message(`${entries} entries of the metadata table are back`);
-  if (kept.length > 0) message(`these exist here, and stay as they are: ${kept.join(', ')}`);
+  message(`restored ${entries} entries of the metadata table`);
+  if (kept.length > 0) message(`these already exist and were left unchanged: ${kept.join(', ')}`);
 }
 
 /** The keyspaces to restore, and under which names. */
@@ -201,15 +208,15 @@ function namesOf({ keyspaces }: Manifest, { keyspace, as, entries }: RestoreFlag
 
 function restoreCommand(): Command {
   return new Command('restore')
-    .description('write the entries of a backup into new keyspaces')
-    .argument('[backup]', 'default: the last one')
-    .requiredOption('--from <place>', 'a directory, or s3://bucket/prefix')
+    .description('restore the entries of a backup into new keyspaces')
+    .argument('[backup]', 'backup name (default: the latest)')
+    .requiredOption('--from <location>', 'a directory, or s3://bucket/prefix')
     .option('--keyspace <name>', 'only this keyspace')
-    .option('--as <name>', 'another name for that keyspace')
-    .option('--policies', 'place replicas as they were, by the policies of the keyspaces')
-    .option('--access', 'bring back users, roles and tokens that this cluster does not have')
-    .option('--metadata', 'bring back entries of the metadata table that this cluster does not have')
-    .option('--no-entries', 'bring back only what the other options name')
+    .option('--as <name>', 'restore that keyspace under this name')
+    .option('--policies', 'also restore the placement policies of the keyspaces')
+    .option('--access', 'restore users, roles and tokens that this cluster does not have')
+    .option('--metadata', 'restore entries of the metadata table that this cluster does not have')
+    .option('--no-entries', 'restore only what the other options select')
     .action(async (name: string | undefined, flags: RestoreFlags, command: Command) => {
       const target = openTarget(flags.from, process.env);
       const { manifest } = await chosen(target, name);
@@ -218,7 +225,7 @@ function restoreCommand(): Command {
       await withCluster(command, async (cluster) => {
         const options = { names, policies: flags.policies === true, progress: (bytes: number) => progress.add(bytes) };
         const { entries } = await restoreBackup(cluster, target, manifest, options).finally(() => progress.finish());
-        if (names.size > 0) message(`${entries} entries are back in ${[...names.values()].join(', ')}`);
+        if (names.size > 0) message(`restored ${entries} entries to ${[...names.values()].join(', ')}`);
         if (flags.metadata === true) await bringBackMetadata(cluster, target, manifest);
         if (flags.access === true) await bringBackUsers(cluster, manifest);
       });
@@ -227,5 +234,5 @@ function restoreCommand(): Command {
 
 export function backupCommand(): Command {
   const verbs = [createCommand(), listCommand(), verifyCommand(), restoreCommand()];
-  return noun('backup', 'save the entries of a cluster, and bring them back', verbs);
+  return noun('backup', 'back up and restore a cluster', verbs);
 }

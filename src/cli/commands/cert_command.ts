@@ -15,27 +15,31 @@ interface CertFlags {
 
 export function certCommand(): Command {
   return new Command('cert')
-    .description('make certificates for servers and users, with an authority for development')
-    .option('--dir <dir>', 'where they are written; an authority that is there already signs them', 'certs')
+    .description('create server and user certificates, signed by a development CA')
+    .option('--dir <dir>', 'output directory; if it already contains a CA, that CA signs the certificates', 'certs')
     .option(
       '--hosts <names>',
-      'make those of the servers, with the names and addresses at which they are dialled (at first: this machine)',
+      'create the server certificates for these host names and addresses (default on the first run: this machine)',
       listOf,
     )
     .addOption(
-      new Option('--users <names>', 'make those of users (at first: admin)').argParser((text) => {
-        const names = listOf(text);
-        const strange = names.find((name) => !userNamePattern.test(name));
-        if (strange === undefined) return names;
-        throw new InvalidArgumentError(`"${strange}" is no name of a user: letters, digits and . _ @ - are allowed.`);
-      }),
+      new Option('--users <names>', 'create certificates for these users (default on the first run: admin)').argParser(
+        (text) => {
+          const names = listOf(text);
+          const strange = names.find((name) => !userNamePattern.test(name));
+          if (strange === undefined) return names;
+          throw new InvalidArgumentError(
+            `"${strange}" is not a valid user name: only letters, digits and . _ @ - are allowed.`,
+          );
+        },
+      ),
     )
-    .option('--days <count>', 'how long they count', wholeNumber(1), 365)
+    .option('--days <count>', 'validity period in days', wholeNumber(1), 365)
     .action(async ({ dir, hosts, users, days }: CertFlags) => {
       const first = hosts === undefined && users === undefined;
       if (first && existsSync(filesOf(dir, 'ca').cert)) {
-        const cure = 'name --hosts or --users to renew some';
-        throw new CommandError(exitCodes.usage, `${dir} has certificates already: ${cure}`);
+        const cure = 'pass --hosts or --users to renew them';
+        throw new CommandError(exitCodes.usage, `${dir} already contains certificates: ${cure}`);
       }
       const files = await writeCertificates({
         directory: dir,

@@ -57,7 +57,7 @@ const findingColumns: readonly Column<Finding>[] = [
 /** What people should know, with what is no problem for who wants it so. */
 function findingsOf({ findings, insecure }: ClusterReport): readonly Finding[] {
   if (!insecure) return findings;
-  const problem = 'insecure: there is no TLS, and whoever reaches a port owns the cluster';
+  const problem = 'insecure: there is no TLS, so anyone who can reach a port has full control of the cluster';
   return [...findings, { problem, command: 'skerry cert --hosts HOSTS' }];
 }
 
@@ -100,9 +100,10 @@ export function clusterCommand(): Command {
     .run(async (admin) => {
       const view = clusterView(await admin.clusterStatus());
       const { health, findings, insecure } = view;
-      await print({ health, sound: health === 'sound', findings, insecure }, healthText(view));
+      const healthy = health === 'sound';
+      await print({ health, healthy, sound: healthy, findings, insecure }, healthText(view));
       if (health === 'not known yet')
-        message('not all stores have reported to the placement leader yet: ask again in a few seconds');
+        message('not all stores have reported to the placement leader yet: try again in a few seconds');
       process.exitCode = healthCodes[health];
     });
   return noun('cluster', 'show the status, health and version of the cluster, and repair its time', [

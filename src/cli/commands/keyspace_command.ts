@@ -46,12 +46,12 @@ export function keyspaceCommand(): Command {
     .option('--shards <count>', 'hash shards (default 16); implies --hash', wholeNumber(1))
     .option(
       '--split-key <key>',
-      'first key of one more ordered shard; may be repeated',
+      'first key of an additional shard of an ordered keyspace; may be repeated',
       (key, all: string[]) => [...all, key],
       [],
     )
     .option('--replicas <count>', 'replicas of each shard (default 3)', wholeNumber(1))
-    .option('--policy <path>', 'YAML file: where its replicas go (see keyspace policy)')
+    .option('--policy <path>', 'YAML file with the placement policy (see keyspace policy)')
     .option('--plan', 'create nothing; show which stores would get its shards')
     .option('--no-wait', 'do not wait until every shard has a leader')
     .run(async (admin, name: string, flags: CreateFlags) => {
@@ -78,14 +78,14 @@ export function keyspaceCommand(): Command {
     .description('list keyspaces')
     .run(async (admin) => printRows((await admin.listKeyspaces()).map(keyspaceView), columns));
   const drop = new Command('drop')
-    .description('delete a keyspace with all of its keys, for good')
+    .description('permanently delete a keyspace and all of its keys')
     .argument('<name>')
-    .requiredOption('--confirm <name>', 'the name of the keyspace again')
+    .requiredOption('--confirm <name>', 'repeat the keyspace name to confirm')
     .action((name: string, { confirm }: { readonly confirm: string }, command: Command) => {
       if (confirm !== name) throw new CommandError(exitCodes.usage, `--confirm must repeat the name: ${name}`);
       return withAdmin(command, async (admin) => {
         const keyspace = await admin.dropKeyspace(name);
-        message(`keyspace ${name} was dropped; the stores delete its keys now`);
+        message(`keyspace ${name} was dropped; the stores are now deleting its keys`);
         await printRows([keyspaceView(keyspace)], columns);
       });
     });
@@ -112,7 +112,7 @@ function policyCommand(): Command {
       const view = policyView(await admin.getKeyspacePolicy(keyspace));
       await print(view, stringify(view));
     });
-  return noun('policy', 'how many replicas a keyspace has, and where', [set, get]);
+  return noun('policy', 'manage the number and placement of the replicas of a keyspace', [set, get]);
 }
 
 /** @throws CommandError with a line per problem */

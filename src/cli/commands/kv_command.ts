@@ -25,7 +25,7 @@ interface KvReadFlags extends EncodingOptions {
 }
 
 function consistencyOption(): Option {
-  return new Option('--consistency <kind>', 'how fresh the read must be')
+  return new Option('--consistency <kind>', 'read consistency level')
     .choices(['linearizable', 'follower', 'stale'])
     .default('linearizable');
 }
@@ -39,7 +39,7 @@ function missing(key: string): CommandError {
 }
 
 function noKeyNamed(): CommandError {
-  return new CommandError(exitCodes.usage, 'name a key, or all keys with --prefix');
+  return new CommandError(exitCodes.usage, 'specify either a key or --prefix');
 }
 
 /** A command of `skerry kv`, with the options that all of them have. */
@@ -106,7 +106,7 @@ interface WriteFlags extends EncodingOptions, ConditionFlags {
 }
 
 function ttlOption(): Option {
-  return new Option('--ttl <ms>', 'the value expires after so long').argParser(wholeNumber(1));
+  return new Option('--ttl <ms>', 'time to live in milliseconds').argParser(wholeNumber(1));
 }
 
 function lifeOf({ ttl }: WriteFlags): { readonly expireInMs?: number } {
@@ -165,7 +165,7 @@ export function kvCommand(): Command {
     });
   const increment = withConditions(verb('increment', 'add to a counter, and print it'))
     .argument('<key>')
-    .argument('[by]', 'a whole number; a negative one goes behind --', '1')
+    .argument('[by]', 'a whole number; put -- before a negative number', '1')
     .addOption(ttlOption())
     .run(async (client, key: string, by: string, flags: WriteFlags) => {
       if (!/^-?\d+$/.test(by)) throw new CommandError(exitCodes.usage, `${by} is not a whole number`);
@@ -183,7 +183,7 @@ export function kvCommand(): Command {
     .argument('<key>')
     .addOption(consistencyOption())
     .run(get);
-  const touch = withConditions(verb('touch', 'set when a value expires; without --ttl: never'))
+  const touch = withConditions(verb('touch', 'set the TTL of a value; without --ttl, the value never expires'))
     .argument('<key>')
     .addOption(ttlOption())
     .run(async (client, key: string, flags: WriteFlags) => {
@@ -194,16 +194,16 @@ export function kvCommand(): Command {
   const remove = withConditions(verb('delete', 'delete a key, or all keys with a prefix'))
     .argument('[key]')
     .option('--prefix <prefix>', 'delete all keys that begin with this')
-    .option('--full-scan', 'read all of a hash keyspace for the keys with a prefix')
+    .option('--full-scan', 'scan a whole hash keyspace to find the keys with the prefix')
     .option('--dry-run', 'with --prefix: only count the keys')
     .action((key: string | undefined, flags: DeleteFlags, command: Command) => {
       const { prefix = '' } = flags;
       if ((key === undefined) === (prefix === '')) throw noKeyNamed();
       if (flags.dryRun === true && key !== undefined) {
-        throw new CommandError(exitCodes.usage, '--dry-run counts the keys of a --prefix');
+        throw new CommandError(exitCodes.usage, '--dry-run requires --prefix');
       }
       if (key === undefined && (flags.ifRevision !== undefined || flags.holding === true)) {
-        throw new CommandError(exitCodes.usage, 'conditions are for a single key');
+        throw new CommandError(exitCodes.usage, 'conditions can only be used with a single key');
       }
       return withClient(command, async (client) => {
         const range = { prefix: bytesOf(prefix, flags), fullScan: flags.fullScan };
@@ -224,18 +224,18 @@ export function kvCommand(): Command {
   const scan_ = verb('scan', 'list keys and values, in the order of their shards')
     .option('--prefix <prefix>', 'only keys that begin with this; in a hash keyspace all keys are read to find them')
     .option('--full-scan', 'has no effect: a scan may always read all of a hash keyspace')
-    .option('--start <key>', 'first key (range keyspaces)')
-    .option('--end <key>', 'end of the range, not included (range keyspaces)')
+    .option('--start <key>', 'first key (ordered keyspaces)')
+    .option('--end <key>', 'end of the range, not included (ordered keyspaces)')
     .option('--limit <rows>', 'maximum number of rows', wholeNumber(1))
-    .option('--reverse', 'last key first')
+    .option('--reverse', 'scan in descending order')
     .option('--keys-only', 'do not print values')
     .addOption(consistencyOption())
     .run(scan);
-  const watch_ = verb('watch', 'print the present state of a key, or of all keys with a prefix, then every change')
+  const watch_ = verb('watch', 'print the current state of a key, or of all keys with a prefix, then every change')
     .argument('[key]')
     .option('--prefix <prefix>', 'watch all keys that begin with this')
-    .option('--full-scan', 'read all of a hash keyspace for the keys with a prefix')
-    .option('--limit <changes>', 'end after so many lines', wholeNumber(1))
+    .option('--full-scan', 'scan a whole hash keyspace to find the keys with the prefix')
+    .option('--limit <changes>', 'exit after this many lines', wholeNumber(1))
     .action((key: string | undefined, flags: WatchFlags, command: Command) => {
       if ((key === undefined) === (flags.prefix === undefined)) throw noKeyNamed();
       return withClient(command, (client) => watch(client, key, flags));

@@ -16,7 +16,7 @@ export interface ConditionFlags {
 export function withConditions<C extends Command>(command: C): C {
   return command
     .option('--if-revision <revision>', 'only if the key still has this revision; none: only if it has no value')
-    .option('--holding', 'only while the `skerry lock` around this command has its lock');
+    .option('--holding', 'only while the enclosing `skerry lock` command holds its lock');
 }
 
 /** Writes if all conditions hold. @throws CommandError conflict */
@@ -33,13 +33,13 @@ export async function writeIf(
     const name = process.env[lockVariables.name];
     const token = process.env[lockVariables.token];
     if (name === undefined || token === undefined) {
-      throw new CommandError(exitCodes.usage, '--holding works within skerry lock NAME -- COMMAND ...');
+      throw new CommandError(exitCodes.usage, '--holding can only be used inside skerry lock NAME -- COMMAND ...');
     }
     checks.push(checkOf({ name, token }));
   }
   const answer = await client.write({ checks, mutations: [mutation], report: true });
   if (answer.ok) return answer;
   const lost = answer.conflicts.some((key) => key.compare(Buffer.from(mutation.key)) !== 0);
-  const why = lost ? `the lock ${process.env[lockVariables.name] ?? ''} was lost` : 'the key has another revision';
+  const why = lost ? `the lock ${process.env[lockVariables.name] ?? ''} was lost` : 'the key has a different revision';
   throw new CommandError(exitCodes.conflict, `${why}; nothing was written`);
 }

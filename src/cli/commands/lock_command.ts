@@ -39,10 +39,10 @@ export function lockCommand(): Command {
   return new ClientCommand<Kv>('lock', withKv)
     .description('run a command while holding a lock: skerry lock NAME -- COMMAND ...')
     .argument('<name>')
-    .argument('<command...>', 'its exit code becomes that of skerry')
+    .argument('<command...>', 'command to run; skerry exits with its exit code')
     .addOption(keyspaceOption())
-    .option('--ttl <ms>', 'how long the lock outlives a holder that died', wholeNumber(1), 15_000)
-    .option('--no-wait', `end with exit code ${exitCodes.conflict} if the lock is taken`)
+    .option('--ttl <ms>', 'time after which the lock expires if its holder crashes', wholeNumber(1), 15_000)
+    .option('--no-wait', `exit with code ${exitCodes.conflict} if the lock is held`)
     .run(async (kv, name: string, line: readonly string[], flags: LockFlags, command: Command) => {
       process.exitCode = await run(kv, name, line, flags, command);
     });
@@ -65,7 +65,7 @@ async function run(
   try {
     lock = await kv.lock(name, { ttl, wait, value: { pid: process.pid }, signal: waiting.signal });
     if (lock === null)
-      throw new CommandError(exitCodes.conflict, `somebody else has the lock ${name}, or waits for it`);
+      throw new CommandError(exitCodes.conflict, `another client holds the lock ${name} or is waiting for it`);
     child = await ChildCommand.start(file, args, {
       ...environmentOf(commonOptions(command)),
       SKERRY_KEYSPACE: commonOptions(command).keyspace ?? '',
@@ -92,7 +92,7 @@ async function supervise(child: ChildCommand, name: string, lost: AbortSignal, g
     }
     if (!lost.aborted) return await child.ended;
     await child.terminate(graceMs);
-    message(`the lock ${name} was lost, and the command was ended`);
+    message(`the lock ${name} was lost, and the command was terminated`);
     return await child.ended;
   } catch (error) {
     // The caller releases the lock next.

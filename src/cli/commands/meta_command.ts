@@ -15,7 +15,9 @@ interface WriteFlags {
 }
 
 function reading(name: string, description: string): ClientCommand<MetaClient> {
-  return metadataCommand(name).description(description).option('--stale', "read the asked member's copy, however old");
+  return metadataCommand(name)
+    .description(description)
+    .option('--stale', 'read the local copy of the contacted member, which may be stale');
 }
 
 function writing(name: string, description: string): ClientCommand<MetaClient> {

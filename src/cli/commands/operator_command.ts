@@ -31,13 +31,13 @@ const historyColumns: readonly Column<OperatorView>[] = [
 export function operatorCommand(): Command {
   const list = adminCommand('list')
     .description('list running operators')
-    .option('--history', 'also list operators that ended')
+    .option('--history', 'also list finished operators')
     .run(async (admin, flags: { history?: boolean }) => {
       const operators = await admin.listOperators(flags.history ?? false);
       await printRows(operators.map(operatorView), operatorColumns);
     });
   const history = adminCommand('history')
-    .description('list the operators that ended last')
+    .description('list the most recently finished operators')
     .option('--shard <shard>', 'only operators of this shard, and merges with it', wholeNumber(1))
     .run(async (admin, flags: { shard?: number }) => {
       const operators = (await admin.listOperators(true, flags.shard ?? 0)).map(operatorView);
@@ -45,9 +45,9 @@ export function operatorCommand(): Command {
       await printRows(ended, historyColumns);
     });
   const cancel = adminCommand('cancel')
-    .description('stop an operator at its present step; undo a merge that has begun')
+    .description('stop an operator at its current step; a merge in progress is rolled back')
     .argument('<operator>', 'operator id', wholeNumber(1))
-    .option('--no-wait', 'do not wait until a merge is undone')
+    .option('--no-wait', 'do not wait until a merge is rolled back')
     .run(async (admin, operatorId: number, flags: { wait: boolean }) => {
       const operator = await admin.cancelOperator(operatorId, flags.wait);
       await printRows([operatorView(operator)], operatorColumns);

@@ -26,22 +26,22 @@ export function placementCommand(): Command {
   const add = adminCommand('add')
     .description('add a member; it votes once it has caught up')
     .argument('<address>', 'host:port at which the other members reach it')
-    .option('--wait', 'wait until it votes')
+    .option('--wait', 'wait until it is a voter')
     .run(async (admin, address: string, flags: { wait?: boolean }) => {
       const wait = flags.wait ?? false;
       const memberId = await admin.addMember(address, wait);
       if (wantsJson()) await printJson({ memberId, address });
-      if (wait) message(`placement member ${memberId} votes`);
+      if (wait) message(`placement member ${memberId} is now a voter`);
       else
         message(`placement member ${memberId}: start it with --join and --address ${address}, on an empty directory`);
     });
   const remove = adminCommand('remove')
-    .description('remove a member; a leader hands over first')
+    .description('remove a member; a leader transfers leadership first')
     .argument('<member>', 'member id', wholeNumber(1))
     .option('--wait', 'wait until it is removed')
     .option(
       '--force',
-      'even if some stores know none of the remaining members: they then need one in their configuration',
+      'remove it even if some stores know none of the remaining members; you must then add one to their configuration',
     )
     .run(async (admin, memberId: number, flags: { wait?: boolean; force?: boolean }) => {
       const { wait = false, force = false } = flags;

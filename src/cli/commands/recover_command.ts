@@ -36,12 +36,12 @@ const statusColumns: readonly Column<ShardRecoveryStatus>[] = [
 
 /** @throws InvalidArgumentError, which commander reports as a usage error */
 function storeIds(text: string): number[] {
-  if (!/^\d+(,\d+)*$/.test(text)) throw new InvalidArgumentError('It must be store ids: 3,4.');
+  if (!/^\d+(,\d+)*$/.test(text)) throw new InvalidArgumentError('It must be a list of store ids, such as 3,4.');
   return text.split(',').map(Number);
 }
 
 function deadStoresOption<C extends Command>(command: C): C {
-  return command.requiredOption('--dead-stores <ids>', 'stores that are gone for good: 3,4', storeIds);
+  return command.requiredOption('--dead-stores <ids>', 'ids of the permanently lost stores, such as 3,4', storeIds);
 }
 
 export function recoverCommand(): Command {
@@ -60,13 +60,13 @@ export function recoverCommand(): Command {
         `plan ${found.planId}: recovers ${found.shards.length} shards, cannot recover ${found.unrecoverable.length}`,
       );
       message(
-        'writes that only the dead stores have will be lost, and these stores can never come back; to apply the plan:',
+        'writes that only the dead stores have will be lost, and these stores can never rejoin; to apply the plan:',
       );
       const flagsAgain = `--dead-stores ${flags.deadStores.join(',')} --plan ${found.planId}`;
       message(`  skerry recover apply ${flagsAgain} --confirm "${found.confirmation}"`);
     });
   const apply = deadStoresOption(adminCommand('apply'))
-    .description('apply a plan: remove the dead stores for good, continue with the remaining replicas')
+    .description('apply a plan: permanently remove the dead stores and continue with the remaining replicas')
     .requiredOption('--plan <id>', 'id of the plan, as `recover plan` printed it')
     .requiredOption('--confirm <text>', 'the sentence that `recover plan` asks for')
     .option('--wait', 'wait until every shard of the plan has a leader')
@@ -80,5 +80,9 @@ export function recoverCommand(): Command {
   const status = adminCommand('status')
     .description('list the shards that are being recovered')
     .run(async (admin) => printRows(await admin.recoveryStatus(), statusColumns));
-  return noun('recover', 'recover shards that lost the majority of their replicas for good', [plan, apply, status]);
+  return noun('recover', 'recover shards that have permanently lost a majority of their replicas', [
+    plan,
+    apply,
+    status,
+  ]);
 }

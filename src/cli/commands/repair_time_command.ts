@@ -8,7 +8,10 @@ import { message, print } from '../output.js';
 export function repairTimeCommand(): Command {
   return adminCommand('repair-time')
     .description('set back the shards whose time is ahead of the cluster time; expired entries stay expired')
-    .option('--accept-clocks', 'first let every store trust its wall clock as it is now; check the clocks before')
+    .option(
+      '--accept-clocks',
+      'first make every store trust its current wall clock; check the clocks before you use this',
+    )
     .run(async (admin, flags: { readonly acceptClocks?: boolean }) => {
       let result = await admin.repairTime(flags);
       // A shard whose leader changed during the repair is still ahead.

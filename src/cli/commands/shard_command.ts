@@ -75,13 +75,13 @@ export function shardCommand(): Command {
       if (splitKey.length === 0 && (at ?? atHex) !== undefined) {
         throw new CommandError(
           exitCodes.usage,
-          'no shard begins at the empty key; leave it out to split near the middle',
+          'no shard begins at the empty key; omit the key to split near the middle',
         );
       }
       return admin.splitShard({ shardId: shard, splitKey, wait });
     },
   )
-    .option('--at <key>', 'user key (range keyspaces)')
+    .option('--at <key>', 'user key (ordered keyspaces)')
     .addOption(
       new Option('--at-hex <bytes>', 'encoded key in hex (hash keyspaces: 4 digits are a token)').conflicts('at'),
     );
@@ -110,7 +110,7 @@ export function shardCommand(): Command {
   ).requiredOption('--store <id>', 'the store of the learner', wholeNumber(1));
   const transfer = changing(
     'transfer-leader',
-    'hand leadership to the replica on a store',
+    'transfer leadership to the replica on a store',
     (admin, shard, { store, wait }) => admin.transferLeader({ shardId: shard, storeId: store, wait }),
   ).requiredOption('--store <id>', 'the store that should lead', wholeNumber(1));
   const why = whyCommand('shard', (admin, id) => admin.whyShard(id));

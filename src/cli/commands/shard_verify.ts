@@ -60,7 +60,7 @@ async function shardsWanted(admin: AdminClient, shard: number | undefined, flags
 async function verify(shard: number | undefined, flags: VerifyFlags, command: Command): Promise<void> {
   const many = flags.all === true || flags.keyspace !== undefined;
   if (many === (shard !== undefined)) {
-    throw new CommandError(exitCodes.usage, 'name one shard, or --all, or a --keyspace');
+    throw new CommandError(exitCodes.usage, 'specify one shard, --all or --keyspace');
   }
   await withAdmin(command, async (admin) => {
     const views: VerifyView[] = [];
@@ -83,7 +83,7 @@ function conclude(views: readonly VerifyView[]): void {
 
 export function shardVerifyCommand(): Command {
   return new Command('verify')
-    .description('check that the replicas of a shard, or of many, are equal')
+    .description('check that the replicas of one or more shards are identical')
     .argument('[shard]', 'shard id', wholeNumber(1))
     .option('--all', 'all shards')
     .addOption(new Option('--keyspace <name>', 'all shards of this keyspace').conflicts('all'))

@@ -101,9 +101,12 @@ export function storeCommand(): Command {
   const drain = adminCommand('drain')
     .description('move all replicas off a store')
     .argument('<store>', 'store id, or its host:port')
-    .option('--leaders-only', 'for maintenance: move only the leaders; with --cancel: end that, but no drain')
-    .option('--wait', 'until they are gone')
-    .option('--cancel', 'end the drain; the store is used again')
+    .option(
+      '--leaders-only',
+      'for maintenance: move only the leaders; with --cancel: end maintenance, but not a full drain',
+    )
+    .option('--wait', 'wait until the replicas or leaders have moved')
+    .option('--cancel', 'cancel the drain and return the store to service')
     .option('--status', 'show what is left on the store, and how long the rest may take')
     .run(async (admin, given: string, flags: DrainFlags) => {
       const storeId = await storeIdOf(admin, given);
@@ -122,11 +125,11 @@ export function storeCommand(): Command {
       await printRows([store], storeColumns);
       message(`store ${storeId} is ${store.state}`);
       if (flags.cancel === true) return;
-      message(`how far it is: skerry store drain ${storeId} --status`);
-      message(`what it waits for: skerry store why ${storeId}`);
+      message(`to see the progress: skerry store drain ${storeId} --status`);
+      message(`to see what it is waiting for: skerry store why ${storeId}`);
     });
   const remove = adminCommand('remove')
-    .description('remove a stopped or lost store for good; it must hold no replicas')
+    .description('permanently remove a stopped or lost store; it must hold no replicas')
     .argument('<store>', 'store id', wholeNumber(1))
     .run(async (admin, storeId: number) => {
       await admin.removeStore(storeId);
@@ -134,5 +137,5 @@ export function storeCommand(): Command {
     });
   const why = whyCommand('store', (admin, id) => admin.whyStore(id));
   const verbs = [list, drain, remove, why, storeInspectCommand()];
-  return noun('store', 'list, drain and remove stores; read the disk of a stopped one', verbs);
+  return noun('store', 'list, drain and remove stores; inspect the data directory of a stopped store', verbs);
 }

@@ -90,7 +90,7 @@ function contentLines({ content }: DecodedEntry): string[] {
     case 'empty':
       return ['(a new leader)'];
     case 'damaged':
-      return ['DAMAGED: the checksum does not fit'];
+      return ['DAMAGED: checksum mismatch'];
   }
 }
 
@@ -124,11 +124,11 @@ function engineView(directory: string) {
 /** The damage to the log, as lines for people. */
 function damageLines({ identityGood, tail, losses, damagedStretches, missing, groups }: LogReport): string[] {
   const lines: string[] = [];
-  if (!identityGood) lines.push('the identity file of the Raft log is damaged; starting writes it anew');
+  if (!identityGood) lines.push('the identity file of the Raft log is corrupt; the store rewrites it on startup');
   if (missing !== null) lines.push(`THE LOG CANNOT BE OPENED: ${missing}`);
   if (tail?.state === 'torn') {
     lines.push(
-      `torn tail: segment ${tail.segment} at ${tail.offset}, ${tail.tornBytes} B; starting cuts it off (it was never acknowledged, or the disk lost it)`,
+      `torn tail: segment ${tail.segment} at ${tail.offset}, ${tail.tornBytes} B; the store truncates it on startup (it was never acknowledged, or the disk lost it)`,
     );
   }
   if (tail?.state === 'open') lines.push('the store did not close its log: it was killed, or the power failed');
@@ -137,7 +137,7 @@ function damageLines({ identityGood, tail, losses, damagedStretches, missing, gr
   }
   if (damagedStretches > losses.length) lines.push(`damage: ${damagedStretches - losses.length} more stretches`);
   const lost = groups.filter((g) => g.damaged).map((g) => g.groupId);
-  if (lost.length > 0) lines.push(`neither vote nor lead until refilled: ${shards(lost)}`);
+  if (lost.length > 0) lines.push(`cannot vote or lead until restored from other replicas: ${shards(lost)}`);
   return lines.length === 0 ? ['no damage found'] : lines;
 }
 
@@ -189,10 +189,10 @@ interface InspectFlags {
 
 async function inspect(path: string, flags: InspectFlags): Promise<void> {
   if (flags.entries === true && flags.shard === undefined) {
-    throw new CommandError(exitCodes.usage, '--entries needs --shard: the entries of which shard?');
+    throw new CommandError(exitCodes.usage, '--entries requires --shard');
   }
   if (!statSync(path, { throwIfNoEntry: false })?.isDirectory()) {
-    throw new CommandError(exitCodes.notFound, `${path} is no directory`);
+    throw new CommandError(exitCodes.notFound, `${path} is not a directory`);
   }
   const json = wantsJson();
   const identity = peekStoreDirectory(path);
@@ -229,7 +229,7 @@ function translated(error: unknown): unknown {
 
 export function storeInspectCommand(): Command {
   return new Command('inspect')
-    .description("read a stopped store's data directory, changing nothing in it")
+    .description("inspect a stopped store's data directory without modifying it")
     .argument('<directory>', 'data directory of the stopped store')
     .option('--shard <id>', 'only this shard', wholeNumber(1))
     .option('--entries', "show the shard's log entries")

@@ -31,22 +31,22 @@ interface PlaygroundFlags {
 export function playgroundCommand(): Command {
   return (
     new Command('playground')
-      .description('start a cluster on this machine and show it, or run a command with it')
+      .description('start a local cluster and give a tour of it, or run a command against it')
       .option('--stores <count>', 'stores to start', wholeNumber(1), 3)
       .option('--placements <count>', 'placement members to start: 1, 3 or 5', wholeNumber(1), 1)
       .option(
         '--shards <count>',
-        'make `default` a hash keyspace with so many shards (default: ordered, split as it grows)',
+        'make `default` a hash keyspace with this many shards (default: ordered, split as it grows)',
         wholeNumber(1),
       )
-      .option('--data-dir <dir>', 'keep the data there (default: a temporary directory, removed at the end)')
+      .option('--data-dir <dir>', 'data directory (default: a temporary directory that is removed on exit)')
       .option(
         '--exec <command>',
         'instead of the tour, run this in a shell with SKERRY_PLACEMENT set, and exit with its code',
       )
-      .option('--tls', 'encrypt all connections, with certificates made for it')
-      .option('--redis', 'serve Redis clients, too; REDIS_URL names the first store')
-      .option('--quiet', 'do not report the start')
+      .option('--tls', 'encrypt all connections, using generated certificates')
+      .option('--redis', 'also serve Redis clients; REDIS_URL points to the first store')
+      .option('--quiet', 'do not print startup messages')
       // The program takes an option of the same name for itself, wherever it stands.
       .action((_flags: unknown, command: Command) =>
         playground({ ...command.optsWithGlobals<PlaygroundFlags>(), tls: commonOptions(command).tls === true }),
@@ -58,7 +58,7 @@ async function playground(flags: PlaygroundFlags): Promise<void> {
   if (flags.stores > playgroundStoresMax) {
     throw new CommandError(exitCodes.usage, `--stores: at most ${playgroundStoresMax} on one machine`);
   }
-  if (![1, 3, 5].includes(flags.placements)) throw new CommandError(exitCodes.usage, '--placements is 1, 3 or 5');
+  if (![1, 3, 5].includes(flags.placements)) throw new CommandError(exitCodes.usage, '--placements must be 1, 3 or 5');
   const say = flags.quiet === true ? (): void => undefined : message;
   const stopping = new AbortController();
   const release = onStopSignal((signal) => {

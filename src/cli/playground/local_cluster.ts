@@ -185,7 +185,7 @@ export class LocalCluster {
     for (const server of this.placements) this.#say(`${server.name} serves on ${server.address} (pid ${server.pid})`);
     const { placementPort: wanted } = this.#options;
     if (wanted !== undefined && !this.#placementPorts.includes(wanted)) {
-      this.#say(`Port ${wanted} is taken: where a page says 127.0.0.1:${wanted}, use ${this.placement}`);
+      this.#say(`Port ${wanted} is taken: use ${this.placement} where the documentation says 127.0.0.1:${wanted}`);
     }
     if (this.dashboard !== '') this.#say(`See it live in a browser: ${this.dashboard}`);
   }
@@ -291,7 +291,7 @@ export class LocalCluster {
     while (!(await condition())) {
       this.#options.signal?.throwIfAborted();
       if (realNowMs() > deadline) {
-        throw new Error(`gave up waiting: ${what} did not come within ${keyspaceReadyMsMax} ms`);
+        throw new Error(`timed out after ${keyspaceReadyMsMax} ms waiting until ${what}`);
       }
       await new Promise<void>((resolve) => realTimers.timeout(100, resolve));
     }

@@ -52,7 +52,7 @@ export class ServerProcess {
 
   /** What the server reported when it became ready after its last start. */
   get ready(): ReadyLine {
-    if (this.#ready === null) throw new Error(`${this.name} has not been ready yet`);
+    if (this.#ready === null) throw new Error(`${this.name} is not ready yet`);
     return this.#ready;
   }
 

@@ -61,7 +61,7 @@ async function readSomeBack(client: SkerryClient): Promise<void> {
   }
   await say(`  scan --prefix city/IS/: ${count} cities, the largest is ${largest.name}`);
   const missing = await client.get('city/IS/0');
-  await say(`  get city/IS/0: ${missing === null ? 'no such city' : 'a surprise'}`);
+  await say(`  get city/IS/0: ${missing === null ? 'no such city' : 'unexpectedly found'}`);
 }
 
 /** Starts another store, moves a replica of one shard to it, and shows that no data is missing. */
@@ -129,7 +129,7 @@ ${exports.join('\n')}
   npm exec -- skerry kv scan --prefix city/IS/ --limit 5
   npm exec -- skerry shard list
   npm exec -- skerry store list
-  kill -9 ${victim?.pid ?? ''}        # ${victim?.name ?? ''}; then read and write on, and look at: skerry cluster health
+  kill -9 ${victim?.pid ?? ''}        # ${victim?.name ?? ''}; then keep reading and writing, and run: skerry cluster health
 
 The data is in ${cluster.dataDir}. Ctrl-C stops everything.
 `;

@@ -38,10 +38,14 @@ function addressesOf(placement: ClusterOptions['placement'] | undefined): string
   const parts = typeof placement === 'string' ? placement.split(',') : (placement ?? []);
   const addresses = parts.map((p) => p.trim()).filter((p) => p !== '');
   if (addresses.length === 0) {
-    throw invalidArgument('placement', 'EMPTY', 'placement is empty: name a member, as in 127.0.0.1:4000');
+    throw invalidArgument(
+      'placement',
+      'EMPTY',
+      'placement is empty: specify the address of a member, such as 127.0.0.1:4000',
+    );
   }
   if (addresses.length > placementMembersMax) {
-    throw invalidArgument('placement', 'TOO_MANY', `at most ${placementMembersMax} placement members`);
+    throw invalidArgument('placement', 'TOO_MANY', `at most ${placementMembersMax} placement members are allowed`);
   }
   for (const address of addresses) {
     const port = Number(/^(?:[^\s:/]+|\[[0-9a-fA-F:.]+\]):(\d{1,5})$/.exec(address)?.[1] ?? 0);

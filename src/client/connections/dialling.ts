@@ -38,7 +38,7 @@ export function createStoreDial(
     case 'grpc':
       return dialGrpc(runtime, tlsOf(tls, runtime));
     default:
-      throw invalidArgument('storeProtocol', 'UNKNOWN_VALUE', 'storeProtocol is tcp or grpc');
+      throw invalidArgument('storeProtocol', 'UNKNOWN_VALUE', 'storeProtocol must be tcp or grpc');
   }
 }
 

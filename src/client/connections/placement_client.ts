@@ -85,7 +85,7 @@ export class PlacementClient {
       { clusterId: this.clusterId, name },
       { deadlineMs, repeatable: true },
     );
-    if (keyspace === undefined) throw new SkerryError('INTERNAL', 'the placement service named no keyspace');
+    if (keyspace === undefined) throw new SkerryError('INTERNAL', 'the placement service returned no keyspace');
     return keyspace;
   }
 

@@ -179,7 +179,7 @@ function brokenOff(address: string, path: string, reason: string): SkerryError {
   const call = path.slice(path.lastIndexOf('/') + 1);
   return new SkerryError(
     'UNDETERMINED',
-    `${call} broke off at ${address} (${reason}) and may have taken effect; look before repeating it`,
+    `${call} was interrupted at ${address} (${reason}) and may have taken effect; check before you retry it`,
   );
 }
 

@@ -100,7 +100,7 @@ export class Atomic<V = unknown> {
 
   #fold(by: 'sum' | 'min' | 'max', key: Key, operand: number | bigint, expiry?: Expiry): this {
     if (typeof operand === 'number' && !Number.isSafeInteger(operand)) {
-      throw invalidArgument('operand', 'OUT_OF_RANGE', 'a counter takes whole numbers; beyond 2^53 as a bigint');
+      throw invalidArgument('operand', 'OUT_OF_RANGE', 'the operand must be a whole number; use a bigint beyond 2^53');
     }
     const encoded = this.#scope.keys.encode(key);
     const life = this.#lifeOf(encoded, expiry);
@@ -111,7 +111,8 @@ export class Atomic<V = unknown> {
     checkOptionNames(expiry, expiryNames);
     const { expireIn, lease } = expiry;
     if (lease === undefined) return toExpiryOptions(expireIn);
-    if (expireIn !== undefined) throw invalidArgument('expireIn', 'WITH_LEASE', 'an entry has a lease or an expiry');
+    if (expireIn !== undefined)
+      throw invalidArgument('expireIn', 'WITH_LEASE', 'lease and expireIn cannot be used together');
     const keys = this.#leased.get(lease);
     if (keys === undefined) this.#leased.set(lease, [key]);
     else keys.push(key);

@@ -22,7 +22,7 @@ const json: Codec<unknown> = {
   tag: 1,
   encode: (value) => {
     const text: unknown = JSON.stringify(value);
-    if (typeof text !== 'string') throw new TypeError(`JSON has no ${typeof value}`);
+    if (typeof text !== 'string') throw new TypeError(`JSON cannot represent a value of type ${typeof value}`);
     refuseLosses(value);
     return Buffer.from(text, 'utf8');
   },
@@ -34,7 +34,8 @@ const json: Codec<unknown> = {
  * the encoding, a replacer as much again as all of it.
  */
 function refuseLosses(value: unknown): void {
-  if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`JSON has no ${value}: use codecs.v8`);
+  if (typeof value === 'number' && !Number.isFinite(value))
+    throw new TypeError(`JSON cannot represent ${value}: use codecs.v8`);
   if (typeof value !== 'object' || value === null) return;
   // It says itself what is kept of it, but for these two.
   if ('toJSON' in value && !Buffer.isBuffer(value) && !types.isDate(value)) return;
@@ -44,9 +45,10 @@ function refuseLosses(value: unknown): void {
   }
   if (Object.getPrototypeOf(value) !== Object.prototype) {
     if (ArrayBuffer.isView(value) || types.isAnyArrayBuffer(value)) {
-      throw new TypeError('JSON does not keep bytes: use codecs.bytes, or codecs.v8 for bytes within a value');
+      throw new TypeError('JSON cannot represent bytes: use codecs.bytes, or codecs.v8 for bytes within a value');
     }
-    if (types.isMap(value) || types.isSet(value)) throw new TypeError('JSON has no Map or Set: use codecs.v8');
+    if (types.isMap(value) || types.isSet(value))
+      throw new TypeError('JSON cannot represent a Map or Set: use codecs.v8');
     if (types.isDate(value)) refuseLosses(value.getTime());
   }
   for (const item of Object.values(value)) refuseLosses(item);

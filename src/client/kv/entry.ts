@@ -53,5 +53,9 @@ export function revisionNumber(revision: Revision | null): number {
   if (revision === null) return 0;
   const number = revisionOfText(revision);
   if (number !== null) return number;
-  throw invalidArgument('revision', 'WRONG_TYPE', 'a revision is the text that came with an entry, or null for none');
+  throw invalidArgument(
+    'revision',
+    'WRONG_TYPE',
+    'revision must be the revision string of an entry, or null for a missing entry',
+  );
 }

@@ -133,14 +133,15 @@ export class KeyCodec {
 
   #tuple(parts: readonly KeyPart[]): Buffer {
     const end = this.#write(parts);
-    if (parts.length === 0) throw invalidArgument('key', 'KEY_EMPTY', 'a tuple has at least one part');
+    if (parts.length === 0) throw invalidArgument('key', 'KEY_EMPTY', 'a tuple must have at least one part');
     return written(end - 1);
   }
 
   /** Puts the subspace and the parts into `scratch`, each with a separator behind it. Returns their end. */
   #write(parts: readonly KeyPart[]): number {
     const isTuple: boolean = Array.isArray(parts);
-    if (!isTuple) throw invalidArgument('key', 'WRONG_TYPE', 'a key is a string, a Uint8Array or an array of parts');
+    if (!isTuple)
+      throw invalidArgument('key', 'WRONG_TYPE', 'a key must be a string, a Uint8Array or an array of parts');
     scratch[0] = tupleMark;
     let at = Math.max(1, this.#root.copy(scratch));
     for (const part of parts) {
@@ -165,7 +166,8 @@ export class KeyCodec {
   }
 
   #encodePrefix(prefix: Key): Buffer {
-    if (prefix === '') throw invalidArgument('prefix', 'KEY_EMPTY', 'an empty prefix bounds nothing: leave it out');
+    if (prefix === '')
+      throw invalidArgument('prefix', 'KEY_EMPTY', 'prefix must not be empty: omit it to select all keys');
     if (typeof prefix !== 'string' && !(prefix instanceof Uint8Array)) return written(this.#write(prefix));
     const encoded = this.encode(prefix);
     // In a subspace a string is a part. Without its end it is the beginning of longer ones.
@@ -202,7 +204,7 @@ function writePart(part: KeyPart, start: number): number {
       scratch[at++] = stringCode;
       return writeText(part, at);
     case 'number':
-      if (Number.isNaN(part)) throw invalidArgument('key', 'OUT_OF_RANGE', 'NaN has no place in a key');
+      if (Number.isNaN(part)) throw invalidArgument('key', 'OUT_OF_RANGE', 'a key must not contain NaN');
       scratch[at++] = numberCode;
       scratch.writeDoubleBE(part === 0 ? 0 : part, at); // -0 equals 0, so both are one key
       if (part < 0) invert(scratch, at, 8);
@@ -217,7 +219,7 @@ function writePart(part: KeyPart, start: number): number {
     default: {
       const isBytes: boolean = part instanceof Uint8Array;
       if (!isBytes) {
-        const message = 'a part of a key is a string, a number, a bigint, a boolean or a Uint8Array';
+        const message = 'a key part must be a string, a number, a bigint, a boolean or a Uint8Array';
         throw invalidArgument('key', 'WRONG_TYPE', message);
       }
       scratch[at++] = bytesCode;
@@ -253,7 +255,7 @@ function writeBigint(value: bigint, at: number): number {
   const digits = value === 0n ? '' : (value < 0n ? -value : value).toString(16);
   const length = Math.ceil(digits.length / 2);
   if (length > bigintBytesMax) {
-    throw invalidArgument('key', 'OUT_OF_RANGE', `a bigint in a key has at most ${bigintBytesMax} bytes`);
+    throw invalidArgument('key', 'OUT_OF_RANGE', `a bigint in a key must have at most ${bigintBytesMax} bytes`);
   }
   scratch[at] = value < 0n ? bigintZero - length : bigintZero + length;
   scratch.write(digits.padStart(length * 2, '0'), at + 1, 'hex');
@@ -345,11 +347,15 @@ function textOf(bytes: Buffer, key: Buffer): string {
 
 function wellFormed(text: string): string {
   if (!loneSurrogate.test(text)) return text;
-  throw invalidArgument('key', 'NOT_UNICODE', 'a string in a key has half of a surrogate pair: use a Uint8Array');
+  throw invalidArgument('key', 'NOT_UNICODE', 'a string in a key contains an unpaired surrogate: use a Uint8Array');
 }
 
 function tooLarge(): SkerryError {
-  return invalidArgument('key', 'KEY_TOO_LARGE', `the tuple takes more than the ${keyBytesMax} bytes of a key`);
+  return invalidArgument(
+    'key',
+    'KEY_TOO_LARGE',
+    `the encoded tuple exceeds the key size limit of ${keyBytesMax} bytes`,
+  );
 }
 
 function unreadable(key: Buffer): SkerryError {

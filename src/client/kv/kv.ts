@@ -143,7 +143,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
     const call = (): OperationOptions => {
       const leftMs = endMs - runtime.nowMs();
       if (leftMs > 0) return { signal, timeoutMs: leftMs };
-      const message = 'the time was over before an update found the key unchanged';
+      const message = 'update() timed out because other writes kept changing the key';
       throw new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true });
     };
     for (;;) {

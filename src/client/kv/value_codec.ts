@@ -35,7 +35,7 @@ export class ValueCodec {
   constructor(codec: Codec<unknown>, schema: Schema<unknown> | null) {
     const { tag } = codec;
     if (!Number.isInteger(tag) || tag < 0 || tag > 255 || (tag < 16 && !builtIn.has(tag))) {
-      throw invalidArgument('codec', 'OUT_OF_RANGE', 'the tag of your own codec is a whole number from 16 to 255');
+      throw invalidArgument('codec', 'OUT_OF_RANGE', 'the tag of a custom codec must be a whole number from 16 to 255');
     }
     this.#codec = codec;
     this.#schema = schema;
@@ -49,7 +49,7 @@ export class ValueCodec {
   /** @throws SkerryError INVALID_ARGUMENT */
   encode(value: unknown): StoredValue {
     if (value === null || value === undefined) {
-      const message = `${String(value)} is no value: delete() removes an entry, and so does null from update()`;
+      const message = `${String(value)} cannot be stored: to remove an entry, call delete() or return null from update()`;
       throw invalidArgument('value', 'VALUE_MISSING', message);
     }
     const checked = this.#check(value, 'INVALID_ARGUMENT');
@@ -57,7 +57,7 @@ export class ValueCodec {
       const bytes = this.#codec.encode(checked);
       return { tag: this.#codec.tag, value: Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength) };
     } catch (cause) {
-      const message = `the codec refuses the value: ${String(cause)}`;
+      const message = `the codec cannot encode the value: ${String(cause)}`;
       throw new SkerryError('INVALID_ARGUMENT', message, { cause, details: { field: 'value', reason: 'CODEC' } });
     }
   }
@@ -67,7 +67,9 @@ export class ValueCodec {
     const codec = tag === this.#codec.tag ? this.#codec : builtIn.get(tag);
     const details = { tag };
     if (codec === undefined) {
-      throw new SkerryError('UNREADABLE', `a value has the tag ${tag}: name the codec that wrote it`, { details });
+      throw new SkerryError('UNREADABLE', `the value has the unknown codec tag ${tag}: pass the codec that wrote it`, {
+        details,
+      });
     }
     let decoded: unknown;
     try {
@@ -85,11 +87,11 @@ export class ValueCodec {
     if (result instanceof Promise) {
       result.catch(() => undefined);
       // Writes take effect in the order of the calls; waiting here would end that.
-      throw invalidArgument('schema', 'ASYNCHRONOUS', 'the schema must check without a promise');
+      throw invalidArgument('schema', 'ASYNCHRONOUS', 'the schema must validate synchronously');
     }
     if (result.issues === undefined) return result.value;
     const { issues } = result;
-    const message = `the schema refuses the value: ${issues.map(describeIssue).join('; ')}`;
+    const message = `the value does not match the schema: ${issues.map(describeIssue).join('; ')}`;
     throw new SkerryError(code, message, { details: { field: 'value', reason: 'SCHEMA', issues } });
   }
 }

@@ -133,7 +133,7 @@ export class Lease implements AsyncDisposable {
   begin(keys: readonly Buffer[]): (revision: number | null) => void {
     const title = this.#title;
     if (this.#look()) {
-      const message = `${title} is over: make a new one, and write its entries again`;
+      const message = `${title} has ended: create a new one and write its entries again`;
       throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'LEASE_OVER' } });
     }
     const names = keys.map(nameOf);
@@ -232,7 +232,7 @@ export class Lease implements AsyncDisposable {
     if (this.#entries.get(nameOf(key)) !== entry || isThere === null) return;
     this.#failure = undefined;
     if (isThere) this.#keep({ ...entry, sent });
-    else if (this.#endsWithEntry) this.#finish('was taken away: its entry was deleted or replaced');
+    else if (this.#endsWithEntry) this.#finish('was revoked: its entry was deleted or replaced');
     else this.forget(nameOf(key));
   }
 
@@ -243,7 +243,7 @@ export class Lease implements AsyncDisposable {
       return (await this.#host.raw.write({ checks: [entry], mutations: [mutation] }, { timeoutMs })).ok;
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
-      if (error.code === 'CLIENT_CLOSED') this.#finish('ended with its client');
+      if (error.code === 'CLIENT_CLOSED') this.#finish('ended because its client was closed');
       this.#failure = error;
       return null;
     }

@@ -143,7 +143,7 @@ function abortedBy(reason: unknown): SkerryError {
 }
 
 function tooLate(name: Key): SkerryError {
-  const message = `the lock ${String(name)} could not be taken in time`;
+  const message = `the lock ${String(name)} could not be acquired in time`;
   return new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true });
 }
 
@@ -229,7 +229,7 @@ class Candidate {
     line.sort((a, b) => a.revision - b.revision || a.key.compare(b.key));
     const at = line.findIndex(({ key }) => key.equals(own));
     if (at === -1 && line.length >= lockLineMax) {
-      const message = `${line.length} calls wait for ${this.#title} already`;
+      const message = `${line.length} calls are already waiting for ${this.#title}`;
       // The caller may try again, this call does not.
       this.stop(new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details: { limit: 'lockLineMax' } }));
       this.#over.signal.throwIfAborted();
@@ -238,7 +238,7 @@ class Candidate {
   }
 
   async #join(): Promise<void> {
-    const lease = new Lease(this.#line, this.#ttlMs, `the place in the line for ${this.#title}`, 'one entry');
+    const lease = new Lease(this.#line, this.#ttlMs, `the wait queue entry for ${this.#title}`, 'one entry');
     lease.signal.addEventListener('abort', () => {
       this.#place = null;
       void this.#watch?.return?.();

@@ -150,10 +150,14 @@ export function resultsOf<R>(outcomes: readonly PromiseSettledResult<R>[]): R[] 
   if (reasons.length === 0) return results;
   const worst = reasons.find((r) => r instanceof SkerryError && r.code === 'UNDETERMINED') ?? reasons[0];
   if (reasons.length === outcomes.length) throw worst;
-  throw new SkerryError('UNDETERMINED', `${results.length} of ${outcomes.length} shards took their part of the batch`, {
-    cause: worst,
-    details: { partsApplied: results.length, parts: outcomes.length },
-  });
+  throw new SkerryError(
+    'UNDETERMINED',
+    `${results.length} of ${outcomes.length} shards applied their part of the batch`,
+    {
+      cause: worst,
+      details: { partsApplied: results.length, parts: outcomes.length },
+    },
+  );
 }
 
 function combineWrites(outcomes: readonly PromiseSettledResult<WriteResult>[]): WriteResult {

@@ -33,12 +33,12 @@ function readTombstoneCause(failure: LastFailure | null): SkerryError | undefine
 }
 
 const waitedFor: Readonly<Record<Operation['state'], string>> = {
-  waiting: 'it was still waiting for room in flight, for a session, or for an earlier write of its key',
+  waiting: 'it was still waiting for an in-flight slot, a session, or an earlier write to its key',
   routing: 'it was still waiting for its route; are the placement members reachable?',
   resting: 'no store could serve it; skerry cluster health says why',
-  sent: 'it was waiting for an answer',
-  coordinated: 'its keys are in several shards, and not all of them had answered',
-  done: 'it was over',
+  sent: 'it was waiting for a response',
+  coordinated: 'its keys span several shards, and not all of them had responded',
+  done: 'it had already finished',
 };
 
 /** The operation timed out, or is about to. The error says as much about its effect as is known. */
@@ -64,7 +64,10 @@ export function deadlineError(operation: Operation): SkerryError {
 /** The operation has less time left than an answer takes now, so it is not sent (again). */
 export function tooLateError(operation: Operation, leftMs: number, neededMs: number): SkerryError {
   const left = Math.max(0, Math.round(leftMs));
-  return outOfTime(operation, `not sent: ${left} ms are left and answers take at least ${Math.ceil(neededMs)} ms now`);
+  return outOfTime(
+    operation,
+    `not sent: ${left} ms are left and responses currently take at least ${Math.ceil(neededMs)} ms`,
+  );
 }
 
 /** For abort() and close(). details.maybeApplied: a write may have taken effect. */
@@ -98,7 +101,7 @@ export function finalError(
 
 /** An operation that takes effect as a whole in one shard, and whose keys are in several. */
 export function keysInSeveralShardsError(operation: Operation): SkerryError {
-  const error = new SkerryError('INVALID_ARGUMENT', 'the keys are in several shards now', {
+  const error = new SkerryError('INVALID_ARGUMENT', 'the keys now span several shards', {
     details: { field: 'mutations', reason: 'KEYS_IN_SEVERAL_SHARDS' },
   });
   if (!isUncertain(operation)) return error;
@@ -111,7 +114,7 @@ export function keysInSeveralShardsError(operation: Operation): SkerryError {
 export function busyError(operation: Operation, { limit, retryAfterMs }: OverloadRefusal): SkerryError {
   const cause =
     limit === 'clock_unverified'
-      ? 'a store writes no expiry until a majority of the stores agrees on the time (see `skerry cluster health`)'
+      ? 'a store rejects writes with a TTL until a majority of the stores agrees on the time (see `skerry cluster health`)'
       : `a store has reached its limit ${limit}`;
   const message = `${cause}: try again in ${retryAfterMs} ms; it did not take effect`;
   const details = { kind: 'serverIsBusy', limit, retryAfterMs, attempts: operation.attempts };
@@ -125,8 +128,8 @@ export function closedError(): SkerryError {
 /** Too many writes to the shard ended without an answer and may still take effect; nothing was sent. */
 export function heldUpError(): SkerryError {
   const message =
-    'too many writes to this shard ended without an answer, while an older one with a longer timeout is still ' +
-    'tried; await that one, or abort it';
+    'too many writes to this shard got no response while an older write with a longer timeout is still ' +
+    'being retried; await or abort that write';
   const details = { limit: 'unsettledWrites' };
   return withoutStack(() => new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details }));
 }
@@ -138,7 +141,7 @@ export function overloadedError(
 ): SkerryError {
   const message =
     limit !== 'waitingMarginMs'
-      ? 'too many operations wait in this client already; await some of them'
-      : `operations that wait in this client already would take ${Math.ceil(waitMs)} ms; await some of them`;
+      ? 'too many operations are queued in this client; await some of them'
+      : `the operations queued in this client would take ${Math.ceil(waitMs)} ms; await some of them`;
   return withoutStack(() => new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details: { limit } }));
 }

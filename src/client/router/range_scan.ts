@@ -61,15 +61,16 @@ function rangeAfterKey({ startKey, endKey }: KeySpan, last: Buffer, reverse: boo
 export function encodedRange(partitioning: number, { start, end, prefix, fullScan }: KeyBounds): KeySpan | null {
   if (partitioning === partitioningHash) {
     if (start.length > 0 || end.length > 0) {
-      const message = 'a hash keyspace has no order of keys to bound; scan by prefix, or use a range keyspace';
+      const message =
+        'a hash keyspace is unordered and does not support start or end; scan by prefix, or use an ordered keyspace';
       throw invalidArgument(start.length > 0 ? 'start' : 'end', 'NEEDS_RANGE_KEYSPACE', message);
     }
     // A prefix with a whole hash tag names the token of all of its keys.
     if (!hasHashTag(prefix)) {
       if (prefix.length === 0 || fullScan) return { startKey: noKey, endKey: noKey };
       const message =
-        'the keys with one prefix are spread over a hash keyspace, in no order: set fullScan (--full-scan) to read ' +
-        'all of it for them, give these keys one {hash tag}, or keep them in a range keyspace';
+        'a hash keyspace spreads the keys with a prefix over all shards: set fullScan (--full-scan) to scan ' +
+        'the whole keyspace, give these keys the same {hash tag}, or use an ordered keyspace';
       throw invalidArgument('prefix', 'NEEDS_FULL_SCAN', message);
     }
     const startKey = encodeKey(partitioning, prefix);

@@ -73,7 +73,7 @@ export function batchGetOperation(
   return new RepeatableOperation(init, OpKind.batchGet, encodeKeyList(userKeys), ResultKind.rows, (body) => {
     const { rows, more, nextKey } = decodeRowsResult(body);
     const keysRead = more ? userKeys.findIndex((key) => key.equals(nextKey)) : userKeys.length;
-    if (keysRead < 1) throw new WireError('an answer that goes on with a key that nobody asked for');
+    if (keysRead < 1) throw new WireError('the response resumes at a key that was not requested');
     resolve(rows, keysRead);
   });
 }

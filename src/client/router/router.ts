@@ -275,7 +275,7 @@ export class Router {
     if (operation.state !== 'sent') return;
     operation.written = false;
     let reply: ErrorReply | null = null;
-    let problem = 'an answer that this client does not understand';
+    let problem = 'the client cannot decode the response';
     try {
       if (kind === ResultKind.error) reply = withKeyspaceName(decodeErrorResult(body), this.#keyspace);
       else if (operation.accept(kind, body)) {
@@ -426,7 +426,7 @@ export class Router {
 
   /** As lookUpDone, but final: a new keyspace of the same name is a different one. */
   keyspaceDropped(message: string): void {
-    const text = `${message}; the keyspace was dropped: connect again if there is a new one of its name`;
+    const text = `${message}; the keyspace was dropped: reconnect if it has been recreated`;
     for (const operation of this.#routeLookups.done()) {
       if (operation.state === 'routing') this.#fail(operation, finalError(operation, 'KEYSPACE_NOT_FOUND', null, text));
     }

@@ -155,7 +155,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
     this.#failure =
       error instanceof SkerryError
         ? error
-        : new SkerryError('INTERNAL', 'a change that this client does not understand', { cause: error });
+        : new SkerryError('INTERNAL', 'the client cannot decode a watch event', { cause: error });
     this.#stop();
   }
 
@@ -251,8 +251,7 @@ export function subjectOf(
     return { keys: [keyOf(what)], sinceRevision: sinceRevision ?? null };
   }
   if (sinceRevision !== undefined) {
-    const message =
-      'revisions of different keys cannot be compared: watch each key by itself, or leave sinceRevision out';
+    const message = 'revisions of different keys cannot be compared: watch each key separately, or omit sinceRevision';
     throw invalidArgument('sinceRevision', 'NEEDS_ONE_KEY', message);
   }
   if (isList(what)) {
@@ -265,7 +264,7 @@ export function subjectOf(
   checkRange(what);
   const bounds = boundsOf(what);
   const span = encodedRange(partitioning, bounds);
-  if (span === null) throw invalidArgument('range', 'RANGE_EMPTY', 'no key can lie in this range');
+  if (span === null) throw invalidArgument('range', 'RANGE_EMPTY', 'the range is empty');
   return { span, prefix: bounds.prefix };
 }
 

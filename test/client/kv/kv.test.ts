@@ -262,11 +262,11 @@ await world.test(t, 'what types would have told is refused in words, and never h
   const any = (value: unknown): never => value as never;
   await kv.set('k', 1);
   const refused: [RegExp, () => Promise<unknown>][] = [
-    [/such as { placement } belongs here, not undefined/, () => connect(none)],
-    [/such as { placement } belongs here, not a string/, () => connect(any('127.0.0.1:4000'))],
+    [/such as { placement }, not undefined/, () => connect(none)],
+    [/such as { placement }, not a string/, () => connect(any('127.0.0.1:4000'))],
     [/placement is empty.*127\.0\.0\.1:4000/, () => connect({ placement: none })],
     [/unknown option ttl; known: expireIn/, () => kv.set('k', 1, any({ ttl: 5 }))],
-    [/such as { expireIn } belongs here, not a string/, () => kv.set('k', 1, any('EX'))],
+    [/such as { expireIn }, not a string/, () => kv.set('k', 1, any('EX'))],
     [
       /unknown option expireInMs/,
       () =>
@@ -276,14 +276,14 @@ await world.test(t, 'what types would have told is refused in words, and never h
           .commit(),
     ],
     [/takes an array/, () => kv.getMany(any('k'))],
-    [/such as { prefix } belongs here, not undefined/, () => keysOf(kv, none)],
-    [/such as { prefix } belongs here, not a string/, () => kv.deleteRange(any('k'))],
+    [/such as { prefix }, not undefined/, () => keysOf(kv, none)],
+    [/such as { prefix }, not a string/, () => kv.deleteRange(any('k'))],
     [/unknown option limit; known: prefix/, () => keysOf(kv, any({ limit: 1 }))],
     [/unknown option prefix; known: limit/, () => keysOf(kv, {}, any({ prefix: 'k' }))],
     [/unknown option sinceRevision; known: since/, async () => kv.watch('k', any({ sinceRevision: 1 })).next()],
-    [/what get\(\) returned belongs here, not a string/, async () => kv.atomic().check(any('k')).commit()],
+    [/what get\(\) returned, not a string/, async () => kv.atomic().check(any('k')).commit()],
     [/unknown option ttlMs; known: ttl/, () => kv.lock('k', any({ ttlMs: 5_000 }))],
-    [/such as { ttl } belongs here/, () => kv.lease(none)],
+    [/such as { ttl }, not/, () => kv.lease(none)],
   ];
   for (const [message, call] of refused) {
     const error = await errorOf((async () => call())());
