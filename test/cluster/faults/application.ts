@@ -30,7 +30,7 @@ async function retry<T>(attempt: () => Promise<T>): Promise<T> {
   }
 }
 
-const admin = await retry(() => library.AdminClient.connect({ ...cluster, waitMs: 15_000 }));
+const admin = await retry(() => library.AdminClient.connect(cluster));
 
 async function ensureKeyspace(keyspace: string, shape: Library.CreateKeyspaceOptions): Promise<void> {
   if (!(await admin.listKeyspaces()).some((one) => one.name === keyspace)) await admin.createKeyspace(keyspace, shape);
@@ -86,19 +86,30 @@ const activities = {
   },
 };
 
-/** The shard has one replica, so that there is always a store to which it can move. */
+/**
+ * Requests a move until the replica has left its store, however long that takes on a busy machine. The shard
+ * has one replica, so that there is always a store to which it can move.
+ */
 async function moveReplica(): Promise<void> {
-  await sleep(1_000);
   await ensureKeyspace('moving', { replicas: 1 });
   const stores = await admin.listStores();
-  for await (const { route } of admin.listShards('moving')) {
-    const { shardId = 0, replicas = [] } = route?.shard ?? {};
-    const fromStoreId = replicas[0]?.storeId ?? 0;
-    const toStoreId = pick(
-      random,
-      stores.filter(({ storeId }) => storeId !== fromStoreId),
-    ).storeId;
-    await admin.moveReplica({ shardId, fromStoreId, toStoreId, wait: true });
+  let fromStoreId: number | undefined;
+  for (;;) {
+    await sleep(1_000);
+    for await (const { route } of admin.listShards('moving')) {
+      const { shardId = 0, replicas = [] } = route?.shard ?? {};
+      fromStoreId ??= replicas[0]?.storeId ?? 0;
+      if (replicas.every(({ storeId }) => storeId !== fromStoreId)) return;
+      const toStoreId = pick(
+        random,
+        stores.filter(({ storeId }) => storeId !== fromStoreId),
+      ).storeId;
+      // Placement rejects the request while the previous one is still running.
+      await admin.moveReplica({ shardId, fromStoreId, toStoreId, wait: false }).catch((error: unknown) => {
+        if (!isExpected(error)) throw error;
+        console.error(`move a replica: ${String(error)}`);
+      });
+    }
   }
 }
 

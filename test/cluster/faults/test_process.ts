@@ -3,7 +3,7 @@ import { createInterface } from 'node:readline';
 import { eventually } from '../support.js';
 
 /** Every wait is limited only to detect a hang. A busy machine needs a small part of this time. */
-export const hangMs = 120_000;
+export const hangMs = 240_000;
 const linesKept = 30;
 
 /** A Node.js process of a test. It is killed when the test's process exits. */
