@@ -34,7 +34,7 @@ export function auditTo(target: string, logger: Logger): Audit {
     try {
       appendFileSync(target, line, { mode: 0o600 });
     } catch (error) {
-      logger.error({ err: error, entry }, 'the audit log cannot be written: its entry is here instead');
+      logger.error({ err: error, entry }, 'could not write to the audit log; logging the entry here instead');
     }
   };
 }

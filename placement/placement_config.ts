@@ -133,7 +133,8 @@ export function placementConfigProblems(config: PlacementConfig): string[] {
   };
   const problems = securityProblems(config, Object.fromEntries(Object.entries(listening).filter(([, a]) => a !== '')));
   if (config.join.length > 0) return [...problems, ...joinProblems(config)];
-  if (config.members.length === 0) problems.push('members: name the first members, or a member to join');
+  if (config.members.length === 0)
+    problems.push('members: list the initial members, or set join to the address of a running member');
   else if (!config.members.some((m) => m.memberId === config.memberId)) {
     const ids = config.members.map((m) => m.memberId).join(', ');
     problems.push(`member_id: ${config.memberId} is not one of the members (${ids})`);
@@ -151,7 +152,8 @@ export function placementConfigProblems(config: PlacementConfig): string[] {
   }
   if (config.members.length > 1) {
     for (const { memberId: id, address } of config.members) {
-      if (address.endsWith(':0')) problems.push(`members: member ${id} needs a fixed port, since others must find it`);
+      if (address.endsWith(':0'))
+        problems.push(`members: member ${id} needs a fixed port so that other servers can connect to it`);
     }
   }
   return problems;
@@ -171,7 +173,8 @@ function joinProblems(config: PlacementConfig): string[] {
     problems.push('address: a joining member needs the host:port under which it was added');
   }
   if (isWildcard(config.address)) problems.push(`address: ${wildcardProblem(config.address)}`);
-  if (config.members.length > 0) problems.push('members: leave it out, a joining member gets the list from the others');
+  if (config.members.length > 0)
+    problems.push('members: omit this setting, because a joining member gets the list from the others');
   return problems;
 }
 
@@ -190,7 +193,7 @@ function memberProblems(list: readonly MemberAddress[]): string[] {
   if (!groupSizes.includes(list.length)) problems.push(`a placement group has 1, 3 or 5 members, not ${list.length}`);
   for (const { memberId: id, address } of list) {
     if (!Number.isInteger(id) || id < 1)
-      problems.push(`a member is written id=host:port with an id from 1 on, not "${address}"`);
+      problems.push(`a member must have the form id=host:port with an id of at least 1, not "${address}"`);
     else if (parseHostPort(address) === null) problems.push(`member ${id}: "${address}" is not host:port`);
     else if (isWildcard(address)) problems.push(`member ${id}: ${wildcardProblem(address)}`);
   }

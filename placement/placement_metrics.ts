@@ -24,8 +24,8 @@ export function placementRegistry(member: PlacementMember): Registry {
     gauge(name, `${help}; 0 unless this member leads.`, () => (member.leading === null ? 0 : value(member.leading)));
   ofLeader('store_sessions', 'Open store sessions', ({ sessions }) => sessions.size);
   ofLeader('operators_running', 'Operators in flight', ({ planner }) => planner.table.size);
-  ofLeader('shards_blocked', 'Shards whose repair waits', ({ planner }) => planner.blocked.size);
-  ofLeader('quarantined_replicas', 'Replicas that lost data to damage and wait to be replaced', ({ view }) =>
+  ofLeader('shards_blocked', 'Shards whose repair is blocked', ({ planner }) => planner.blocked.size);
+  ofLeader('quarantined_replicas', 'Corrupt replicas that are waiting to be replaced', ({ view }) =>
     [...view.state.stores.all()].reduce((sum, { storeId }) => sum + (view.report(storeId)?.quarantinedCount ?? 0), 0),
   );
   ofLeader('scrub_running', 'Shards whose replicas are being compared', ({ scrubber }) => scrubber.checksRunning);
@@ -35,21 +35,21 @@ export function placementRegistry(member: PlacementMember): Registry {
     ({ scrubber }) => scrubber.inconsistent.size,
   );
   const backups = (): BackupReport[] => [...backupReports(member.state.metadata)].map(({ report }) => report);
-  gauge('backups_failed', 'Places for backups at which the last one failed.', () => {
+  gauge('backups_failed', 'Backup destinations whose most recent backup failed.', () => {
     return backups().filter(({ problem }) => problem !== null).length;
   });
-  gauge('last_backup_seconds', 'Unix time at which the last whole backup ended; 0: there is none.', () => {
+  gauge('last_backup_seconds', 'Unix time at which the last successful backup finished, or 0 if there is none.', () => {
     return Math.max(0, ...backups().map(({ problem, endedAtMs }) => (problem === null ? endedAtMs / 1000 : 0)));
   });
   // Both start at zero with each term of leadership, like counters of a restarted process.
   counter(
     'commands_dropped_total',
-    'Commands dropped because a store had no session or no room, since this member leads.',
+    'Commands dropped since this member became leader, because a store had no session or its queue was full.',
     () => member.leading?.sessions.dropped ?? 0,
   );
   counter(
     'shards_compared_total',
-    'Comparisons of a shard’s replicas since this member leads, by outcome.',
+    'Shard consistency checks since this member became leader, by outcome.',
     () => Object.entries(member.leading?.scrubber.counts ?? {}).map(([outcome, count]) => [{ outcome }, count]),
     ['outcome'],
   );

@@ -203,12 +203,18 @@ export class PlacementServer {
     const stranger = (id: number): void => {
       if (strangers.has(id)) return;
       strangers.add(id);
-      const ifItRuns = `if member ${id} runs already, add others with \`skerry placement member add\``;
-      logger.warn({ memberId: id }, `a member has another list of members: give all the same one; ${ifItRuns}`);
+      const ifItRuns = `if member ${id} is already running, add new members with \`skerry placement member add\``;
+      logger.warn(
+        { memberId: id },
+        `a member has a different member list: configure the same list on all members; ${ifItRuns}`,
+      );
     };
     const introduction = { memberId, transportId, directories, lastIndex, others, ask, stranger };
     if (!(await introduce(introduction))) {
-      logger.info({ others }, 'waiting for other members: a new data directory introduces itself before it takes part');
+      logger.info(
+        { others },
+        'waiting for other members: a new data directory must be registered with them before this member starts',
+      );
       this.takePartLater(member, introduction).catch((error: unknown) => fatal(toError(error)));
       return;
     }
@@ -224,7 +230,7 @@ export class PlacementServer {
     try {
       assets = readAssets();
     } catch (err) {
-      logger.warn({ err }, 'there is no dashboard: the package is incomplete');
+      logger.warn({ err }, 'the dashboard is unavailable because its files are missing from the package');
       return null;
     }
     const tls = this.tls?.accepting ?? null;
@@ -268,7 +274,7 @@ export class PlacementServer {
     if (cluster === null) {
       // A member that already takes part is known to the others, and finds them by its own records.
       if (found?.takesPart === true) return { memberId: found.memberId, origin: {}, members: [] };
-      throw new MemberDirectoryError(`no member of a running placement group answers at ${config.join.join(', ')}`);
+      throw new MemberDirectoryError(`no member of a running placement group responds at ${config.join.join(', ')}`);
     }
     const { clusterId, transportId, members } = cluster;
     const another = found !== null && found.transportId !== undefined && found.transportId !== transportId;

@@ -17,7 +17,7 @@ export function windowProblem({ start, minutes }: BalanceWindow): string | null 
   const problem = cronProblem(start);
   if (problem !== null) return problem;
   if (Number.isInteger(minutes) && minutes >= 1 && minutes <= windowMinutesMax) return null;
-  return `a balance window lasts 1 to ${windowMinutesMax} minutes, not ${minutes}`;
+  return `a balance window must last 1 to ${windowMinutesMax} minutes, not ${minutes}`;
 }
 
 /** Something that begins at each match of a cron expression. It is looked at once per minute. */

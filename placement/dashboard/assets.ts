@@ -31,7 +31,7 @@ export function readAssets(): Assets {
   };
   const sources = join(packageRoot, 'src', 'dashboard');
   const compiled = join(packageRoot, 'dist', 'src', 'dashboard');
-  if (!existsSync(join(compiled, 'main.js'))) throw new Error('the dashboard is not built: npm run build');
+  if (!existsSync(join(compiled, 'main.js'))) throw new Error('the dashboard is not built: run npm run build');
   add('/', join(sources, 'index.html'));
   for (const name of ['style.css', 'icon.svg']) add(`/${name}`, join(sources, name));
   for (const name of readdirSync(compiled)) if (name.endsWith('.js')) add(`/${name}`, join(compiled, name));

@@ -48,10 +48,10 @@ export function startDashboardServer(options: DashboardServerOptions): Promise<S
     if (certificate !== null) return [403, certificate];
     const host = hostOf(request);
     if (tls === null && !isOwnName(host, names))
-      return [421, `this server is not ${host}: open the dashboard by its IP address`];
+      return [421, `${host} is not a name of this server: open the dashboard by its IP address`];
     if (request.method !== 'GET' && request.method !== 'HEAD')
-      return [405, 'the dashboard changes nothing: use the skerry command'];
-    return isQuestion && isOfOtherSite(request) ? [403, 'other sites may not ask'] : null;
+      return [405, 'the dashboard is read-only: use the skerry command'];
+    return isQuestion && isOfOtherSite(request) ? [403, 'cross-site requests are not allowed'] : null;
   };
   const answer = (request: IncomingMessage, response: ServerResponse): void => {
     for (const [name, value] of Object.entries(headers)) response.setHeader(name, value);
@@ -61,7 +61,7 @@ export function startDashboardServer(options: DashboardServerOptions): Promise<S
     const { url = '/' } = request;
     const asked = url.startsWith('/') ? `http://dashboard${url}` : url;
     if (!URL.canParse(asked)) {
-      refuse(400, 'the request names no page');
+      refuse(400, 'the request URL is invalid');
       return;
     }
     const { pathname, searchParams } = new URL(asked);
@@ -156,7 +156,7 @@ function ask(
       const error = answer?.error;
       if (error !== undefined) resolve({ status: statusOf(error), json: JSON.stringify({ error: error.message }) });
       else if (answer?.json !== undefined) resolve({ status: 200, json: answer.json });
-      else resolve({ status: 500, json: JSON.stringify({ error: failure?.details ?? 'no answer' }) });
+      else resolve({ status: 500, json: JSON.stringify({ error: failure?.details ?? 'no response' }) });
     });
   });
 }

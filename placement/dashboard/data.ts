@@ -71,7 +71,7 @@ function bytesOf(about: About, name: string): Buffer {
   const hex = about[name] ?? '';
   const bytes = Buffer.from(hex, 'hex');
   if (bytes.length * 2 === hex.length) return bytes;
-  return refuseArgument(name, 'MALFORMED', `${name} is not in hex`);
+  return refuseArgument(name, 'MALFORMED', `${name} is not a hexadecimal string`);
 }
 
 function partOf({ partitioning }: KeyspaceRecord, prefix: Buffer, from: Buffer): Part {
@@ -125,5 +125,7 @@ function storesOf({ work }: LeaderContext, { shardId, replicas }: ShardRecord): 
 }
 
 function unreachable(): TypedFailure {
-  return new TypedFailure(failedPrecondition('NO_LEADER', 'no store that answers leads these keys now: try again'));
+  return new TypedFailure(
+    failedPrecondition('NO_LEADER', 'the shard that holds these keys has no reachable leader: try again'),
+  );
 }

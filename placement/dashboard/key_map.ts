@@ -21,7 +21,7 @@ export function keyMapOf(
 ): KeyMap {
   const { state } = work.view;
   const measure = measures.find((known) => known === by);
-  if (measure === undefined) return refuseArgument('by', 'UNKNOWN', `nothing is measured as ${by}`);
+  if (measure === undefined) return refuseArgument('by', 'UNKNOWN', `unknown metric: ${by}`);
   const { shown, ...choice } = chooseKeyspace(state, wanted);
   return {
     ...choice,

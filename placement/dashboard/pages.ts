@@ -41,7 +41,7 @@ const pages: { readonly [P in ViewPage]: (seen: Seen, about: About) => Answers[P
 
 /** @throws TypedFailure */
 export function answerPage(seen: Seen, page: string, about: About): Answers[ViewPage] {
-  if (!Object.hasOwn(pages, page)) refuseArgument('page', 'UNKNOWN', `no page is named ${page}`);
+  if (!Object.hasOwn(pages, page)) refuseArgument('page', 'UNKNOWN', `unknown page: ${page}`);
   return pages[page as ViewPage](seen, about);
 }
 
@@ -109,12 +109,14 @@ function storeRowOf({ view }: Seen['work'], store: StoreRecord): StoreRow {
     syncP99Ms: (report?.fsyncP99Us ?? 0) / 1_000,
     lagP99Ms: (load?.eventLoopLagP99Us ?? 0) / 1_000,
     remarks: [
-      ...(isConnected || !view.isSettled() ? [] : [`silent for ${Math.round(view.heartbeatAgeMs(storeId) / 1_000)} s`]),
+      ...(isConnected || !view.isSettled()
+        ? []
+        : [`no heartbeat for ${Math.round(view.heartbeatAgeMs(storeId) / 1_000)} s`]),
       ...(report?.diskFull === true ? ['its disk is full'] : []),
       ...(view.isStalled(storeId) ? ['its disk does not sync'] : []),
       ...(view.isSlow(storeId) ? ['its disk is slow'] : []),
       ...(view.clockErrorS(storeId) === 0 ? [] : ['its clock is wrong']),
-      ...(view.isFlapping(storeId) ? ['it comes and goes'] : []),
+      ...(view.isFlapping(storeId) ? ['it disconnects repeatedly'] : []),
       ...((report?.quarantinedCount ?? 0) > 0 ? ['it has replicas that lost data'] : []),
     ],
   };

@@ -158,11 +158,11 @@ export async function answerIntroduction(
 
 function refusalOf(memberId: number, isOther: boolean): TypedError {
   const what = isOther
-    ? `placement member ${memberId} has taken part with another data directory`
+    ? `placement member ${memberId} has already run with a different data directory`
     : `the data directory of placement member ${memberId} is an old copy`;
-  const cure = `skerry placement member remove ${memberId}, then member add HOST:PORT, and start it with --join and an empty directory`;
+  const cure = `run skerry placement member remove ${memberId}, then member add HOST:PORT, and start it with --join and an empty directory`;
   return failedPrecondition(
     isOther ? 'DIRECTORY_MISMATCH' : 'DIRECTORY_RESTORED',
-    `${what}; starting with this one could lose acknowledged writes. Restore the latest one, or replace the member: ${cure}`,
+    `${what}; starting with this directory could lose acknowledged writes. Restore the latest directory, or replace the member: ${cure}`,
   );
 }

@@ -68,7 +68,7 @@ export async function prepareDataDirectory(
     identity = { kind: 'placement', format: 1, memberId, ...origin, ...isNew };
     await saveIdentity(path, identity);
   } else if (identity.memberId !== memberId) {
-    const message = `${path} belongs to placement member ${identity.memberId}, and this is member ${memberId}`;
+    const message = `${path} belongs to placement member ${identity.memberId}, but this is member ${memberId}`;
     throw new MemberDirectoryError(`${message}: give each member its own directory`);
   }
   if (mayFollow(identity, origin)) {
@@ -106,7 +106,7 @@ export async function identityOf(directory: string): Promise<MemberIdentity | nu
   }
   const parsed = identitySchema.safeParse(parseJson(text));
   if (parsed.success) return parsed.data;
-  throw new MemberDirectoryError(`${path} is not the identity of a placement member of this version`);
+  throw new MemberDirectoryError(`${path} is not a placement member identity file that this version can read`);
 }
 
 function parseJson(text: string): unknown {

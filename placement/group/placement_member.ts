@@ -484,7 +484,7 @@ export class PlacementMember {
         return;
       }
       // Leadership was lost in the meantime, or the group is busy. The next leader tidies up.
-      this.options.logger.warn({ err: error }, 'could not tidy up as a new leader');
+      this.options.logger.warn({ err: error }, 'could not initialize as the new leader; retrying');
       this.retry = this.options.runtime.after(leadRetryMs, () => {
         if (this.work === work) this.tidyUpUntilDone(work, unfinished);
       });

@@ -48,16 +48,17 @@ export function checkKeyspaceRequest(request: CreateKeyspaceRequest, policy: Pla
   const nameBytes = Buffer.byteLength(name, 'utf8');
   if (nameBytes === 0) refuseArgument('name', 'NAME_EMPTY', 'a keyspace needs a name');
   if (nameBytes > keyspaceNameBytesMax)
-    refuseArgument('name', 'NAME_TOO_LONG', `a name has at most ${keyspaceNameBytesMax} bytes`);
+    refuseArgument('name', 'NAME_TOO_LONG', `a keyspace name must not exceed ${keyspaceNameBytesMax} bytes`);
   if (!namePattern.test(name)) {
-    const message = 'a name has letters, digits, "_", "-" and ".", and begins with one of the first three';
+    const message =
+      'a keyspace name may contain only letters, digits, "_", "-" and ".", and must not begin with "-" or "."';
     refuseArgument('name', 'NAME_INVALID', message);
   }
   if (replicaCount > replicaCountMax) {
-    refuseArgument('replica_count', 'REPLICA_COUNT_OUT_OF_RANGE', `replica_count is at most ${replicaCountMax}`);
+    refuseArgument('replica_count', 'REPLICA_COUNT_OUT_OF_RANGE', `replica_count must not exceed ${replicaCountMax}`);
   }
   if (policy !== null && replicaCount !== 0 && replicaCount !== policy.voters) {
-    const message = `the policy already asks for ${policy.voters} voters: leave replica_count out`;
+    const message = `the policy already specifies ${policy.voters} voters: omit replica_count`;
     refuseArgument('replica_count', 'REPLICA_COUNT_NOT_VOTERS', message);
   }
   const { partitioning, startKeys } = checkPartitioning(request);
@@ -70,7 +71,7 @@ function checkPartitioning(request: CreateKeyspaceRequest): Pick<KeyspaceSpec, '
   const isOrdered = request.partitioning === Partitioning.UNSPECIFIED && shards === 0;
   if (request.partitioning === Partitioning.RANGE || isOrdered) {
     if (shards !== 0 && shards !== splitKeys.length + 1) {
-      const message = 'a range keyspace has one shard more than split keys: leave shards out';
+      const message = 'the split keys determine the number of shards of an ordered keyspace: omit shards';
       refuseArgument('shards', 'SHARDS_NOT_ALLOWED', message);
     }
     return { partitioning: Partitioning.RANGE, startKeys: rangeStartKeys(splitKeys) };
@@ -81,24 +82,28 @@ function checkPartitioning(request: CreateKeyspaceRequest): Pick<KeyspaceSpec, '
   if (splitKeys.length > 0)
     refuseArgument('split_keys', 'SPLIT_KEYS_NOT_ALLOWED', 'a hash keyspace takes a number of shards, not split keys');
   if (shards > hashShardsMax)
-    refuseArgument('shards', 'SHARDS_OUT_OF_RANGE', `a keyspace is created with at most ${hashShardsMax} shards`);
+    refuseArgument('shards', 'SHARDS_OUT_OF_RANGE', `a keyspace can be created with at most ${hashShardsMax} shards`);
   return { partitioning: Partitioning.HASH, startKeys: hashSplitKeys(shards === 0 ? hashShardsDefault : shards) };
 }
 
 function rangeStartKeys(splitKeys: readonly Uint8Array[]): Buffer[] {
   if (splitKeys.length > splitKeysMax) {
-    const message = `a keyspace is created with at most ${splitKeysMax} split keys`;
+    const message = `a keyspace can be created with at most ${splitKeysMax} split keys`;
     refuseArgument('split_keys', 'TOO_MANY_SPLIT_KEYS', message);
   }
   let bytes = 0;
   for (const key of splitKeys) {
     if (key.length === 0) refuseArgument('split_keys', 'KEY_EMPTY', 'a split key must not be empty');
     if (key.length > keyBytesMax)
-      refuseArgument('split_keys', 'KEY_TOO_LARGE', `a split key has at most ${keyBytesMax} bytes`);
+      refuseArgument('split_keys', 'KEY_TOO_LARGE', `a split key must not exceed ${keyBytesMax} bytes`);
     bytes += key.length;
   }
   if (bytes > splitKeysBytesMax)
-    refuseArgument('split_keys', 'SPLIT_KEYS_TOO_LARGE', `split keys have at most ${splitKeysBytesMax} bytes together`);
+    refuseArgument(
+      'split_keys',
+      'SPLIT_KEYS_TOO_LARGE',
+      `the split keys must not exceed ${splitKeysBytesMax} bytes in total`,
+    );
   const sorted = splitKeys.map((key) => Buffer.from(key)).sort((a, b) => Buffer.compare(a, b));
   sorted.forEach((key, i) => {
     const next = sorted[i + 1];
@@ -231,7 +236,7 @@ function refusalOfPlaces(
 ): TypedError | null {
   const values = distinctValues(stores, spread);
   if (values < spreadOver) {
-    const message = `the policy asks for ${spreadOver} values of ${spread}; stores that may hold voters have ${values}`;
+    const message = `the policy requires ${spreadOver} values of ${spread}, but the stores that may hold voters have only ${values}`;
     return failedPrecondition('TOO_FEW_PLACES', message);
   }
   if (stores.some((store) => hasLabels(store, leaderOn))) return null;

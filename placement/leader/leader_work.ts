@@ -206,7 +206,7 @@ export class LeaderWork {
       this.scrubber.commandResult(commandId, error);
       this.recovery.commandResult(commandId, error);
       const what = error === undefined ? null : this.directCommands.describe(commandId);
-      if (what !== null) logger.warn({ storeId, commandId, what, error: error?.message }, 'a store refused a command');
+      if (what !== null) logger.warn({ storeId, commandId, what, error: error?.message }, 'a store rejected a command');
     }
     for (const checksum of frame.checksums) this.scrubber.checksumReported(storeId, checksum);
     for (const survey of frame.surveys) this.surveys.received(storeId, survey);
@@ -295,7 +295,7 @@ export class LeaderWork {
 
   /** For administrators who have no token that counts any more, but the configuration of this process. */
   private openAccess(): void {
-    this.options.logger.warn({}, 'open_access is set: everybody is served');
+    this.options.logger.warn({}, 'open_access is set: turning authentication off');
     const change = { change: { $case: 'require', value: false } } as const;
     const author = { user: '', tokenId: 0, isServer: true };
     this.background({ kind: 'changeAccess', change, author, wallMs: this.options.runtime.wallMs() });
@@ -382,9 +382,9 @@ export class LeaderWork {
     this.options.proposer.tryPropose(command).then(
       (outcome) => {
         if (!outcome.ok)
-          this.options.logger.warn({ command: command.kind, error: outcome.error.message }, 'command refused');
+          this.options.logger.warn({ command: command.kind, error: outcome.error.message }, 'command rejected');
       },
-      (error: unknown) => this.failed(error, 'could not propose'),
+      (error: unknown) => this.failed(error, 'could not propose a command'),
     );
   }
 

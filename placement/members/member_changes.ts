@@ -37,7 +37,11 @@ export function nextMemberChange(
   const removed = records.find((m) => m.leaving && !present(m.memberId));
   if (removed !== undefined) {
     if (settled()) return { kind: 'forget', memberId: removed.memberId };
-    return { kind: 'wait', memberId: removed.memberId, why: 'the change is not on a majority of disks yet' };
+    return {
+      kind: 'wait',
+      memberId: removed.memberId,
+      why: 'a majority of the members has not persisted the change yet',
+    };
   }
   // The leader goes last, because each transfer of leadership is an election.
   const leaving = records.filter((m) => m.leaving).sort((a, b) => order(a, replicaId) - order(b, replicaId))[0];
@@ -55,7 +59,7 @@ function removal(
   const { confState, replicaId } = status;
   if (confState.learners.includes(memberId)) return { kind: 'remove', memberId };
   const rest = confState.voters.filter((id) => id !== memberId);
-  if (rest.length === 0) return { kind: 'wait', memberId, why: 'no other member votes yet' };
+  if (rest.length === 0) return { kind: 'wait', memberId, why: 'no other member is a voter yet' };
   const alive = rest.filter((id) => describeLag(status, id) === null);
   if (memberId === replicaId) {
     const leaving = (id: number): boolean => records.some((m) => m.memberId === id && m.leaving);
@@ -83,8 +87,8 @@ export function describeLag(
 ): string | null {
   if (memberId === status.replicaId) return null;
   const progress = status.progress.find((p) => p.replicaId === memberId);
-  if (progress === undefined || !progress.recentActive) return 'it does not answer';
-  if (progress.state === 'snapshot') return 'it receives a snapshot';
+  if (progress === undefined || !progress.recentActive) return 'it does not respond';
+  if (progress.state === 'snapshot') return 'it is receiving a snapshot';
   const lag = status.lastIndex - progress.match;
-  return lag > memberLagMax ? `it lacks ${lag} entries` : null;
+  return lag > memberLagMax ? `it is ${lag} entries behind` : null;
 }

@@ -72,10 +72,10 @@ export class MemberNotices {
     try {
       const request = { clusterId: clusterId(), list };
       const { error } = await lines.unary(memberId, MembersService.tell, request, memberNoticeMs);
-      if (error !== undefined) logger.warn({ memberId, error }, 'a member refused the list of members');
+      if (error !== undefined) logger.warn({ memberId, error }, 'a member rejected the member list');
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
-      logger.debug({ err: error, memberId }, 'could not send a member the list of members');
+      logger.debug({ err: error, memberId }, 'could not send the member list to a member');
       this.options.unreachable(memberId);
     }
   }

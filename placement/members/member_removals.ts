@@ -51,7 +51,7 @@ export class MemberRemovals {
 function storesNotTold(memberId: number, storeIds: readonly number[]): TypedError {
   const named = storeIds.slice(0, storesNamedMax).join(', ');
   const more = storeIds.length > storesNamedMax ? ` and ${storeIds.length - storesNamedMax} more` : '';
-  const message = `placement member ${memberId} cannot be removed until these stores know another voter that stays: ${named}${more}`;
+  const message = `placement member ${memberId} cannot be removed until these stores know the address of a remaining voter: ${named}${more}`;
   return failedPrecondition('STORES_NOT_TOLD', message, storeIds);
 }
 

@@ -92,7 +92,7 @@ export class Membership {
     const { memberId } = change;
     switch (change.kind) {
       case 'wait':
-        logger.debug({ memberId, why: change.why }, 'a change of the placement members waits');
+        logger.debug({ memberId, why: change.why }, 'a placement membership change is blocked');
         return;
       case 'handOver':
         logger.info({ memberId }, 'transferring leadership before leaving the placement group');
@@ -119,7 +119,7 @@ export class Membership {
     this.busy = false;
     this.options.poke();
     if (outcome.status === 'applied') this.look();
-    else this.options.logger.debug({ outcome }, 'a change of the placement members was not committed');
+    else this.options.logger.debug({ outcome }, 'a placement membership change was not committed');
   }
 
   private propose(command: PlacementCommand): void {
@@ -130,13 +130,13 @@ export class Membership {
         this.busy = false;
         poke();
         if (outcome.ok) this.look();
-        else logger.warn({ command, error: outcome.error }, 'a change of the placement members was refused');
+        else logger.warn({ command, error: outcome.error }, 'a placement membership change was rejected');
       },
       (error: unknown) => {
         // Anything but a typed refusal is a broken invariant, and must end the process.
         if (!(error instanceof TypedFailure)) throw error;
         this.busy = false;
-        logger.debug({ err: error }, 'could not propose a change of the placement members');
+        logger.debug({ err: error }, 'could not propose a placement membership change');
       },
     );
   }

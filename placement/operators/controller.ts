@@ -104,7 +104,7 @@ export class OperatorController {
     // Taking back a merge goes on until the shard shows the result.
     if (error === undefined || operator.takingBack !== null) return;
     if (isFinal(error, operator.plan.steps[operator.currentStep]))
-      this.finish(operator, 'canceled', `refused by store ${operator.sentToStoreId}: ${error.message}`);
+      this.finish(operator, 'canceled', `rejected by store ${operator.sentToStoreId}: ${error.message}`);
   }
 
   /**
@@ -133,7 +133,7 @@ export class OperatorController {
       operator.sentAtMs = -Infinity;
     }
     operator.takingBack = takingBack;
-    operator.reason = `being taken back: ${takingBack.why}`;
+    operator.reason = `rolling back: ${takingBack.why}`;
     this.options.progressed?.(operator);
     this.drive(operator);
   }
@@ -143,17 +143,18 @@ export class OperatorController {
     const { view } = this.options;
     const shard = view.state.shards.get(operator.plan.shardId);
     const step = operator.plan.steps[operator.currentStep];
-    assert(step?.kind === 'mergeShards', 'only merges are taken back');
+    assert(step?.kind === 'mergeShards', 'only merges are rolled back');
     if (shard === undefined) {
-      if (this.hasMerged(step)) this.finish(operator, 'success', `${why}; too late: the stores had merged`);
-      else this.finish(operator, to, `${why}; the shard is gone`);
+      if (this.hasMerged(step))
+        this.finish(operator, 'success', `${why}; too late to roll back: the merge had completed`);
+      else this.finish(operator, to, `${why}; the shard no longer exists`);
       return;
     }
     const at = evaluateRollback(step, shard);
-    if (at.state === 'done') this.finish(operator, to, `${why}; taken back`);
+    if (at.state === 'done') this.finish(operator, to, `${why}; rolled back`);
     else if (view.nowMs - operator.stepStartedAtMs > rollbackTimeoutMs) {
-      const rest = 'the stores end the merge, or take it back, when its target answers';
-      this.finish(operator, 'timeout', `${why}; not taken back within ${rollbackTimeoutMs} ms: ${rest}`);
+      const rest = 'the stores will complete or roll back the merge when the target shard responds';
+      this.finish(operator, 'timeout', `${why}; not rolled back within ${rollbackTimeoutMs} ms: ${rest}`);
     } else if (at.state === 'send') this.send(operator, at.command);
   }
 
@@ -169,7 +170,7 @@ export class OperatorController {
       const step = operator.plan.steps[operator.currentStep];
       if (shard === undefined) {
         if (step?.kind === 'mergeShards' && this.hasMerged(step)) this.finish(operator, 'success', operator.reason);
-        else this.finish(operator, 'replaced', 'the shard is gone');
+        else this.finish(operator, 'replaced', 'the shard no longer exists');
         return;
       }
       if (step === undefined) {
@@ -192,11 +193,11 @@ export class OperatorController {
           return;
         case 'send':
           if (namesOldReplica(operator, step)) {
-            this.finish(operator, 'replaced', 'the learner that it was to go on with was removed');
+            this.finish(operator, 'replaced', 'the learner that the operator was going to use has been removed');
             return;
           }
           this.send(operator, at.command);
-          this.checkTime(operator, step, 'the shard does not answer');
+          this.checkTime(operator, step, 'the shard does not respond');
           return;
       }
     }

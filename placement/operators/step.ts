@@ -115,11 +115,11 @@ function addLearner({ storeId, replicaId }: StepOf<'addLearner'>, shard: ShardRe
     if (view.isCaughtUp(shard.shardId, present.replicaId)) return done;
     // If the operator ends, the learner checker removes the learner.
     const hasAnswered = (view.progressOf(shard.shardId, present.replicaId)?.matchIndex ?? 0) > 0;
-    const why = hasAnswered ? 'the learner is catching up' : 'the learner has no data of the shard yet';
+    const why = hasAnswered ? 'the learner is catching up' : "the learner has not received the shard's data yet";
     return absence([storeId], view) ?? wait(why);
   }
   if (isJointShard(shard)) return broken('the shard is in a joint configuration');
-  if (replicaId <= highestId(shard)) return broken('the shard has a newer replica by now');
+  if (replicaId <= highestId(shard)) return broken('a newer replica has been added to the shard');
   const added = { role: ReplicaRole.LEARNER, replicaId, storeId };
   return absence([storeId], view) ?? changeReplicas(shard, [added], false);
 }
@@ -128,7 +128,9 @@ function addLearner({ storeId, replicaId }: StepOf<'addLearner'>, shard: ShardRe
 function absence(storeIds: readonly number[], view: ClusterView): StepState | null {
   const storeId = storeIds.find((id) => !view.isPresent(id));
   if (storeId === undefined) return null;
-  return view.isConnected(storeId) ? wait(`store ${storeId} is away`) : broken(`store ${storeId} is not connected`);
+  return view.isConnected(storeId)
+    ? wait(`store ${storeId} is temporarily unreachable`)
+    : broken(`store ${storeId} is not connected`);
 }
 
 function promoteLearner({ storeId }: StepOf<'promoteLearner'>, shard: ShardRecord, view: ClusterView): StepState {
@@ -214,9 +216,9 @@ function mergeShards(
   view: ClusterView,
 ): StepState {
   if (shard.merge?.into !== undefined) return wait('the stores are merging it');
-  if (shard.epoch.version > version) return broken('the stores took it back, or the shard was split');
+  if (shard.epoch.version > version) return broken('the stores rolled the merge back, or the shard was split');
   const target = view.state.shards.get(targetShardId);
-  if (target === undefined) return broken(`shard ${targetShardId} is gone`);
+  if (target === undefined) return broken(`shard ${targetShardId} no longer exists`);
   const obstacle = mergeObstacle(shard, target);
   if (obstacle !== null) return broken(obstacle);
   const there = view.liveLeaderOf(targetShardId)?.leaderStoreId;

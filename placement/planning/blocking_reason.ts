@@ -3,16 +3,16 @@ import type { MoveLimits } from './planning_settings.js';
 
 /** What holds a decision back, and needs no more to be said. */
 const plainTexts = {
-  noLeader: 'no leader that can be reached',
-  noShard: 'no shard there may move, because of labels, health or a recent move',
-  noSuccessor: 'no other voter has caught up on a store that may lead',
+  noLeader: 'the shard has no reachable leader',
+  noShard: 'no shard on the store can be moved, because of labels, health or a recent move',
+  noSuccessor: 'no other voter is caught up and on a store that accepts leaders',
   votes: 'a majority of the other voters must catch up first',
-  switchedOff: 'balance is switched off',
+  switchedOff: 'balancing is switched off',
   windowClosed: 'no balance window is open',
   creating: 'a keyspace is being created',
-  merging: 'its stores complete the merge, or take it back, once the target has a majority',
-  unhealthy: 'not all of its replicas are voters that follow closely',
-  hot: 'it has so much load that the other store would then have more than this one',
+  merging: 'its stores will complete or roll back the merge once the target shard has a quorum',
+  unhealthy: 'not all of its replicas are up-to-date voters',
+  hot: 'moving it would leave the target store with more load than the source',
   unsettled: 'not all stores have reported to this placement leader yet',
   noIds: 'no ids are available yet',
 } as const;
@@ -42,14 +42,14 @@ export type BlockingReason =
 const rejectionTexts = {
   holdsReplica: 'already holds a replica',
   sharesHost: 'shares its host with another replica',
-  labels: 'lacks a label that the policy asks for',
+  labels: 'lacks a label that the policy requires',
   draining: 'is being drained',
   maintenance: 'is in maintenance',
   unreachable: 'cannot be reached',
   diskFull: 'has a full disk',
   diskFilling: 'has a disk that is nearly full',
-  fewerZones: 'would bring replicas together in one zone',
-  leaderPlace: 'would take the last voter from where the leader should be',
+  fewerZones: 'would concentrate replicas in one zone',
+  leaderPlace: 'would leave no voter on a store that the policy allows to lead',
 } as const;
 export type RejectionKind = keyof typeof rejectionTexts;
 
@@ -61,13 +61,13 @@ export interface Rejection {
 /** Why a neighbour cannot take a shard in. */
 const neighbourTexts = {
   unsound:
-    'is not at rest: its replicas must be voters that follow closely, as its policy wants them, and its size known',
+    'is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known',
   busy: 'is being changed',
   resting: 'was changed recently',
-  tooLarge: 'would be too large together with it',
-  replicas: 'has another number of replicas',
-  noRoom: 'is on a store that takes no replicas',
-  misplaced: 'is not as well placed by the policy',
+  tooLarge: 'would be too large after the merge',
+  replicas: 'has a different number of replicas',
+  noRoom: 'is on a store that accepts no replicas',
+  misplaced: 'satisfies the placement policy less well',
 } as const;
 export type NeighbourRejectionKind = keyof typeof neighbourTexts;
 
@@ -84,21 +84,21 @@ export function describeBlockingReason(obstacle: BlockingReason, nowMs: number):
   switch (obstacle.kind) {
     case 'noCandidate':
       if (obstacle.rejected.length === 0) return 'there is no other store';
-      return `no store may take it: ${describeRejections(obstacle.rejected)}`;
+      return `no store can accept the replica: ${describeRejections(obstacle.rejected)}`;
     case 'limit': {
       const where = obstacle.storeId === 0 ? '' : ` at store ${obstacle.storeId}`;
       return `limits.${snakeCase(obstacle.limit)} (${obstacle.max}) is reached${where}`;
     }
     case 'order':
-      return `${obstacle.first} comes first`;
+      return `${obstacle.first} must be added first`;
     case 'label':
-      return `${obstacle.label} wants ${obstacle.wanted}, and no store offers it`;
+      return `${obstacle.label} requires ${obstacle.wanted}, which the stores do not provide`;
     case 'tolerance':
-      return `even enough: ${shown(obstacle.larger)} and ${shown(obstacle.smaller)} differ by no more than ${shown(obstacle.tolerance)}`;
+      return `within tolerance: ${shown(obstacle.larger)} and ${shown(obstacle.smaller)} differ by no more than ${shown(obstacle.tolerance)}`;
     case 'noNeighbour':
       return describeNeighbours(obstacle.rejected);
     case 'resting':
-      return `it was changed recently and rests for another ${Math.ceil((obstacle.untilMs - nowMs) / 1_000)} s`;
+      return `it was changed recently and is in cooldown for another ${Math.ceil((obstacle.untilMs - nowMs) / 1_000)} s`;
     case 'operatorRunning':
       return `operator ${obstacle.operatorId} is running on it`;
     default:

@@ -14,7 +14,7 @@ export function refusalOfDrain(view: ClusterView, loads: StoreLoads, storeId: nu
     if (view.state.shards.replicasOf(keyspace.keyspaceId, storeId) === 0) continue;
     const problem = problemOf(view, loads, keyspace, storeId);
     if (problem !== null) {
-      return failedPrecondition('TOO_FEW_STORES', `store ${storeId} could never be emptied: ${problem}`);
+      return failedPrecondition('TOO_FEW_STORES', `store ${storeId} cannot be drained: ${problem}`);
     }
   }
   return null;

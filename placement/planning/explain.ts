@@ -47,8 +47,8 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
     const { takingBack, plan } = running;
     const step = plan.steps[running.currentStep];
     const at = step === undefined || takingBack !== null ? null : evaluateStep(step, shard, view);
-    const doing = (step === undefined ? 'its end' : describeStep(step)) + (at?.state === 'wait' ? `: ${at.why}` : '');
-    const aim = takingBack === null ? `${doing}; ${plan.reason}` : `take back: ${doing}; ${takingBack.why}`;
+    const doing = (step === undefined ? 'finishing' : describeStep(step)) + (at?.state === 'wait' ? `: ${at.why}` : '');
+    const aim = takingBack === null ? `${doing}; ${plan.reason}` : `roll back: ${doing}; ${takingBack.why}`;
     const obstacle: BlockingReason = { kind: 'operatorRunning', operatorId: running.operatorId };
     decisions.push({ by: 'operator', wants: `${plan.kind}: ${aim}`, obstacle });
   }
@@ -86,7 +86,7 @@ function explainReplicas({ planning, balance }: ExplainContext, shard: ShardReco
     else if (best === null || replicaScore(target) < replicaScore(best)) best = target;
   }
   if (best === null) return { by, wants: '', obstacle: { kind: 'noCandidate', rejected } };
-  const wants = `move a replica from store ${source.store.storeId} to store ${best.store.storeId}, if this shard's turn comes`;
+  const wants = `move a replica from store ${source.store.storeId} to store ${best.store.storeId}, if the scheduler selects this shard`;
   const obstacle = pairObstacle(planning, source, best, fairShare(stores, useOf));
   return { by, wants: obstacle?.kind === 'tolerance' ? '' : wants, obstacle };
 }
@@ -102,7 +102,7 @@ function explainLeader({ planning, balance }: ExplainContext, shard: ShardRecord
   if (successor === null) return { by, wants: '', obstacle: { kind: 'noSuccessor' } };
   const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
   const obstacle = successorObstacle(planning, shard, source, successor, fairShare(stores, leadersOf));
-  const wants = `hand the leadership to store ${successor.store.storeId}, if this shard's turn comes`;
+  const wants = `transfer leadership to store ${successor.store.storeId}, if the scheduler selects this shard`;
   return { by, wants: obstacle?.kind === 'tolerance' ? '' : wants, obstacle };
 }
 
@@ -114,12 +114,12 @@ export function explainStore(context: ExplainContext, store: StoreRecord): Decis
   const eviction = evictionReason(view, store);
   const leaders = view.leaders.countOn(store.storeId);
   if (eviction !== null) {
-    decisions.push({ by: 'evict-leaders', wants: `${leaders} leaders to go; ${eviction}`, obstacle: null });
+    decisions.push({ by: 'evict-leaders', wants: `${leaders} leaders left to transfer; ${eviction}`, obstacle: null });
   }
   const waiting = blockedOnStore(context, store);
   if (store.state === 'draining') {
     const left = view.state.shards.idsOn(store.storeId).size;
-    decisions.push({ by: 'replicas', wants: `${left} replicas to go`, obstacle: waiting[0]?.obstacle ?? null });
+    decisions.push({ by: 'replicas', wants: `${left} replicas left to move`, obstacle: waiting[0]?.obstacle ?? null });
   }
   decisions.push(...waiting);
   const load = loads.get(store.storeId);
@@ -128,14 +128,14 @@ export function explainStore(context: ExplainContext, store: StoreRecord): Decis
   const use = fairShare(up, useOf);
   decisions.push({
     by: 'balance-replicas',
-    wants: `a fair share of ${(use * load.weight).toFixed(1)} where it has ${useOf(load).toFixed(1)}`,
+    wants: `replica score ${useOf(load).toFixed(1)}, target ${(use * load.weight).toFixed(1)}`,
     obstacle: balance ?? against(load, up, replicaScore, (a, b) => pairObstacle(planning, a, b, use)),
   });
   const leading = up.filter((l) => l.acceptsLeaders);
   const fair = fairShare(leading, leadersOf);
   decisions.push({
     by: 'balance-leaders',
-    wants: `a fair share of ${(fair * load.weight).toFixed(1)} leaders where it has ${load.leaders}`,
+    wants: `${load.leaders} leaders, target ${(fair * load.weight).toFixed(1)}`,
     obstacle: balance ?? against(load, leading, leaderScore, (a, b) => leaderPairObstacle(planning, a, b, fair)),
   });
   return decisions;
@@ -166,7 +166,7 @@ function blockedOnStore({ planning, blocked }: ExplainContext, { storeId }: Stor
   }
   return [...byKind.values()].map(({ first, count, wants, obstacle }) => ({
     by: 'checkers',
-    wants: `${count} shards wait, shard ${first} first: ${wants.reason}`,
+    wants: `${count} shards are blocked, including shard ${first}: ${wants.reason}`,
     obstacle,
   }));
 }

@@ -87,7 +87,7 @@ export function planRecovery(facts: PlanFacts): RecoveryPlan {
     const { shardId, keyspaceId } = finding.shard;
     const other = overlapping(state, finding.shard, chosen);
     if (other === null) recoveries.push(finding);
-    else unrecoverable.push({ shardId, keyspaceId, reason: `its keys are those of shard ${other}, too` });
+    else unrecoverable.push({ shardId, keyspaceId, reason: `its key range overlaps that of shard ${other}` });
   }
   return { recoveries, unrecoverable: unrecoverable.sort((a, b) => a.shardId - b.shardId) };
 }
@@ -129,11 +129,11 @@ function planShard(
   const best = [...usable].sort(newestFirst)[0];
   const refuse = (reason: string): Unrecoverable => ({ shardId, keyspaceId: latest.keyspaceId, reason });
   const shard = best?.replica.shard === undefined ? null : toShardRecord(best.replica.shard);
-  if (best === undefined || shard === null) return refuse('no usable replica of it is left');
+  if (best === undefined || shard === null) return refuse('no usable replica is left');
   if (record !== undefined && record.epoch.version > shard.epoch.version) {
-    return refuse(`the replica on store ${best.storeId} has not seen a split or a merge of it`);
+    return refuse(`the replica on store ${best.storeId} missed a split or a merge of the shard`);
   }
-  if ((shard.merge ?? record?.merge)?.into !== undefined) return refuse('a merge of it was under way');
+  if ((shard.merge ?? record?.merge)?.into !== undefined) return refuse('a merge of the shard was in progress');
   return recoveryOf(facts, shard, best, latest, isLeft, held);
 }
 

@@ -120,7 +120,7 @@ export class Scrubber {
     for (const running of this.running) {
       if (running.checkId !== commandId || error === undefined) continue;
       running.sent = false;
-      running.refusal = `its leader refused: ${error.message}`;
+      running.refusal = `its leader rejected the check: ${error.message}`;
     }
   }
 
@@ -189,14 +189,14 @@ export class Scrubber {
     const { view } = this.options;
     if (!view.isConnected(storeId)) return 'its store cannot be reached';
     if (view.isQuarantined(replicaId)) return 'it lost data and waits to be replaced';
-    return view.progressOf(check.shardId, replicaId)?.down === true ? 'it does not answer its leader' : null;
+    return view.progressOf(check.shardId, replicaId)?.down === true ? 'it does not respond to its leader' : null;
   }
 
   private finish(running: RunningCheck): void {
     const { check, members, sent, refusal } = running;
     this.running.delete(running);
     const now = new Set(this.options.view.state.shards.get(check.shardId)?.replicas.map((r) => r.replicaId));
-    const late = sent ? 'its checksum did not come in time' : refusal;
+    const late = sent ? 'its checksum did not arrive in time' : refusal;
     const replicas = members
       // A replica that was removed in the meantime needs no report.
       .filter((m) => m.report !== null || now.has(m.replicaId))

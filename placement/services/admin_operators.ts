@@ -156,7 +156,7 @@ function checkNewHolder(ctx: LeaderContext, shard: ShardRecord, storeId: number,
     throw new TypedFailure(alreadyExists(`a replica of shard ${shard.shardId} on store ${storeId}`));
   }
   if (!ctx.work.view.acceptsReplicas(store)) {
-    refuseState('STORE_NOT_UP', `store ${storeId} may not take replicas right now`);
+    refuseState('STORE_NOT_UP', `store ${storeId} cannot accept replicas right now`);
   }
   if (!isApart(store, holders(ctx.work.view, shard, withoutStoreId))) {
     const message = `store ${storeId} shares its host with another replica of shard ${shard.shardId}`;
@@ -180,7 +180,7 @@ function wantedLearners({ member }: LeaderContext, shard: ShardRecord): readonly
 }
 
 function planOf(shard: ShardRecord, kind: string, steps: readonly Step[]): OperatorPlan {
-  return { shardId: shard.shardId, kind, source: 'admin', steps, reason: 'asked for' };
+  return { shardId: shard.shardId, kind, source: 'admin', steps, reason: 'requested by an administrator' };
 }
 
 export function addReplica(ctx: LeaderContext, storeId: number, learner: boolean): ChangeFor {
@@ -190,7 +190,7 @@ export function addReplica(ctx: LeaderContext, storeId: number, learner: boolean
     if (present?.role === ReplicaRole.LEARNER && !learner) return promoteLearner(ctx, storeId)(shard);
     checkNewHolder(ctx, shard, storeId, 0);
     if (shard.replicas.length >= replicaCountMax) {
-      refuseState('TOO_MANY_REPLICAS', `a shard has at most ${replicaCountMax} replicas`);
+      refuseState('TOO_MANY_REPLICAS', `a shard can have at most ${replicaCountMax} replicas`);
     }
     if (learner) {
       return {
@@ -294,12 +294,13 @@ export function splitShard(splitKey: Buffer): ChangeFor {
 function checkSplitKey(shard: ShardRecord, splitKey: Buffer): void {
   // Stores could not read up to a longer one.
   if (splitKey.length > keyBytesMax)
-    refuseArgument('split_key', 'KEY_TOO_LARGE', `a split key has at most ${keyBytesMax} bytes`);
+    refuseArgument('split_key', 'KEY_TOO_LARGE', `a split key must not exceed ${keyBytesMax} bytes`);
   const inside = inRange(splitKey, shard.startKey, shard.endKey) && !splitKey.equals(shard.startKey);
   if (!inside) throw new TypedFailure(keyNotInShard(shard, splitKey));
   const onSlot = splitKey.length === 2 && splitKey.readUInt16BE(0) % slotTokens === 0;
   if (shard.partitioning === Partitioning.HASH && !onSlot) {
-    const message = 'shards of a hash keyspace begin at a slot: the split key is the slot times four, as two bytes';
+    const message =
+      'shards of a hash keyspace begin at a slot: the split key must be the slot number times four, as two bytes';
     refuseArgument('split_key', 'NOT_A_SLOT', message);
   }
 }

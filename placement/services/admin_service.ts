@@ -180,7 +180,7 @@ function checkDrain({ member, work }: LeaderContext, storeId: number): void {
 async function removeStore({ member, work }: LeaderContext, storeId: number): Promise<object> {
   member.state.stores.find(storeId);
   if (!work.view.isSettled()) {
-    const message = 'not all stores have reported to this placement leader yet: ask again in a few seconds';
+    const message = 'not all stores have reported to this placement leader yet: try again in a few seconds';
     refuseState('NOT_KNOWN_YET', message);
   }
   if (work.sessions.has(storeId)) {

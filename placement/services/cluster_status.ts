@@ -109,10 +109,10 @@ function findingsOf(
     add(`the last backup to ${place} failed at ${at}: ${report.problem}`, `skerry backup create --to ${place}`);
   }
   if (counts.withoutLeader > 0) {
-    add(`${shards(counts.withoutLeader)} no leader that can be reached: start their stores`, 'skerry store list');
+    add(`${shards(counts.withoutLeader)} no reachable leader: start their stores`, 'skerry store list');
   }
   if (counts.underReplicated > 0) {
-    add(`${shards(counts.underReplicated)} fewer sound voters than wanted`, 'skerry operator list');
+    add(`${shards(counts.underReplicated)} fewer healthy voters than required`, 'skerry operator list');
   }
   const differences = [...(work?.scrubber.inconsistent.values() ?? [])].map((verdict): HealthIssue => ({
     text: differenceLine(verdict),
@@ -124,7 +124,7 @@ function findingsOf(
   }
   found.push(...blocked.slice(0, listedIssuesMax));
   if (blocked.length > listedIssuesMax)
-    add(`${blocked.length - listedIssuesMax} more shards wait for repair`, 'skerry operator list');
+    add(`${blocked.length - listedIssuesMax} more shards are waiting for repair`, 'skerry operator list');
   return found;
 }
 
@@ -143,13 +143,13 @@ function memberFindings(member: PlacementMember, work: LeaderWork | null): Healt
   const found: HealthIssue[] = [];
   const start = 'skerry-placement --config placement.yaml';
   if (work === null)
-    found.push({ text: 'no placement leader is known, so reports of stores are missing', cure: start });
+    found.push({ text: 'no placement leader is known, so store reports are unavailable', cure: start });
   if (member.state.clusterId === 0) found.push({ text: 'the cluster is not bootstrapped', cure: start });
   const expiresAtMs = member.options.certificateExpiresAtMs?.() ?? 0;
   if (expiresAtMs !== 0) found.push(expiry(`placement member ${memberId}`, expiresAtMs));
   for (const { memberId: id, address } of member.members()) {
     if (id === memberId || transport.isConnected(id)) continue;
-    found.push({ text: `placement member ${id} at ${address} does not answer: start it again`, cure: start });
+    found.push({ text: `placement member ${id} at ${address} does not respond: start it again`, cure: start });
   }
   return found;
 }

@@ -79,11 +79,11 @@ function entryToWire({ key, value, version }: MetadataEntry, keysOnly: boolean):
 function checkKey(key: string): void {
   if (key === '') refuseArgument('key', 'KEY_EMPTY');
   if (Buffer.byteLength(key, 'utf8') <= metadataKeyBytesMax) return;
-  refuseArgument('key', 'KEY_TOO_LARGE', `a key has at most ${metadataKeyBytesMax} bytes`);
+  refuseArgument('key', 'KEY_TOO_LARGE', `a key must not exceed ${metadataKeyBytesMax} bytes`);
 }
 
 function checkValue(value: Uint8Array): void {
   if (value.length <= metadataValueBytesMax) return;
-  const message = `a value has at most ${metadataValueBytesMax} bytes: larger ones belong into a keyspace`;
+  const message = `a value must not exceed ${metadataValueBytesMax} bytes: store larger values in a keyspace`;
   refuseArgument('value', 'VALUE_TOO_LARGE', message);
 }

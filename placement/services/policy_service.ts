@@ -25,18 +25,18 @@ export function policyOf(member: PlacementMember, name: string): { policy: Place
 
 /** @throws TypedFailure InvalidArgument that names the field */
 export function checkPolicy(policy: PlacementPolicy | undefined): PlacementRules {
-  if (policy === undefined) return refuseArgument('policy', 'POLICY_MISSING', 'a policy is needed');
+  if (policy === undefined) return refuseArgument('policy', 'POLICY_MISSING', 'a policy is required');
   const { voters, votersOn, spread, spreadOver, leaderOn, learners } = policy;
   if (voters < 1 || voters > replicaCountMax) {
-    refuseArgument('policy.voters', 'VOTERS_OUT_OF_RANGE', `a shard has 1 to ${replicaCountMax} voters`);
+    refuseArgument('policy.voters', 'VOTERS_OUT_OF_RANGE', `a shard must have 1 to ${replicaCountMax} voters`);
   }
   if (spreadOver > voters) {
-    const message = 'voters cannot be in more places than there are voters';
+    const message = 'spread_over must not exceed the number of voters';
     refuseArgument('policy.spread_over', 'SPREAD_OUT_OF_RANGE', message);
   }
   const learnerCount = learners.reduce((sum, l) => sum + l.count, 0);
   if (learners.some((l) => l.count < 1) || learnerCount > replicaCountMax) {
-    const message = `a shard has up to ${replicaCountMax} learners, one or more per rule`;
+    const message = `a shard can have at most ${replicaCountMax} learners, and each learner rule needs a count of at least 1`;
     refuseArgument('policy.learners', 'LEARNERS_OUT_OF_RANGE', message);
   }
   for (const rules of [votersOn, leaderOn, ...learners.map((l) => l.on)]) checkLabels(rules);
@@ -47,9 +47,13 @@ function checkLabels(rules: readonly LabelRule[]): void {
   const fits = (text: string): boolean => text !== '' && Buffer.byteLength(text, 'utf8') <= labelBytesMax;
   for (const { key, values } of rules) {
     if (!fits(key) || values.length === 0 || !values.every(fits)) {
-      refuseArgument('policy', 'LABEL_INVALID', `a label rule has a key and values of 1 to ${labelBytesMax} bytes`);
+      refuseArgument(
+        'policy',
+        'LABEL_INVALID',
+        `a label rule needs a key and at least one value, each of 1 to ${labelBytesMax} bytes`,
+      );
     }
   }
   if (rules.length > labelsPerStoreMax)
-    refuseArgument('policy', 'TOO_MANY_LABELS', `at most ${labelsPerStoreMax} labels`);
+    refuseArgument('policy', 'TOO_MANY_LABELS', `a rule can have at most ${labelsPerStoreMax} labels`);
 }

@@ -40,7 +40,7 @@ export function recoverService(member: PlacementMember): RecoverServer {
       }
       const { plan, planId } = await makePlan(ctx, request.deadStoreIds);
       if (planId !== request.planId) {
-        refuseState('PLAN_CHANGED', `the plan has changed and is ${planId} now: look at it again`);
+        refuseState('PLAN_CHANGED', `the recovery plan has changed and is now ${planId}: review it again`);
       }
       await applyPlan(ctx, request.deadStoreIds, plan);
       const underWay = (): number =>
@@ -85,20 +85,20 @@ async function makePlan(ctx: LeaderContext, given: readonly number[]): Promise<{
 
 /** The dead stores must be silent, and all others must answer: one of them may hold what is missing. */
 function livingStores({ member, work }: LeaderContext, deadStoreIds: readonly number[]): number[] {
-  if (deadStoreIds.length === 0) refuseArgument('dead_store_ids', 'NO_STORES', 'name the dead stores');
+  if (deadStoreIds.length === 0) refuseArgument('dead_store_ids', 'NO_STORES', 'specify at least one dead store');
   for (const storeId of deadStoreIds) {
     if (
       member.state.stores.find(storeId).state !== 'tombstone' &&
       (work.view.isConnected(storeId) || work.sessions.has(storeId))
     ) {
-      refuseState('STORE_ALIVE', `store ${storeId} is not down: stop it for good first`);
+      refuseState('STORE_ALIVE', `store ${storeId} is not down: stop it permanently first`);
     }
   }
   const living: number[] = [];
   for (const { storeId, state } of member.state.stores.all()) {
     if (state === 'tombstone' || deadStoreIds.includes(storeId)) continue;
     if (!work.view.isConnected(storeId) || !work.sessions.has(storeId)) {
-      const message = `store ${storeId} cannot be asked: bring it back, or name it among the dead`;
+      const message = `store ${storeId} is not reachable: start it again, or add it to the list of dead stores`;
       refuseState('STORE_SILENT', message);
     }
     living.push(storeId);

@@ -131,15 +131,20 @@ function notThere(what: 'ROLE' | 'TOKEN' | 'USER', name: string): TypedFailure {
 
 function checkName(name: string): void {
   if (userNamePattern.test(name)) return;
-  refuseArgument('name', 'NAME', 'a name has at most 128 letters, digits and . _ @ -');
+  refuseArgument('name', 'NAME', 'a name must consist of at most 128 letters, digits and the characters . _ @ -');
 }
 
 function checkRole({ name, grants }: Role, isKeyspace: (id: number) => boolean): void {
-  if (name === adminRole) throw refused('ROLE_FIXED', `the role ${adminRole} may do everything and cannot be changed`);
+  if (name === adminRole)
+    throw refused('ROLE_FIXED', `the role ${adminRole} has all permissions and cannot be changed`);
   for (const { permission, keyspaceId, prefix } of grants) {
     const place = hasPlace.has(permission);
     if (permission === Permission.UNSPECIFIED || (!place && (keyspaceId !== 0 || prefix.length > 0))) {
-      refuseArgument('grants', 'GRANT', 'only read, write and admin are for a keyspace or a prefix');
+      refuseArgument(
+        'grants',
+        'GRANT',
+        'a grant needs a permission, and only read, write and admin can be limited to a keyspace or a prefix',
+      );
     }
     if (keyspaceId !== 0 && !isKeyspace(keyspaceId)) throw new TypedFailure(keyspaceNotFound('', keyspaceId));
   }
@@ -149,7 +154,7 @@ function checkRole({ name, grants }: Role, isKeyspace: (id: number) => boolean):
 function checkRules(rules: AccessRules, author: AccessAuthor, nowMs: number): void {
   const bytes = AccessRules.encode(rules).finish().length;
   if (bytes > accessBytesMax) {
-    throw refused('ACCESS_FULL', `roles, users and tokens have at most ${accessBytesMax} bytes together`);
+    throw refused('ACCESS_FULL', `roles, users and tokens must not exceed ${accessBytesMax} bytes in total`);
   }
   if (!rules.required || author.isServer) return;
   const isAdmin = rules.users.some(({ name, roles }) => name === author.user && roles.includes(adminRole));
@@ -159,7 +164,7 @@ function checkRules(rules: AccessRules, author: AccessAuthor, nowMs: number): vo
   const who = author.user === '' ? 'you' : author.user;
   throw refused(
     'NEEDS_ADMIN',
-    `${who} would be locked out: while access is required, changes are made by a user who has the role ` +
-      `${adminRole} and keeps it, with a token or certificate that goes on counting`,
+    `${who} would be locked out: while authentication is required, changes must be made by a user who has the role ` +
+      `${adminRole} and keeps it, with a token or certificate that remains valid`,
   );
 }

@@ -34,7 +34,7 @@ export class KeyspaceTable extends RecordTable<KeyspaceRecord> {
   findInPlanning(keyspaceId: number): KeyspaceRecord {
     const keyspace = this.find(keyspaceId);
     if (keyspace.phase === 'planning') return keyspace;
-    refuseState('KEYSPACE_PLANNED', `keyspace ${keyspaceId} has all of its shards`);
+    refuseState('KEYSPACE_PLANNED', `keyspace ${keyspaceId} already has all of its shards`);
   }
 
   put(keyspace: KeyspaceRecord): void {

@@ -58,7 +58,7 @@ export class MemberTable {
     if (member === undefined) return failedPrecondition('MEMBER_NOT_FOUND', `there is no placement member ${memberId}`);
     const staying = this.all().filter((m) => !m.leaving && m.memberId !== memberId);
     if (staying.length > 0) return null;
-    return failedPrecondition('LAST_MEMBER', `placement member ${memberId} is the last one that stays`);
+    return failedPrecondition('LAST_MEMBER', `placement member ${memberId} is the last remaining member`);
   }
 
   /** Loads a record as it is. */
@@ -103,7 +103,7 @@ export class MemberTable {
     }
     if (this.byId.has(memberId)) return memberId;
     if (memberId !== 0 && memberId < nextMemberId) {
-      const message = `placement member ${memberId} was removed for good`;
+      const message = `placement member ${memberId} was removed permanently`;
       refuseState('MEMBER_REMOVED', message);
     }
     if (this.byId.size >= membersMax) throw new TypedFailure(serverIsBusy('placement.members', 60_000));

@@ -45,10 +45,10 @@ export class MetadataTable {
     const before = this.byKey.get(key);
     this.checkVersion(key, ifVersion);
     if (before === undefined && this.byKey.size >= metadataEntriesMax) {
-      throw full(`the metadata table has its ${metadataEntriesMax} entries`);
+      throw full(`the metadata table has reached its limit of ${metadataEntriesMax} entries`);
     }
     const bytes = this.bytes + bytesOf(key, value) - (before === undefined ? 0 : bytesOf(key, before.value));
-    if (bytes > metadataBytesMax) throw full(`the metadata table would have more than ${metadataBytesMax} bytes`);
+    if (bytes > metadataBytesMax) throw full(`the metadata table would exceed ${metadataBytesMax} bytes`);
   }
 
   set(entry: MetadataEntry): void {
@@ -75,7 +75,7 @@ export class MetadataTable {
     const version = this.byKey.get(key)?.version ?? 0;
     if (ifVersion === undefined || ifVersion === version) return;
     const found = version === 0 ? `there is no entry ${key}` : `entry ${key} has version ${version}`;
-    const message = `${found}, and version ${ifVersion} was expected`;
+    const message = `${found}, but version ${ifVersion} was expected`;
     refuseState('VERSION_NOT_MATCH', message);
   }
 

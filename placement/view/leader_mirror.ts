@@ -61,7 +61,10 @@ export class LeaderMirror {
         closed: (reason) => {
           if (this.stream !== stream) return;
           this.stream = null;
-          logger.debug({ reason, memberId: this.followed }, 'route mirror ended; subscribing again');
+          logger.debug(
+            { reason, memberId: this.followed },
+            'the route stream from the leader closed; subscribing again',
+          );
           this.subscribeLater();
         },
       },

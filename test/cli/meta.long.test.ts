@@ -23,7 +23,7 @@ t.test('skerry meta reads and writes the table of a running placement member', a
   t.equal((await meta(['get', 'service/b'])).stdout.toString(), 'from input');
   t.equal((await meta(['get', 'service/b', '--stale'])).stdout.toString(), 'from input');
   const refused = await meta(['set', 'service/a', 'x', '--if-version', '7']);
-  t.match(refused.stderr, /version 1, and version 7 was expected/);
+  t.match(refused.stderr, /version 1, but version 7 was expected/);
   t.not(refused.code, exitCodes.ok);
   const list = await meta(['list', 'service/']);
   t.match(list.stdout.toString(), /KEY +VERSION +VALUE\nservice\/a +1 +host:1\nservice\/b +2 +from input\n/);

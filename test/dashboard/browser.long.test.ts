@@ -103,7 +103,7 @@ t.test('a browser shows what happens to a cluster', { skip }, async (t) => {
     t.match(await figure(page, 'Stores up').innerText(), /2\s+of 3/);
     await open('Stores');
     const first = page.getByRole('region', { name: 'Stores' }).getByRole('row').nth(1);
-    await first.getByText(/silent for/).waitFor();
+    await first.getByText(/no heartbeat for/).waitFor();
     t.match(await first.innerText(), /^store 3/, 'it stands first');
     await cluster.addStore();
     await page.getByRole('link', { name: 'store 4' }).waitFor();

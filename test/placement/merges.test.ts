@@ -80,5 +80,5 @@ t.test('why says what holds a merge back, and a merge that waits is no finding',
 
   const resting = await twoShards({ sizes });
   await splitAt(resting, 'd');
-  await untilWhySays(resting, /\(resting\): it was changed recently and rests for another \d+ s$/);
+  await untilWhySays(resting, /\(resting\): it was changed recently and is in cooldown for another \d+ s$/);
 });

@@ -51,7 +51,7 @@ t.test('what cannot work is refused by name', async (t) => {
   t.match(problemOf({ storeDownMs: '5', storeDisconnectMs: '10' }), /store_down_ms/);
   t.match(problemOf({ balanceWindows: '61 * * * * for 10' }), /its minute is "61"/);
   t.match(problemOf({ balanceWindows: 'midnight for 10' }), /five fields/);
-  t.match(problemOf({ balanceWindows: '0 2 * * *' }), /five fields|lasts 1 to 1440 minutes/);
+  t.match(problemOf({ balanceWindows: '0 2 * * *' }), /five fields|must last 1 to 1440 minutes/);
   t.match(problemOf({ scrubSchedule: 'nightly' }), /scrub\.schedule.*five fields/);
   t.match(problemOf({ scrubSchedule: '0 25 * * *' }), /its hour is "25"/);
   t.equal(problemOf({ scrubSchedule: '' }), '', 'off');

@@ -195,7 +195,7 @@ t.test('a leader that refuses for good leaves the shard unchecked, with its reas
     }
     passMs(250);
   }
-  t.match(check.verdict, { outcome: 'unchecked', replicas: [{ reason: /its leader refused/ }, {}, {}] });
+  t.match(check.verdict, { outcome: 'unchecked', replicas: [{ reason: /its leader rejected/ }, {}, {}] });
 });
 
 t.test('a replica that does not answer in time is unchecked, and one that moved away is not waited for', async (t) => {
@@ -208,7 +208,7 @@ t.test('a replica that does not answer in time is unchecked, and one that moved 
   const shard = must(state.shards.get(2), 'the shard');
   state.shards.put({ ...shard, replicas: shard.replicas.filter((r) => r.storeId !== 3) });
   passMs(500);
-  t.match(silent.verdict, { outcome: 'unchecked', replicas: [{}, {}, { reason: /did not come in time/ }] });
+  t.match(silent.verdict, { outcome: 'unchecked', replicas: [{}, {}, { reason: /did not arrive in time/ }] });
   t.match(moved.verdict, { outcome: 'consistent' });
   t.equal(moved.verdict?.replicas.length, 2);
 });

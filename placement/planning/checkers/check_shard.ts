@@ -27,7 +27,7 @@ export const checkers: readonly (readonly [name: string, check: Checker])[] = [
 export function checkShard(context: PlanningContext, shard: ShardRecord): CheckResult {
   if (context.view.liveLeaderOf(shard.shardId) === undefined) return leaderless;
   // Its stores refuse any change until the merge has ended, either way.
-  if (shard.merge?.into !== undefined) return blocked('merge-shards', 'a merge is under way', { kind: 'merging' });
+  if (shard.merge?.into !== undefined) return blocked('merge-shards', 'a merge is in progress', { kind: 'merging' });
   let waiting = sound;
   for (const [, check] of checkers) {
     const result = check(context, shard);

@@ -53,13 +53,13 @@ function reasonOf(better: keyof Fit, rules: PlacementRules, fromStoreId: number,
     case 'sharedHosts':
       return `store ${fromStoreId} shares its host with another replica`;
     case 'strays':
-      return `store ${fromStoreId} is not ${labelsText(rules.votersOn)}`;
+      return `store ${fromStoreId} does not have ${labelsText(rules.votersOn)}`;
     case 'hasLeaderPlace':
-      return `no voter is where the leader should be: ${labelsText(rules.leaderOn)}`;
+      return `no voter is on a store with the leader's labels: ${labelsText(rules.leaderOn)}`;
     case 'spread':
       return `store ${toStoreId} is in a ${rules.spread} of its own`;
     case 'crowd':
-      return `losing the ${rules.spread} of store ${fromStoreId} would take the majority`;
+      return `losing the ${rules.spread} of store ${fromStoreId} would lose the quorum`;
   }
 }
 
@@ -70,7 +70,8 @@ function unmet(rules: PlacementRules, fit: Fit, voters: number, rejected: readon
   if (fit.strays > 0) {
     return unmovable(`${fit.strays} of its voters are not on stores with ${labelsText(rules.votersOn)}`);
   }
-  if (!fit.hasLeaderPlace) return unmovable(`no voter is where the leader should be: ${labelsText(rules.leaderOn)}`);
+  if (!fit.hasLeaderPlace)
+    return unmovable(`no voter is on a store with the leader's labels: ${labelsText(rules.leaderOn)}`);
   const wanted = Math.min(rules.spreadOver, voters);
   if (fit.spread >= wanted) return sound;
   const reason = `its voters are in ${fit.spread} of ${wanted} values of ${rules.spread}`;

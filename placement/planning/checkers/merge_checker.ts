@@ -38,7 +38,7 @@ export function checkMerge(context: PlanningContext, shard: ShardRecord): CheckR
     const { shardId } = neighbour;
     const rejection = findRejection(context, shard, neighbour);
     if (rejection === null) {
-      return repair(shard, kind, `${reason}, beside shard ${shardId}`, mergeSteps(view, shard, neighbour));
+      return repair(shard, kind, `${reason}, next to shard ${shardId}`, mergeSteps(view, shard, neighbour));
     }
     rejected.push({ shardId, kind: rejection });
   }

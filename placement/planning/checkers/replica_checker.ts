@@ -105,7 +105,7 @@ function removeExtra({ view, loads }: PlanningContext, shard: ShardRecord, voter
   };
   const worst = must([...voters].sort((a, b) => compareLists(penalty(b), penalty(a)))[0], 'a voter to remove');
   const steps = removeSteps(view, shard, worst.storeId, worst.replicaId, loads);
-  return repair(shard, 'remove-extra-replica', `${voters.length} voters where fewer are wanted`, steps);
+  return repair(shard, 'remove-extra-replica', `${voters.length} voters, more than required`, steps);
 }
 
 function compareLists(a: readonly number[], b: readonly number[]): number {

@@ -30,7 +30,7 @@ export function planPolicy(context: PlanningContext, keyspaceId: number, rules: 
   return [
     ...[...kinds].map(([kind, n]) => `${n} shards: ${kind}`),
     ...[...arrivals].map(([storeId, n]) => `store ${storeId} gets ${n} replicas`),
-    ...[...blocked].map(([reason, n]) => `${n} shards cannot: ${reason}`),
+    ...[...blocked].map(([reason, n]) => `${n} shards are blocked: ${reason}`),
   ];
 }
 

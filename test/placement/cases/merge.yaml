@@ -34,32 +34,32 @@ cases:
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, '1 2 3']
-    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 is not at rest: its replicas must be voters that follow closely, as its policy wants them, and its size known'
+    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known'
   - name: two shards that would soon have to be split again stay two
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3', bytes: 130 MiB }]
-    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 would be too large together with it'
+    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 would be too large after the merge'
   - name: so do two that would be by their keys
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3', bytes: 1 MiB, keys: 2000001 }]
-    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 would be too large together with it'
+    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 would be too large after the merge'
   - name: and by their load
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB, reads: 3000 }, { replicas: '1 2 3', bytes: 1 MiB, writes: 7001 }]
-    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 would be too large together with it'
+    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 would be too large after the merge'
   - name: a neighbour with a replica that lags waits
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3!', bytes: 1 MiB }]
-    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 is not at rest: its replicas must be voters that follow closely, as its policy wants them, and its size known'
+    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known'
   - name: a neighbour that was given another number of voters by hand is left alone
     stores: [up, up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3 4', bytes: 1 MiB, target: { voters: 4 } }]
-    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 is not at rest: its replicas must be voters that follow closely, as its policy wants them, and its size known'
+    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known'
   - name: a shard under load is not merged
     stores: [up, up, up]
     initialShards: 1
@@ -75,7 +75,7 @@ cases:
     initialShards: 1
     rules: { voters: 3, learners: [{ count: 1 }] }
     shards: [{ replicas: '1 2 3 4l', bytes: 1 MiB, times: 2 }]
-    finds: 'resting: less than 16777216 bytes and 200000 keys; not all of its replicas are voters that follow closely'
+    finds: 'resting: less than 16777216 bytes and 200000 keys; not all of its replicas are up-to-date voters'
   - name: replicas on one other store move beside the neighbour's first
     stores: [up, up, up, up]
     initialShards: 1
@@ -90,9 +90,9 @@ cases:
     stores: [up, up, up, draining]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '2 3 4', bytes: 1 MiB }]
-    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 is on a store that takes no replicas'
+    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 is on a store that accepts no replicas'
   - name: nothing moves to where the policy likes it less
     stores: [up zone=a, up zone=b, up zone=c, up zone=b]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 4', bytes: 1 MiB }]
-    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 is not as well placed by the policy'
+    finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 satisfies the placement policy less well'

@@ -9,12 +9,12 @@ cases:
     stores: [up, up, up]
     shards:
       - { replicas: '1 2 3', leader: 0 }
-    finds: 'blocked: its group has to elect a leader; no leader that can be reached'
+    finds: 'blocked: its group has to elect a leader; the shard has no reachable leader'
   - name: a shard whose leader cannot be reached cannot be repaired
     stores: [silent, up, up]
     shards:
       - { replicas: '1 2 3', leader: 1 }
-    finds: 'blocked: its group has to elect a leader; no leader that can be reached'
+    finds: 'blocked: its group has to elect a leader; the shard has no reachable leader'
   - name: a joint configuration left behind is left, before anything else
     stores: [up, up, down, up]
     shards:
@@ -29,12 +29,12 @@ cases:
     stores: [up, up]
     shards:
       - '1 2'
-    finds: 'blocked: 2 of 3 voters; no store may take it: store 1 already holds a replica, store 2 already holds a replica'
+    finds: 'blocked: 2 of 3 voters; no store can accept the replica: store 1 already holds a replica, store 2 already holds a replica'
   - name: a full disk takes no replica
     stores: [up, up, disk-full]
     shards:
       - '1 2'
-    finds: 'blocked: 2 of 3 voters; no store may take it: store 1 already holds a replica, store 2 already holds a replica, store 3 has a full disk'
+    finds: 'blocked: 2 of 3 voters; no store can accept the replica: store 1 already holds a replica, store 2 already holds a replica, store 3 has a full disk'
   - name: a learner left behind becomes the voter that is missing
     stores: [up, up, up, up]
     shards:
@@ -84,7 +84,7 @@ cases:
     stores: [up, down, up]
     shards:
       - '1 2 3'
-    finds: 'blocked: store 2 is down; no store may take it: store 1 already holds a replica, store 3 already holds a replica'
+    finds: 'blocked: store 2 is down; no store can accept the replica: store 1 already holds a replica, store 3 already holds a replica'
   - name: a damaged voter is replaced at once where another store can take it
     stores: [up, up, up, up]
     shards:
@@ -109,7 +109,7 @@ cases:
     stores: [up, disk-full, up]
     shards:
       - '1 2x 3'
-    finds: 'blocked: the replica on store 2 lost data; no store may take it: store 1 already holds a replica, store 3 already holds a replica'
+    finds: 'blocked: the replica on store 2 lost data; no store can accept the replica: store 1 already holds a replica, store 3 already holds a replica'
   - name: of two damaged voters of five one is made anew
     stores: [up, up, up, up, up]
     shards:
@@ -127,7 +127,7 @@ cases:
     shards:
       - '1 2 3 5x'
     replicaCount: 5
-    finds: 'blocked: 4 of 5 voters; no store may take it: store 1 already holds a replica, store 2 already holds a replica, store 3 already holds a replica, store 4 has a full disk, store 5 already holds a replica'
+    finds: 'blocked: 4 of 5 voters; no store can accept the replica: store 1 already holds a replica, store 2 already holds a replica, store 3 already holds a replica, store 4 has a full disk, store 5 already holds a replica'
   - name: a damaged voter is made anew although another one is down that nobody can replace
     stores: [up, up, up, down, up]
     shards:
@@ -198,7 +198,7 @@ cases:
     stores: [host=a, host=a, host=b]
     shards:
       - { replicas: '1 2 3', leader: 3 }
-    finds: 'blocked: two of its replicas share a host; no store may take it: store 2 already holds a replica, store 3 already holds a replica, store 1 already holds a replica'
+    finds: 'blocked: two of its replicas share a host; no store can accept the replica: store 2 already holds a replica, store 3 already holds a replica, store 1 already holds a replica'
   - name: a voter moves to a zone that has none
     stores: [zone=x, zone=x, zone=y, zone=z]
     shards:

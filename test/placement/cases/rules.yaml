@@ -9,7 +9,7 @@ cases:
     stores: [disk=ssd, disk=ssd, disk=hdd, disk=hdd]
     rules: { voters: 3, on: { disk: ssd } }
     shards: ['1 2 3']
-    finds: 'blocked: 1 of its voters are not on stores with disk=ssd; no store may take it: store 2 already holds a replica, store 3 already holds a replica, store 4 lacks a label that the policy asks for, store 1 already holds a replica'
+    finds: 'blocked: 1 of its voters are not on stores with disk=ssd; no store can accept the replica: store 2 already holds a replica, store 3 already holds a replica, store 4 lacks a label that the policy requires, store 1 already holds a replica'
   - name: a missing voter goes only to a store with the labels asked for
     stores: [disk=ssd, disk=ssd, disk=hdd, disk=ssd]
     rules: { voters: 3, on: { disk: ssd } }
@@ -24,7 +24,7 @@ cases:
     stores: [zone=a, zone=a, zone=b, zone=b]
     rules: { voters: 3, over: 3 }
     shards: ['1 2 3']
-    finds: 'blocked: its voters are in 2 of 3 values of zone; the policy wants 3 values of zone, and no store offers it'
+    finds: 'blocked: its voters are in 2 of 3 values of zone; the policy requires 3 values of zone, which the stores do not provide'
   - name: voters are kept apart by the label that the policy names
     stores: [rack=r1 zone=a, rack=r1 zone=b, rack=r2 zone=a, rack=r3 zone=a]
     rules: { voters: 3, spread: rack }
@@ -44,7 +44,7 @@ cases:
     stores: [zone=a, zone=b, zone=c]
     rules: { voters: 3, leader: { zone: b } }
     shards: ['1 2! 3']
-    finds: 'blocked: the leader should be on a store with zone=b; no other voter has caught up on a store that may lead'
+    finds: 'blocked: the leader should be on a store with zone=b; no other voter is caught up and on a store that accepts leaders'
   - name: without a voter in the leader's zone one moves there, from the zone that has two
     stores: [zone=b, zone=b, zone=c, zone=a]
     rules: { voters: 3, leader: { zone: a } }
@@ -74,7 +74,7 @@ cases:
     stores: [zone=a, zone=b, zone=a, zone=c disk-full]
     rules: { voters: 3, on: { zone: [a, b] }, learners: [{ count: 1, on: { zone: c } }] }
     shards: ['1 2 3']
-    finds: 'blocked: a learner is missing on a store with zone=c; no store may take it: store 1 already holds a replica, store 2 already holds a replica, store 3 already holds a replica, store 4 has a full disk'
+    finds: 'blocked: a learner is missing on a store with zone=c; no store can accept the replica: store 1 already holds a replica, store 2 already holds a replica, store 3 already holds a replica, store 4 has a full disk'
   - name: a learner on a draining store is replaced
     stores: [zone=a, zone=b, zone=a, zone=c draining, zone=c]
     rules: { voters: 3, on: { zone: [a, b] }, learners: [{ count: 1, on: { zone: c } }] }

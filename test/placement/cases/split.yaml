@@ -19,7 +19,7 @@ cases:
   - name: a shard with a replica that lags is split later
     stores: [up, up, up]
     shards: [{ replicas: '1 2 3!', bytes: 300 MiB }]
-    finds: 'resting: 314572800 bytes, above 268435456; not all of its replicas are voters that follow closely'
+    finds: 'resting: 314572800 bytes, above 268435456; not all of its replicas are up-to-date voters'
   - name: what a large shard lacks comes before its split
     stores: [up, up, up]
     shards: [{ replicas: '1 2', bytes: 300 MiB }]

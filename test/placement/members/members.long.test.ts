@@ -58,7 +58,7 @@ t.test('a member that lost its disk, or has an old copy of it, is refused by the
   });
   await back.stop();
   rmSync(directory, { recursive: true });
-  await t.rejects(start(), { name: 'MemberDirectoryError', message: /another data directory.*member remove/ });
+  await t.rejects(start(), { name: 'MemberDirectoryError', message: /a different data directory.*member remove/ });
   rmSync(directory, { recursive: true });
   cpSync(`${directory}-copy`, directory, { recursive: true });
   await t.rejects(start(), { name: 'MemberDirectoryError', message: /is an old copy.*member remove/ });

@@ -76,7 +76,7 @@ t.test('a member that is away is a problem of the cluster until it is back', asy
   away.powerCut();
   await cluster.until('it is missed', async () => (await problems()).length > 0);
   t.match(await problems(), [
-    `placement member ${away.memberId} at ${away.name} does not answer: start it again; skerry-placement --config`,
+    `placement member ${away.memberId} at ${away.name} does not respond: start it again; skerry-placement --config`,
   ]);
   away.boot();
   await cluster.until('all is well again', async () => (await problems()).length === 0);

@@ -170,14 +170,14 @@ t.test('a merge that the stores have begun is taken back when somebody cancels i
   const { clock, cluster, admin } = stage;
   const { shardId, operatorId } = await halfMerged(stage);
   const canceled = await clock.resolve(admin.cancelOperator(operatorId, true));
-  t.match(canceled, { state: OperatorState.CANCELED, reason: 'canceled by request; taken back' });
+  t.match(canceled, { state: OperatorState.CANCELED, reason: 'canceled by request; rolled back' });
   const shard = cluster.shards().find((s) => s.shardId === shardId);
   t.not(shard, undefined);
   t.equal(shard?.merge?.into, undefined);
   const history = await clock.resolve(admin.listOperators(true, shardId));
   t.match(
     history.find((o) => o.operatorId === operatorId),
-    { state: OperatorState.CANCELED, reason: 'canceled by request; taken back' },
+    { state: OperatorState.CANCELED, reason: 'canceled by request; rolled back' },
   );
   await t.rejects(clock.resolve(admin.cancelOperator(operatorId)), { code: 'OPERATOR_NOT_FOUND' });
 });

@@ -115,7 +115,7 @@ t.test('of the remaining replicas the one whose log ends last is recovered, by t
 t.test('a learner may go on where no voter is left, and who lost data may not', async (t) => {
   const shard = shardOf({ replicas: '4 5 1l' });
   t.same(inShort(planOf(stateOf(shard), [held(1, shard, [3, 9])])), ['1 from store 1']);
-  const reason = '1: no usable replica of it is left';
+  const reason = '1: no usable replica is left';
   t.same(inShort(planOf(stateOf(shard), [held(1, shard, [3, 9], { unusable: true })])), [reason]);
   t.same(inShort(planOf(stateOf(shardOf({ replicas: '4 5' })), [])), [reason]);
   const damaged = shardOf({ replicas: '1 2 4' });
@@ -144,21 +144,21 @@ t.test('splits that only one side knows of', async (t) => {
   const left = shardOf({ replicas: '1 4 5', version: 2, end: 'm' });
   const right = shardOf({ id: 2, replicas: '1 4 5', version: 2, start: 'm' });
   t.same(inShort(planOf(stateOf(left, right), [held(1, whole, [3, 9])])), [
-    '1: the replica on store 1 has not seen a split or a merge of it',
-    '2: no usable replica of it is left',
+    '1: the replica on store 1 missed a split or a merge of the shard',
+    '2: no usable replica is left',
   ]);
   const both = [held(1, left, [3, 9]), held(1, right, [3, 9])];
   t.same(inShort(planOf(stateOf(whole), both)), ['1 from store 1', '2 from store 1'], 'placement hears of it now');
   const strange = [held(1, right, [3, 9])];
   t.same(inShort(planOf(stateOf(whole), strange)), [
-    '1: no usable replica of it is left',
-    '2: its keys are those of shard 1, too',
+    '1: no usable replica is left',
+    '2: its key range overlaps that of shard 1',
   ]);
 });
 
 t.test('a shard in the middle of a merge, and one that is led, are left alone', async (t) => {
   const merging = shardOf({ replicas: '1 4 5', merging: true });
-  t.same(inShort(planOf(stateOf(merging), [held(1, merging, [3, 9])])), ['1: a merge of it was under way']);
+  t.same(inShort(planOf(stateOf(merging), [held(1, merging, [3, 9])])), ['1: a merge of the shard was in progress']);
   const shard = shardOf({ replicas: '1 4 5' });
   const facts = { state: stateOf(shard), deadStoreIds: new Set([4, 5]), replicas: [held(1, shard, [3, 9])] };
   const led = planRecovery({ ...facts, isLed: () => true, lastKnown: () => ({ term: 0, index: 0 }) });

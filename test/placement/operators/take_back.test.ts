@@ -60,7 +60,7 @@ t.test('a merge that may have begun is canceled once the shard serves again, and
   const { controller, operators, operator, sentKinds, report, pass } = merging();
   t.same(sentKinds, ['mergeShard']);
   t.equal(controller.cancel(operator.operatorId, 'enough'), operator);
-  t.match(operator, { state: 'running', reason: 'being taken back: enough' });
+  t.match(operator, { state: 'running', reason: 'rolling back: enough' });
   t.same(sentKinds, ['mergeShard', 'cancelMerge'], 'although nobody has heard of its beginning');
   report(2, true);
   controller.commandResult(operator.commandId, failedPrecondition('OF_ANY_KIND'));
@@ -69,7 +69,7 @@ t.test('a merge that may have begun is canceled once the shard serves again, and
   t.equal(operators.onShard(2), operator);
   t.equal(controller.cancel(operator.operatorId, 'really'), operator, 'canceled twice is canceled once');
   report(3, false);
-  t.match(operator, { state: 'canceled', reason: 'really; taken back' });
+  t.match(operator, { state: 'canceled', reason: 'really; rolled back' });
   t.equal(operators.onShard(2), undefined);
   t.end();
 });
@@ -86,7 +86,7 @@ t.test('a merge that was quicker than its cancellation ends as what it is', (t) 
   });
   t.equal(view.state.shards.get(shardId), undefined);
   controller.shardChanged(shardId);
-  t.match(operator, { state: 'success', reason: 'enough; too late: the stores had merged' });
+  t.match(operator, { state: 'success', reason: 'enough; too late to roll back: the merge had completed' });
   t.end();
 });
 
@@ -101,7 +101,7 @@ t.test('a merge that takes too long is taken back by itself, and waited for no l
   t.equal(back.operator.state, 'running');
   back.report(3, false);
   const late = `merge into shard 2 took more than ${mergeTimeoutMs} ms: the stores are merging it`;
-  t.match(back.operator, { state: 'timeout', reason: `${late}; taken back` });
+  t.match(back.operator, { state: 'timeout', reason: `${late}; rolled back` });
 
   const stuck = merging();
   stuck.report(2, true);
@@ -112,7 +112,7 @@ t.test('a merge that takes too long is taken back by itself, and waited for no l
   t.equal(stuck.operator.state, 'timeout');
   t.match(
     stuck.operator.reason,
-    /not taken back within \d+ ms: the stores end the merge, or take it back, when its target/,
+    /not rolled back within \d+ ms: the stores will complete or roll back the merge when the target/,
   );
   t.end();
 });
@@ -138,6 +138,6 @@ t.test('why says of a merge that is given up that it is being taken back', (t) =
   controller.cancel(operator.operatorId, 'enough');
   const context = { planning: fixed(), balance: null, blocked: new Map() };
   const [first] = explainShard(context, must(state.shards.get(shardId), 'a shard'));
-  t.equal(first?.wants, 'merge-shards: take back: merge into shard 2; enough');
+  t.equal(first?.wants, 'merge-shards: roll back: merge into shard 2; enough');
   t.end();
 });

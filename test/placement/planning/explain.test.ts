@@ -47,7 +47,10 @@ t.test('why an operator runs: its step, and what that waits for', async (t) => {
   const steps = [{ kind: 'addLearner', storeId: 4, replicaId: 104 }] as const;
   drive(fixed).controller.admit({ shardId: 1, kind: 'move-replica', source: 'admin', steps, reason: 'asked for' });
   const [first] = explainShard(contextIn(fixed), must(fixed.state.shards.get(1), 'a shard'));
-  t.equal(first?.wants, 'move-replica: add learner on store 4: the learner has no data of the shard yet; asked for');
+  t.equal(
+    first?.wants,
+    "move-replica: add learner on store 4: the learner has not received the shard's data yet; asked for",
+  );
 });
 
 t.test('why a limit holds a repair back: its name and its value', async (t) => {
@@ -66,9 +69,9 @@ t.test('why a store keeps what it has: the drain, and the shards that wait', asy
   const store = must(context.planning.view.state.stores.get(1), 'the store');
   const found = explainStore(context, store).map((d) => `${d.by}: ${d.wants}: ${d.obstacle?.kind ?? 'nothing'}`);
   t.same(found, [
-    'evict-leaders: 1 leaders to go; store 1 is being drained: nothing',
-    'replicas: 1 replicas to go: noCandidate',
-    'checkers: 1 shards wait, shard 1 first: store 1 is being drained: noCandidate',
+    'evict-leaders: 1 leaders left to transfer; store 1 is being drained: nothing',
+    'replicas: 1 replicas left to move: noCandidate',
+    'checkers: 1 shards are blocked, including shard 1: store 1 is being drained: noCandidate',
   ]);
 });
 

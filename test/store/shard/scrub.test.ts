@@ -105,7 +105,7 @@ t.test('a replica whose store is down is unchecked, and the shard is not called 
   t.equal(verdict.outcome, 'unchecked');
   t.match(
     verdict.replicas.find((r) => r.storeId === down),
-    { state: 'unchecked', reason: /cannot be reached|does not answer/ },
+    { state: 'unchecked', reason: /cannot be reached|does not respond/ },
   );
   t.equal(statesOf(verdict).filter((s) => s.endsWith('agrees')).length, 2);
   await world.close();
