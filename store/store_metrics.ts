@@ -157,7 +157,7 @@ function serviceMetrics({ counter, gauge, histogram }: Meter, store: Store): voi
   );
   counter(
     'expired_entries_total',
-    'Entries that the expiry sweeper removed, or checked and found renewed.',
+    'Expired entries that were removed from the shards that this store leads.',
     () => store.expiry.removed,
   );
   counter('deadlines_expired_total', 'Operations whose deadline passed.', () => kv.expired);
