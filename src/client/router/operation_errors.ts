@@ -23,7 +23,7 @@ export function isUncertain(operation: Operation): boolean {
   return operation.maybeApplied || operation.written || operation.isFollowing;
 }
 
-function readTombstoneCause(failure: LastFailure | null): SkerryError | undefined {
+function toFailureCause(failure: LastFailure | null): SkerryError | undefined {
   if (failure === null) return undefined;
   const { code, action } = retryTable[failure.kind];
   return new SkerryError(code, failure.message === '' ? failure.kind : failure.message, {
@@ -48,7 +48,7 @@ function outOfTime(operation: Operation, what: string): SkerryError {
   return withoutStack(
     () =>
       new SkerryError(uncertain ? 'UNDETERMINED' : 'DEADLINE_EXCEEDED', `${what}; ${fate}`, {
-        cause: readTombstoneCause(operation.lastFailure),
+        cause: toFailureCause(operation.lastFailure),
         retryable: !uncertain,
         details: { attempts: operation.attempts },
       }),
