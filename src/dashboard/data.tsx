@@ -19,15 +19,15 @@ export const data: View<'data'> = {
           label="Entries"
           rows={answer.entries}
           keyOf={({ key }) => key.hex}
-          none={answer.next === '' ? 'There is no such key.' : 'None so far.'}
+          none={answer.next === '' ? 'No keys match.' : 'No entries on this page.'}
           columns={[
             { title: 'Key', cell: ({ key }) => <bdi>{keyText(key, false)}</bdi> },
-            { title: 'Codec', cell: ({ codec }) => codecs[codec] ?? `your own, ${codec}` },
+            { title: 'Codec', cell: ({ codec }) => codecs[codec] ?? `custom (${codec})` },
             { title: 'Expires', cell: ({ expiresAtMs }) => (expiresAtMs === 0 ? 'never' : dateOf(expiresAtMs)) },
             { title: 'Revision', isNumber: true, cell: ({ revision }) => String(revision) },
             { title: 'Shard', cell: ({ shardId }) => <ShardLink id={shardId} /> },
             {
-              title: 'On',
+              title: 'Stores',
               cell: ({ storeIds }) => storeIds.map((id, at) => [at > 0 && ', ', <StoreLink key={id} id={id} />]),
             },
             // The longest last: the table scrolls.
@@ -62,7 +62,7 @@ function Search({ answer, asked }: { answer: Data; asked: Readonly<Record<string
     <form role="search" onSubmit={find}>
       <KeyspaceSelect choice={answer} choose={(wanted) => (location.hash = linkTo('data', { keyspace: wanted }))} />
       <label>
-        {isHash ? 'Key ' : 'Key or its beginning '}
+        {isHash ? 'Key ' : 'Key or prefix '}
         <input type="search" name="find" defaultValue={asked['find'] ?? ''} placeholder={'user/7, ["user", 7], 0xf8'} />
       </label>
       <button type="submit">Find</button>

@@ -167,7 +167,7 @@ export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
     const { map, format } = this.props;
     const { at } = this.state;
     const row = map.rows[at?.row ?? -1];
-    if (at === null || row === undefined) return 'Point at a place, or move there with the arrow keys.';
+    if (at === null || row === undefined) return 'Point at a cell, or select one with the arrow keys.';
     const { start, values, shards, hottestShardId } = row;
     const where = `${shards === 1 ? `shard ${hottestShardId}` : `${shards} shards`} from ${keyText(start, map.isHash)}`;
     return `${timeOfDay(map.columnsAtS[at.column] ?? 0)}: ${format(values[at.column] ?? 0)} in ${where}`;

@@ -30,7 +30,7 @@ export const keys: View<'keys'> = {
           none="There are no shards."
           columns={[
             { title: 'Shard', cell: ({ shardId }) => <ShardLink id={shardId} /> },
-            { title: 'From', cell: ({ start }) => <bdi>{keyText(start, map.isHash)}</bdi> },
+            { title: 'Start key', cell: ({ start }) => <bdi>{keyText(start, map.isHash)}</bdi> },
             { title: 'Writes/s', isNumber: true, cell: ({ writesPerS }) => count(writesPerS) },
             { title: 'Reads/s', isNumber: true, cell: ({ readsPerS }) => count(readsPerS) },
             { title: 'Size', isNumber: true, cell: ({ bytes: size }) => bytes(size) },

@@ -88,7 +88,7 @@ class Dashboard extends Component<object, State> {
       this.setState({ trouble: error, wantsToken });
     } catch (error) {
       if (signal.aborted) return;
-      this.setState({ trouble: `No answer from placement (${String(error)}).`, wantsToken: false });
+      this.setState({ trouble: `No response from placement (${String(error)}).`, wantsToken: false });
     }
     this.timer = setTimeout(this.go, views[page].everyMs);
   }
@@ -134,7 +134,7 @@ class Dashboard extends Component<object, State> {
           {trouble !== '' && (
             <p class="trouble" role="alert">
               {trouble}
-              {shown?.page === page && !wantsToken && ` What follows is from ${timeOfDay(shownAtS)}.`}
+              {shown?.page === page && !wantsToken && ` The data below is from ${timeOfDay(shownAtS)}.`}
             </p>
           )}
           {wantsToken ? <SignIn signIn={this.signIn} /> : shown?.page === page && contentOf(shown)}
@@ -165,9 +165,9 @@ function SignIn({ signIn }: { signIn: (event: SubmitEvent) => void }): VNode {
       </label>
       <button type="submit">Sign in</button>
       <p>
-        {'It needs the grant cluster-read. '}
+        {'The token needs the cluster-read grant. Create one with '}
         <code>skerry token create NAME</code>
-        {' makes one. It stays in this tab.'}
+        {'. The token is stored only in this tab.'}
       </p>
     </form>
   );

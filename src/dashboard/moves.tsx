@@ -9,14 +9,14 @@ export const moves: View<'moves'> = {
   everyMs: 1_000,
   show: ({ running, runningLeftOut, ended, drains }) => (
     <>
-      <h2>Under way</h2>
-      <Operators label="Under way" operators={running} none="Nothing moves." />
-      {runningLeftOut > 0 && <p>{`${count(runningLeftOut)} more are under way.`}</p>}
+      <h2>In progress</h2>
+      <Operators label="In progress" operators={running} none="No moves are in progress." />
+      {runningLeftOut > 0 && <p>{`${count(runningLeftOut)} more are in progress.`}</p>}
       {drains.length > 0 && (
         <>
-          <h2>Stores being emptied</h2>
+          <h2>Stores being drained</h2>
           <Table
-            label="Stores being emptied"
+            label="Stores being drained"
             rows={drains}
             keyOf={({ storeId }) => storeId}
             none=""
@@ -27,7 +27,7 @@ export const moves: View<'moves'> = {
               { title: 'Replicas left', isNumber: true, cell: ({ replicas }) => count(replicas) },
               { title: 'Bytes left', isNumber: true, cell: ({ bytes: left }) => bytes(left) },
               {
-                title: 'Takes',
+                title: 'Time left',
                 isNumber: true,
                 cell: ({ remainingMs }) => (remainingMs === null ? 'unknown' : duration(remainingMs)),
               },
@@ -35,8 +35,8 @@ export const moves: View<'moves'> = {
           />
         </>
       )}
-      <h2>Done</h2>
-      <Operators label="Done" operators={ended} none="Nothing was moved yet." />
+      <h2>Finished</h2>
+      <Operators label="Finished" operators={ended} none="No moves have finished yet." />
     </>
   ),
 };

@@ -25,7 +25,7 @@ export const overview: View<'overview'> = {
             lines={[line('Reads', (s) => s.readsPerS), line('Writes', (s) => s.writesPerS)]}
           />
           <Chart
-            title="Writes, from proposal to outcome"
+            title="Write latency, from proposal to result"
             times={times}
             format={milliseconds}
             lines={[line('Median', (s) => s.writeP50Ms), line('99th percentile', (s) => s.writeP99Ms)]}
@@ -37,9 +37,9 @@ export const overview: View<'overview'> = {
 };
 
 const texts = {
-  sound: 'Sound: every shard has its leader and its replicas.',
-  unsound: 'Something is wrong.',
-  'not known yet': 'Not known yet: placement has a new leader, which is still hearing from the stores.',
+  sound: 'Healthy: every shard has a leader and all its replicas.',
+  unsound: 'Unhealthy: the cluster has problems.',
+  'not known yet': 'Not known yet: the new placement leader is waiting for heartbeats from the stores.',
 } as const;
 
 function Health({ health, problems, problemsLeftOut, drains, insecure }: Overview): VNode {
@@ -68,7 +68,9 @@ function Health({ health, problems, problemsLeftOut, drains, insecure }: Overvie
           <StoreLink id={drain.storeId} /> {drainText(drain)}
         </p>
       ))}
-      {insecure && <p>There is no TLS, and other machines may connect: whoever reaches a port owns the cluster.</p>}
+      {insecure && (
+        <p>TLS is off and other machines can connect. Anyone who can reach a port has full control of the cluster.</p>
+      )}
     </section>
   );
 }
@@ -77,10 +79,10 @@ function Health({ health, problems, problemsLeftOut, drains, insecure }: Overvie
 function drainText({ state, leaders, replicas, remainingMs }: Drain): string {
   const isDrained = state === 'draining';
   const left = isDrained ? replicas : leaders;
-  if (left === 0) return isDrained ? 'is drained: it can be stopped.' : 'is in maintenance, without leaders.';
+  if (left === 0) return isDrained ? 'is drained and can be stopped.' : 'is in maintenance and leads no shards.';
   const leaves = isDrained ? plural(left, 'replica') : plural(left, 'leader');
   const takes = remainingMs === null ? '' : `, about ${duration(remainingMs)}`;
-  return `${isDrained ? 'is being drained' : 'is in maintenance'}: ${leaves} to go${takes}.`;
+  return `${isDrained ? 'is being drained' : 'is in maintenance'}: ${leaves} left${takes}.`;
 }
 
 function Figures({ samples, storesUp, stores, shards, operatorsRunning, usedBytes, capacityBytes }: Overview): VNode {
@@ -90,7 +92,7 @@ function Figures({ samples, storesUp, stores, shards, operatorsRunning, usedByte
     ['Writes', 'per second', now === undefined ? '–' : count(now.writesPerS)],
     ['Write latency', '99th percentile', milliseconds(now?.writeP99Ms ?? null)],
     ['Stores up', `of ${count(stores)}`, <a href={linkTo('stores')}>{count(storesUp)}</a>],
-    ['Shards', `${plural(operatorsRunning, 'move')} under way`, <a href={linkTo('keys')}>{count(shards)}</a>],
+    ['Shards', `${plural(operatorsRunning, 'move')} in progress`, <a href={linkTo('keys')}>{count(shards)}</a>],
     ['Disk used', `of ${bytes(capacityBytes)}`, bytes(usedBytes)],
   ];
   return (

@@ -77,7 +77,7 @@ export function KeyspaceSelect(props: { choice: KeyspaceChoice; choose: (keyspac
           ))}
         </select>
       </label>
-      {keyspacesLeftOut > 0 && <p>{`and ${count(keyspacesLeftOut)} smaller ones`}</p>}
+      {keyspacesLeftOut > 0 && <p>{`and ${count(keyspacesLeftOut)} smaller keyspaces`}</p>}
     </>
   );
 }
@@ -93,14 +93,14 @@ export function ShardLink({ id }: { id: number }): VNode {
 export function Wishes({ wishes }: { wishes: readonly Wish[] }): VNode {
   return (
     <Table
-      label="What placement wants"
+      label="Scheduling decisions"
       rows={wishes}
       keyOf={({ by, wants }) => `${by} ${wants}`}
-      none="Placement wants nothing."
+      none="Placement has nothing to schedule."
       columns={[
-        { title: 'Part of placement', cell: ({ by }) => by },
-        { title: 'Wants', cell: ({ wants }) => (wants === '' ? 'nothing' : wants) },
-        { title: 'Held back by', cell: ({ heldBy }) => (heldBy === '' ? '–' : heldBy) },
+        { title: 'Checker or scheduler', cell: ({ by }) => by },
+        { title: 'Proposed action', cell: ({ wants }) => (wants === '' ? 'none' : wants) },
+        { title: 'Blocked by', cell: ({ heldBy }) => (heldBy === '' ? '–' : heldBy) },
       ]}
     />
   );
@@ -114,15 +114,15 @@ export function Operators(props: { label: string; operators: readonly OperatorRo
       keyOf={({ operatorId }) => operatorId}
       none={props.none}
       columns={[
-        { title: 'What', cell: ({ kind }) => kind },
+        { title: 'Operator', cell: ({ kind }) => kind },
         { title: 'Shard', cell: ({ shardId }) => <ShardLink id={shardId} /> },
         { title: 'State', cell: stateOf },
         { title: 'Reason', cell: ({ reason, source }) => `${reason} (${source})` },
-        { title: 'Took', isNumber: true, cell: ({ ageMs, endedAgeMs }) => duration(ageMs - (endedAgeMs ?? 0)) },
+        { title: 'Duration', isNumber: true, cell: ({ ageMs, endedAgeMs }) => duration(ageMs - (endedAgeMs ?? 0)) },
         {
-          title: 'Ended',
+          title: 'Finished',
           isNumber: true,
-          cell: ({ endedAgeMs }) => (endedAgeMs === null ? 'under way' : `${duration(endedAgeMs)} ago`),
+          cell: ({ endedAgeMs }) => (endedAgeMs === null ? 'in progress' : `${duration(endedAgeMs)} ago`),
         },
       ]}
     />

@@ -17,18 +17,18 @@ export const shard: View<'shard'> = {
         {', from '}
         <bdi>{keyText(start, isHash)}</bdi>
         {' up to '}
-        <bdi>{end.hex === '' ? 'its end' : keyText(end, isHash)}</bdi>
+        <bdi>{end.hex === '' ? 'the end of the keyspace' : keyText(end, isHash)}</bdi>
         {`. ${count(load.keys)} keys, ${bytes(load.bytes)}, ${count(load.readsPerS)} reads/s, ${count(load.writesPerS)} writes/s. `}
-        <a href={linkTo('data', { keyspace, from: start.hex })}>Look at its entries</a>
+        <a href={linkTo('data', { keyspace, from: start.hex })}>Browse entries</a>
       </p>
       <h3>Replicas</h3>
       <Table
         label="Replicas"
         rows={replicas}
         keyOf={({ storeId }) => storeId}
-        none="It has no replicas."
+        none="The shard has no replicas."
         columns={[
-          { title: 'On', cell: ({ storeId }) => <StoreLink id={storeId} /> },
+          { title: 'Store', cell: ({ storeId }) => <StoreLink id={storeId} /> },
           { title: 'Role', cell: ({ role }) => role },
           {
             title: 'State',
@@ -36,10 +36,10 @@ export const shard: View<'shard'> = {
           },
         ]}
       />
-      <h3>What placement says</h3>
+      <h3>Scheduling decisions</h3>
       <Wishes wishes={wishes} />
       <h3>History</h3>
-      <Operators label="History" operators={operators} none="It was not split, merged or moved lately." />
+      <Operators label="History" operators={operators} none="The shard has not been split, merged or moved recently." />
     </>
   ),
 };

@@ -72,7 +72,7 @@ export const store: View<'store'> = {
   everyMs: 2_000,
   show: ({ storeId, wishes }) => (
     <>
-      <h2>{`What placement says about store ${storeId}`}</h2>
+      <h2>{`Scheduling decisions for store ${storeId}`}</h2>
       <Wishes wishes={wishes} />
       <p>
         <a href={linkTo('stores')}>All stores</a>

@@ -28,7 +28,7 @@ export function databaseIdOf({ client }: Source): string {
 /** The metadata exchange: what a client has to know. */
 export function describe(database: Source, token: string, body: Buffer): string {
   const version = [3, 2].find((one) => supportedVersions(body).includes(one));
-  if (version === undefined) throw new HttpRefusal(400, 'this server speaks versions 2 and 3 of KV Connect');
+  if (version === undefined) throw new HttpRefusal(400, 'this server supports only versions 2 and 3 of KV Connect');
   return JSON.stringify({
     version,
     databaseId: databaseIdOf(database),
@@ -51,7 +51,7 @@ function supportedVersions(body: Buffer): readonly unknown[] {
   } catch {
     // Told below.
   }
-  throw new HttpRefusal(400, 'the metadata exchange takes JSON with a list `supportedVersions`');
+  throw new HttpRefusal(400, 'the metadata exchange requires a JSON body with a `supportedVersions` list');
 }
 
 export async function snapshotRead(
@@ -128,7 +128,7 @@ export function framed(message: Uint8Array): Buffer {
 
 /** What a caller is told who is known and lacks a grant. */
 function denied(grant: 'read' | 'write'): HttpRefusal {
-  return new HttpRefusal(403, `this user needs the grant ${grant} for these keys of the keyspace`);
+  return new HttpRefusal(403, `this user needs the ${grant} grant for these keys`);
 }
 
 export function rightsIn({ error, rights }: Admission, keyspaceId: number): KeyspaceRights | null {
@@ -140,6 +140,6 @@ function decoded<T>(type: { readonly decode: (bytes: Uint8Array) => T }, body: B
   try {
     return type.decode(body);
   } catch (error) {
-    throw new DenoKvError(`the body is no message of KV Connect: ${String(error)}`);
+    throw new DenoKvError(`the body is not a valid KV Connect message: ${String(error)}`);
   }
 }

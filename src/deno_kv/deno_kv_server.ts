@@ -42,7 +42,7 @@ export class DenoKvServer {
     this.server = server;
     this.keyspace = new KeyspaceOpener({ ...cluster, runtime }, {}, logger);
     this.database = this.keyspace.opened.then((client) => {
-      logger.info({ address: this.address, keyspace: cluster.keyspace }, 'Deno KV clients are served');
+      logger.info({ address: this.address, keyspace: cluster.keyspace }, 'serving Deno KV clients');
       return { client, runtime, latest: 0 };
     });
   }
@@ -87,8 +87,8 @@ export class DenoKvServer {
     const { socket, url } = exchange;
     const token = this.tokenOf(exchange);
     const database = await within(this.options.runtime, openWaitMs, this.database);
-    if (database === null) throw new HttpRefusal(later, 'this store cannot use its cluster yet');
-    if (this.over.signal.aborted) throw new HttpRefusal(later, 'this store is about to end');
+    if (database === null) throw new HttpRefusal(later, 'this store is not connected to its cluster yet');
+    if (this.over.signal.aborted) throw new HttpRefusal(later, 'this store is shutting down');
     const caller = { identity: identityOfSocket(socket), tokenHash: hashOfToken(token) };
     const rights: calls.DatabasePermissions = () =>
       calls.rightsIn(this.options.admit(caller), database.client.keyspaceId);
@@ -113,7 +113,7 @@ export class DenoKvServer {
       case '/watch':
         return this.stream(exchange, (signal) => calls.watch(database, rights, body, signal));
       default:
-        throw new HttpRefusal(404, 'KV Connect has snapshot_read, atomic_write and watch');
+        throw new HttpRefusal(404, 'unknown endpoint; KV Connect has snapshot_read, atomic_write and watch');
     }
   }
 
@@ -122,11 +122,11 @@ export class DenoKvServer {
     const refusal = refusalOn(socket, this.options.tls);
     if (refusal !== null) throw new HttpRefusal(403, refusal);
     // Browsers say so. A page must not reach a store that believes everybody on its machine.
-    if (headers.origin !== undefined) throw new HttpRefusal(403, 'KV Connect is not for web pages');
-    if (method !== 'POST') throw new HttpRefusal(405, 'KV Connect takes POST requests only');
+    if (headers.origin !== undefined) throw new HttpRefusal(403, 'KV Connect does not accept requests from web pages');
+    if (method !== 'POST') throw new HttpRefusal(405, 'KV Connect accepts only POST requests');
     const token = parseBearerToken(headers.authorization ?? '');
     if (token === null || token === '')
-      throw new HttpRefusal(401, 'KV Connect wants a header `authorization: Bearer …`');
+      throw new HttpRefusal(401, 'KV Connect requires the header `authorization: Bearer …`');
     return token;
   }
 
@@ -139,8 +139,9 @@ export class DenoKvServer {
       for await (const chunk of body.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
         bytes += chunk.length;
         this.arrivingBytes += chunk.length;
-        if (bytes > requestBytesMax) throw new HttpRefusal(413, `a request has at most ${requestBytesMax} bytes`);
-        if (this.arrivingBytes > arrivingBytesMax) throw new HttpRefusal(later, 'too much arrives at a time');
+        if (bytes > requestBytesMax) throw new HttpRefusal(413, `a request can have at most ${requestBytesMax} bytes`);
+        if (this.arrivingBytes > arrivingBytesMax)
+          throw new HttpRefusal(later, 'this store is receiving too much data; retry later');
         chunks.push(chunk);
       }
       return Buffer.concat(chunks);
@@ -198,6 +199,6 @@ function checkHeaders({ headers }: HttpExchange, database: Source): void {
   const version = headers['x-denokv-version'];
   if (version !== '2' && version !== '3') throw new HttpRefusal(400, 'x-denokv-version must be 2 or 3');
   if (headers['x-denokv-database-id'] !== calls.databaseIdOf(database)) {
-    throw new HttpRefusal(400, 'this is another database: open it again');
+    throw new HttpRefusal(400, 'the database id does not match; open the database again');
   }
 }

@@ -53,9 +53,9 @@ function mutationOf(mutation: wire.EntryMutation): DenoMutation {
     case MutationKind.MAX:
       return { type: 'max', key, value };
     case MutationKind.SET_VERSIONSTAMPED:
-      throw new DenoKvError('this server has no keys that end with the versionstamp of their write');
+      throw new DenoKvError('this server does not support keys with a versionstamp suffix');
     default:
-      throw new DenoKvError(`a mutation of the unknown kind ${mutation.kind}`);
+      throw new DenoKvError(`unknown mutation type ${mutation.kind}`);
   }
 }
 
@@ -75,9 +75,9 @@ function storedOf(value: wire.EncodedValue | undefined): StoredValue {
       return { tag: codecs.bytes.tag, value: data };
     case Encoding.LE64:
       if (data.length === numberBytes) return storedNumber(data.readBigUInt64LE());
-      throw new DenoKvError(`a KvU64 of ${data.length} bytes`);
+      throw new DenoKvError(`a KvU64 must have 8 bytes, not ${data.length}`);
     default:
-      throw new DenoKvError('a value without a known encoding');
+      throw new DenoKvError('the value has an unknown encoding');
   }
 }
 

@@ -119,8 +119,8 @@ export class Connection extends RedisSession {
   push(message: Reply): void {
     const mayListen = this.mayListen();
     if (this.wire.writableLength > unreadBytesMax || !mayListen) {
-      const reason = mayListen ? 'does not read its messages' : 'may not listen any more';
-      this.cutOff(`a subscriber ${reason} and was cut off`);
+      const reason = mayListen ? 'does not read its messages' : 'is no longer permitted to subscribe';
+      this.cutOff(`disconnected a subscriber that ${reason}`);
       return;
     }
     const next = this.answers.findIndex(({ reply }) => reply === undefined);
@@ -196,7 +196,8 @@ export class Connection extends RedisSession {
     if (this.front.redirects && keys.length > 0) this.redirect(slots);
     const { waiting } = command;
     if (waiting !== undefined && waiting.timeoutMs(args) !== null) {
-      if (keys.length > awaitedKeysMax) throw new RedisError(`ERR one client may wait for ${awaitedKeysMax} keys`);
+      if (keys.length > awaitedKeysMax)
+        throw new RedisError(`ERR a client can block on at most ${awaitedKeysMax} keys`);
       const take: Waiting['take'] = (...found) => {
         // Its grants may have been taken away while it waited.
         this.judge(name, command, keys);
@@ -220,7 +221,7 @@ export class Connection extends RedisSession {
   private keep(transaction: OpenTransaction, part: TransactionPart, answer: Answer): void {
     transaction.bytes += answer.bytes;
     if (transaction.bytes > transactionBytesMax) {
-      throw new RedisError(`ERR a transaction has at most ${transactionBytesMax} bytes; make several of it`);
+      throw new RedisError(`ERR a transaction can have at most ${transactionBytesMax} bytes; split it into several`);
     }
     // Copies: views would keep all that arrived together with them.
     if (!transaction.isBroken) transaction.commands.push({ ...part, args: part.args.map((arg) => Buffer.from(arg)) });
@@ -318,7 +319,7 @@ export class Connection extends RedisSession {
     const isStranger =
       unreadBytes > unauthenticatedUnreadBytesMax && this.front.admit(this.credentials).error !== undefined;
     if (unreadBytes > unreadRepliesMax || isStranger) {
-      this.cutOff('a client does not read its replies and was cut off');
+      this.cutOff('disconnected a client that does not read its replies');
       return;
     }
     const bytes = replyBytesOf(reply);

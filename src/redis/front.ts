@@ -134,7 +134,7 @@ export abstract class RedisSession implements RedisCaller {
     if (mayRead && mayWrite) return;
     const grant = mayRead ? 'write' : 'read';
     throw new RedisError(
-      `NOPERM No permissions to access a key: '${name.toLowerCase()}' needs the grant ${grant} for it`,
+      `NOPERM No permissions to access a key: '${name.toLowerCase()}' requires the ${grant} grant for it`,
     );
   }
 
@@ -142,7 +142,7 @@ export abstract class RedisSession implements RedisCaller {
   judgeAll(grant: 'read' | 'write'): void {
     const rights = this.rights();
     if (rights !== null && !rights[grant].isAll) {
-      throw new RedisError(`NOPERM this command needs the grant ${grant} for the whole keyspace`);
+      throw new RedisError(`NOPERM this command requires the ${grant} grant for the whole keyspace`);
     }
   }
 

@@ -58,7 +58,7 @@ export class Garbage {
         failures = 0;
       } catch (err) {
         if (failures === 0 && !this.isStopped)
-          this.logger.warn({ err }, 'elements of deleted keys could not be removed yet');
+          this.logger.warn({ err }, 'failed to remove the elements of deleted keys; will retry');
         await sleep(this.runtime, backoffMs(failures++, retryDelays, this.runtime.random()));
       }
     }
@@ -74,7 +74,7 @@ export class Garbage {
         await sleep(this.runtime, sweepPauseFactor * (this.runtime.nowMs() - beganMs));
       }
     } catch (err) {
-      if (!this.isStopped) this.logger.warn({ err }, 'elements of expired keys could not be removed yet');
+      if (!this.isStopped) this.logger.warn({ err }, 'failed to remove the elements of expired keys; will retry');
     }
     this.isSweeping = false;
   }

@@ -20,7 +20,8 @@ export class Pattern {
 
   /** @throws RedisError if it is too long */
   constructor(pattern: Buffer) {
-    if (pattern.length > patternBytesMax) throw new RedisError(`ERR a pattern has at most ${patternBytesMax} bytes`);
+    if (pattern.length > patternBytesMax)
+      throw new RedisError(`ERR a pattern can have at most ${patternBytesMax} bytes`);
     const text = pattern.toString('latin1');
     this.words = (text.length >>> 5) + 1;
     this.fits = new Uint32Array(256 * this.words);

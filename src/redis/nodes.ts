@@ -63,7 +63,7 @@ export class Nodes {
     // A renewal that fails is made up for by the next: an entry outlives two of them.
     this.client
       .set(nodeRow(storeId), address, { expireInMs: nodeLifeMs, timeoutMs: nodeRenewalMs })
-      .catch((err: unknown) => this.logger.debug({ err }, 'the store could not tell its address for Redis clients'));
+      .catch((err: unknown) => this.logger.debug({ err }, 'failed to announce the Redis address of this store'));
   }
 
   private async follow(): Promise<void> {
@@ -77,7 +77,7 @@ export class Nodes {
       }
     } catch (err) {
       const isExpected = err instanceof SkerryError && (err.code === 'ABORTED' || err.code === 'CLIENT_CLOSED');
-      if (!isExpected) this.logger.error({ err }, 'other stores for Redis clients are no longer followed');
+      if (!isExpected) this.logger.error({ err }, 'stopped tracking the Redis addresses of other stores');
     }
   }
 }

@@ -22,7 +22,7 @@ class Link {
     this.runtime = runtime;
     this.socket = dial(address, tls);
     this.socket.on('data', (chunk: Buffer) => this.read(chunk));
-    let reason = 'it closed the connection';
+    let reason = 'the peer closed the connection';
     this.socket.on('error', ({ message }) => (reason = message));
     this.socket.once('close', () => {
       this.isOver = true;
@@ -56,7 +56,7 @@ class Link {
   private read(chunk: Buffer): void {
     const lines = (this.received + chunk.toString('latin1')).split('\r\n');
     this.received = lines.pop() ?? '';
-    if (this.received.length > unreadBytesMax) this.socket.destroy(new Error('its reply is too long'));
+    if (this.received.length > unreadBytesMax) this.socket.destroy(new Error('the reply of the peer is too long'));
     if (lines.length === 0) return;
     this.timer?.cancel();
     try {
@@ -66,7 +66,7 @@ class Link {
       }
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw error;
-      this.socket.destroy(new Error('its reply is not that of a Skerry store'));
+      this.socket.destroy(new Error('the peer is not a Skerry store'));
       return;
     }
     this.listen();
@@ -118,7 +118,7 @@ export class Peers {
     const link = new Link(address, this.tls, this.runtime, (reason) => {
       this.lostAtMs.set(address, this.runtime.nowMs());
       if (this.links.get(address) === link) this.links.delete(address);
-      if (!this.isClosed) this.logger.info({ address, reason }, 'messages do not reach the Redis clients of a store');
+      if (!this.isClosed) this.logger.info({ address, reason }, 'cannot forward Pub/Sub messages to another store');
     });
     this.links.set(address, link);
     return link;

@@ -134,7 +134,7 @@ export class RedisServer {
     const queues = new SlotQueues({ client, runtime, discard: (elements) => garbage.add(elements) });
     nodes.start();
     garbage.start(() => nodes.isFirst());
-    logger.info({ address, keyspace: cluster.keyspace }, 'Redis clients are served');
+    logger.info({ address, keyspace: cluster.keyspace }, 'serving Redis clients');
     const { connections } = this;
     const channels = new Channels();
     const dialler = tls === null ? null : new TlsDialler(tls.files, 'store');

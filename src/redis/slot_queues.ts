@@ -167,7 +167,7 @@ export class SlotQueues {
         const replies = await this.attempt(tasks);
         if (replies !== null) return replies;
       }
-      return tasks.map(() => new RedisError('TRYAGAIN other stores keep changing these keys'));
+      return tasks.map(() => new RedisError('TRYAGAIN too many conflicts with concurrent writes to these keys'));
     } catch (error) {
       // One of them asks for too much.
       const isTooMuch = error instanceof SkerryError ? error.code === 'INVALID_ARGUMENT' : error instanceof RedisError;

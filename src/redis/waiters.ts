@@ -10,7 +10,7 @@ import type { Request } from './protocol/request_parser.js';
 import { errorOf, type SlotQueues } from './slot_queues.js';
 
 /** In place of an answer: the store ends, and the client is to wait at another one. */
-export const waitElsewhere = new RedisError('UNBLOCKED this store is about to end');
+export const waitElsewhere = new RedisError('UNBLOCKED this store is shutting down');
 
 /** A client that waits for an element. */
 interface Waiter {
@@ -66,7 +66,7 @@ export class BlockedClients {
    */
   wait(waiting: Waiting, args: Request, keys: readonly Buffer[], settle: Waiter['settle']): () => void {
     if (this.count >= waitersMax) {
-      throw new RedisError(`ERR ${waitersMax} clients of this store wait for elements already; use another store`);
+      throw new RedisError(`ERR this store already has ${waitersMax} blocked clients; use another store`);
     }
     const timeoutMs = waiting.timeoutMs(args) ?? 0;
     const rows = waiting.sources(args).map(keyRow);

@@ -94,7 +94,11 @@ export class TestCluster extends Cluster {
     const named = groups.map((group) => group.flatMap((member) => this.#namesOf(member)));
     const all = named.flat();
     if (named.length < 2 || named.some((group) => group.length === 0) || new Set(all).size < all.length) {
-      throw invalidArgument('groups', 'NO_PARTITION', 'name two groups or more, with nobody in two of them');
+      throw invalidArgument(
+        'groups',
+        'NO_PARTITION',
+        'a partition needs at least two groups, and no member may be in more than one',
+      );
     }
     const { net } = this.#cluster;
     net.healAll();
@@ -115,7 +119,7 @@ export class TestCluster extends Cluster {
    */
   async advance(ms: number): Promise<void> {
     if (!(ms >= 0 && ms <= advanceMsMax)) {
-      throw invalidArgument('ms', 'OUT_OF_RANGE', `ms is a number from 0 to ${advanceMsMax}`);
+      throw invalidArgument('ms', 'OUT_OF_RANGE', `ms must be a number from 0 to ${advanceMsMax}`);
     }
     const untilMs = this.#clock.nowMs + ms;
     await this.#clock.jump(Math.min(ms, jumpEdgeMs));
@@ -150,7 +154,7 @@ export class TestCluster extends Cluster {
     // Clients that the test made itself may still wait for a deadline.
     this.#clock.unref();
     if (this.#broken === null) return;
-    const message = `a server ended itself; please report it with the seed ${this.seed}`;
+    const message = `a simulated server exited unexpectedly; please report this with the seed ${this.seed}`;
     throw new SkerryError('INTERNAL', message, { cause: this.#broken });
   }
 
@@ -160,7 +164,7 @@ export class TestCluster extends Cluster {
     const machine = this.#cluster.stores.find(({ storeId }) => storeId === member);
     if (machine !== undefined) return [machine.name];
     const known = this.stores.map(({ id }) => id).join(', ');
-    throw invalidArgument('groups', 'UNKNOWN_STORE', `there is no store ${member}: there are ${known}`);
+    throw invalidArgument('groups', 'UNKNOWN_STORE', `there is no store ${member}; the stores are ${known}`);
   }
 }
 

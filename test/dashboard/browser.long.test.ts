@@ -43,7 +43,7 @@ t.test('a browser shows what happens to a cluster', { skip }, async (t) => {
 
   await t.test('load is seen in figures and on the key map, which the keyboard can read', async () => {
     await page.goto(cluster.dashboard);
-    await page.getByText('Sound: every shard').waitFor();
+    await page.getByText('Healthy: every shard').waitFor();
     t.match(await figure(page, 'Stores up').innerText(), /3\s+of 3/);
     let isWriting = true;
     const written = (async () => {
@@ -71,7 +71,7 @@ t.test('a browser shows what happens to a cluster', { skip }, async (t) => {
   await t.test('an entry is found by its key, and its value is shown on demand', async (t) => {
     await client.set(`found/${markup}`, `the value ${markup}`);
     await open('Data');
-    await page.getByLabel('Key or its beginning').fill('found/');
+    await page.getByLabel('Key or prefix').fill('found/');
     await page.getByRole('button', { name: 'Find' }).click();
     const entries = page.getByRole('region', { name: 'Entries' });
     await entries.getByText(`found/${markup}`).waitFor();
@@ -80,7 +80,7 @@ t.test('a browser shows what happens to a cluster', { skip }, async (t) => {
     await page.getByRole('link', { name: 'Show values' }).click();
     await entries.getByText(`the value ${markup}`).waitFor();
     await entries.getByRole('link', { name: /^shard/ }).click();
-    await page.getByRole('link', { name: 'Look at its entries' }).click();
+    await page.getByRole('link', { name: 'Browse entries' }).click();
     await entries.getByText(`found/${markup}`).waitFor();
   });
 

@@ -44,7 +44,7 @@ t.test('Redis clients use TLS, sign in with a token, and may do what its user ma
   const client = connect(token);
   t.equal(await client.get('app:greeting'), 'hello');
   t.equal(await client.set('app:greeting', 'hi'), 'OK');
-  await t.rejects(client.set('other', 'x'), { message: /^NOPERM .* needs the grant write/ });
+  await t.rejects(client.set('other', 'x'), { message: /^NOPERM .* requires the write grant/ });
   await t.rejects(client.flushall(), { message: /^NOPERM/ });
   t.equal(await client.exists('other'), 0);
 
@@ -55,5 +55,7 @@ t.test('Redis clients use TLS, sign in with a token, and may do what its user ma
   await until('the message arrives', async () => (await client.publish('app:news', 'x')) === 1);
   t.equal(await heard, 'x');
   await t.rejects(client.publish('other', 'x'), { message: /^NOPERM/ });
-  await t.rejects(client.call('SKERRY.PEER', 'NAMES', 'channel'), { message: 'NOPERM SKERRY.PEER is for stores' });
+  await t.rejects(client.call('SKERRY.PEER', 'NAMES', 'channel'), {
+    message: 'NOPERM SKERRY.PEER is reserved for stores',
+  });
 });

@@ -128,7 +128,7 @@ t.test('a request of many empty arguments counts as large', (t) => {
   const written: string[] = [];
   const { connection } = heldConnection({ write: (bytes) => written.push(String(bytes)) > 0 });
   connection.receive(Buffer.from('*1048576\r\n$0\r\n\r\n'));
-  t.same(written, ['-ERR Protocol error: too big a request\r\n']);
+  t.same(written, ['-ERR Protocol error: request is too large\r\n']);
   t.end();
 });
 
@@ -141,7 +141,7 @@ t.test('a transaction that takes much memory is refused, and its connection live
   for (let bytes = value.length; bytes < transactionBytesMax; bytes += value.length) {
     t.equal(await client.call('SET', 'a', value), '+QUEUED');
   }
-  t.match(await client.call('SET', 'a', value), /^-ERR a transaction has at most 67108864 bytes/);
+  t.match(await client.call('SET', 'a', value), /^-ERR a transaction can have at most 67108864 bytes/);
   t.match(await client.call('EXEC'), /^-EXECABORT/);
   t.equal(await client.call('EXISTS', 'a'), ':0');
 });
@@ -149,10 +149,12 @@ t.test('a transaction that takes much memory is refused, and its connection live
 t.test('a connection has so many names and no more', async (t) => {
   const { connect } = await redisFor(t);
   const redis = connect();
-  await t.rejects(redis.blpop(...names(awaitedKeysMax + 1), 0), { message: /^ERR one client may wait for 1000 keys/ });
+  await t.rejects(redis.blpop(...names(awaitedKeysMax + 1), 0), {
+    message: /^ERR a client can block on at most 1000 keys/,
+  });
   await redis.watch(...names(watchedKeysMax));
   await redis.watch('name-0');
-  await t.rejects(redis.watch('other'), { message: /^ERR a connection watches at most 4096 keys/ });
+  await t.rejects(redis.watch('other'), { message: /^ERR a connection can watch at most 4096 keys/ });
   const words = { channel: 'subscribe', pattern: 'psubscribe', shard: 'ssubscribe' } as const;
   for (const audience of audiences) {
     const word = words[audience];
@@ -161,7 +163,7 @@ t.test('a connection has so many names and no more', async (t) => {
     t.equal(await listener[word](...names(max)), max);
     t.equal(await listener[word]('name-0'), max);
     await t.rejects(listener[word]('other'), {
-      message: `ERR a connection has at most ${max} subscriptions of a kind`,
+      message: `ERR a connection can have at most ${max} subscriptions of each kind`,
     });
   }
 });

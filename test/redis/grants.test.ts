@@ -50,7 +50,7 @@ t.test('a client that waits for an element gets none once its grant was taken aw
   const popped = (await signIn()).blpop('app:jobs', 0);
   await until('it waits', async () => (await admin.info('clients')).includes('blocked_clients:1\r'));
   revoke(Permission.READ);
-  const refused = t.rejects(popped, { message: /^NOPERM .* 'blpop' needs the grant write/ });
+  const refused = t.rejects(popped, { message: /^NOPERM .* 'blpop' requires the write grant/ });
   await admin.rpush('app:jobs', 'job');
   await refused;
   t.equal(await admin.llen('app:jobs'), 1);
@@ -64,14 +64,14 @@ t.test('EXEC judges the commands by the rules of its moment', async (t) => {
   await client.exists('app:a');
   revoke(Permission.READ);
   const results = await client.exec();
-  t.match(results?.[0]?.[0], { message: /^NOPERM .* 'set' needs the grant write/ });
+  t.match(results?.[0]?.[0], { message: /^NOPERM .* 'set' requires the write grant/ });
   t.equal(await admin.exists('app:a'), 0);
 });
 
 t.test('WATCH and PUBSUB tell nothing of what the caller may not read', async (t) => {
   const { admin, signIn } = await guarded(t);
   const client = await signIn();
-  await t.rejects(client.watch('app:a', 'other'), { message: /^NOPERM .* 'watch' needs the grant read/ });
+  await t.rejects(client.watch('app:a', 'other'), { message: /^NOPERM .* 'watch' requires the read grant/ });
   t.equal(await client.watch('app:a'), 'OK');
   await admin.subscribe('app:news', 'private:news');
   t.same(await client.pubsub('CHANNELS'), ['app:news']);

@@ -92,11 +92,11 @@ t.test('fields are drawn by lot: others each time, none twice unless that is all
 t.test('what one command changes has a limit, as has the length of a name', async (t) => {
   const fields = Array.from({ length: elementsChangedMax + 1 }, (_, at) => [`f${at}`, 'x']);
   await redis.hset('h', 'old', 'x');
-  await t.rejects(redis.hset('h', ...fields.flat()), { message: /^ERR this changes more than 4000 rows/ });
+  await t.rejects(redis.hset('h', ...fields.flat()), { message: /^ERR the write changes more than 4000 rows/ });
   t.equal(await redis.hlen('h'), 1);
   t.equal(await redis.hset('h', ...fields.slice(1).flat()), elementsChangedMax);
   await t.rejects(redis.hset('h', 'x'.repeat(5_000), 'x'), {
-    message: /^ERR an element of 5000 bytes; .* at most \d+/,
+    message: /^ERR the element has 5000 bytes; .* at most \d+/,
   });
 });
 

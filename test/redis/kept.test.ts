@@ -54,7 +54,7 @@ for (const [type, line] of [
       return must(commands[name], name).run(keys, words, { judge: () => undefined });
     };
     await t.resolves(run(elementsFitting));
-    await t.rejects(run(elementsFitting + 2), { name: 'RedisError', message: /read it in parts, with SCAN/ });
+    await t.rejects(run(elementsFitting + 2), { name: 'RedisError', message: /read in parts with SCAN/ });
   });
 }
 
@@ -75,7 +75,7 @@ for (const [type, line, word] of [
     await t.resolves(run(2));
     await t.rejects(run(elementsFitting + 2), {
       name: 'RedisError',
-      message: /takes more than 268435456 bytes of memory/,
+      message: /needs more than 268435456 bytes of memory/,
     });
   });
 }
@@ -94,14 +94,14 @@ t.test('a union of very many sets is refused before it takes all memory', async 
   const keys = new Keys(new Draft(client, () => undefined), nodeRuntime());
   const names = Array.from({ length: 10_000 }, () => Buffer.from('k'));
   const united = Promise.resolve(must(commands['SUNION'], 'SUNION').run(keys, names, { judge: () => undefined }));
-  await t.rejects(united, { name: 'RedisError', message: /read it in parts, with SCAN/ });
+  await t.rejects(united, { name: 'RedisError', message: /read in parts with SCAN/ });
 });
 
 t.test('strings that a script or a transaction makes do not take all memory', async (t) => {
   const redis = (await redisFor(t)).connect();
   const far = elementBytes - 2;
   const making = `for at = 1, 40 do redis.call('setrange', 'k' .. at, ${far}, 'x') end`;
-  const tooMuch = /^ERR this takes more than 268435456 bytes of memory; do it in parts/;
+  const tooMuch = /^ERR the operation needs more than 268435456 bytes of memory; split it into parts/;
   await t.rejects(redis.eval(making, 0), { message: tooMuch });
   // All states of a string are kept until its script ends.
   const appending = `redis.call('setrange', 'k', ${far - 40}, 'x') for _ = 1, 40 do redis.call('append', 'k', 'x') end`;
@@ -121,7 +121,7 @@ t.test('KEYS does not take all memory', async (t) => {
   };
   const session = { front: { client } } as unknown as RedisSession;
   const run = async (): Promise<unknown> => must(keyspaceCommands['KEYS'], 'KEYS').run(session, [Buffer.from('*')]);
-  await t.rejects(run(), { name: 'RedisError', message: /read it in parts, with SCAN/ });
+  await t.rejects(run(), { name: 'RedisError', message: /read in parts with SCAN/ });
 });
 
 t.test('what a command only counts takes no memory', async (t) => {

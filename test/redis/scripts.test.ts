@@ -94,14 +94,14 @@ t.test('a script that hangs is ended, and others run on', async (t) => {
   const result = redis.eval(hanging, 1, 'a').catch(String);
   t.equal(await connect().eval("return 'on'", 1, 'b'), 'on');
   await cluster.advance(scriptSilenceMs);
-  t.match(await result, /the script has done nothing for 10000 ms and was ended/);
+  t.match(await result, /the script was unresponsive for 10000 ms and was terminated/);
   t.equal(await redis.get('a'), null);
 });
 
 t.test('a script ends when it takes too many instructions or too much memory, whatever it catches', async (t) => {
   const machine = await LuaMachine.create({}, { instructions: 1_000_000, bytes: 1024 * 1024 });
   const run = (source: string): unknown => machine.run(source, {});
-  const endless = { ok: false, error: /the script takes more than 1000000 instructions/ };
+  const endless = { ok: false, error: /the script ran more than 1000000 instructions/ };
   t.match(run('while true do end'), endless);
   t.match(run('while true do pcall(function() while true do end end) end'), endless);
   t.match(run('return coroutine.wrap(function() while true do end end)()'), endless);
@@ -109,7 +109,7 @@ t.test('a script ends when it takes too many instructions or too much memory, wh
   t.match(run("return string.rep('x', 1024 * 1024)"), tooLarge);
   t.match(run("local all = {} while true do all[#all + 1] = 'x' .. #all end"), tooLarge);
   t.match(run("return #string.rep('x', 100 * 1024)"), { ok: true, value: 100 * 1024 });
-  const copied = /the script hands out more than 1048576 bytes/;
+  const copied = /the script passed or returned more than 1048576 bytes/;
   t.throws(
     () => run("local all, one = {}, string.rep('x', 100 * 1024) for at = 1, 20 do all[at] = one end return all"),
     {
@@ -146,7 +146,7 @@ t.test('a script that calls commands for ever is ended', async (t) => {
     t.equal(await other.eval("return 'on'", 1, 'b'), 'on');
     await cluster.advance(scriptSilenceMs / 4);
   }
-  t.match(await endless, /the script takes more than 30000 ms and was ended/);
+  t.match(await endless, /the script ran for more than 30000 ms and was terminated/);
   t.equal(await redis.get('a'), null);
   t.match(String(await redis.eval('return 1e21', 0)), /^92233720368547\d{5}$/, 'the greatest integer');
 });

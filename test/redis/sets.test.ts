@@ -105,7 +105,7 @@ t.test('sets of more members than a page are combined as a whole', async (t) => 
 t.test('a set of any size is popped as a whole; a part of it has a limit', async (t) => {
   const members = Array.from({ length: 2 * elementsChangedMax }, (_, at) => String(at));
   t.equal(await redis.sadd('s', ...members), members.length);
-  await t.rejects(redis.spop('s', elementsChangedMax + 1), { message: /^ERR this changes more than 4000 rows/ });
+  await t.rejects(redis.spop('s', elementsChangedMax + 1), { message: /^ERR the write changes more than 4000 rows/ });
   t.equal(await redis.sunionstore('t', 's'), members.length);
   t.equal(await redis.rename('t', 'u'), 'OK');
   t.same(new Set(await redis.smembers('u')), new Set(members));
@@ -115,6 +115,6 @@ t.test('a set of any size is popped as a whole; a part of it has a limit', async
 
 t.test('also a new set has a limit for one command', async (t) => {
   const members = Array.from({ length: elementsMadeMax + 1 }, (_, at) => String(at));
-  await t.rejects(redis.call('sadd', ['s', ...members]), { message: /^ERR this changes more than 200000 rows/ });
+  await t.rejects(redis.call('sadd', ['s', ...members]), { message: /^ERR the write changes more than 200000 rows/ });
   t.equal(await redis.exists('s'), 0);
 });

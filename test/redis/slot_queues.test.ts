@@ -35,7 +35,7 @@ t.test('a command that fails, however it does, fails no other that shares its wr
   t.same(replies, [
     1,
     2,
-    new RedisError('ERR a key of 4095 bytes; at most 4092 are allowed'),
+    new RedisError('ERR the key has 4095 bytes; at most 4092 are allowed'),
     3,
     new RedisError('ERR internal error: RangeError: a fault of ours'),
     4,

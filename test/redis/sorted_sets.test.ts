@@ -158,7 +158,7 @@ t.test('each element has two rows, and what one command adds has a limit; it rem
   t.equal(await redis.zadd('z', ...elements.flat()), elements.length);
   await redis.expire('z', 1_000);
   const others = elements.slice(elements.length / 2 - 1).map(([score = 0, name = '']) => [score, `other ${name}`]);
-  await t.rejects(redis.zadd('z', ...others.flat()), { message: /^ERR this changes more than 4000 rows/ });
+  await t.rejects(redis.zadd('z', ...others.flat()), { message: /^ERR the write changes more than 4000 rows/ });
   t.equal(await redis.zadd('z', ...others.slice(1).flat()), elements.length / 2);
   t.equal(await redis.zremrangebyscore('z', 2, 'inf'), 1.5 * elements.length - 2);
   t.same(await redis.zrange('z', 0, -1), ['0', '1']);

@@ -179,7 +179,7 @@ t.test('a store has so many waiting clients and no more', async (t) => {
   const args = [Buffer.from('jobs'), Buffer.from('0')];
   const wait = (): (() => void) => waiters.wait(must(waiting, 'it waits'), args, args.slice(0, 1), () => undefined);
   const leave = Array.from({ length: waitersMax }, wait);
-  t.throws(wait, { message: /^ERR 10000 clients of this store wait/ });
+  t.throws(wait, { message: /^ERR this store already has 10000 blocked clients/ });
   leave[0]?.();
   leave.push(wait());
   for (const one of leave) one();

@@ -78,7 +78,9 @@ export async function atomicWrite(
       mayAdd = false;
     }
   }
-  throw new SkerryError('SERVER_BUSY', 'others keep changing these entries; nothing took effect', { retryable: true });
+  throw new SkerryError('SERVER_BUSY', 'too many conflicts with concurrent writes to these entries', {
+    retryable: true,
+  });
 }
 
 function changesOf(mutations: readonly DenoMutation[]): Change[] {

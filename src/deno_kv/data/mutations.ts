@@ -59,7 +59,7 @@ function sumOf(row: DenoRow | null, value: StoredValue, bounds: SumBounds | null
   const boundOf = (bound: StoredValue | null = null): Summand | null => (bound === null ? null : summandOf(bound));
   const [min, max] = [boundOf(bounds?.min), boundOf(bounds?.max)];
   if ([min, max].some((bound) => bound !== null && (bound.kind !== operand.kind || bound.kind === 'u64'))) {
-    throw new DenoKvError('the bounds of a sum are numbers or bigints, as its operand is');
+    throw new DenoKvError('the bounds of a sum must have the same type as its operand, number or bigint');
   }
   if (row === null) return value;
   if (operand.kind === 'u64' && numberOf(row) === null) throw notANumber('sum');

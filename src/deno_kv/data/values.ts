@@ -40,7 +40,7 @@ export function summandOf(stored: StoredValue): Summand {
     if (typeof n === 'bigint') return { kind: 'bigint', n };
     if (typeof n === 'number') return { kind: 'number', n };
   }
-  throw new DenoKvError('a sum takes a number, a bigint or a KvU64: this is an unsupported value type');
+  throw new DenoKvError('unsupported value type: a sum requires a number, a bigint or a KvU64');
 }
 
 /** Null: it breaks off. */

@@ -64,7 +64,7 @@ export class AtomicOperation {
 
   enqueue(value: unknown, options: KvEnqueueOptions = {}): this {
     const { delay = 0, keysIfUndelivered = [], backoffSchedule = backoffsDefault } = options;
-    if (!(delay >= 0)) throw new DenoKvError('a message is delayed by milliseconds from 0 on');
+    if (!(delay >= 0)) throw new DenoKvError('delay must be a non-negative number of milliseconds');
     this.#messages.push({
       payload: serialized(value),
       deadlineMs: this.#wallMs() + delay,
@@ -88,7 +88,8 @@ export class AtomicOperation {
     switch (mutation.type) {
       case 'set': {
         const { expireIn } = mutation;
-        if (expireIn !== undefined && !(expireIn > 0)) throw new DenoKvError('expireIn is a time above 0');
+        if (expireIn !== undefined && !(expireIn > 0))
+          throw new DenoKvError('expireIn must be a positive number of milliseconds');
         const expiresAtMs = expireIn === undefined ? 0 : Math.ceil(this.#wallMs() + expireIn);
         return { type: 'set', key, value: encodeValue(mutation.value), expiresAtMs };
       }
@@ -100,7 +101,7 @@ export class AtomicOperation {
       case 'max':
         return { type: mutation.type, key, value: encodeValue(mutation.value) };
       default:
-        throw new DenoKvError('a mutation is of type set, delete, sum, min or max');
+        throw new DenoKvError('the type of a mutation must be set, delete, sum, min or max');
     }
   }
 }

@@ -28,7 +28,7 @@ const smallBytesMax = 8;
 const largeBytesMax = 0xff;
 
 export function encodeKey(key: KvKey): Buffer {
-  if (!Array.isArray(key)) throw new DenoKvError('a key is an array');
+  if (!Array.isArray(key)) throw new DenoKvError('a key must be an array');
   return Buffer.concat(key.map(encodePart));
 }
 
@@ -44,7 +44,7 @@ function encodePart(part: KvKeyPart): Buffer {
       return Buffer.of(part ? codes.yes : codes.no);
     default:
       if ((part as unknown) instanceof Uint8Array) return escaped(codes.bytes, part);
-      throw new DenoKvError('a part of a key is a Uint8Array, a string, a number, a bigint or a boolean');
+      throw new DenoKvError('a key part must be a Uint8Array, a string, a number, a bigint or a boolean');
   }
 }
 
@@ -70,7 +70,7 @@ function encodeBigint(part: bigint): Buffer {
   const isNegative = part < 0n;
   const digits = part === 0n ? '' : (isNegative ? -part : part).toString(16);
   const bytes = Buffer.from(digits.padStart(digits.length + (digits.length % 2), '0'), 'hex');
-  if (bytes.length > largeBytesMax) throw new DenoKvError(`a bigint in a key has at most ${largeBytesMax} bytes`);
+  if (bytes.length > largeBytesMax) throw new DenoKvError(`a bigint in a key can have at most ${largeBytesMax} bytes`);
   const isSmall = bytes.length <= smallBytesMax;
   const body = isSmall ? bytes : Buffer.concat([Buffer.of(bytes.length), bytes]);
   if (isNegative) invert(body);
@@ -148,5 +148,5 @@ function unescaped(bytes: Buffer, start: number): [Buffer, number] {
 }
 
 function unreadable(): DenoKvError {
-  return new DenoKvError('a key in this keyspace is none of Deno KV');
+  return new DenoKvError('this keyspace contains a key that is not a valid Deno KV key');
 }

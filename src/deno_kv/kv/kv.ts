@@ -138,7 +138,7 @@ export class Kv implements Disposable {
    */
   async listenQueue(handler: (value: unknown) => Promise<void> | void): Promise<void> {
     this.#checkOpen();
-    if (this.#queue !== null) throw new DenoKvError('this Kv listens to its queue already');
+    if (this.#queue !== null) throw new DenoKvError('this Kv already has a queue listener');
     this.#queue = new QueueListener(this.#source.client, this.#source.runtime, handler, this.#over.signal);
     try {
       await this.#queue.run();
@@ -164,14 +164,14 @@ export class Kv implements Disposable {
 
   #keyOf(key: KvKey): Buffer {
     this.#checkOpen();
-    if (key.length === 0) throw new DenoKvError('a key has a part');
+    if (key.length === 0) throw new DenoKvError('a key must have at least one part');
     return encodeKey(key);
   }
 
   /** Without checks no write fails. */
   async #done(write: AtomicOperation): Promise<KvCommitResult> {
     const result = await write.commit();
-    if (!result.ok) throw new DenoKvError('the write was refused');
+    if (!result.ok) throw new DenoKvError('the write was rejected');
     return result;
   }
 }

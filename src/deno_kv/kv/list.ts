@@ -13,7 +13,7 @@ export function consistencyOf({ consistency = 'strong' }: KvReadOptions): ReadOp
     case 'eventual':
       return { consistency: 'stale' };
     default:
-      throw new DenoKvError('consistency is strong or eventual');
+      throw new DenoKvError('consistency must be "strong" or "eventual"');
   }
 }
 
@@ -25,7 +25,8 @@ interface Bounds {
 /** @throws DenoKvError */
 function boundsOf({ prefix, start, end }: { readonly [name in 'prefix' | 'start' | 'end']?: KvKey }): Bounds {
   if (prefix === undefined) {
-    if (start === undefined || end === undefined) throw new DenoKvError('a list has a prefix, or a start and an end');
+    if (start === undefined || end === undefined)
+      throw new DenoKvError('a list selector needs a prefix, or a start and an end');
     const bounds = { start: encodeKey(start), end: encodeKey(end) };
     if (bounds.start.compare(bounds.end) > 0) throw new DenoKvError('the start of a list is greater than its end');
     return bounds;
@@ -33,9 +34,10 @@ function boundsOf({ prefix, start, end }: { readonly [name in 'prefix' | 'start'
   const area = encodeKey(prefix);
   const inArea = (key: Buffer): Buffer => {
     if (key.length > area.length && key.subarray(0, area.length).equals(area)) return key;
-    throw new DenoKvError('the start and the end of a list lie within its prefix');
+    throw new DenoKvError('the start or end of a list must be within its prefix');
   };
-  if (start !== undefined && end !== undefined) throw new DenoKvError('a list with a prefix has a start or an end');
+  if (start !== undefined && end !== undefined)
+    throw new DenoKvError('a list selector with a prefix cannot have both a start and an end');
   return {
     start: start === undefined ? Buffer.concat([area, Buffer.of(0)]) : inArea(encodeKey(start)),
     end: end === undefined ? Buffer.concat([area, Buffer.of(0xff)]) : inArea(encodeKey(end)),
@@ -58,8 +60,9 @@ export class KvList<T> implements KvListIterator<T> {
     entryOf: (row: KeyEntry) => KvEntry<T>,
   ) {
     const { limit = Infinity, batchSize = Math.min(limit, listBatchDefault) } = options;
-    if (limit !== Infinity && !isCount(limit, Infinity)) throw new DenoKvError('the limit of a list is from 1 on');
-    if (!isCount(batchSize, listBatchMax)) throw new DenoKvError(`a batch has 1 to ${listBatchMax} entries`);
+    if (limit !== Infinity && !isCount(limit, Infinity)) throw new DenoKvError('limit must be a positive integer');
+    if (!isCount(batchSize, listBatchMax))
+      throw new DenoKvError(`batchSize must be an integer from 1 to ${listBatchMax}`);
     this.#last = options.cursor ? Buffer.from(options.cursor, 'base64url') : null;
     this.#left = limit;
     this.#rows = rowsOf(source, boundsOf(selector), this.#last, { ...options, limit, batchSize });
@@ -67,7 +70,7 @@ export class KvList<T> implements KvListIterator<T> {
   }
 
   get cursor(): string {
-    if (this.#last === null) throw new DenoKvError('a list has a cursor once next() was called');
+    if (this.#last === null) throw new DenoKvError('the cursor is not available before the first call of next()');
     return this.#last.toString('base64url');
   }
 
@@ -108,7 +111,7 @@ async function* rowsOf(
   };
   if (after !== null) {
     if (decodeKey(after).length === 0 || after.compare(start) < 0 || after.compare(end) >= 0) {
-      throw new DenoKvError('this cursor is of another list');
+      throw new DenoKvError('the cursor belongs to a different list selector');
     }
     goOn(after);
   }

@@ -10,8 +10,8 @@ export class KvU64 {
   readonly value: bigint;
 
   constructor(value: bigint) {
-    if (typeof value !== 'bigint') throw new TypeError('a KvU64 has a bigint');
-    if (value < 0n || value > u64Max) throw new RangeError('a KvU64 is from 0 to 2^64 - 1');
+    if (typeof value !== 'bigint') throw new TypeError('the value of a KvU64 must be a bigint');
+    if (value < 0n || value > u64Max) throw new RangeError('the value of a KvU64 must be from 0 to 2^64 - 1');
     this.value = value;
     Object.freeze(this);
   }

@@ -124,7 +124,7 @@ function drawOf(text: Buffer, partsEach: 1 | 2): { readonly count: number; reado
   const hasRepeats = given < 0n;
   if (partsEach === 2 && count > Number(int64Max / 2n)) throw new RedisError('ERR value is out of range');
   if (!hasRepeats || count <= randomRepeatsMax) return { count, hasRepeats };
-  throw new RedisError(`ERR value is out of range, at most ${randomRepeatsMax} elements are drawn with repeats`);
+  throw new RedisError(`ERR value is out of range, at most ${randomRepeatsMax} elements can be drawn with repeats`);
 }
 
 /** `LIMIT count`, or nothing: as far as to count. */

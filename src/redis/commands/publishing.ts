@@ -12,7 +12,7 @@ type Where = Exclude<Audience, 'pattern'>;
 /** @throws RedisError if one is too long */
 function checkNames(names: Request): void {
   if (names.every(({ length }) => length <= patternBytesMax)) return;
-  throw new RedisError(`ERR channels and patterns have at most ${patternBytesMax} bytes`);
+  throw new RedisError(`ERR channels and patterns can have at most ${patternBytesMax} bytes`);
 }
 
 /** Sends a message to the clients of all stores. Returns how many got it. */
@@ -63,7 +63,7 @@ function subscribing(word: string, audience: Audience): SessionCommand {
       const present = session.subscriptions[audience];
       const max = subscriptionsMax[audience];
       if (new Set([...present.keys(), ...names.map((name) => name.toString('latin1'))]).size > max) {
-        throw new RedisError(`ERR a connection has at most ${max} subscriptions of a kind`);
+        throw new RedisError(`ERR a connection can have at most ${max} subscriptions of each kind`);
       }
       return new Several(
         names.map((name) => {
@@ -134,7 +134,7 @@ async function lookAround(session: RedisSession, [verb, ...args]: Request): Prom
 
 /** What other stores ask; it gives nothing that their callers may not have. */
 function answerPeer(session: RedisSession, [verb, where, ...args]: Request): Reply {
-  if (session.rights() !== null) throw new RedisError(`NOPERM ${peerCommand} is for stores`);
+  if (session.rights() !== null) throw new RedisError(`NOPERM ${peerCommand} is reserved for stores`);
   const { channels } = session.front;
   const audience = audiences.find((name) => name === where?.toString('latin1'));
   if (audience === undefined) throw syntaxError();

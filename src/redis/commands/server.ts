@@ -55,7 +55,7 @@ function config(_connection: RedisSession, [verb, ...patterns]: Request): Reply 
     return new Pairs(found);
   }
   if (word === 'RESETSTAT') return ok;
-  throw new RedisError('ERR settings are changed in the configuration of the store, not by CONFIG');
+  throw new RedisError('ERR CONFIG cannot change settings; change them in the configuration of the store');
 }
 
 /** Name, arity, flags, first key, last key, step, as COMMAND has them. */

@@ -45,7 +45,7 @@ export const transactionCommands: SessionCommands = {
 async function watch(session: RedisSession, keys: Request): Promise<Reply> {
   session.judge('watch', { access: 'read' }, keys);
   const all = new Set([...session.watched.keys(), ...keys.map((key) => key.toString('latin1'))]);
-  if (all.size > watchedKeysMax) throw new RedisError(`ERR a connection watches at most ${watchedKeysMax} keys`);
+  if (all.size > watchedKeysMax) throw new RedisError(`ERR a connection can watch at most ${watchedKeysMax} keys`);
   return session.onKeys(keys, async (found) => {
     await found.prepare(keys);
     for (const key of keys) {

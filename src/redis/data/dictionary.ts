@@ -153,7 +153,7 @@ export class Dictionary extends Collection {
     const excess = elements.length + placeBytesMax + name.length - keyBytesMax;
     if (excess > 0) {
       throw new RedisError(
-        `ERR an element of ${name.length} bytes; with this key at most ${name.length - excess} are allowed`,
+        `ERR the element has ${name.length} bytes; with this key at most ${name.length - excess} are allowed`,
       );
     }
     elements.copy(key);

@@ -280,7 +280,7 @@ export class Draft {
   private hold(bytes: number): void {
     if (this.heldBytes + bytes > keptBytesMax) {
       this.isFull = true;
-      throw new RedisError(`ERR this takes more than ${keptBytesMax} bytes of memory; do it in parts`);
+      throw new RedisError(`ERR the operation needs more than ${keptBytesMax} bytes of memory; split it into parts`);
     }
     this.heldBytes += bytes;
   }

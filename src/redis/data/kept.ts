@@ -10,8 +10,8 @@ export class Kept {
     this.bytes += part.length + argumentOverheadBytes + more;
     if (this.bytes <= keptBytesMax) return part;
     throw new RedisError(
-      `ERR this takes more than ${keptBytesMax} bytes of memory; read it in parts, with SCAN, HSCAN, SSCAN, ZSCAN, ` +
-        'or ranges of LRANGE, ZRANGE, XRANGE',
+      `ERR the command needs more than ${keptBytesMax} bytes of memory; read in parts with SCAN, HSCAN, SSCAN, ZSCAN, ` +
+        'or smaller ranges of LRANGE, ZRANGE or XRANGE',
     );
   }
 }

@@ -155,11 +155,11 @@ function rowKeyOf(key: Buffer): Buffer {
 
 function checked(key: Buffer): Buffer {
   if (key.length <= redisKeyBytesMax) return key;
-  throw new RedisError(`ERR a key of ${key.length} bytes; at most ${redisKeyBytesMax} are allowed`);
+  throw new RedisError(`ERR the key has ${key.length} bytes; at most ${redisKeyBytesMax} are allowed`);
 }
 
 /** @throws RedisError when a command changes too many rows of elements. `isNew`: those of a new collection */
 export function checkRows(rows: number, isNew = false): void {
   const max = isNew ? elementsMadeMax : elementsChangedMax;
-  if (rows > max) throw new RedisError(`ERR this changes more than ${max} rows; take fewer elements at once`);
+  if (rows > max) throw new RedisError(`ERR the write changes more than ${max} rows; change fewer elements at a time`);
 }

@@ -105,7 +105,7 @@ export class RequestParser {
     const length = this.count(begin + 1, lineEnd, argumentBytesMax, 'invalid bulk length');
     if (length < 0) throw new RedisError('ERR Protocol error: invalid bulk length');
     if (length > unauthenticatedArgumentBytesMax) this.judgeLarge();
-    if (this.openBytes + length > requestBytesMax) throw new RedisError('ERR Protocol error: too big a request');
+    if (this.openBytes + length > requestBytesMax) throw new RedisError('ERR Protocol error: request is too large');
     const end = this.at + length;
     if (end + 2 > this.bytes.length) {
       this.at = begin;

@@ -23,7 +23,7 @@ const registering =
   'function redis.register_function(name, callback) ' +
   "local about = type(name) == 'table' and name or {function_name = name, callback = callback} " +
   "if type(about.function_name) ~= 'string' or type(about.callback) ~= 'function' then " +
-  "error('redis.register_function wants a name and a function') end " +
+  "error('redis.register_function requires a name and a function') end " +
   'functions[about.function_name] = about.callback ' +
   "flags[#flags + 1] = about.function_name .. ' ' .. table.concat(about.flags or {}, ' ') end " +
   'server.register_function = redis.register_function;';
@@ -130,12 +130,12 @@ export class Functions {
     });
     if (found.length === 0) throw new RedisError('ERR No functions registered');
     if (found.length > libraryFunctionsMax)
-      throw new RedisError(`ERR a library has at most ${libraryFunctionsMax} functions`);
+      throw new RedisError(`ERR a library can have at most ${libraryFunctionsMax} functions`);
     const wrong = found.find(
       ({ name }, at) => !/^\w+$/.test(name) || found.findIndex((one) => one.name === name) !== at,
     );
     if (wrong !== undefined)
-      throw new RedisError(`ERR Function names are letters, digits and _, and differ: '${wrong.name}'`);
+      throw new RedisError(`ERR Function names must be unique and contain only letters, digits and _: '${wrong.name}'`);
     return found;
   }
 }

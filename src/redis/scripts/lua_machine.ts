@@ -234,7 +234,7 @@ export class LuaMachine {
     if (this.instructions < this.limits.instructions) return;
     // From now on every instruction fails, so that the script cannot catch it.
     this.lua._lua_sethook(L, this.hook, countMask, 1);
-    this.push(L, `the script takes more than ${this.limits.instructions} instructions and was ended`);
+    this.push(L, `the script ran more than ${this.limits.instructions} instructions and was terminated`);
     this.lua._lua_error(L);
   }
 
@@ -291,7 +291,7 @@ export class LuaMachine {
   private countRead(bytes: number): void {
     this.readBytes += bytes;
     if (this.readBytes <= this.limits.bytes) return;
-    throw new LuaError(`the script hands out more than ${this.limits.bytes} bytes`);
+    throw new LuaError(`the script passed or returned more than ${this.limits.bytes} bytes`);
   }
 
   private readTable(L: State, index: number, nesting: number): LuaTable {

@@ -42,8 +42,8 @@ class ScriptThread {
       name: 'skerry-scripts',
     });
     this.worker.on('message', (message: FromScript) => void this.handle(message));
-    this.worker.on('error', (error) => this.end(`the script has broken its machine: ${error.message}`));
-    this.worker.on('exit', () => this.end('the script was ended'));
+    this.worker.on('error', (error) => this.end(`the script crashed the Lua interpreter: ${error.message}`));
+    this.worker.on('exit', () => this.end('the script was terminated'));
   }
 
   run(script: ScriptRun, host: ScriptHost): Promise<ScriptEnd> {
@@ -55,14 +55,14 @@ class ScriptThread {
   }
 
   close(): void {
-    this.end('the store is closing');
+    this.end('the store is shutting down');
     void this.worker.terminate();
   }
 
   /** The machine ends most scripts that run too long, but not those that hang in one instruction. */
   private listen(): void {
     this.silence = this.runtime.after(scriptSilenceMs, () => {
-      this.end(`the script has done nothing for ${scriptSilenceMs} ms and was ended`);
+      this.end(`the script was unresponsive for ${scriptSilenceMs} ms and was terminated`);
       void this.worker.terminate();
     });
   }
@@ -92,7 +92,7 @@ class ScriptThread {
   private async answerTo(call: ScriptCall, running: Running): Promise<ScriptAnswer> {
     try {
       if (this.runtime.nowMs() > running.endsAtMs) {
-        throw new RedisError(`ERR the script takes more than ${scriptMsMax} ms and was ended`);
+        throw new RedisError(`ERR the script ran for more than ${scriptMsMax} ms and was terminated`);
       }
       return await running.host.call(call);
     } catch (error) {
@@ -146,7 +146,7 @@ export class ScriptThreads {
   }
 
   private take(): Promise<ScriptThread> | ScriptThread {
-    if (this.isClosed) throw new RedisError('ERR the store is closing');
+    if (this.isClosed) throw new RedisError('ERR the store is shutting down');
     for (let idle = this.idle.pop(); idle !== undefined; idle = this.idle.pop()) {
       if (!idle.isOver) return idle;
       this.all.delete(idle);

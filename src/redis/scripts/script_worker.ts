@@ -37,7 +37,7 @@ const outside: Outside = {
   ask: (args) => {
     send({ type: 'call', args, protocol: outside.protocol });
     const answer = nextAnswer();
-    if (answer === 'abort') throw new Error('the cluster has failed');
+    if (answer === 'abort') throw new Error('a request to the cluster failed');
     return answer;
   },
   // The main thread would do nothing else while a script logs without end.

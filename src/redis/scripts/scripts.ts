@@ -114,7 +114,8 @@ export class Scripts {
         if (reply instanceof RedisError) return { ok: false, error: reply.message };
         return { ok: true, value: replyToLua(reply, call.protocol) };
       },
-      log: (text) => this.logger.info({ script: (digest ??= digestOf(script.source)), text }, 'a script says'),
+      log: (text) =>
+        this.logger.info({ script: (digest ??= digestOf(script.source)), text }, 'message from redis.log()'),
     };
     const end = await this.threads.run({ source, keys: texts.slice(0, count), args: texts.slice(count) }, host);
     return resultOf(end, script.source);

@@ -100,7 +100,8 @@ export class PlacementMachine extends Machine {
     const dial = this.around.net.rpc.dial(this.name, runtime);
     const cluster = await findCluster(dial, this.joinAddresses(), this.name, runtime);
     if (this.joined === null) {
-      if (cluster === null || cluster.memberId === 0) throw new Error('nobody has added this placement member');
+      if (cluster === null || cluster.memberId === 0)
+        throw new Error('this placement member has not been added to the cluster');
       this.memberId = cluster.memberId;
       this.joined = { clusterId: cluster.clusterId };
     }
