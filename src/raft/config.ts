@@ -1,81 +1,93 @@
 import { assert } from '../base/assert.js';
 import { electionPriorityMax } from './limits.js';
 
-/** safe: a round of heartbeats per batch of reads. leaseBased: none while a quorum's promises last. */
+/**
+ * With `safe`, each batch of reads needs a round of heartbeats. With `leaseBased`, no round is needed while
+ * the leader holds a lease.
+ */
 export type ReadOnlyOption = 'safe' | 'leaseBased';
 
-/** The clock for leases and the promises behind them: monotonic milliseconds of this process. */
+/**
+ * The clock for leader leases, in monotonic milliseconds of this process. A lease relies on a promise: a
+ * voter that has heard from a leader grants no vote for `promiseMs`.
+ */
 export interface LeaseClock {
   /**
-   * The time as of this turn, tick or beat. It is never later than now, and never earlier than the arrival of
-   * a message that is being stepped. Rounds are stamped with it when they are sent, promises when the leader
-   * is heard.
+   * The cached time of the current turn, tick or coalesced heartbeat. It is never later than the real time,
+   * and never earlier than the arrival of the message being stepped. It timestamps both the heartbeat rounds
+   * that a leader sends and the promises that a follower makes.
    */
   readonly stampMs: number;
-  /** How long a voter that heard a leader grants no vote, whatever happens to that leader. */
+  /** How long a voter grants no vote after hearing from a leader, even if that leader fails. */
   readonly promiseMs: number;
-  /** True while the answers to a round sent at `sentMs` still hold off elections. Reads the clock anew. */
+  /** Returns true while the lease from a round sent at `sentMs` is valid. Uses a fresh clock reading. */
   covers(sentMs: number): boolean;
 }
 
-/** What one replica starts with. Read once. */
+/** The initial state of one replica. It is read only once. */
 export interface ReplicaStart {
-  /** Replica id, above 0. */
+  /** The replica id, which must be positive. */
   readonly id: number;
-  /** Index that the state machine has applied; entries up to it are not handed out again. */
+  /** The applied index of the state machine. Entries up to this index are not delivered again. */
   readonly applied: number;
   /**
-   * Only with a lease clock: the last time at which this replica may have heard a leader, in this process or
-   * an earlier one. Absent: now, which is right for a replica that existed before.
+   * The latest time at which this replica may have heard from a leader, in this process or an earlier one.
+   * Used only with a lease clock. The default is the current time, which is safe for a restarted replica.
    */
   readonly promisedAtMs?: number;
-  /** Waits so many election timeouts longer before it campaigns; default 0. No matter of safety (INV-14). */
+  /**
+   * The number of extra election timeouts to wait before campaigning (default 0). It does not affect safety
+   * (INV-14).
+   */
   readonly electionPriority?: number;
 }
 
-/** How replicas behave. Replicas that behave alike share one object. */
+/** Raft settings. Replicas with the same settings share one object. */
 export interface RaftSettings {
-  /** Ticks without a leader before a campaign; the timeout is drawn from [this, 2 * this - 1]. */
+  /** Ticks without a leader before a campaign. The timeout is randomized in [this, 2 * this - 1]. */
   readonly electionTick: number;
-  /** Ticks between heartbeats, below electionTick. */
+  /** Ticks between heartbeats. Must be less than `electionTick`. */
   readonly heartbeatTick: number;
-  /** Bytes of entries in one MsgApp; an entry above it travels alone. */
+  /** The maximum bytes of entries in one MsgApp. A larger entry is sent alone. */
   readonly maxSizePerMsg: number;
-  /** Bytes of committed entries handed out and not yet applied. */
+  /** The maximum bytes of committed entries that are delivered but not yet applied. */
   readonly maxCommittedSizePerReady: number;
-  /** The most appends in flight to one follower. */
+  /** The maximum number of appends in flight to one follower. */
   readonly maxInflightMsgs: number;
-  /** The most bytes of entries in flight to one follower. */
+  /** The maximum bytes of entries in flight to one follower. */
   readonly maxInflightBytes: number;
-  /** Payload bytes that a leader holds uncommitted before it refuses proposals. */
+  /** A leader rejects proposals that would raise its uncommitted payload bytes above this limit. */
   readonly maxUncommittedEntriesSize: number;
-  /** A candidate asks for pre-votes before it raises the term (thesis §9.6). */
+  /** Enables PreVote: a candidate collects pre-votes before it increments its term (thesis §9.6). */
   readonly preVote: boolean;
-  /** Leaders without a quorum step down; who hears a leader ignores candidates (thesis §6.2, §4.2.3). */
+  /**
+   * Enables CheckQuorum: a leader without an active quorum steps down, and a replica with an active leader
+   * ignores vote requests (thesis §6.2, §4.2.3).
+   */
   readonly checkQuorum: boolean;
-  /** The work of several Readys may overlap: only durable entries are handed out as committed. */
+  /** Lets the work of several Readys overlap. Only durable entries are then delivered as committed. */
   readonly asyncStorageWrites: boolean;
-  /** For the conformance data only: ask for votes before the term is durable, see mustOutliveCrash(). */
+  /** For conformance tests only: requests votes before the term is durable. See mustOutliveCrash(). */
   readonly earlyVoteRequests?: boolean;
-  /** A leader that a membership change removes or demotes becomes a follower. */
+  /** Makes a leader step down when a membership change removes or demotes it. */
   readonly stepDownOnRemoval: boolean;
-  /** Tests only: let membership changes into the log that do not fit the current configuration. */
+  /** For tests only: appends membership changes even if they are invalid for the current configuration. */
   readonly disableConfChangeValidation: boolean;
-  /** A follower refuses proposals instead of passing them on to its leader. */
+  /** Makes a follower reject proposals instead of forwarding them to its leader. */
   readonly disableProposalForwarding: boolean;
   readonly readOnlyOption: ReadOnlyOption;
-  /** The clock for leases. Absent: the replica's ticks, which is safe only where ticks never come late. */
+  /** The clock for leases. By default leases use ticks, which is safe only if ticks are never delayed. */
   readonly leaseClock?: LeaseClock;
-  /** A number in [0, 1); the only source of randomness. */
+  /** Returns a number in [0, 1). This is the core's only source of randomness. */
   readonly random: () => number;
   /**
-   * The same entries commit either way. True: everything is sent at once, as the conformance data wants it.
-   * False, for a store with many groups:
+   * If true, every message is sent immediately, as the conformance tests expect. If false, messages are
+   * batched, which suits a store with many groups. The same entries commit in both modes. With batching:
    *
-   * - ready() makes one append for all proposals since the last one.
-   * - The next append or heartbeat carries the commit index. Only a committed membership change is sent at
-   *   once, since a replica that it removes hears nothing afterwards.
-   * - Of several acknowledgements to one leader that wait for the same sync only the highest is sent.
+   * - ready() creates one append for all proposals since the previous call.
+   * - The commit index is piggybacked on the next append or heartbeat. Only the commit of a membership change
+   *   is sent immediately, because a removed replica receives no later messages.
+   * - If several acknowledgements to one leader wait for the same sync, only the highest is sent.
    */
   readonly eager: boolean;
 }
@@ -91,7 +103,7 @@ export function checkConfig(c: RaftSettings, start: ReplicaStart): void {
   assert(c.maxInflightBytes >= c.maxSizePerMsg, 'raft: one append fits the window');
   assert(c.maxUncommittedEntriesSize > 0, 'raft: maxUncommittedEntriesSize is above 0');
   const { electionPriority: priority = 0 } = start;
-  // Bounded, so that every voter campaigns in the end (INV-14).
+  // The priority is bounded so that every voter eventually campaigns (INV-14).
   const isPriority = Number.isInteger(priority) && priority >= 0 && priority <= electionPriorityMax;
   assert(isPriority, 'raft: the election priority is an integer from 0 to electionPriorityMax');
   assert(start.applied >= 0, 'raft: applied is not negative');

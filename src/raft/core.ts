@@ -9,36 +9,42 @@ import type { ReadState, Role, StepResult } from './ready.js';
 import type { RaftStorage } from './storage.js';
 import type { PeerTable } from './tracker/peer_table.js';
 
-/** What only a leader knows; made when it is elected, dropped when it steps down. */
+/** Leader-only state. It is created on election and dropped when the leader steps down. */
 export interface Leadership {
   readonly peers: PeerTable;
   readonly reads: ReadRounds;
-  /** Entries from here on are this leader's own. */
+  /** The index of the first entry that this leader appended. */
   readonly firstOwnIndex: number;
-  /** An entry of its own term is committed. Only then is the commit index known to be current (Raft §8). */
+  /** Whether an entry of this term is committed. Until then, the commit index may be stale (Raft §8). */
   ownTermCommitted: boolean;
-  /** The replica that leadership is being handed to, or none. */
+  /** The target of the leadership transfer in progress, or `none`. */
   transferee: number;
-  /** The target was told to campaign, and may do so at any time: no lease any more in this term. */
+  /**
+   * Whether MsgTimeoutNow was sent. Its target may campaign at any time, so leases are disabled for the rest
+   * of the term.
+   */
   timeoutNowSent: boolean;
-  /** A membership change may be unapplied while applied is below this index. */
+  /** A membership change may be pending while the applied index is below this index. */
   pendingConfIndex: number;
-  /** Payload bytes of the leader's own entries that were not yet handed out as committed. */
+  /** Payload bytes of this leader's entries that have not yet been delivered as committed. */
   uncommittedBytes: number;
-  /** Entries were proposed for which no append was made yet; see RaftSettings.eager. */
+  /** Whether proposed entries are waiting to be sent. See RaftSettings.eager. */
   appendsDue: boolean;
 }
 
-/** All state of one Raft peer. The functions around it are grouped by what they are about, see index.ts. */
+/** The complete state of one Raft peer. The functions that operate on it are listed in index.ts. */
 export class Core {
-  // The fields that every tick reads come first: a tick of a replica without work then loads one cache line.
+  // The fields that every tick reads come first, so that ticking an idle replica loads one cache line.
   leadership: Leadership | null = null;
-  /** Ticks of this replica since its start: the clock of leases and of forwarded reads. */
+  /** Ticks since this replica started. Used to time leases and forwarded reads. */
   ticks = 0;
-  /** Ticks since a leader was heard, a vote granted or the role changed; on a leader since CheckQuorum. */
+  /**
+   * Ticks since the last message from the leader, granted vote or role change. On a leader, ticks since the
+   * last CheckQuorum.
+   */
   electionElapsed = 0;
   electionTimeout = 0;
-  /** Reads forwarded to the leader, oldest first, each with the tick in which it was asked; null: none. */
+  /** The reads forwarded to the leader, oldest first, with the tick of each request. Null if empty. */
   forwardedReads: { readonly context: number; readonly askedAt: number }[] | null = null;
   heartbeatElapsed = 0;
 
@@ -51,21 +57,21 @@ export class Core {
   leaderId = none;
   conf: ConfState;
   /**
-   * Set while a snapshot is being stored: the configuration that the state machine has reached. Entries from
-   * before the snapshot may still be applied meanwhile; the snapshot's configuration already has their
-   * membership changes.
+   * While a snapshot is being stored, the configuration that the state machine has reached. Entries that
+   * precede the snapshot may still be applied during that time, and the snapshot's configuration already
+   * includes their membership changes.
    */
   supersededConf: ConfState | null = null;
-  /** The answers to a candidate or pre-candidate; null in other roles. */
+  /** The votes that a candidate or pre-candidate has received. Null in other roles. */
   votes: Map<number, boolean> | null = null;
   electionPriority: number;
-  /** When a leader of any term was last heard, in lease time. A lease-based leader relies on it. */
+  /** When this replica last heard from a leader of any term, in lease time. Leader leases depend on it. */
   leaderHeardAt: number;
 
   readStates: ReadState[] = [];
-  /** Messages that may leave at once. */
+  /** Messages that can be sent immediately. */
   outbox: Message[] = [];
-  /** Messages that may leave once everything unpersisted so far is durable. */
+  /** Messages that can be sent only after all pending writes are durable. */
   deferred: Message[] = [];
 
   constructor(config: RaftSettings, start: ReplicaStart, storage: RaftStorage) {
@@ -76,39 +82,39 @@ export class Core {
     this.log = new CoreLog(storage, config.maxCommittedSizePerReady, !config.asyncStorageWrites);
     this.term = hardState?.term ?? 0;
     this.vote = hardState?.vote ?? none;
-    // The state machine may be ahead of the last hard state on disk. What is applied was committed.
+    // The state machine may be ahead of the last hard state on disk. Applied entries are always committed.
     this.log.startAt(Math.max(hardState?.commit ?? 0, start.applied), start.applied);
-    // Before its restart this replica may have promised a leader not to vote: keep that promise.
+    // This replica may have promised a leader not to vote before it restarted, and must keep that promise.
     this.leaderHeardAt = this.term > 0 ? 0 : -config.electionTick;
-    // Answers to heartbeats do not wait until the term is durable. So a term of 0 does not prove that no
-    // leader was heard.
+    // Heartbeat responses do not wait for the term to be durable, so term 0 does not prove that this replica
+    // never heard from a leader.
     if (config.leaseClock !== undefined) this.leaderHeardAt = start.promisedAtMs ?? config.leaseClock.stampMs;
     this.electionPriority = start.electionPriority ?? 0;
     this.drawElectionTimeout();
   }
 
-  /** A new one for each role change, so that split votes do not repeat (Raft §5.2; INV-14). */
+  /** Randomizes the timeout. Called on each role change, so split votes do not repeat (Raft §5.2; INV-14). */
   drawElectionTimeout(): void {
     const { electionTick, random } = this.config;
     this.electionTimeout = electionTick * (1 + this.electionPriority) + Math.floor(random() * electionTick);
   }
 
-  /** The present for leases: on their clock, or in own ticks. */
+  /** Returns the current lease time: the lease clock's time if there is one, otherwise the tick count. */
   leaseStamp(): number {
     return this.config.leaseClock?.stampMs ?? this.ticks;
   }
 
-  /** A voter that is not about to have its log replaced (INV-4). A learner never campaigns. */
+  /** Returns true if this replica may campaign: it is a voter and has no pending snapshot (INV-4). */
   isPromotable(): boolean {
     return isVoter(this.conf, this.id) && this.log.pendingSnapshot === null;
   }
 
-  /** For code that runs on leaders only. */
+  /** Returns the leader state. Must be called only on a leader. */
   leading(): Leadership {
     return must(this.leadership, 'leadership');
   }
 
-  /** A message of the current term. */
+  /** Creates a message with the current term. */
   message(type: MsgType, to: number, context = 0): Message {
     const m = newMessage(type, this.id, to);
     m.term = this.term;
@@ -122,7 +128,7 @@ export class Core {
     this.outbox = added(this.outbox, m);
   }
 
-  /** Sends it once all that is unpersisted now is durable (INV-20, INV-8), perhaps to this replica. */
+  /** Sends `m` after all pending writes are durable (INV-20, INV-8). It may be addressed to this replica. */
   sendWhenDurable(m: Message): void {
     this.deferred = added(this.deferred, m);
   }
@@ -131,7 +137,7 @@ export class Core {
   acknowledge(to: number, index: number, session: number): void {
     if (!this.config.eager && index > 0) {
       const last = this.deferred[this.deferred.length - 1];
-      // Both wait for the same sync, and the higher index says all that the lower one does.
+      // Both acknowledgements wait for the same sync, and the higher index implies the lower one.
       if (last !== undefined && isAck(last) && last.to === to && last.term === this.term && last.context === session) {
         last.index = Math.max(last.index, index);
         return;

@@ -8,13 +8,13 @@ import { becomeCandidate, becomeFollower, becomeLeader, becomePreCandidate } fro
 
 /* Campaigning and voting (Raft §5.2, §5.4.1; PreVote: thesis §9.6; CheckQuorum: thesis §6.2, §4.2.3). */
 
-/** How many bytes of entries are searched for membership changes at a time. */
+/** The page size, in bytes, for scanning the log for membership changes. */
 const scanBytesMax = 1024 * 1024;
 
-/** Starts an election if this replica may campaign. `transfer`: its leader asks for it. */
+/** Starts an election if this replica may campaign. `transfer` is true if the leader requested it. */
 export function maybeCampaign(core: Core, transfer: boolean): void {
   if (core.role === 'leader' || !core.isPromotable()) return;
-  // Its own vote counts, too, and may be promised to a leader.
+  // A candidate votes for itself, which would break a promise to a leader.
   if (!transfer && promiseLeft(core) > 0) return;
   if (hasUnappliedConfChange(core)) return;
   if (core.config.preVote && !transfer) {
@@ -23,12 +23,12 @@ export function maybeCampaign(core: Core, transfer: boolean): void {
   } else campaign(core, transfer);
 }
 
-/** A committed membership change decides who votes, so it has to be applied first (thesis §4.1; INV-9). */
+/** A committed membership change determines the voters, so it must be applied first (thesis §4.1; INV-9). */
 function hasUnappliedConfChange(core: Core): boolean {
   const { log } = core;
   for (let next = log.applied + 1; next <= log.commit;) {
     const page = log.slice(next, log.commit + 1, scanBytesMax);
-    // Not in memory: assume there is one. The next timeout asks again.
+    // If the entries are not in memory, assume that they contain a change. The next timeout checks again.
     if (typeof page === 'string' || page.length === 0) return true;
     if (page.some((entry) => entry.type !== EntryType.EntryNormal)) return true;
     next += page.length;
@@ -36,7 +36,7 @@ function hasUnappliedConfChange(core: Core): boolean {
   return false;
 }
 
-/** Raises the term and asks for votes. */
+/** Increments the term and requests votes. */
 function campaign(core: Core, transfer: boolean): void {
   becomeCandidate(core);
   askForVotes(core, MsgType.MsgVote, transfer ? campaignTransfer : 0);
@@ -48,7 +48,7 @@ function askForVotes(core: Core, type: typeof MsgType.MsgVote | typeof MsgType.M
   const lastTerm = core.log.lastTerm();
   for (const id of voterIds(core.conf)) {
     if (id === core.id) {
-      // Its own vote counts once it is durable, like all others.
+      // Like any other vote, the candidate's own vote counts only once it is durable.
       const vote = core.message(responseType(type), id);
       vote.term = term;
       core.sendWhenDurable(vote);
@@ -64,10 +64,10 @@ function askForVotes(core: Core, type: typeof MsgType.MsgVote | typeof MsgType.M
 }
 
 /**
- * A vote is for one candidacy with one log (INV-8). After a crash the candidate might campaign again in the
- * same term with a shorter log, and collect votes that were meant for the longer one. So its term and log
- * must be durable before it asks for votes. Without async storage writes they always are before anything is
- * sent.
+ * Returns true if vote requests must wait for the candidate's term and log to be durable (INV-8). Otherwise a
+ * candidate could crash, campaign again in the same term with a shorter log, and collect votes that were
+ * granted for the longer one. Without async storage writes, the host persists both before it sends any
+ * message.
  */
 function mustOutliveCrash(core: Core): boolean {
   return core.config.asyncStorageWrites && core.config.earlyVoteRequests !== true;
@@ -77,7 +77,7 @@ function responseType(type: MsgType): MsgType {
   return type === MsgType.MsgVote ? MsgType.MsgVoteResp : MsgType.MsgPreVoteResp;
 }
 
-/** Counts an answer to the present candidacy (INV-1). Only the first answer of each voter counts. */
+/** Counts a response in the current election (INV-1). Only the first response of each voter counts. */
 export const handleVoteAnswer: Handler = (core, m) => {
   const votes = must(core.votes, 'votes');
   if (!votes.has(m.from)) votes.set(m.from, !m.reject);
@@ -92,19 +92,19 @@ export const handleVoteAnswer: Handler = (core, m) => {
 };
 
 export const handlePreVoteAnswer: Handler = (core, m) => {
-  // A grant has the term that would be next. A grant for an earlier candidacy says nothing about this one.
+  // A granted pre-vote carries the next term. Grants from an earlier election are ignored.
   if (!m.reject && m.term !== core.term + 1) return stepOk;
   return handleVoteAnswer(core, m);
 };
 
-/** Answers MsgVote and MsgPreVote of this replica's term, and MsgPreVote of a higher one (INV-1, INV-8). */
+/** Handles MsgVote and MsgPreVote of the current term, and MsgPreVote of a higher term (INV-1, INV-8). */
 export const handleVoteRequest: Handler = (core, m) => {
   const preVote = m.type === MsgType.MsgPreVote;
   const free =
     core.vote === m.from || (core.vote === none && core.leaderId === none) || (preVote && m.term > core.term);
   const granted = free && core.log.isUpToDate(m.index, m.logTerm);
   const answer = core.message(responseType(m.type), m.from);
-  // The answer to a granted pre-vote has the candidate's term, which the voter has not entered yet.
+  // A granted pre-vote carries the candidate's term, which the voter has not entered yet.
   if (granted) answer.term = m.term;
   else answer.reject = true;
   core.sendWhenDurable(answer);
@@ -116,8 +116,8 @@ export const handleVoteRequest: Handler = (core, m) => {
 };
 
 /**
- * True while this replica ignores candidates because it hears a leader (INV-15). Under CheckQuorum this keeps
- * replicas that cannot hear the leader from deposing it.
+ * Returns true while this replica ignores candidates because it recently heard from a leader (INV-15). With
+ * CheckQuorum, this prevents a partitioned replica from disrupting a healthy leader.
  */
 export function holdsPromise(core: Core): boolean {
   const { checkQuorum, electionTick } = core.config;
@@ -127,9 +127,9 @@ export function holdsPromise(core: Core): boolean {
 }
 
 /**
- * How long this replica has promised not to vote, in lease time; 0: no longer. With lease-based reads, the
- * leader that was heard last may still serve reads from its lease, even if this replica has since moved to
- * another term or restarted (INV-15). So the promise is to any leader heard, and outlives the term.
+ * Returns the lease time for which this replica must still withhold its vote, or 0. With lease-based reads,
+ * the last leader it heard from may still serve reads, even if this replica has since changed terms or
+ * restarted (INV-15). The promise therefore applies to a leader of any term.
  */
 export function promiseLeft(core: Core): number {
   const { readOnlyOption, leaseClock, electionTick } = core.config;

@@ -1,29 +1,29 @@
-/** Fixed limits of the core's bookkeeping (INV-63). What the host may tune is in RaftSettings. */
+/** Fixed limits of the core (INV-63). The tunable limits are in RaftSettings. */
 
 /**
- * Reads that wait for a round on a leader, or for the leader's answer on a follower. The host shares one read
- * among all requests of a turn. So more than a few mean that no quorum can be reached, and further reads fail
- * at once.
+ * The maximum number of reads that wait for a round on a leader, or for the leader's response on a follower.
+ * Further reads fail immediately. The host uses one read for all requests of a turn, so a long queue means
+ * that no quorum is reachable.
  */
 export const pendingReadsMax = 1024;
 
-/** What an entry costs beside its data when bytes are counted, so that empty entries are not free. */
+/** Added to each entry's data length in byte limits, so that empty entries also count. */
 export const entryOverheadBytes = 16;
 
 /**
- * Ticks taken off the read lease:
+ * The safety margin subtracted from the read lease, in ticks:
  *
- * - one because a voter's first tick may come right after it heard the leader;
+ * - one because a voter's first tick may come right after it heard from the leader;
  * - one because the leader's current tick is incomplete;
- * - one for clock rates that differ, by up to 1 / electionTick.
+ * - one for clock drift of up to 1 / electionTick.
  */
 export const leaseMarginTicks = 3;
 
 /**
- * A leader knows of so many of its latest rounds when they were sent. Older ones give no lease. Heartbeats
- * alone take longer than a lease to start so many.
+ * The number of recent rounds whose send time the leader keeps. Older rounds grant no lease. With periodic
+ * heartbeats alone, this many rounds take longer than a lease.
  */
 export const roundTimesKept = 8;
 
-/** The lowest election priority. A group of only such replicas still elects one in a few timeouts. */
+/** The lowest election priority. Even if all replicas have it, they elect a leader within a few timeouts. */
 export const electionPriorityMax = 8;

@@ -1,8 +1,8 @@
 import { entryOverheadBytes } from './limits.js';
 
 /**
- * Message types, with the names of etcd's Raft library. The numbers are on the wire: never change one. Types
- * that are function calls here (MsgBeat, MsgStorage* and others) never travel.
+ * Message types, named as in etcd's Raft library. The numbers are part of the wire format and must not
+ * change. Types that are function calls here (MsgBeat, MsgStorage* and others) are never sent.
  */
 export const MsgType = Object.freeze({
   MsgHup: 0,
@@ -38,7 +38,7 @@ const storageWork = ['MsgStorageAppend', 'MsgStorageAppendResp', 'MsgStorageAppl
 export type LocalTypeName = (typeof called | typeof storageWork)[number];
 const localTypes: ReadonlySet<MsgType> = new Set([...called, ...storageWork].map((name) => MsgType[name]));
 
-/** Types that never leave their process: inputs of the core, and its messages from and to storage. */
+/** Returns true for types that never leave the process: local inputs and storage messages. */
 export function isLocal(type: MsgType): boolean {
   return localTypes.has(type);
 }
@@ -47,14 +47,14 @@ export function isVoteRequest({ type }: Message): boolean {
   return type === MsgType.MsgVote || type === MsgType.MsgPreVote;
 }
 
-/** Entry types; numbers on the wire and on disk. */
+/** Entry types. The numbers are part of the wire and disk formats. */
 export const EntryType = Object.freeze({ EntryNormal: 0, EntryConfChange: 1, EntryConfChangeV2: 2 } as const);
 export type EntryType = (typeof EntryType)[keyof typeof EntryType];
 
-/** No replica. */
+/** The replica id that means "no replica". */
 export const none = 0;
 
-/** One log entry. Immutable once made; `data` is never copied on its way through. */
+/** An immutable log entry. The core never copies `data`. */
 export interface Entry {
   readonly term: number;
   readonly index: number;
@@ -62,7 +62,7 @@ export interface Entry {
   readonly data: Buffer;
 }
 
-/** How many bytes entries count for, where bytes of entries are limited. */
+/** Returns the size of the entries as counted by byte limits, including the per-entry overhead. */
 export function entriesBytes(entries: readonly Entry[]): number {
   let bytes = 0;
   for (const entry of entries) bytes += entry.data.length + entryOverheadBytes;
@@ -76,7 +76,7 @@ export interface HardState {
   readonly commit: number;
 }
 
-/** The membership that a group works with. Ids are ascending in every list. */
+/** The membership of a group. Each list is sorted by id. */
 export interface ConfState {
   readonly voters: readonly number[];
   readonly votersOutgoing: readonly number[];
@@ -85,7 +85,7 @@ export interface ConfState {
   readonly autoLeave: boolean;
 }
 
-/** What a snapshot covers. Its data travels on a stream of its own. */
+/** The log position and membership of a snapshot. The snapshot's data is sent on a separate stream. */
 export interface SnapshotMeta {
   readonly index: number;
   readonly term: number;
@@ -106,18 +106,21 @@ export interface Message {
   vote: number;
   reject: boolean;
   rejectHint: number;
-  /** Id of a read round, or the transfer mark of a vote; 0: none. */
+  /**
+   * The read round or read id, the replication session of an append, or `campaignTransfer` in a vote request.
+   * 0 if unused.
+   */
   context: number;
   snapshot: SnapshotMeta | null;
 }
 
-/** The transfer mark in `context` of MsgVote and MsgPreVote: the candidacy comes from a leader transfer. */
+/** The `context` of a vote request whose election was started by a leadership transfer. */
 export const campaignTransfer = 1;
 
 export const noEntries: readonly Entry[] = [];
 export const emptyBuffer: Buffer = Buffer.alloc(0);
 
-/** A message with every field at its zero. */
+/** Creates a message with all other fields set to zero values. */
 export function newMessage(type: MsgType, from: number, to: number): Message {
   return {
     type,

@@ -5,15 +5,15 @@ import { emptyBuffer, EntryType, none, type Entry } from './message.js';
 import type { ProposalRefusal } from './ready.js';
 import { broadcastAppend } from './replication.js';
 
-/* What enters a leader's log. */
+/* Validates proposals and appends them to the leader's log. */
 
-/** An entry before it has a place in the log. */
+/** An entry that has no index or term yet. */
 type ProposedEntry = Pick<Entry, 'type' | 'data'>;
 
-/** Why a membership change would be refused now. */
+/** The reason why a membership change would be rejected. */
 export type ConfChangeRefusal = 'pending' | 'joint' | 'notJoint';
 
-/** Proposes on a leader. Null: accepted, and the entries are the last of the log. */
+/** Appends the entries to the leader's log. Returns null on success, or the reason for rejecting them. */
 export function proposeAsLeader(
   core: Core,
   leadership: Leadership,
@@ -29,7 +29,7 @@ export function proposeAsLeader(
   return null;
 }
 
-/** The same for one ordinary entry, as most proposals are. */
+/** The fast path of proposeAsLeader() for a single normal entry. */
 export function proposeDataAsLeader(core: Core, leadership: Leadership, data: Buffer): ProposalRefusal | null {
   const refusal = proposalRefusal(core, leadership, data.length);
   if (refusal !== null) return refusal;
@@ -38,7 +38,7 @@ export function proposeDataAsLeader(core: Core, leadership: Leadership, data: Bu
   return null;
 }
 
-/** The limit on bytes holds neither for empty entries nor while nothing else is uncommitted (INV-63). */
+/** The byte limit does not apply to empty entries, or when nothing else is uncommitted (INV-63). */
 function proposalRefusal(core: Core, leadership: Leadership, bytes: number): ProposalRefusal | null {
   if (!isMember(core.conf, core.id)) return 'notMember';
   if (leadership.transferee !== none) return 'transferring';
@@ -47,13 +47,13 @@ function proposalRefusal(core: Core, leadership: Leadership, bytes: number): Pro
   return hasRoom || uncommittedBytes + bytes <= core.config.maxUncommittedEntriesSize ? null : 'busy';
 }
 
-/** Appends one entry; acknowledgeToSelf() has to follow. */
+/** Appends one entry. The caller must then call acknowledgeToSelf(). */
 export function appendAsLeader(core: Core, leadership: Leadership, type: EntryType, data: Buffer): void {
   core.log.append({ term: core.term, index: core.log.lastIndex() + 1, type, data });
   leadership.uncommittedBytes += data.length;
 }
 
-/** A leader counts as one replica among others, once its entries are durable (thesis §10.2.1). */
+/** The leader counts toward the quorum only once its own entries are durable (thesis §10.2.1). */
 export function acknowledgeToSelf(core: Core): void {
   core.acknowledge(core.id, core.log.lastIndex(), 0);
 }
@@ -64,7 +64,7 @@ function announceAppended(core: Core, leadership: Leadership): void {
   else leadership.appendsDue = true;
 }
 
-/** Puts an empty entry in place of a change that may not enter the log now: others keep their places. */
+/** Replaces each rejected membership change with an empty entry, so the other entries keep their indexes. */
 function screenConfChanges(
   core: Core,
   leadership: Leadership,
@@ -84,7 +84,10 @@ function screenConfChanges(
   });
 }
 
-/** One change at a time is unapplied (thesis §4.1; INV-9). A joint configuration can only be left. */
+/**
+ * Only one change may be pending at a time (thesis §4.1; INV-9). In a joint configuration, the only valid
+ * change is to leave it.
+ */
 export function confChangeRefusal(core: Core, leadership: Leadership, change: ConfChange): ConfChangeRefusal | null {
   const leaves = change.changes.length === 0;
   if (leadership.pendingConfIndex > core.log.applied) return 'pending';

@@ -20,10 +20,10 @@ import type { Progress } from './tracker/progress.js';
 
 const noReadStates: readonly ReadState[] = [];
 
-/** One peer of a Raft group: the core and its surface. Not reentrant. */
+/** The public interface of one peer of a Raft group. It is not reentrant. */
 export class RawNode {
   private readonly core: Core;
-  /** What the last Ready said. */
+  /** The state reported by the last Ready. */
   private readyLeaderId: number;
   private readyRole: Role;
   private readyState: HardState;
@@ -45,7 +45,7 @@ export class RawNode {
     return this.core.term;
   }
 
-  /** 0: none known. */
+  /** The leader's replica id, or 0 if it is unknown. */
   get leaderId(): number {
     return this.core.leaderId;
   }
@@ -64,30 +64,31 @@ export class RawNode {
     return this.core.conf;
   }
 
-  /** True when a candidate's log with this last entry is good enough for a vote (Raft §5.4.1). */
+  /** Returns true if a log that ends with this entry is up to date enough to get a vote (Raft §5.4.1). */
   isUpToDate(index: number, term: number): boolean {
     return this.core.log.isUpToDate(index, term);
   }
 
-  /** This entry is known to be committed, and so are all before it (INV-3). */
+  /** Commits up to an entry that is known to be committed, if this log contains it (INV-3). */
   learnCommit(index: number, term: number): void {
     this.core.log.maybeCommit(index, term);
   }
 
-  /** True: a timer fired, and there may be a Ready now. */
+  /** Advances time by one tick. Returns true if a timer fired, in which case there may be a Ready. */
   tick(): boolean {
     return tick(this.core);
   }
 
-  /** Campaigns as if the election timer had fired. Does nothing where the timer would do nothing. */
+  /** Campaigns as if the election timer had fired, under the same preconditions. */
   campaign(): void {
     this.core.electionElapsed = 0;
     maybeCampaign(this.core, false);
   }
 
   /**
-   * True when this replica cannot campaign (it is a learner, or has no configuration yet) and its leader has
-   * been silent for twice the election timeout. Nothing in the core makes it give that leader up.
+   * Returns true if this replica cannot campaign (for example, it is a learner or has no configuration yet)
+   * and its leader has been silent for twice the election timeout. The core never makes such a replica forget
+   * its leader.
    */
   isDeaf(): boolean {
     const { core } = this;
@@ -96,8 +97,8 @@ export class RawNode {
   }
 
   /**
-   * True when ticks have nothing to do: everything is applied here and, as far as a leader knows, stored by
-   * all members that are not away (INV-64). A host may stop to tick such a replica.
+   * Returns true if the host may stop ticking this replica: all entries are applied locally and, on a leader,
+   * stored by every member for which `isAway` is false (INV-64).
    */
   isSettled(isAway: (replicaId: number) => boolean): boolean {
     const { log, conf, role, leadership } = this.core;
@@ -112,13 +113,13 @@ export class RawNode {
   }
 
   /**
-   * Ticks begin again after a pause. Time starts anew. A leader lets all members know; a follower lets its
-   * leader know if `tellLeader`.
+   * Resumes after hibernation and restarts the timers. A leader sends a heartbeat to all members. A follower
+   * notifies its leader if `tellLeader` is true.
    */
   wake(tellLeader: boolean): void {
     const { core } = this;
     core.electionElapsed = 0;
-    // The old timeout was drawn with another priority, and by all replicas for the same reason.
+    // The old timeout may have been computed with a different election priority.
     if (core.role === 'follower') core.drawElectionTimeout();
     if (core.leadership !== null) {
       core.heartbeatElapsed = 0;
@@ -132,19 +133,19 @@ export class RawNode {
     if (this.core.role === 'follower') forgetLeader(this.core);
   }
 
-  /** Asks the leader (this replica, or the one it follows) to hand leadership to `to`. */
+  /** Asks the leader, which may be this replica, to transfer leadership to `to`. */
   transferLeader(to: number): void {
     step(this.core, newMessage(MsgType.MsgTransferLeader, to, this.core.id));
   }
 
-  /** Proposes an entry; data must not change any more. */
+  /** Proposes an entry. The caller must not modify `data` afterwards. */
   propose(data: Buffer): ProposeResult {
     const { core } = this;
     if (core.leadership === null) return this.forward(EntryType.EntryNormal, data);
     return this.proposed(proposeDataAsLeader(core, core.leadership, data));
   }
 
-  /** When confChangeRefusal() is not null, a leader appends an empty entry instead. */
+  /** Proposes a membership change. If confChangeRefusal() rejects it, the leader appends an empty entry. */
   proposeConfChange(change: ConfChange, form: 'v1' | 'v2' = 'v2'): ProposeResult {
     const type = form === 'v1' ? EntryType.EntryConfChange : EntryType.EntryConfChangeV2;
     const data = encodeConfChange(change);
@@ -153,7 +154,7 @@ export class RawNode {
     return this.proposed(proposeAsLeader(core, core.leadership, [{ type, data }]));
   }
 
-  /** Why this leader would refuse a change now. Null: it would not, or this replica does not lead. */
+  /** Returns why this leader would reject the change, or null if it would not or is not the leader. */
   confChangeRefusal(change: ConfChange): ConfChangeRefusal | null {
     const { leadership } = this.core;
     return leadership === null ? null : confChangeRefusal(this.core, leadership, change);
@@ -164,23 +165,24 @@ export class RawNode {
     return refusal === null ? { ok: true, index: log.lastIndex(), term } : { ok: false, reason: refusal };
   }
 
-  /** Passes a proposal on to the leader, if there is one and this is allowed. */
+  /** Forwards a proposal to the leader, if a leader is known and forwarding is enabled. */
   private forward(type: EntryType, data: Buffer): ProposeResult {
     const { core } = this;
     const m = newMessage(MsgType.MsgProp, core.id, core.id);
-    // The leader gives it a place in the log.
+    // The leader assigns the term and index.
     m.entries = [{ term: 0, index: 0, type, data }];
     return step(core, m).ok ? { ok: true, index: 0, term: 0 } : { ok: false, reason: 'notLeader' };
   }
 
-  /** Takes a message from another replica, or one of this replica to itself. */
+  /** Processes a message from another replica, or a self-addressed message. */
   step(m: Message): StepResult {
     return receive(this.core, m);
   }
 
   /**
-   * Takes a heartbeat that says nothing new, as nearly all do: of the leader that this replica follows, with
-   * a commit index that it knows. The answer is a MsgHeartbeatResp with its context. False: step() it.
+   * The fast path for a heartbeat from the current leader with an already known commit index. If it returns
+   * true, the caller must send a MsgHeartbeatResp with the heartbeat's context. Otherwise the caller must
+   * step() the heartbeat.
    */
   hearAgain(from: number, term: number, commit: number): boolean {
     const { core } = this;
@@ -190,7 +192,10 @@ export class RawNode {
     return true;
   }
 
-  /** The same for an answer: of a member that has all entries, while no read waits. */
+  /**
+   * The fast path for a heartbeat response from a caught-up member while no reads are waiting. If it returns
+   * false, the caller must step() the response.
+   */
   answeredAgain(from: number, term: number, round: number): boolean {
     const { leadership, log } = this.core;
     if (leadership === null || this.core.term !== term || leadership.reads.hasWaiting) return false;
@@ -203,33 +208,33 @@ export class RawNode {
   }
 
   /**
-   * Asks for a linearizable read point. It is answered once, in Ready.readStates. `context` is above 0 and
-   * new for each call. True: the read was answered under a lease.
+   * Requests a read index for a linearizable read. The result is delivered exactly once in Ready.readStates.
+   * `context` must be positive and unique. Returns true if the read was served under a lease.
    */
   readIndex(context: number): boolean {
     return readIndex(this.core, context);
   }
 
   /**
-   * True when this replica leads under a lease. Then a state machine that has applied everything up to
-   * `commit` may answer a linearizable read that came before this call.
+   * Returns true if this replica is the leader and holds a lease. The state machine may then serve a
+   * linearizable read that arrived before this call, once it has applied up to `commit`.
    */
   answersReadsAlone(): boolean {
     const { leadership } = this.core;
     return leadership !== null && answersAlone(this.core, leadership);
   }
 
-  /** The replica to which this leader is handing over; 0: none. */
+  /** The target of the leadership transfer in progress, or 0. */
   get transferee(): number {
     return this.core.leadership?.transferee ?? none;
   }
 
-  /** True while reads of this leader wait for answers to its heartbeats. */
+  /** True while reads on this leader are waiting for heartbeat responses. */
   get readsWait(): boolean {
     return this.core.leadership?.reads.hasWaiting === true;
   }
 
-  /** How long this replica has promised not to vote, in lease time; 0: no longer. */
+  /** The lease time for which this replica must still withhold its vote, or 0. */
   get promiseLeft(): number {
     return promiseLeft(this.core);
   }
@@ -244,12 +249,12 @@ export class RawNode {
     if (core.leadership !== null) memberUnreachable(core, core.leadership, id);
   }
 
-  /** The transfer of a snapshot to replica `id` has ended. */
+  /** Reports that the transfer of a snapshot to replica `id` succeeded or failed. */
   reportSnapshot(id: number, ok: boolean): void {
     if (this.core.leadership !== null) snapshotEnded(this.core.leadership, id, ok);
   }
 
-  /** Entries that storage called `pending` are in memory now. */
+  /** Reports that the entries for which storage returned `pending` are now in memory. */
   entriesLoaded(): void {
     const { core } = this;
     core.log.entriesLoaded();
@@ -258,17 +263,20 @@ export class RawNode {
     fillWindows(core, core.leadership);
   }
 
-  /** Gives up the read lease, for instance after a stall of the event loop, until the next round. */
+  /** Invalidates the read lease until the next round, for example after an event loop stall. */
   voidLease(): void {
     this.core.leadership?.reads.voidLease();
   }
 
-  /** See ReplicaStart.electionPriority. It no longer counts from the next role change on. */
+  /** Resets ReplicaStart.electionPriority to 0, effective from the next role change. */
   dropElectionPriority(): void {
     this.core.electionPriority = 0;
   }
 
-  /** The host will make this replica campaign in `ticks`: restarts its timer, longer by as much. */
+  /**
+   * Restarts the election timer and extends it by `ticks`. The host calls it when it has scheduled a campaign
+   * for that time.
+   */
   postponeElection(ticks: number): void {
     const { core } = this;
     core.electionElapsed = 0;
@@ -276,7 +284,7 @@ export class RawNode {
     core.electionTimeout += ticks;
   }
 
-  /** Until the next role change. For a host that must not campaign for now, and for tests. */
+  /** Sets the election timeout until the next role change. Used to suppress campaigns, and by tests. */
   overrideElectionTimeout(ticks: number): void {
     this.core.electionTimeout = ticks;
   }
@@ -290,19 +298,19 @@ export class RawNode {
   }
 
   /**
-   * The messages of a Ready that would hold nothing but messages; empty if there is no Ready. Null: there is
-   * more to do, call ready(). Heartbeats and their answers are nearly always alone, and a whole Ready would
-   * be most of their cost.
+   * A cheaper alternative to ready() for the common case in which only messages are pending, such as
+   * heartbeats and their responses. Returns those messages, which may be none. Returns null if there is other
+   * work, in which case the caller must call ready().
    */
   takeMessages(): readonly Message[] | null {
     if (this.hasWork()) return null;
     const messages = this.core.outbox;
-    // An empty list is never added to (short_list.ts).
+    // An empty list is replaced rather than appended to (short_list.ts), so it is safe to share.
     if (messages.length > 0) this.core.outbox = [];
     return messages;
   }
 
-  /** True: there is a Ready, and it has more in it than messages that may leave at once. */
+  /** Returns true if the next Ready contains more than messages that can be sent immediately. */
   private hasWork(): boolean {
     const { core } = this;
     const { log, leadership } = core;
@@ -319,7 +327,7 @@ export class RawNode {
     );
   }
 
-  /** Hands out what there is to do, each thing once. */
+  /** Returns the pending work. Each item is delivered exactly once. */
   ready(): Ready {
     const { core } = this;
     this.makeDueMessages();
@@ -352,25 +360,25 @@ export class RawNode {
   }
 
   /**
-   * The write of the Ready with this mark is durable, and so is every earlier one. Only after it may that
-   * Ready's `messagesAfterSync` be sent or stepped.
+   * Reports that the write of the Ready with this mark, and every earlier write, is durable. That Ready's
+   * `messagesAfterSync` must not be sent or stepped before then.
    */
   storedTo({ term, index, logTerm, snapshot }: StoredMark): void {
     const { core } = this;
     const { log } = core;
-    // What a report from an earlier term says about entries is ignored (INV-16): they may have been replaced
-    // since, and the entry at this index may look the same again without being written (ABA). The report of a
-    // later write covers everything that is still unconfirmed.
+    // Ignore the entries in a report from an earlier term (INV-16). They may have been replaced and then
+    // appended again without being written (the ABA problem). The report of a later write covers all entries
+    // that are still unconfirmed.
     if (index !== 0 && term === core.term) log.stableTo(index, logTerm);
     if (snapshot === null) return;
-    // It is on disk and installed: only now does it replace the log (INV-26).
+    // The snapshot replaces the log only now that it is durable and installed (INV-26).
     log.stableSnapshotTo(snapshot.index);
     if (log.pendingSnapshot === null) core.supersededConf = null;
     if (snapshot.index > log.applied) log.appliedTo(snapshot.index, 0);
     onApplied(core);
   }
 
-  /** The state machine has applied entries up to `index`. `bytes`: of the payloads handed out with them. */
+  /** Reports that entries up to `index` are applied. `bytes` is their size according to entriesBytes(). */
   appliedTo(index: number, bytes: number): void {
     const { log } = this.core;
     log.appliedTo(Math.max(index, log.applied), bytes);
@@ -408,7 +416,7 @@ export class RawNode {
     }
   }
 
-  /** What to confirm once the write of this Ready is durable: everything that is unconfirmed now. */
+  /** Returns the mark for this Ready's write, which covers everything not yet confirmed as durable. */
   private unconfirmed(snapshot: SnapshotMeta | null): StoredMark | null {
     const { log, term } = this.core;
     const isStable = log.stableIndex === log.lastIndex();

@@ -2,9 +2,11 @@ import type { Entry, HardState, Message, SnapshotMeta } from './message.js';
 
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 
-/** The answer to one readIndex(context). */
+/** The result of one readIndex(context) call. */
 export interface ReadState {
-  /** Read the state machine once it has applied this index. -1: not served, ask again or elsewhere. */
+  /**
+   * The index that the state machine must apply before the read, or -1 if the read failed and can be retried.
+   */
   readonly index: number;
   readonly context: number;
 }
@@ -12,48 +14,58 @@ export interface ReadState {
 /** `index` of a read that could not be served. */
 export const readFailedIndex = -1;
 
-/** Names what a write makes durable; for RawNode.storedTo(). */
+/** Identifies what a write makes durable. The host passes it to RawNode.storedTo(). */
 export interface StoredMark {
   readonly term: number;
-  /** The last entry of the write and its term; 0: there is none. */
+  /** The index of the last entry in the write, or 0 if there is none. `logTerm` is that entry's term. */
   readonly index: number;
   readonly logTerm: number;
   readonly snapshot: SnapshotMeta | null;
 }
 
 /**
- * What the host has to do:
+ * A batch of work for the host:
  *
- * - Send `messages`, before or while it writes.
- * - Write hardState, entries and snapshot, in the order of the Readys. Once they are durable, send or step
- *   `messagesAfterSync`, and call storedTo(mark).
- * - Apply committedEntries, in the order of the Readys, and call appliedTo().
+ * - Send `messages`, before or during the write.
+ * - Write `hardState`, `entries` and `snapshot`, in Ready order. Once they are durable, send or step
+ *   `messagesAfterSync` and call storedTo(mark).
+ * - Apply `committedEntries`, in Ready order, and call appliedTo().
  *
- * ready() may be called again before any of this is done. The disk and the state machine are independent.
+ * The host may call ready() again before this work is done. Writing and applying proceed independently.
  */
 export interface Ready {
-  /** Null: unchanged since the last Ready. */
+  /** Null if unchanged since the last Ready. */
   readonly hardState: HardState | null;
   readonly entries: readonly Entry[];
   readonly snapshot: SnapshotMeta | null;
-  /** Null: this write confirms nothing. */
+  /** Null if there is nothing to report to storedTo(). */
   readonly mark: StoredMark | null;
   readonly committedEntries: readonly Entry[];
   readonly readStates: readonly ReadState[];
-  /** They may leave at once. */
+  /** Messages that can be sent immediately. */
   readonly messages: readonly Message[];
-  /** They wait for this write and all earlier ones (INV-20). Those to this replica itself are stepped. */
+  /** Messages that wait for this write and all earlier ones (INV-20). The host steps self-addressed ones. */
   readonly messagesAfterSync: readonly Message[];
 }
 
-/** notLeader: none is known, or forwarding is off. notMember: removed. busy: too much is uncommitted. */
+/**
+ * Why a proposal was rejected:
+ *
+ * - `notLeader`: no leader is known, or forwarding is disabled.
+ * - `notMember`: the leader was removed from the group.
+ * - `transferring`: a leadership transfer is in progress.
+ * - `busy`: too many bytes are uncommitted.
+ */
 export type ProposalRefusal = 'notLeader' | 'notMember' | 'transferring' | 'busy';
 
-/** The entry's place in the log while this replica leads; 0 when the proposal was passed on. */
+/** On success, the entry's index and term. Both are 0 if the proposal was forwarded to the leader. */
 export type ProposeResult =
   | { readonly ok: true; readonly index: number; readonly term: number }
   | { readonly ok: false; readonly reason: ProposalRefusal };
 
-/** peerNotFound: an answer from no member. localMessage: it never travels. dropped: a refused proposal. */
+/**
+ * `peerNotFound` is a response from a non-member, `localMessage` is a type that is never sent over the
+ * network, and `dropped` is a rejected message such as a proposal.
+ */
 export type StepResult =
   { readonly ok: true } | { readonly ok: false; readonly reason: 'peerNotFound' | 'localMessage' | 'dropped' };

@@ -4,9 +4,9 @@ import type { Core, Leadership } from './core.js';
 import { entriesBytes, MsgType } from './message.js';
 import type { Progress } from './tracker/progress.js';
 
-/* A leader's messages to its followers, and what they commit (Raft §5.3, §5.4.2, §7). */
+/* Log replication from the leader to its followers, and the commit rule (Raft §5.3, §5.4.2, §7). */
 
-/** Sends the next append if the window is open; without entries only if `evenIfEmpty` (INV-13). */
+/** Sends the next append unless the peer is paused. An empty one is sent only if `evenIfEmpty` (INV-13). */
 export function maybeSendAppend(core: Core, peer: Progress, evenIfEmpty: boolean): boolean {
   if (peer.isPaused() || peer.loading) return false;
   const { log, config } = core;
@@ -33,11 +33,11 @@ export function maybeSendAppend(core: Core, peer: Progress, evenIfEmpty: boolean
   return true;
 }
 
-/** For a follower that needs compacted entries (INV-13), unless it is silent: that would be a waste. */
+/** Sends a snapshot to a follower that needs compacted entries (INV-13), if it was recently active. */
 function maybeSendSnapshot(core: Core, peer: Progress): boolean {
   if (!peer.recentActive) return false;
   const snapshot = core.log.snapshot();
-  // The member would refuse a snapshot from before it was added: wait for a newer one.
+  // A member would reject a snapshot taken before it was added, so wait for a newer one.
   if (snapshot === null || !isMember(snapshot.confState, peer.id)) return false;
   assert(snapshot.index > 0, 'raft: a snapshot has an index');
   peer.becomeSnapshot(snapshot.index);
@@ -52,7 +52,7 @@ export function broadcastAppend(core: Core, leadership: Leadership): void {
   for (const peer of leadership.peers.all) if (peer.id !== core.id) maybeSendAppend(core, peer, true);
 }
 
-/** Sends to every other member as much as its window takes. */
+/** Sends appends to every other member until its in-flight window is full. */
 export function fillWindows(core: Core, leadership: Leadership): void {
   for (const peer of leadership.peers.all) if (peer.id !== core.id) fillWindow(core, peer);
 }
@@ -62,9 +62,9 @@ export function fillWindow(core: Core, peer: Progress): void {
 }
 
 /**
- * Sends a heartbeat to every other member. Its commit index does not pass what the receiver is known to have.
- * It starts a new read round when reads wait for one or a lease is to be renewed. The round is always a new
- * one, since members that joined meanwhile count only for new rounds.
+ * Sends a heartbeat to every other member, with the commit index capped at that member's match index. If
+ * reads are waiting or the lease needs renewal, it also starts a read round. It never repeats an old round,
+ * because members that joined since then count only for new rounds.
  */
 export function broadcastHeartbeat(core: Core, leadership: Leadership): void {
   const { reads, peers } = leadership;
@@ -80,19 +80,22 @@ export function broadcastHeartbeat(core: Core, leadership: Leadership): void {
     const m = core.message(MsgType.MsgHeartbeat, peer.id, context);
     m.commit = Math.min(peer.match, core.log.commit);
     core.send(m);
-    // Not the maximum: what was sent before may be lost. This is what the follower certainly sees next.
+    // Do not take the maximum with the old value, because earlier messages may have been lost.
     peer.sentCommit = m.commit;
   }
 }
 
-/** Commits what a quorum has on disk, if it ends in the leader's own term (INV-6). True: it moved. */
+/**
+ * Commits the highest entry that a quorum has on disk, if it is from the leader's term (INV-6). Returns true
+ * if the commit index advanced.
+ */
 export function maybeCommit(core: Core, leadership: Leadership): boolean {
   const before = core.log.commit;
   if (!core.log.maybeCommit(leadership.peers.quorumMatch(), core.term)) return false;
   leadership.ownTermCommitted = true;
   const { pendingConfIndex } = leadership;
   const hasConfChange = pendingConfIndex > before && pendingConfIndex <= core.log.commit;
-  // Otherwise the next append or heartbeat tells the followers (RaftSettings.eager).
+  // Otherwise the next append or heartbeat carries the commit index (see RaftSettings.eager).
   if (core.config.eager || hasConfChange) broadcastAppend(core, leadership);
   return true;
 }

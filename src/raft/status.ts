@@ -3,10 +3,10 @@ import { none } from './message.js';
 import type { Progress } from './tracker/progress.js';
 
 export type RaftStatus = Readonly<ReturnType<typeof statusOf>>;
-/** What a leader knows of one member. */
+/** The leader's replication progress for one member. */
 export type PeerStatus = Readonly<ReturnType<typeof peerStatusOf>>;
 
-/** A copy of what a peer knows, for people and tests. Too slow for the hot path. */
+/** Returns a copy of a peer's state for diagnostics and tests. It is too slow for the hot path. */
 export function statusOf(core: Core) {
   const { log, leadership } = core;
   return {
@@ -16,13 +16,13 @@ export function statusOf(core: Core) {
     applied: log.applied,
     firstIndex: log.firstIndex(),
     lastIndex: log.lastIndex(),
-    /** Entries up to here are known to be durable on this replica. */
+    /** The index of the last entry known to be durable on this replica. */
     stableIndex: log.stableIndex,
     role: core.role,
     leaderId: core.leaderId,
-    /** Leader only: the replica that leadership is being handed to, 0 for none. */
+    /** On a leader, the target of the leadership transfer in progress. Otherwise 0. */
     leadTransferee: leadership?.transferee ?? none,
-    /** Leader only, ids ascending, itself included while it is a member; else empty. */
+    /** On a leader, the progress of all members (including itself) by ascending id. Otherwise empty. */
     progress: new Map((leadership?.peers.all ?? []).map((peer) => [peer.id, peerStatusOf(peer)])),
   };
 }

@@ -8,28 +8,25 @@ import * as follower from './roles/follower.js';
 import * as leader from './roles/leader.js';
 import { becomeFollower } from './roles/transitions.js';
 
-/*
- * What happens to every message: it is checked for its sender and term, then handled by its cell of the table
- * role × message.
- */
+/* Checks the sender and term of each message, then dispatches it by role and message type. */
 
 const notFound: StepResult = Object.freeze({ ok: false, reason: 'peerNotFound' });
 const local: StepResult = Object.freeze({ ok: false, reason: 'localMessage' });
 
-/** Takes a message from another replica, or from this replica itself. */
+/** Processes a message from another replica, or a self-addressed message. */
 export function receive(core: Core, m: Message): StepResult {
   if (table.follower[m.type] === undefined) return local;
   if (isResponse(m.type) && !isMember(core.conf, m.from)) return notFound;
   return step(core, m);
 }
 
-/** Answers that count only if a member sent them. */
+/** Returns true for the response types that are accepted only from members. */
 function isResponse(type: MsgType): boolean {
   const { MsgAppResp, MsgVoteResp, MsgHeartbeatResp, MsgPreVoteResp } = MsgType;
   return type === MsgAppResp || type === MsgVoteResp || type === MsgHeartbeatResp || type === MsgPreVoteResp;
 }
 
-/** Raft §5.1. Term 0: a local message, or one for any present leader. */
+/** Applies the term rules of Raft §5.1. Term 0 marks a local message, or one for a leader of any term. */
 export function step(core: Core, m: Message): StepResult {
   if (isVoteRequest(m) && ignoresCandidate(core, m)) return stepOk;
   if (m.term > core.term) takeHigherTerm(core, m);
@@ -38,8 +35,8 @@ export function step(core: Core, m: Message): StepResult {
 }
 
 /**
- * Voters that hear a leader do not answer candidates (INV-15), unless the leader itself asked for the
- * candidacy. Such a leader has given up its lease (reads.ts), so the forced vote breaks no promise.
+ * A voter that recently heard from a leader ignores candidates (INV-15), except in a leadership transfer. In
+ * that case the leader has given up its lease (reads.ts), so the vote is safe.
  */
 function ignoresCandidate(core: Core, m: Message): boolean {
   if (m.context === campaignTransfer) return false;
@@ -48,8 +45,8 @@ function ignoresCandidate(core: Core, m: Message): boolean {
 }
 
 function takeHigherTerm(core: Core, { type, term, from, reject }: Message): void {
-  // A candidacy that may never begin changes no term. A granted pre-vote has the term that would be next; a
-  // rejection has a term that exists.
+  // A pre-vote does not change the term. A granted pre-vote carries a future term, whereas a rejection
+  // carries the voter's actual term.
   if (type === MsgType.MsgPreVote || (type === MsgType.MsgPreVoteResp && !reject)) return;
   const leads = type === MsgType.MsgApp || type === MsgType.MsgHeartbeat || type === MsgType.MsgSnap;
   becomeFollower(core, term, leads ? from : none);
@@ -58,8 +55,8 @@ function takeHigherTerm(core: Core, { type, term, from, reject }: Message): void
 function answerLowerTerm(core: Core, m: Message): StepResult {
   const { checkQuorum, preVote } = core.config;
   if (m.type === MsgType.MsgApp || m.type === MsgType.MsgHeartbeat) {
-    // The sender may lead a quorum that does not know this term. Only this answer tells it: under these two
-    // options this replica cannot depose it by a campaign.
+    // The sender may lead a quorum that has not seen this term. With CheckQuorum or PreVote, this replica
+    // cannot depose it by campaigning, so only this response tells it about the higher term.
     if (checkQuorum || preVote) core.sendWhenDurable(core.message(MsgType.MsgAppResp, m.from));
   } else if (m.type === MsgType.MsgPreVote) {
     // Lets a candidate with an old term catch up.
@@ -70,12 +67,12 @@ function answerLowerTerm(core: Core, m: Message): StepResult {
   return stepOk;
 }
 
-/** The message does nothing in this role, by intent. */
+/** Deliberately ignores the message in this role. */
 const ignored: Handler = () => stepOk;
-/** The same, and step() reports it. */
+/** Ignores the message, and makes step() report it as dropped. */
 const dropped: Handler = () => stepDropped;
 
-/** Another replica leads this term: becomes its follower, then handles the message as a follower. */
+/** Wraps a follower's handler for a candidate, which first steps down because the term has a leader. */
 function followAnd(handler: Handler): Handler {
   return (core, m) => {
     becomeFollower(core, m.term, m.from);
@@ -83,13 +80,13 @@ function followAnd(handler: Handler): Handler {
   };
 }
 
-/** Local types have no cell: they are function calls here (tick.ts, raw_node.ts). */
+/** Local types have no handler, because they are function calls here (tick.ts, raw_node.ts). */
 type DispatchRow = Readonly<Record<Exclude<MsgTypeName, LocalTypeName>, Handler>>;
 
 /** Messages that are handled alike in every role. */
 const everyRole = { MsgVote: handleVoteRequest, MsgPreVote: handleVoteRequest };
 
-/** Answers to a leader. They are late when they arrive at a replica that does not lead. */
+/** Messages meant for a leader. They are stale if they arrive at a replica in another role. */
 const notLeading = { MsgAppResp: ignored, MsgHeartbeatResp: ignored, MsgReadIndex: follower.refuseRead };
 
 const campaigning = {
@@ -100,9 +97,9 @@ const campaigning = {
   MsgHeartbeat: followAnd(follower.handleHeartbeat),
   MsgSnap: followAnd(follower.handleSnapshot),
   MsgTransferLeader: dropped,
-  // It campaigns already.
+  // This replica is already campaigning.
   MsgTimeoutNow: ignored,
-  // Its reads failed when it left its leader.
+  // Its forwarded reads already failed when it stopped being a follower.
   MsgReadIndexResp: ignored,
 };
 
@@ -114,7 +111,7 @@ const table: Readonly<Record<Role, readonly Handler[]>> = Object.freeze({
     MsgApp: follower.handleAppend,
     MsgHeartbeat: follower.handleHeartbeat,
     MsgSnap: follower.handleSnapshot,
-    // Votes for a candidacy that is over.
+    // These votes are for an election that has ended.
     MsgVoteResp: ignored,
     MsgPreVoteResp: ignored,
     MsgTransferLeader: follower.forward,
@@ -128,15 +125,15 @@ const table: Readonly<Record<Role, readonly Handler[]>> = Object.freeze({
     MsgProp: leader.handleProposal,
     MsgApp: leader.twoLeaders,
     MsgHeartbeat: leader.twoLeaders,
-    // A snapshot may have been sent by hand; a leader needs none.
+    // A snapshot may have been sent manually, but a leader never needs one.
     MsgSnap: ignored,
     MsgAppResp: leader.handleAppendAnswer,
     MsgHeartbeatResp: leader.handleHeartbeatAnswer,
-    // Won already.
+    // The election is already won.
     MsgVoteResp: ignored,
     MsgPreVoteResp: ignored,
     MsgTransferLeader: leader.handleTransfer,
-    // From a leader of this term there is no other.
+    // Only the leader of the term sends this message, and this replica is that leader.
     MsgTimeoutNow: ignored,
     MsgReadIndex: leader.handleReadRequest,
     MsgReadIndexResp: ignored,

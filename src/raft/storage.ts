@@ -1,25 +1,26 @@
 import type { ConfState, Entry, HardState, SnapshotMeta } from './message.js';
 
-/** `pending`: they are on disk and not in memory; the host loads them and asks again. */
+/** `pending` means that the entries are only on disk and the host is loading them. */
 export type EntriesUnavailable = 'compacted' | 'unavailable' | 'pending';
 
 /**
- * What the core reads from its own log. Synchronous, without I/O. If entries are only on disk, the
- * implementation answers `pending`, starts to load them, and calls RawNode.entriesLoaded() later.
+ * The core's read-only interface to the stored log. All methods are synchronous and do no I/O. If entries are
+ * only on disk, the implementation returns `pending`, starts loading them, and calls RawNode.entriesLoaded()
+ * later.
  */
 export interface RaftStorage {
   initialState(): { hardState: HardState | null; confState: ConfState };
-  /** Index of the first entry that is kept; the term of firstIndex - 1 is known. */
+  /** Returns the index of the first retained entry. The term at firstIndex - 1 is also available. */
   firstIndex(): number;
-  /** Index of the last entry in stable storage (appended and handed to the log; see RaftLog). */
+  /** Returns the index of the last entry that was appended to storage (see RaftLog). */
   lastIndex(): number;
-  /** Term of the entry at index, for firstIndex - 1 <= index <= lastIndex. Never pending. */
+  /** Returns the term at `index`, for firstIndex - 1 <= index <= lastIndex. It is never `pending`. */
   term(index: number): number | 'compacted' | 'unavailable';
   /**
-   * Entries [lo, hi), as many as fit into maxBytes, but at least one. `lo` below firstIndex: compacted. Bytes
-   * of an entry are its data length.
+   * Returns as many entries of [lo, hi) as fit into `maxBytes` by data length, but at least one. Returns
+   * `compacted` if `lo` is below firstIndex.
    */
   entries(lo: number, hi: number, maxBytes: number): readonly Entry[] | EntriesUnavailable;
-  /** The snapshot for a follower that needs one; null: not ready yet, ask later. */
+  /** Returns a snapshot to send to a follower, or null if none is ready yet. */
   snapshot(): SnapshotMeta | null;
 }

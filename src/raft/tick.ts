@@ -7,11 +7,11 @@ import { abortTransfer } from './roles/leader.js';
 import { becomeFollower } from './roles/transitions.js';
 
 /*
- * Time, in ticks. Most ticks find nothing due and only count: these make up the cost of thousands of idle
- * groups.
+ * Election and heartbeat timers. Most ticks only increment counters. This path determines the cost of
+ * thousands of idle groups.
  */
 
-/** True when a timer fired: there may be something to hand out. */
+/** Returns true if a timer fired, in which case there may be a Ready. */
 export function tick(core: Core): boolean {
   core.ticks++;
   core.electionElapsed++;
@@ -19,7 +19,7 @@ export function tick(core: Core): boolean {
 }
 
 function tickOthers(core: Core): boolean {
-  // Requests and answers can be lost: reads fail after an election timeout.
+  // A request or its response may be lost, so forwarded reads fail after an election timeout.
   const failed = core.forwardedReads !== null && failForwardedReads(core, core.ticks - core.config.electionTick);
   if (core.electionElapsed < core.electionTimeout || !core.isPromotable()) return failed;
   core.electionElapsed = 0;
@@ -35,7 +35,7 @@ function tickLeader(core: Core, leadership: Leadership): boolean {
     fired = true;
     core.electionElapsed = 0;
     if (checkQuorum && !leadership.peers.quorumActive()) {
-      // Thesis §6.2: a leader steps down when no quorum answers it.
+      // A leader steps down if no quorum has responded to it (thesis §6.2).
       becomeFollower(core, core.term, none);
       return true;
     }

@@ -6,12 +6,15 @@ import { proposeAsLeader } from '../propose.js';
 import { maybeCommit, maybeSendAppend } from '../replication.js';
 import { becomeFollower } from '../roles/transitions.js';
 
-/** Membership changes take effect when they are applied, as in etcd (thesis, chapter 4: when appended). */
+/**
+ * As in etcd, a membership change takes effect when it is applied, not when it is appended as in chapter 4 of
+ * the thesis.
+ */
 
 /**
- * Applies a committed change when the state machine reaches its entry. A change that does not fit the
- * configuration has no effect. All replicas refuse it alike, since they apply the same entries to the same
- * configuration.
+ * Applies a committed change when the state machine reaches its entry. A change that is invalid for the
+ * current configuration is ignored. Every replica makes the same decision, because all of them apply the same
+ * entries to the same configuration.
  */
 export function applyConfChange(core: Core, change: ConfChange): ConfState {
   const before = core.supersededConf ?? core.conf;
@@ -34,22 +37,24 @@ function switchTo(core: Core, conf: ConfState, kept: ReadonlySet<number>): void 
   core.conf = conf;
   const { leadership } = core;
   if (leadership === null) return;
-  // A new member's first probe most likely has to start at the last entry.
+  // Probe a new member at the last entry first.
   leadership.peers.reconfigure(conf, kept, Math.max(core.log.lastIndex(), 1), leadership.reads.round);
   if (!isVoter(conf, core.id)) {
     if (core.config.stepDownOnRemoval) becomeFollower(core, core.term, none);
     return;
   }
   if (!isVoter(conf, leadership.transferee)) leadership.transferee = none;
-  // Another quorum may commit more. New members get their first append now, not with the next proposal.
+  // The new quorum may commit more entries. New members get their first append now instead of waiting for the
+  // next proposal.
   if (maybeCommit(core, leadership) && core.config.eager) return;
   for (const peer of leadership.peers.all) if (peer.id !== core.id) maybeSendAppend(core, peer, false);
 }
 
-/** The state machine has applied more entries: leaves a joint configuration that is to end by itself. */
+/** Called after entries are applied. Proposes to leave the joint configuration if it has `autoLeave` set. */
 export function onApplied(core: Core): void {
   const { leadership } = core;
   if (leadership === null || !core.conf.autoLeave || core.log.applied < leadership.pendingConfIndex) return;
-  // Refused during a transfer: whoever leads next proposes it again when it applies its first entry.
+  // This proposal is dropped during a leadership transfer. The next leader proposes it again when it applies
+  // its first entry.
   proposeAsLeader(core, leadership, [{ type: EntryType.EntryConfChangeV2, data: encodeConfChange(leaveJoint) }]);
 }

@@ -1,12 +1,15 @@
 import { smallInteger } from '../../base/small_integer.js';
 import { emptyBuffer } from '../message.js';
 
-/* Membership changes as they stand in entries. Raft thesis, chapter 4. */
+/* Membership changes and their encoding in log entries (Raft thesis, chapter 4). */
 
 export const ConfChangeType = Object.freeze({ AddNode: 0, RemoveNode: 1, UpdateNode: 2, AddLearnerNode: 3 } as const);
 export type ConfChangeType = (typeof ConfChangeType)[keyof typeof ConfChangeType];
 
-/** Auto: one change takes a single step, several a joint configuration that ends by itself. */
+/**
+ * With `Auto`, a single change is applied directly, and several changes use a joint configuration that is
+ * left automatically.
+ */
 export const ConfChangeTransition = Object.freeze({ Auto: 0, JointImplicit: 1, JointExplicit: 2 } as const);
 export type ConfChangeTransition = (typeof ConfChangeTransition)[keyof typeof ConfChangeTransition];
 
@@ -15,7 +18,7 @@ export interface ConfChangeSingle {
   readonly replicaId: number;
 }
 
-/** No changes: leave the joint configuration. `context` belongs to the application. */
+/** An empty `changes` list leaves the joint configuration. `context` is opaque application data. */
 export interface ConfChange {
   readonly transition: ConfChangeTransition;
   readonly changes: readonly ConfChangeSingle[];
@@ -23,15 +26,15 @@ export interface ConfChange {
 }
 
 /*
- * The data of EntryConfChange and EntryConfChangeV2. Layout: format (1 byte), transition (1 byte), number of
- * changes (2 bytes), per change its type (1 byte) and replica id (8 bytes, a double: ids are below 2^53),
- * then the context. Big endian. To leave a joint configuration without a context takes no bytes at all. So
- * the entry that a leader adds for that by itself never reaches the limit on uncommitted bytes.
+ * The data of EntryConfChange and EntryConfChangeV2, big endian: format (1 byte), transition (1 byte), number
+ * of changes (2 bytes), the type (1 byte) and replica id (an 8-byte double; ids are below 2^53) of each
+ * change, then the context. Leaving a joint configuration without a context is encoded as zero bytes, so the
+ * leader's automatic proposal is never rejected by the limit on uncommitted bytes.
  */
 const format = 1;
 const headBytes = 4;
 const changeBytes = 9;
-/** Changes of one entry; no group has that many members. */
+/** The maximum number of changes in one entry. It is far above the size of any group. */
 export const confChangesMax = 1024;
 
 /** The change that leaves a joint configuration. */
@@ -59,7 +62,7 @@ export function encodeConfChange(cc: ConfChange): Buffer {
   return out;
 }
 
-/** The change in an entry's data, or null when the bytes are not one. The context is a view into data. */
+/** Decodes an entry's data, or returns null if it is malformed. The context is a view into `data`. */
 export function decodeConfChange(data: Buffer): ConfChange | null {
   if (data.length === 0) return leaveJoint;
   if (data.length < headBytes || data.readUInt8(0) !== format) return null;

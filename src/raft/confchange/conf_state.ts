@@ -3,8 +3,8 @@ import type { ConfState } from '../message.js';
 import { ConfChangeType, type ConfChangeSingle } from './conf_change.js';
 
 /*
- * Questions about a ConfState, and what membership changes make of it (thesis §4.1 to §4.3). It is immutable.
- * Its lists are ascending and free of duplicates.
+ * Queries on a ConfState, and the configurations that membership changes produce (thesis §4.1 to §4.3). A
+ * ConfState is immutable, and its lists are sorted and free of duplicates.
  */
 
 /** The configuration of a replica that knows no members yet. */
@@ -20,12 +20,12 @@ export function isJoint(conf: ConfState): boolean {
   return conf.votersOutgoing.length > 0;
 }
 
-/** A member of either half. */
+/** Returns true if `id` is a voter in the incoming or the outgoing half. */
 export function isVoter(conf: ConfState, id: number): boolean {
   return conf.voters.includes(id) || conf.votersOutgoing.includes(id);
 }
 
-/** A voter of either half or a learner: whoever the leader sends entries to. */
+/** Returns true if `id` is a voter or a learner, that is, if the leader replicates to it. */
 export function isMember(conf: ConfState, id: number): boolean {
   return isVoter(conf, id) || conf.learners.includes(id);
 }
@@ -40,12 +40,12 @@ export function memberIds(conf: ConfState): readonly number[] {
   return sortedIds([...conf.voters, ...conf.votersOutgoing, ...conf.learners]);
 }
 
-/** Ascending, each id once. */
+/** Sorts the ids and removes duplicates. */
 function sortedIds(ids: Iterable<number>): readonly number[] {
   return [...new Set(ids)].sort((a, b) => a - b);
 }
 
-/** Checks the configuration, and puts its lists in order unless they are (then the object stays the same). */
+/** Validates the configuration and sorts its lists. Returns the same object if they are already sorted. */
 export function normalConfState(conf: ConfState): ConfState {
   const { voters, votersOutgoing, learners, learnersNext, autoLeave } = conf;
   const isNormal = [voters, votersOutgoing, learners, learnersNext].every(isAscending);
@@ -66,7 +66,7 @@ function isAscending(ids: readonly number[]): boolean {
   return ids.every((id, at) => at === 0 || id > (ids[at - 1] ?? 0));
 }
 
-/** Throws AssertionError for a configuration that no sequence of changes leads to. */
+/** Throws AssertionError if no sequence of valid changes can produce this configuration. */
 export function checkConfState(conf: ConfState): void {
   for (const id of conf.learners) assert(!isVoter(conf, id), 'raft: a learner is in neither half of the voters');
   for (const id of conf.learnersNext) {
@@ -83,14 +83,14 @@ export type ChangeError =
   'removedAllVoters' | 'simpleWhileJoint' | 'moreThanOneVoter' | 'alreadyJoint' | 'noVoters' | 'notJoint';
 
 /**
- * `kept`: who is a member and was one all along. A member is new even if its id was removed a moment ago:
- * what a leader knew of the old member does not hold for the new one.
+ * `kept` holds the ids that were members throughout the change. An id that was removed and added again counts
+ * as a new member, because the leader's progress for the old member does not apply to it.
  */
 export type ChangeOutcome =
   | { readonly ok: true; readonly conf: ConfState; readonly kept: ReadonlySet<number> }
   | { readonly ok: false; readonly error: ChangeError };
 
-/** A configuration while operations are applied to its incoming side. */
+/** A mutable configuration, used while changes are applied to its incoming half. */
 interface Draft {
   readonly voters: Set<number>;
   readonly outgoing: readonly number[];
@@ -146,7 +146,7 @@ function applyOne(draft: Draft, { type, replicaId: id }: ConfChangeSingle): void
   draft.learnersNext.delete(id);
   if (type === ConfChangeType.RemoveNode && !isOutgoing) draft.kept.delete(id);
   if (type === ConfChangeType.AddNode) draft.voters.add(id);
-  // An outgoing voter stays one until the joint configuration is left; it becomes a learner then.
+  // An outgoing voter becomes a learner only when the joint configuration is left.
   if (type === ConfChangeType.AddLearnerNode) (isOutgoing ? draft.learnersNext : draft.learners).add(id);
 }
 

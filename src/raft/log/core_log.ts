@@ -5,8 +5,9 @@ import { entriesBytes, noEntries, type Entry, type SnapshotMeta } from '../messa
 import type { RaftStorage } from '../storage.js';
 
 /**
- * The log as the core sees it. Entries from `offset` on are not known to be durable, and nor is a snapshot
- * that replaces the whole log before `offset`. Entries before `handedOut` were handed out to be written.
+ * The core's view of the log: stable entries in storage, followed by unstable entries in memory. Entries from
+ * `offset` on are not yet known to be durable. The same holds for a pending snapshot, which replaces the log
+ * before `offset`. Entries before `handedOut` have been handed to the host in a Ready for writing.
  *
  *      stable (storage)   │ handed out │ not handed out yet
  *     ────────────────────┼────────────┼───────────────────
@@ -14,7 +15,7 @@ import type { RaftStorage } from '../storage.js';
  *
  *     firstIndex ... applied <= applying <= commit <= lastIndex
  *
- * applying: the last entry handed out to the state machine. commit never moves back (INV-7).
+ * `applying` is the last entry delivered to the state machine. `commit` never decreases (INV-7).
  */
 export class CoreLog {
   private unstable: Entry[] = [];
@@ -24,16 +25,16 @@ export class CoreLog {
   private snapshotHandedOut = false;
   private readonly storage: RaftStorage;
   private readonly applyingBytesMax: number;
-  /** False with async storage writes: only durable entries are handed out (INV-16). */
+  /** False with async storage writes, where only durable entries are delivered as committed (INV-16). */
   private readonly allowUnstable: boolean;
   private commitIndex: number;
   private applyingIndex: number;
   private appliedIndex: number;
-  /** Bytes handed out to the state machine and not applied yet. */
+  /** Bytes delivered to the state machine and not yet applied. */
   private applyingBytes = 0;
-  /** True: nothing more is handed out until something is applied. */
+  /** While true, no more committed entries are delivered until some are applied. */
   private applyingPaused = false;
-  /** The next committed entries are being loaded from disk. */
+  /** True while the next committed entries are being loaded from disk. */
   private committedLoading = false;
 
   constructor(storage: RaftStorage, applyingBytesMax: number, allowUnstable: boolean) {
@@ -42,7 +43,7 @@ export class CoreLog {
     this.allowUnstable = allowUnstable;
     this.offset = storage.lastIndex() + 1;
     this.handedOut = this.offset;
-    // Entries that storage no longer has were compacted, so they were applied, so they were committed.
+    // Only applied entries are compacted, so everything before the first stored entry is committed.
     this.commitIndex = storage.firstIndex() - 1;
     this.applyingIndex = this.commitIndex;
     this.appliedIndex = this.commitIndex;
@@ -56,12 +57,12 @@ export class CoreLog {
     return this.appliedIndex;
   }
 
-  /** Entries up to here are durable. */
+  /** The index of the last durable entry. */
   get stableIndex(): number {
     return this.offset - 1;
   }
 
-  /** The snapshot that is not yet durable, handed out or not. */
+  /** The snapshot that is not yet durable, whether or not a Ready has delivered it. */
   get pendingSnapshot(): SnapshotMeta | null {
     return this.unstableSnapshot;
   }
@@ -74,7 +75,7 @@ export class CoreLog {
     return this.offset + this.unstable.length - 1;
   }
 
-  /** Null: the entry is compacted, or not there yet. */
+  /** Returns the term of an entry, or null if it is compacted or beyond the end of the log. */
   term(index: number): number | null {
     if (index >= this.offset) return this.unstable[index - this.offset]?.term ?? null;
     if (this.unstableSnapshot?.index === index) return this.unstableSnapshot.term;
@@ -93,22 +94,25 @@ export class CoreLog {
     return this.term(index) === term;
   }
 
-  /** Raft §5.4.1: the later last term, or the same and at least as long (INV-4). */
+  /**
+   * Returns true if the given log has a higher last term than this one, or the same last term and at least
+   * the same length (Raft §5.4.1; INV-4).
+   */
   isUpToDate(lastIndex: number, lastTerm: number): boolean {
     const own = this.lastTerm();
     return lastTerm > own || (lastTerm === own && lastIndex >= this.lastIndex());
   }
 
-  /** Appends a leader's own entry. Its log only grows (INV-2). */
+  /** Appends an entry on the leader, whose log is append-only (INV-2). */
   append(entry: Entry): void {
     assert(entry.index === this.lastIndex() + 1, 'raft: a leader appends at the end');
     this.unstable = added(this.unstable, entry);
   }
 
   /**
-   * Takes a leader's entries that follow the entry (index, term), and replaces what conflicts with them (Raft
-   * §5.3; INV-3, INV-5). Null when the log does not have that entry. Otherwise the index of the last entry
-   * that is known to be the leader's.
+   * Appends the leader's entries after the entry (index, term), replacing any that conflict (Raft §5.3;
+   * INV-3, INV-5). Returns the last index known to match the leader's log, or null if this log does not
+   * contain (index, term).
    */
   appendFromLeader(index: number, term: number, entries: readonly Entry[]): number | null {
     if (!this.matchesTerm(index, term)) return null;
@@ -121,11 +125,11 @@ export class CoreLog {
     return index + entries.length;
   }
 
-  /** Puts the entries from `start` on in place of everything that is there. No gap. */
+  /** Replaces the log from index `start` on with the corresponding part of `entries`. */
   private replaceFrom(start: number, entries: readonly Entry[]): void {
     assert(start <= this.lastIndex() + 1, 'raft: no gap in the log');
     if (start < this.offset) {
-      // The new entries replace durable ones, and so everything here.
+      // The new entries overwrite durable entries, so the whole unstable suffix is discarded too.
       this.unstable = [];
       this.offset = start;
     } else if (start <= this.lastIndex()) {
@@ -136,9 +140,9 @@ export class CoreLog {
   }
 
   /**
-   * Where this log may agree with another one, whose entries from `index` down have terms of at most `term`:
-   * the largest index not above `index` whose term here is at most `term`, with that term. Term 0: not known
-   * any more.
+   * Returns the last position at which this log may match another log whose entries up to `index` have terms
+   * of at most `term`. That is the largest index not above `index` whose term here is at most `term`. The
+   * returned term is 0 if it is no longer known. See handleRejection (roles/leader.ts) for an example.
    */
   findConflictByTerm(index: number, term: number): { index: number; term: number } {
     for (let i = index; i > 0; i--) {
@@ -149,21 +153,24 @@ export class CoreLog {
     return { index: 0, term: 0 };
   }
 
-  /** Moves the commit index up, never back (INV-7). */
+  /** Advances the commit index. It never decreases (INV-7). */
   commitTo(index: number): void {
     if (index <= this.commitIndex) return;
     assert(index <= this.lastIndex(), () => `raft: commit ${String(index)} is in the log`);
     this.commitIndex = index;
   }
 
-  /** Commits up to index if that entry is of this term (INV-6, Raft §5.4.2). True: the index moved. */
+  /**
+   * Commits up to `index` if that entry has the given term (INV-6, Raft §5.4.2). Returns true if the commit
+   * index advanced.
+   */
   maybeCommit(index: number, term: number): boolean {
     if (index <= this.commitIndex || !this.matchesTerm(index, term)) return false;
     this.commitTo(index);
     return true;
   }
 
-  /** The log begins anew after the snapshot. */
+  /** Discards the log and restarts it after the snapshot. */
   restore(snapshot: SnapshotMeta): void {
     assert(snapshot.index > this.commitIndex, 'raft: a restored snapshot is ahead of the commit index');
     this.commitIndex = snapshot.index;
@@ -178,25 +185,25 @@ export class CoreLog {
     return this.handedOut <= this.lastIndex();
   }
 
-  /** Entries that were not handed out yet. */
+  /** Returns the entries that no Ready has delivered for writing yet. */
   nextEntries(): readonly Entry[] {
     return this.hasNextEntries() ? this.unstable.slice(this.handedOut - this.offset) : noEntries;
   }
 
-  /** The snapshot, if it was not handed out yet. */
+  /** Returns the pending snapshot if no Ready has delivered it yet. */
   nextSnapshot(): SnapshotMeta | null {
     return this.snapshotHandedOut ? null : this.unstableSnapshot;
   }
 
-  /** Everything here was handed out to be written. */
+  /** Records that all unstable entries and the snapshot have been delivered for writing. */
   acceptInProgress(): void {
     this.handedOut = this.lastIndex() + 1;
     this.snapshotHandedOut = true;
   }
 
   /**
-   * Entries up to index are durable, the last of them with this term (INV-16). Ignored when a later write has
-   * overtaken this report: the entry at index is another one by now, or is known to be durable already.
+   * Marks the entries up to (index, term) as durable (INV-16). A stale report is ignored: the entry at
+   * `index` has since been replaced, or is already known to be durable.
    */
   stableTo(index: number, term: number): void {
     if (index < this.offset || this.term(index) !== term) return;
@@ -205,12 +212,12 @@ export class CoreLog {
     this.offset = index + 1;
   }
 
-  /** The snapshot is durable. */
+  /** Marks the snapshot as durable. */
   stableSnapshotTo(index: number): void {
     if (this.unstableSnapshot?.index === index) this.unstableSnapshot = null;
   }
 
-  /** At the start: what was known to be committed, and what the state machine has applied (INV-7). */
+  /** Sets the commit index and the applied index at startup (INV-7). */
   startAt(commit: number, applied: number): void {
     this.commitTo(commit);
     assert(applied <= this.commitIndex, 'raft: only committed entries were applied');
@@ -218,7 +225,7 @@ export class CoreLog {
     this.applyingIndex = this.appliedIndex;
   }
 
-  /** The last entry that may be handed out. */
+  /** Returns the last index that may be delivered to the state machine. */
   private appliableIndex(): number {
     return this.allowUnstable ? this.commitIndex : Math.min(this.commitIndex, this.stableIndex);
   }
@@ -228,7 +235,7 @@ export class CoreLog {
     return this.applyingIndex < this.appliableIndex();
   }
 
-  /** Hands out committed entries, each once (INV-5). None while they have to be loaded first. */
+  /** Returns the next committed entries, each exactly once (INV-5). Returns none while they are loading. */
   takeCommitted(): readonly Entry[] {
     if (!this.hasNextCommitted()) return noEntries;
     const budget = this.applyingBytesMax - this.applyingBytes;
@@ -242,12 +249,12 @@ export class CoreLog {
     assert(last !== undefined && last.index > this.applyingIndex, 'raft: committed entries are handed out once');
     this.applyingIndex = last.index;
     this.applyingBytes += entriesBytes(found);
-    // If the page ended early, the rest of the budget is smaller than the next entry.
+    // If the page ended early, the remaining budget is smaller than the next entry.
     this.applyingPaused = this.applyingBytes >= this.applyingBytesMax || this.applyingIndex < this.appliableIndex();
     return found;
   }
 
-  /** The state machine has applied entries up to index, never beyond what was committed (INV-7). */
+  /** Records that the state machine has applied entries up to `index`, which must be committed (INV-7). */
   appliedTo(index: number, bytes: number): void {
     assert(index <= this.commitIndex, () => `raft: applied ${String(index)} is committed`);
     assert(index >= this.appliedIndex, () => `raft: applied ${String(index)} does not move back`);
@@ -261,12 +268,12 @@ export class CoreLog {
     this.committedLoading = false;
   }
 
-  /** The snapshot for a follower that needs one; null: none yet. */
+  /** Returns a snapshot to send to a follower, or null if none is ready. */
   snapshot(): SnapshotMeta | null {
     return this.unstableSnapshot ?? this.storage.snapshot();
   }
 
-  /** Entries [lo, hi), as many as fit into bytesMax, but at least one. */
+  /** Returns as many entries of [lo, hi) as fit into `bytesMax`, but at least one. */
   slice(lo: number, hi: number, bytesMax: number): readonly Entry[] | 'compacted' | 'pending' {
     assert(hi <= this.lastIndex() + 1, 'raft: entries asked for are in the log');
     if (lo < this.firstIndex()) return 'compacted';
@@ -289,7 +296,7 @@ export class CoreLog {
   }
 }
 
-/** How many entries of [from, to) fit into bytesMax; at least one if there is any. */
+/** Counts the entries of [from, to) that fit into `bytesMax`. The first entry always counts. */
 function countThatFit(entries: readonly Entry[], from: number, to: number, bytesMax: number): number {
   let bytes = 0;
   for (let i = from; i < to; i++) {

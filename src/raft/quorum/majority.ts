@@ -1,19 +1,19 @@
 /*
- * Majorities are more than half (Raft §5.2, §5.3). Joint quorums need one in both halves (thesis §4.3); an
- * empty second half is an ordinary configuration.
+ * A majority is more than half of the voters (Raft §5.2, §5.3). A joint quorum needs a majority in both
+ * halves (thesis §4.3). A configuration that is not joint has an empty outgoing half.
  */
 
 export type VoteResult = 'won' | 'lost' | 'pending';
 
-/** Members that make a majority of n. */
+/** Returns the size of a majority of `n` voters. */
 export function majoritySize(n: number): number {
   return Math.floor(n / 2) + 1;
 }
 
 /**
- * The highest value that a majority has reached, given one value per voter (0: nothing known; INV-4). Without
- * voters it is Infinity, so that the empty half of a joint quorum does not hold back the other half. Sorts
- * its argument.
+ * Returns the highest value that a majority has reached, given one value per voter (0 if unknown; INV-4).
+ * Returns Infinity if there are no voters, so that the empty half of a joint quorum does not limit the other
+ * half. Sorts `values` in place.
  */
 export function majorityIndex(values: number[]): number {
   const n = values.length;
@@ -28,7 +28,7 @@ export function majorityIndex(values: number[]): number {
   return values[n - majoritySize(n)] ?? 0;
 }
 
-/** Voters that are not in `votes` have not answered. Without voters the vote is won. */
+/** Tallies a vote. Voters missing from `votes` have not responded. A vote with no voters is won. */
 export function majorityVotes(voters: readonly number[], votes: ReadonlyMap<number, boolean>): VoteResult {
   let yes = 0;
   let unknown = 0;
@@ -47,7 +47,7 @@ export function jointIndex(incoming: number, outgoing: number): number {
   return Math.min(incoming, outgoing);
 }
 
-/** Both votes have to be won; one that is lost is enough to lose (INV-9). */
+/** A joint vote is won if both halves are won, and lost if either half is lost (INV-9). */
 export function jointVotes(
   incoming: readonly number[],
   outgoing: readonly number[],

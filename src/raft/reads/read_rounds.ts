@@ -1,25 +1,25 @@
 import { pendingReadsMax, roundTimesKept } from '../limits.js';
 
-/** A read that waits on its leader. */
+/** A read that is waiting on the leader. */
 export interface WaitingRead {
-  /** Who asked: the leader itself or a follower. */
+  /** The replica that requested the read: the leader itself or a follower. */
   readonly from: number;
-  /** The asker's id of the read. */
+  /** The requester's id for the read. */
   readonly context: number;
-  /** What the state machine must have applied: the commit index when it was asked or its round began. */
+  /** The read index: the commit index when the read arrived or when its round started. */
   index: number;
-  /** The round that it waits for; 0: it is fresh. */
+  /** The round that the read waits for, or 0 if it is fresh (not yet assigned to a round). */
   round: number;
 }
 
 /**
- * A leader's reads (thesis §6.4). A read is `fresh` until a round of heartbeats starts for all fresh reads.
- * It is served once a quorum has answered that round or a later one: this proves that nobody else led when
- * the round was sent.
+ * The ReadIndex queue of a leader (thesis §6.4). A read is `fresh` until the next round of heartbeats starts.
+ * It is served once a quorum has responded to that round or a later one, which proves that there was no newer
+ * leader when the round was sent.
  *
- * The leader numbers its rounds; the caller's context plays no part. Answers to a round come back only in
- * heartbeat responses of the same term. The time at which a round was sent is the start of the lease that its
- * answers give.
+ * The leader numbers the rounds itself and does not use the caller's context for this. Only heartbeat
+ * responses of the same term confirm a round. The lease from a confirmed round starts when the round was
+ * sent.
  */
 export class ReadRounds {
   /** The latest round started. */
@@ -27,16 +27,16 @@ export class ReadRounds {
   hasFresh = false;
   /** Oldest first. */
   private readonly waiting: WaitingRead[] = [];
-  /** When the latest rounds were sent, in lease time: a ring. */
+  /** A ring buffer of the send times of the latest rounds, in lease time. */
   private readonly sentAt: number[] = [];
-  /** Rounds up to this one give no lease. */
+  /** Rounds up to this one grant no lease. */
   private voidTo = 0;
 
   get hasWaiting(): boolean {
     return this.waiting.length > 0;
   }
 
-  /** False when too many wait already (INV-63). */
+  /** Queues a read. Returns false if the queue is full (INV-63). */
   add(read: WaitingRead): boolean {
     if (this.waiting.length >= pendingReadsMax) return false;
     this.waiting.push(read);
@@ -44,15 +44,15 @@ export class ReadRounds {
     return true;
   }
 
-  /** Starts a round at this moment of lease time. Its heartbeats are sent right afterwards. */
+  /** Starts a round at the given lease time. The caller sends its heartbeats immediately afterwards. */
   start(stamp: number): void {
     this.round++;
     this.sentAt[this.round % roundTimesKept] = Math.floor(stamp);
   }
 
   /**
-   * Makes all fresh reads wait for the round that was just started (INV-10). Call it only once the commit
-   * index is known to be current: it raises the index of reads that came before.
+   * Assigns all fresh reads to the round that just started (INV-10) and raises their index to `commit`. Call
+   * it only once the commit index is known to be current.
    */
   enlist(commit: number): void {
     if (!this.hasFresh) return;
@@ -64,24 +64,24 @@ export class ReadRounds {
     }
   }
 
-  /** Takes out the reads that a quorum's answers to `round` serve (INV-10). */
+  /** Removes and returns the reads that are confirmed by a quorum's responses to `round` (INV-10). */
   confirm(round: number): readonly WaitingRead[] {
     const kept = this.waiting.findIndex((read) => read.round === 0 || read.round > round);
     return this.waiting.splice(0, kept === -1 ? this.waiting.length : kept);
   }
 
-  /** Takes out all reads. */
+  /** Removes and returns all reads. */
   drain(): readonly WaitingRead[] {
     this.hasFresh = false;
     return this.waiting.splice(0);
   }
 
-  /** No round up to now gives a lease (INV-15). The next one does again. */
+  /** Invalidates the lease from all rounds so far (INV-15). The next round can grant a lease again. */
   voidLease(): void {
     this.voidTo = this.round;
   }
 
-  /** When a round was sent, in lease time; null: it gives no lease (INV-15), or is too long ago. */
+  /** Returns a round's send time in lease time, or null if the round is invalidated (INV-15) or too old. */
   leaseStart(round: number): number | null {
     if (round <= this.voidTo || round <= this.round - roundTimesKept) return null;
     return this.sentAt[round % roundTimesKept] ?? null;

@@ -6,18 +6,18 @@ import type { WaitingRead } from './read_rounds.js';
 import { broadcastHeartbeat } from '../replication.js';
 
 /*
- * Linearizable reads without log entries (Raft §8, thesis §6.4). Every readIndex() gets exactly one answer in
- * Ready.readStates, with index -1 when the read was not served (INV-11).
+ * Linearizable reads without log entries (Raft §8, thesis §6.4). Every readIndex() call gets exactly one
+ * result in Ready.readStates, with index -1 if the read failed (INV-11).
  *
  *     leader:   readIndex ─▶ fresh ─ own-term commit, ready() ─▶ waits for a round ─ quorum ─▶ readStates
  *     follower: readIndex ─ MsgReadIndex ─▶ leader as above ─ MsgReadIndexResp ─▶ readStates
  *
- * Under leaseBased no round is needed while a quorum's answers are fresh: no voter that answered votes for
- * anyone else yet. holdsPromise (election.ts) keeps that promise. Lease time is the time of the LeaseClock,
- * or the replica's ticks.
+ * With `leaseBased`, no round is needed while a quorum's responses are recent, because those voters have
+ * promised not to vote yet. holdsPromise (election.ts) enforces that promise. Lease time is the time of the
+ * LeaseClock, or the replica's tick count if there is none.
  */
 
-/** A read of the application, in any role. True: it was answered at once, under a lease. */
+/** Starts a read on a replica in any role. Returns true if it was served immediately under a lease. */
 export function readIndex(core: Core, context: number): boolean {
   if (core.leadership !== null) return takeRead(core, core.leadership, core.id, context);
   const full = (core.forwardedReads?.length ?? 0) >= pendingReadsMax;
@@ -26,14 +26,14 @@ export function readIndex(core: Core, context: number): boolean {
     return false;
   }
   (core.forwardedReads ??= []).push({ context, askedAt: core.ticks });
-  // Term 0, as for a proposal: any present leader may answer.
+  // As with a proposal, the term is 0 so that a leader of any term may respond.
   const m = newMessage(MsgType.MsgReadIndex, core.id, core.leaderId);
   m.context = context;
   core.send(m);
   return false;
 }
 
-/** Takes the index first and looks at the lease afterwards (INV-10). True: a lease answered the read. */
+/** Records the commit index before checking the lease (INV-10). Returns true if the lease served the read. */
 export function takeRead(core: Core, leadership: Leadership, from: number, context: number): boolean {
   const read: WaitingRead = { from, context, index: core.log.commit, round: 0 };
   if (answersAlone(core, leadership)) {
@@ -44,36 +44,36 @@ export function takeRead(core: Core, leadership: Leadership, from: number, conte
   return false;
 }
 
-/** True when this leader knows what is committed, and that it still leads (INV-10, INV-15). */
+/** Returns true if this leader's commit index is current and it holds a lease (INV-10, INV-15). */
 export function answersAlone(core: Core, leadership: Leadership): boolean {
   return leadership.ownTermCommitted && hasLease(core, leadership);
 }
 
-/** True when reads wait for ready() to start their round (INV-10). */
+/** Returns true if reads are waiting for ready() to start their round (INV-10). */
 export function readsDue(leadership: Leadership): boolean {
   return leadership.ownTermCommitted && leadership.reads.hasFresh;
 }
 
-/** Starts one round for all reads that came since the last round. */
+/** Starts one round for all reads that arrived since the previous round. */
 export function startReadRound(core: Core, leadership: Leadership): void {
   leadership.reads.start(core.leaseStamp());
   leadership.reads.enlist(core.log.commit);
-  // Without other voters the round is over before it starts.
+  // If there are no other voters, the round is confirmed immediately.
   serveReads(core, leadership);
   if (leadership.reads.hasWaiting) broadcastHeartbeat(core, leadership);
 }
 
-/** A member answered a heartbeat of this round (INV-10, INV-12). */
+/** Records a member's response to a heartbeat of this round (INV-10, INV-12). */
 export function roundAnswered(core: Core, leadership: Leadership, from: number, round: number): void {
   const peer = leadership.peers.find(from);
-  // A round from before `from` became a member was answered by an earlier member with the same id.
+  // A response to a round that predates this member comes from an earlier member with the same id.
   if (peer === null || round <= peer.roundFloor || round > leadership.reads.round) return;
   if (round <= peer.ackedRound) return;
   peer.ackedRound = round;
   if (leadership.reads.hasWaiting) serveReads(core, leadership);
 }
 
-/** Answers what a quorum confirmed. Rounds count a leader itself as soon as they start. */
+/** Serves the reads that a quorum has confirmed. The leader confirms its own rounds immediately. */
 function serveReads(core: Core, leadership: Leadership): void {
   const round = confirmedRound(core, leadership);
   for (const read of leadership.reads.confirm(round)) answerRead(core, read, read.index);
@@ -87,9 +87,9 @@ function confirmedRound(core: Core, leadership: Leadership): number {
 }
 
 /**
- * The lease starts when a round is sent, not when it is answered (INV-15). It ends before the first voter
- * that answered may vote. There is no lease during a transfer, nor after the target was told to campaign:
- * forced votes ignore promises.
+ * The lease starts when a round is sent, not when the responses arrive (INV-15), and expires before any voter
+ * that responded may vote. There is no lease during a leadership transfer or after MsgTimeoutNow was sent,
+ * because a forced election ignores promises.
  */
 function hasLease(core: Core, leadership: Leadership): boolean {
   const { readOnlyOption, electionTick, leaseClock } = core.config;
@@ -99,7 +99,7 @@ function hasLease(core: Core, leadership: Leadership): boolean {
   return leaseClock?.covers(sentAt) ?? core.ticks - sentAt <= electionTick - leaseMarginTicks;
 }
 
-/** `index`: readFailedIndex if the read was not served. */
+/** Delivers the result of a read to its requester. `index` is readFailedIndex if the read failed. */
 export function answerRead(core: Core, read: Pick<WaitingRead, 'from' | 'context'>, index: number): void {
   if (read.from === core.id) {
     core.readStates.push({ index, context: read.context });
@@ -110,21 +110,21 @@ export function answerRead(core: Core, read: Pick<WaitingRead, 'from' | 'context
     m.reject = true;
   } else {
     m.index = index;
-    // Otherwise, unless `eager`, the follower may have to wait for the next heartbeat before it can apply up
-    // to this index.
+    // Include the commit index. Without `eager`, the follower might otherwise have to wait for the next
+    // heartbeat before it can apply up to the read index.
     m.commit = Math.min(core.leadership?.peers.find(read.from)?.match ?? 0, core.log.commit);
   }
   core.send(m);
 }
 
-/** The leader steps down: its commit index can no longer be shown to be current (INV-11). */
+/** Fails all reads when the leader steps down, since it can no longer confirm its commit index (INV-11). */
 export function failLeaderReads(core: Core, leadership: Leadership): void {
   for (const read of leadership.reads.drain()) answerRead(core, read, readFailedIndex);
 }
 
 /**
- * Fails the forwarded reads that were asked up to this tick (INV-11): all of them, when the leader that was
- * asked no longer leads or is not known to lead. True: some did fail.
+ * Fails the forwarded reads requested up to the given tick (INV-11). The default fails all of them, which is
+ * needed when the leader changes or becomes unknown. Returns true if any read failed.
  */
 export function failForwardedReads(core: Core, askedUpTo = core.ticks): boolean {
   const { forwardedReads } = core;
@@ -135,7 +135,7 @@ export function failForwardedReads(core: Core, askedUpTo = core.ticks): boolean 
   return failed.length > 0;
 }
 
-/** Takes the leader's answer (INV-11). If nobody waits for it, the read has failed before. */
+/** Handles the leader's response (INV-11). It is ignored if the read has already failed. */
 export function takeForwardedAnswer(core: Core, context: number, index: number): void {
   const { forwardedReads } = core;
   const at = forwardedReads?.findIndex((read) => read.context === context) ?? -1;

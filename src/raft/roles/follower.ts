@@ -6,16 +6,16 @@ import { MsgType, none, type Message, type SnapshotMeta } from '../message.js';
 import { readFailedIndex } from '../ready.js';
 import { answerRead, failForwardedReads, takeForwardedAnswer } from '../reads/reads.js';
 
-/* Messages to a follower; its voting is in election.ts. */
+/* The message handlers of a follower. Voting is in election.ts. */
 
-/** The leader of the term was heard: restarts the election timer. */
+/** Records a message from the current leader and restarts the election timer. */
 export function hearLeader(core: Core, from: number): void {
   core.electionElapsed = 0;
   core.leaderHeardAt = core.leaseStamp();
   core.leaderId = from;
 }
 
-/** Asserts that nobody else leads this term (INV-1). */
+/** Asserts that this term has no other leader (INV-1). */
 function assertOneLeader(core: Core, m: Message): void {
   assert(
     core.leaderId === none || core.leaderId === m.from,
@@ -23,14 +23,14 @@ function assertOneLeader(core: Core, m: Message): void {
   );
 }
 
-/** Raft §5.3. Every append is answered (INV-5). */
+/** Handles MsgApp (Raft §5.3). Every well-formed append gets a response (INV-5). */
 export const handleAppend: Handler = (core, m) => {
   assertOneLeader(core, m);
   if (!isContiguous(m)) return stepDropped;
   hearLeader(core, m.from);
   const { log } = core;
   if (m.index < log.commit) {
-    // Committed entries match those of the leader: it may go on from there.
+    // Committed entries always match the leader's, so the leader can continue from the commit index.
     core.acknowledge(m.from, log.commit, m.context);
     return stepOk;
   }
@@ -39,19 +39,22 @@ export const handleAppend: Handler = (core, m) => {
     refuseAppend(core, m);
     return stepOk;
   }
-  // Not beyond the entries that this message proves to be the leader's.
+  // Commit only entries that this message proves to match the leader's log.
   log.commitTo(Math.min(m.commit, last));
   core.acknowledge(m.from, last, m.context);
   return stepOk;
 };
 
-/** The entries follow the previous index without a gap (INV-3). No leader sends anything else. */
+/** Checks that the entries follow the previous index without a gap (INV-3), as in any valid append. */
 function isContiguous(m: Message): boolean {
   for (let i = 0; i < m.entries.length; i++) if (m.entries[i]?.index !== m.index + 1 + i) return false;
   return true;
 }
 
-/** Tells the leader where the logs may agree, so that each round trip skips a term and not just an entry. */
+/**
+ * Rejects an append with a hint of where the logs may match, so that each round trip skips a whole term
+ * instead of one entry. See handleRejection (leader.ts) for an example.
+ */
 function refuseAppend(core: Core, m: Message): void {
   const hint = core.log.findConflictByTerm(Math.min(m.index, core.log.lastIndex()), m.logTerm);
   const answer = core.message(MsgType.MsgAppResp, m.from, m.context);
@@ -71,17 +74,17 @@ export const handleHeartbeat: Handler = (core, m) => {
 };
 
 /**
- * Takes a commit index that came without entries to prove it (INV-5). The leader claims that this replica has
- * its log up to there. The claim is checked: only if the last entry is of the present term is the whole log
- * this leader's (log matching, Raft §5.3). So a message to an earlier replica with this id, whose log is
- * gone, commits nothing.
+ * Accepts a commit index from a message that has no entries (INV-5). The leader assumes that this log matches
+ * its own up to that index. The follower verifies this: if its last entry is from the current term, its whole
+ * log matches the leader's (log matching, Raft §5.3). A message meant for an earlier replica with the same
+ * id, whose log was deleted, therefore commits nothing.
  */
 function takeLeaderCommit(core: Core, commit: number): void {
   const { log } = core;
   if (commit > log.commit && log.lastTerm() === core.term) log.commitTo(Math.min(commit, log.lastIndex()));
 }
 
-/** Raft §7. */
+/** Handles MsgSnap (Raft §7). */
 export const handleSnapshot: Handler = (core, m) => {
   if (m.snapshot === null) return stepDropped;
   hearLeader(core, m.from);
@@ -90,7 +93,7 @@ export const handleSnapshot: Handler = (core, m) => {
   return stepOk;
 };
 
-/** True when the snapshot replaces log and configuration. */
+/** Returns true if the snapshot replaced the log and the configuration. */
 function restore(core: Core, snapshot: SnapshotMeta): boolean {
   const { log } = core;
   if (snapshot.index <= log.commit) return false;
@@ -107,7 +110,7 @@ function restore(core: Core, snapshot: SnapshotMeta): boolean {
   return true;
 }
 
-/** Passes a request on to the leader, which decides. */
+/** Forwards a request to the leader. */
 export const forward: Handler = (core, m) => {
   if (core.leaderId === none) return stepDropped;
   m.to = core.leaderId;
@@ -118,30 +121,33 @@ export const forward: Handler = (core, m) => {
 export const forwardProposal: Handler = (core, m) =>
   core.config.disableProposalForwarding ? stepDropped : forward(core, m);
 
-/** Leadership is handed to this replica: campaign now, without asking for pre-votes (thesis §3.10). */
+/** Accepts a leadership transfer by campaigning immediately, without PreVote (thesis §3.10). */
 export const handleTimeoutNow: Handler = (core, m) => {
-  // Only the leader of the term may void its own lease.
+  // A forced election breaks the leader's lease, so only the current leader may request one.
   if (core.leaderId !== none && core.leaderId !== m.from) return stepDropped;
   maybeCampaign(core, true);
   return stepOk;
 };
 
-/** The application knows before the timer that the leader is gone. With a lease clock the promise stays. */
+/**
+ * Forgets a leader that the host knows to be down, before the election timeout. With a lease clock, the
+ * promise not to vote remains in force.
+ */
 export function forgetLeader(core: Core): void {
-  // Without such a clock a leader with a lease is not forgotten.
+  // Without a lease clock, a leader that may hold a lease cannot be forgotten.
   if (core.config.readOnlyOption === 'leaseBased' && core.config.leaseClock === undefined) return;
   failForwardedReads(core);
   core.leaderId = none;
 }
 
-/** The sender believes that this replica leads (INV-11). */
+/** Rejects a read that was forwarded to this replica although it is not the leader (INV-11). */
 export const refuseRead: Handler = (core, m) => {
   answerRead(core, m, readFailedIndex);
   return stepOk;
 };
 
 export const handleReadAnswer: Handler = (core, m) => {
-  // Only the answer of the present leader counts.
+  // Only a response from the current leader counts.
   if (m.from !== core.leaderId) return stepOk;
   if (!m.reject) takeLeaderCommit(core, m.commit);
   takeForwardedAnswer(core, m.context, m.reject ? readFailedIndex : m.index);

@@ -8,20 +8,20 @@ import { roundAnswered, takeRead } from '../reads/reads.js';
 import { fillWindow, maybeCommit, maybeSendAppend } from '../replication.js';
 import type { Progress } from '../tracker/progress.js';
 
-/* Messages to a leader. */
+/* The message handlers of a leader. */
 
-/** A follower passed a proposal on. */
+/** Handles a proposal that a follower forwarded. */
 export const handleProposal: Handler = (core, m) => {
   if (m.entries.length === 0) return stepDropped;
   return proposeAsLeader(core, core.leading(), m.entries) === null ? stepOk : stepDropped;
 };
 
-/** Only answers of the present membership count (INV-12). */
+/** Handles MsgAppResp. Only responses from the current replication session count (INV-12). */
 export const handleAppendAnswer: Handler = (core, m) => {
   const leadership = core.leading();
   const peer = leadership.peers.find(m.from);
   if (peer === null) return stepOk;
-  // This acknowledgement belongs to an earlier membership of the same id, whose disk may be gone.
+  // Ignore responses from an earlier member with the same id, whose log may have been deleted.
   if (m.from !== core.id && m.context !== peer.session) return stepOk;
   peer.recentActive = true;
   if (m.reject) handleRejection(core, peer, m);
@@ -29,7 +29,22 @@ export const handleAppendAnswer: Handler = (core, m) => {
   return stepOk;
 };
 
-/** Raft §5.3: goes back to where the logs may agree, and skips terms that only one of them has. */
+/**
+ * Moves `next` back to where the logs may match, skipping whole terms (Raft §5.3). For example:
+ *
+ *     index          1 2 3 4 5 6 7 8 9
+ *     leader term    1 3 3 3 5 5 5 5 5
+ *     follower term  1 1 1 1 2 2
+ *
+ * 1. The leader sends an append that follows (index 9, term 5).
+ * 2. The follower rejects it. Its hint is its last entry at or before index 9 with a term of at most 5, which
+ *    is (index 6, term 2).
+ * 3. Terms never decrease along a log, so the follower's entries up to index 6 have terms of at most 2. The
+ *    leader's entries 2 to 6 have higher terms and cannot match, so it skips back to index 1.
+ * 4. The leader sends an append that follows (index 1, term 1), and the follower accepts it.
+ *
+ * Without step 3, the probes at indexes 6, 5, 4, 3 and 2 would each cost a round trip.
+ */
 function handleRejection(core: Core, peer: Progress, m: Message): void {
   const hint = m.logTerm > 0 ? core.log.findConflictByTerm(m.rejectHint, m.logTerm).index : m.rejectHint;
   if (!peer.reject(m.index, hint)) return;
@@ -40,10 +55,11 @@ function handleRejection(core: Core, peer: Progress, m: Message): void {
 function handleAcknowledgement(core: Core, leadership: Leadership, peer: Progress, index: number): void {
   assert(index <= core.log.lastIndex(), () => `raft: ${String(peer.id)} has an entry that its leader has not`);
   const news = peer.acknowledge(index);
-  // An answered probe has found where the logs agree, even if `match` did not move.
+  // An accepted probe has found where the logs match, even if `match` did not advance.
   if (!news && !(peer.state === 'probe' && peer.match === index)) return;
   if (peer.state === 'replicate') peer.inflights.freeTo(index);
-  // After a snapshot its log and this one have to meet again, whichever snapshot it installed.
+  // After a snapshot, replication resumes only if the leader still has the entries that follow `match`,
+  // regardless of which snapshot the follower installed.
   else if (peer.state === 'probe' || peer.match + 1 >= core.log.firstIndex()) peer.becomeReplicate();
   const committed = maybeCommit(core, leadership);
   if (peer.id === core.id) return;
@@ -59,7 +75,7 @@ export const handleHeartbeatAnswer: Handler = (core, m) => {
   const peer = leadership.peers.find(m.from);
   if (peer === null) return stepOk;
   peer.recentActive = true;
-  // An append may have been lost: send one even into a full window. The answer tells.
+  // An append may have been lost, so send one even if the window is full. Its response reveals any gap.
   peer.flowPaused = false;
   if (peer.match < core.log.lastIndex() || peer.state === 'probe') maybeSendAppend(core, peer, true);
   if (m.context !== 0) roundAnswered(core, leadership, m.from, m.context);
@@ -71,18 +87,21 @@ export function snapshotEnded(leadership: Leadership, id: number, ok: boolean): 
   if (peer?.state !== 'snapshot') return;
   if (!ok) peer.pendingSnapshot = 0;
   peer.becomeProbe();
-  // Whether or not it was delivered: wait until the follower is heard before the next try.
+  // Whether or not the snapshot was delivered, wait for a response from the follower before sending more.
   peer.flowPaused = true;
 }
 
-/** Appends in flight are probably lost, and a transfer of leadership to this member has failed. */
+/** Assumes that the appends in flight to this member are lost, and aborts a leadership transfer to it. */
 export function memberUnreachable(core: Core, leadership: Leadership, id: number): void {
   const peer = leadership.peers.find(id);
   if (peer?.state === 'replicate') peer.becomeProbe();
   if (id === leadership.transferee) abortTransfer(core, leadership);
 }
 
-/** Thesis §3.10: brings the target up to date, then makes it campaign. Proposals are refused meanwhile. */
+/**
+ * Starts a leadership transfer (thesis §3.10): brings the target up to date, then tells it to campaign.
+ * Proposals are rejected during the transfer.
+ */
 export const handleTransfer: Handler = (core, m) => {
   const leadership = core.leading();
   const target = m.from;
@@ -103,7 +122,7 @@ function sendTimeoutNow(core: Core, leadership: Leadership): void {
   core.send(core.message(MsgType.MsgTimeoutNow, leadership.transferee));
 }
 
-/** The target did not take over in time: this leader accepts proposals again. */
+/** Aborts a leadership transfer, so that this leader accepts proposals again. */
 export function abortTransfer(core: Core, leadership: Leadership): void {
   leadership.transferee = none;
   // Retry leaving a joint configuration: the proposal may have been dropped during the transfer.
@@ -115,7 +134,7 @@ export const handleReadRequest: Handler = (core, m) => {
   return stepOk;
 };
 
-/** Election safety (Raft §5.2) is broken: there is nothing right left to do (INV-1, INV-2). */
+/** Two leaders in one term violate election safety (Raft §5.2), which is fatal (INV-1, INV-2). */
 export const twoLeaders: Handler = (core, m) => {
   assert(false, `raft: ${String(m.from)} and ${String(core.id)} both lead term ${String(core.term)}`);
 };

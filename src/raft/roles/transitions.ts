@@ -8,30 +8,30 @@ import { ReadRounds } from '../reads/read_rounds.js';
 import { PeerTable } from '../tracker/peer_table.js';
 
 /*
- * The only place where a role, the term, or what belongs to a role changes (Raft figure 4).
+ * Role transitions (Raft figure 4). Only this file changes the role, the term and role-specific state.
  *
- *                 timeout                majority would              majority did
+ *                 timeout               wins pre-vote                wins vote
  *     follower ──────────▶ preCandidate ──────────────▶ candidate ──────────────▶ leader
  *        ▲ ▲                    │                          │                        │
  *        │ └────────────────────┴──────────────────────────┘                        │
- *        │       lost, or a leader of the term is heard                             │
+ *        │       loses, or hears from a leader of the term                          │
  *        └──────────────────────────────────────────────────────────────────────────┘
- *          higher term (from everywhere); no active quorum or removed (from leader)
+ *          higher term (from any role); no active quorum or removed (from leader)
  *
- * Without PreVote, and when leadership is handed over, a follower becomes a candidate at once.
+ * Without PreVote, or in a leadership transfer, a follower becomes a candidate directly.
  */
 
-/** Leaves the present role: what belongs to it ends here. */
+/** Clears the state of the current role and fails its pending reads. */
 function leaveRole(core: Core): void {
   failForwardedReads(core);
-  // Before the term changes: followers that asked accept answers only from the leader of their term.
+  // Do this before the term changes, because followers accept responses only from their term's leader.
   if (core.leadership !== null) failLeaderReads(core, core.leadership);
   core.leadership = null;
   core.votes = null;
   core.leaderId = none;
 }
 
-/** A vote belongs to a term (Raft §5.2). */
+/** Enters a term. The vote is cleared if the term is new (Raft §5.2). */
 function enterTerm(core: Core, term: number): void {
   assert(term >= core.term, 'raft: the term never moves back');
   assert(Number.isSafeInteger(term), 'raft: the term fits a number');
@@ -73,7 +73,10 @@ export function becomeCandidate(core: Core): void {
   core.votes = new Map();
 }
 
-/** Begins with an empty entry (INV-1): without it, earlier terms could not commit (Raft §5.4.2, §8). */
+/**
+ * Becomes leader (INV-1) and appends an empty entry, so that entries of earlier terms can commit (Raft
+ * §5.4.2, §8).
+ */
 export function becomeLeader(core: Core): void {
   assert(core.role === 'candidate', 'raft: only a candidate becomes leader');
   assert(isVoter(core.conf, core.id), 'raft: only a voter becomes leader');
@@ -90,8 +93,8 @@ export function becomeLeader(core: Core): void {
     ownTermCommitted: false,
     transferee: none,
     timeoutNowSent: false,
-    // Any entry that is not applied yet may be a membership change. To read them all would cost more than to
-    // wait.
+    // Any unapplied entry may be a membership change. Waiting until all are applied is cheaper than scanning
+    // them.
     pendingConfIndex: last,
     uncommittedBytes: 0,
     appendsDue: false,

@@ -1,8 +1,8 @@
 import { assert } from '../../base/assert.js';
 
 /**
- * The appends in flight to one follower: a ring of (last index, bytes), limited in number and in bytes. It
- * grows as needed, so an idle follower costs nothing.
+ * The sliding window of appends in flight to one follower, limited by count and by bytes. It is a ring buffer
+ * of (last index, bytes) that grows on demand, so an idle follower uses almost no memory.
  */
 export class Inflights {
   private readonly msgsMax: number;
@@ -26,12 +26,12 @@ export class Inflights {
     return this.bytesUsed;
   }
 
-  /** No more appends may be sent. Checked before an append, so one may exceed bytesMax. */
+  /** Returns true if no more appends may be sent. The last append sent may exceed `bytesMax`. */
   full(): boolean {
     return this.used >= this.msgsMax || this.bytesUsed >= this.bytesMax;
   }
 
-  /** Records an append whose last entry has this index (INV-13). Indexes only grow. */
+  /** Records an append whose last entry has this index (INV-13). Indexes must increase. */
   add(index: number, bytes: number): void {
     assert(!this.full(), 'raft: no append goes into a full window');
     if (this.used === this.indexes.length) this.grow();

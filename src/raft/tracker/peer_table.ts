@@ -8,19 +8,19 @@ import { Progress } from './progress.js';
 
 type InflightLimits = Pick<RaftSettings, 'maxInflightMsgs' | 'maxInflightBytes'>;
 
-/** A leader's members, ids ascending. Lives as long as the leadership. */
+/** The leader's Progress for each member, sorted by id. It exists only while the replica is leader. */
 export class PeerTable {
   private readonly limits: InflightLimits;
-  /** How often each id was removed under this leadership. Null: none was. */
+  /** How many times each id was removed during this leadership. Null until the first removal. */
   private removals: Map<number, number> | null = null;
   private members: readonly Progress[] = [];
   private incoming: readonly Progress[] = [];
   private outgoing: readonly Progress[] = [];
-  /** Rounds outgrow 31 bits: in one array with them the matches would become boxed numbers. */
+  /** The arrays are separate because rounds can exceed 31 bits, which would box the match indexes too. */
   private readonly matchScratch: number[] = [];
   private readonly roundScratch: number[] = [];
 
-  /** For the start of a leadership: every member starts as a probe at `next`, and was not heard from yet. */
+  /** Creates the table for a new leader. Every member starts inactive and in the probe state at `next`. */
   constructor(limits: InflightLimits, conf: ConfState, next: number) {
     this.limits = limits;
     const members = memberIds(conf).map((id) => this.make(id, next, 0, false));
@@ -36,7 +36,7 @@ export class PeerTable {
     return null;
   }
 
-  /** Takes a new configuration (INV-12). New members are probes at `next`, and count as just heard from. */
+  /** Switches to a new configuration (INV-12). New members start active and in the probe state at `next`. */
   reconfigure(conf: ConfState, kept: ReadonlySet<number>, next: number, round: number): void {
     for (const peer of this.members) {
       if (kept.has(peer.id)) continue;
@@ -69,7 +69,7 @@ export class PeerTable {
     this.outgoing = conf.votersOutgoing.map(progressOf);
   }
 
-  /** The highest index on the disks of a quorum. */
+  /** Returns the highest index that a quorum has on disk. */
   quorumMatch(): number {
     const incoming = this.matchOf(this.incoming);
     return this.outgoing.length === 0 ? incoming : jointIndex(incoming, this.matchOf(this.outgoing));
@@ -82,7 +82,7 @@ export class PeerTable {
     return majorityIndex(values);
   }
 
-  /** The latest read round that a quorum has answered. */
+  /** Returns the latest read round that a quorum has acknowledged. */
   quorumRound(): number {
     const incoming = this.roundOf(this.incoming);
     return this.outgoing.length === 0 ? incoming : jointIndex(incoming, this.roundOf(this.outgoing));
@@ -105,7 +105,7 @@ export class PeerTable {
   }
 }
 
-/** No members: true, as for an empty half of a joint quorum. */
+/** Returns true if a majority is active. An empty half of a joint quorum counts as active. */
 function majorityActive(half: readonly Progress[]): boolean {
   return half.length === 0 || half.filter((peer) => peer.recentActive).length >= majoritySize(half.length);
 }

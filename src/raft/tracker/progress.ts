@@ -2,7 +2,7 @@ import { assert } from '../../base/assert.js';
 import type { Inflights } from './inflights.js';
 
 /**
- * What a leader knows of one member.
+ * The leader's replication progress for one member.
  *
  *              accepted                  snapshot needed
  *     probe ─────────────▶ replicate ───────────────────▶ snapshot
@@ -11,12 +11,12 @@ import type { Inflights } from './inflights.js';
  *        rejected, unreachable       reconnected to the log
  *        (and from snapshot, when its transfer ended)
  *
- * Invariants: match < next; match is on the member's disk; in `replicate` entries [match + 1, next) are on
- * their way.
+ * Invariants: match < next; the entries up to `match` are on the member's disk; and in `replicate`, the
+ * entries [match + 1, next) are in flight.
  */
 export class Progress {
   readonly id: number;
-  /** Acknowledgements echo it: those to an earlier membership of the same id do not count. */
+  /** The replication session. Responses echo it, so those of an earlier member with this id are ignored. */
   readonly session: number;
   /** Read rounds up to this one were sent before this replica became a member. */
   readonly roundFloor: number;
@@ -25,17 +25,19 @@ export class Progress {
   match = 0;
   next: number;
   learner = false;
-  /** Heard from since the last CheckQuorum evaluation. */
+  /** Whether the member has responded since the last CheckQuorum. */
   recentActive: boolean;
-  /** In `probe`: an append with entries is unanswered. In `replicate`: the window was full. */
+  /**
+   * Set in `probe` while an append with entries awaits a response, and in `replicate` if the window filled.
+   */
   flowPaused = false;
-  /** The next entries are being loaded from disk. */
+  /** True while the next entries are being loaded from disk. */
   loading = false;
   /** In `snapshot`: the index of the snapshot in flight, 0 once its transfer has failed. */
   pendingSnapshot = 0;
-  /** The commit index sent last. */
+  /** The commit index that was last sent to the member. */
   sentCommit = 0;
-  /** The highest read round answered. */
+  /** The highest read round that the member has acknowledged. */
   ackedRound = 0;
 
   constructor(o: Pick<Progress, 'id' | 'session' | 'roundFloor' | 'next' | 'recentActive' | 'inflights'>) {
@@ -48,7 +50,7 @@ export class Progress {
   }
 
   becomeProbe(): void {
-    // After a snapshot was sent, probe right behind it. Do not send it again.
+    // After sending a snapshot, probe from its index so that it is not sent again.
     const afterSnapshot = this.state === 'snapshot' ? this.pendingSnapshot + 1 : 0;
     this.enter('probe');
     this.next = Math.max(this.match + 1, afterSnapshot);
@@ -79,7 +81,7 @@ export class Progress {
     return this.flowPaused || this.state === 'snapshot';
   }
 
-  /** Notes an append with `count` entries from `next` on (INV-13). */
+  /** Records a sent append with `count` entries starting at `next` (INV-13). */
   sentEntries(count: number, bytes: number): void {
     assert(this.state !== 'snapshot', 'raft: nothing is appended while a snapshot is on its way');
     if (this.state === 'replicate') {
@@ -93,12 +95,12 @@ export class Progress {
     }
   }
 
-  /** It has entries, on disk or in flight, and does not know yet that they are committed. */
+  /** Returns true if the member has entries, on disk or in flight, that it does not know to be committed. */
   wantsCommit(commit: number): boolean {
     return commit > this.sentCommit && this.sentCommit < this.next - 1;
   }
 
-  /** Takes an acknowledgement up to index (INV-12). False when it says nothing new. */
+  /** Records an acknowledgement up to `index` (INV-12). Returns false if `match` did not advance. */
   acknowledge(index: number): boolean {
     if (index <= this.match) return false;
     this.match = index;
@@ -108,8 +110,8 @@ export class Progress {
   }
 
   /**
-   * Takes the rejection of an append after `rejected`; `hint` is where the logs may agree (INV-12). False
-   * when the rejection is stale: later answers have told more.
+   * Records the rejection of the append that followed index `rejected`. `hint` is the last index at which the
+   * logs may match (INV-12). Returns false if the rejection is stale.
    */
   reject(rejected: number, hint: number): boolean {
     if (this.state === 'replicate') {
@@ -118,9 +120,8 @@ export class Progress {
       this.sentCommit = Math.min(this.sentCommit, this.next - 1);
       return true;
     }
-    // While probing, only the answer to the last probe counts. A member may also deny what it acknowledged,
-    // because its disk lost something. It is not asked again at once: the next heartbeat's answer is soon
-    // enough.
+    // While probing, only the response to the latest probe counts. A member that lost data may also reject an
+    // index that it acknowledged earlier. In that case the retry waits for its next heartbeat response.
     if (this.next - 1 !== rejected || rejected <= this.match) return false;
     this.next = Math.max(Math.min(rejected, hint + 1), this.match + 1);
     this.sentCommit = Math.min(this.sentCommit, this.next - 1);
