@@ -3,19 +3,19 @@ import { smallInteger } from '../base/small_integer.js';
 import { decodeTable } from './record_codec.js';
 
 /**
- * Bytes on disk. Integers are little-endian; u64 fields hold numbers below 2^53.
+ * The on-disk format. Integers are little-endian, and u64 fields hold numbers below 2^53.
  *
- *   segment   header ‖ copy of the header at 512 ‖ frames from 1024 on ‖ zeros or remains of an earlier life
- *   frame     frame header (40) ‖ records ‖ padding ‖ table ‖ footer (16); starts and ends on 8 bytes
+ *   segment   header ‖ copy of the header at 512 ‖ frames from 1024 on ‖ zeros or stale bytes if recycled
+ *   frame     frame header (40) ‖ records ‖ padding ‖ table ‖ footer (16); aligned to 8 bytes
  *
- * The table names the groups in the frame. It is read only when the frame is damaged. The footer is at the
- * end, where it can be found from the frame behind it. It has the frame's length, so that a damaged stretch
- * can be walked backwards.
+ * The table lists the groups that have records in the frame, and is read only if the frame is corrupt. The
+ * footer comes last so that it can be located from the next frame. It holds the frame's length, which lets
+ * recovery walk backwards through a corrupt region.
  *
- * Every checksum of a frame is seeded with the log's id and the segment's number. So neither old bytes in a
- * recycled file nor a value stored by a client can pass for a frame.
+ * Every frame checksum is seeded with the log id and the segment number, so neither stale bytes in a recycled
+ * file nor a value stored by a client can be mistaken for a frame.
  *
- * The version counts for what is in the entries, too: version 1 had no clock in them (entry_codec.ts).
+ * The version also covers the entry payloads: version 1 entries had no timestamp (entry_codec.ts).
  */
 export const formatVersion = 2;
 export const segmentHeaderBytes = 64;
@@ -24,9 +24,9 @@ export const framesOffset = 1024;
 export const frameHeaderBytes = 40;
 export const frameFooterBytes = 16;
 export const frameAlignBytes = 8;
-/** Bytes of a frame besides its records and its table. */
+/** The maximum size of a frame, excluding its records and table. */
 export const frameOverheadBytes = frameHeaderBytes + frameFooterBytes + frameAlignBytes - 1;
-/** A frame without records or table, such as the seal at the end of a segment, for which room is kept. */
+/** The size of a frame without records or table. Each segment reserves this much for its seal. */
 export const emptyFrameBytes = frameHeaderBytes + frameFooterBytes;
 
 const segmentMagic = Buffer.from('SKRYRLOG', 'latin1');
@@ -34,7 +34,7 @@ const identityMagic = Buffer.from('SKRYRLID', 'latin1');
 const frameMagic = 0x52464b53;
 export const frameMagicBytes = Buffer.from('SKFR', 'latin1');
 
-/** A batch has records and its own number. A seal ends a segment. A close mark: the log was closed. */
+/** A `batch` holds records, a `seal` ends a segment, and a `close` mark records a clean shutdown. */
 export const LogFrameKind = Object.freeze({ batch: 0, seal: 1, close: 2 } as const);
 export type LogFrameKind = (typeof LogFrameKind)[keyof typeof LogFrameKind];
 
@@ -42,13 +42,13 @@ export interface SegmentHeader {
   /** 64 random bits that distinguish this log from all others. */
   readonly logId: Buffer;
   readonly sequence: number;
-  /** Address of its first byte. Addresses continue from segment to segment and are never used twice. */
+  /** The address of the segment's first byte. Addresses continue across segments and are never reused. */
   readonly base: number;
   readonly sizeBytes: number;
 }
 
 export interface FrameHeader {
-  /** Batches count up by one. A seal or close mark has the number of the next batch. */
+  /** Batches are numbered consecutively. A seal or close mark has the number of the next batch. */
   readonly sequence: number;
   /** Number of the oldest segment that the log still needs. */
   readonly firstSegment: number;
@@ -67,7 +67,9 @@ export function getU64(b: Buffer, at: number): number {
   return smallInteger(b.readUInt32LE(at) + b.readUInt32LE(at + 4) * 2 ** 32);
 }
 
-/** The identity file: proof that there was a log, and the id that its segments must have. */
+/**
+ * Encodes the identity file, which proves that a log existed and holds the id that its segments must have.
+ */
 export function encodeIdentity(id: Buffer): Buffer {
   const b = Buffer.alloc(24);
   identityMagic.copy(b, 0);
@@ -95,7 +97,7 @@ export function encodeSegmentHeader(h: SegmentHeader): Buffer {
   return b;
 }
 
-/** The header at the start of `b`, or null if it is damaged. */
+/** Decodes the header at the start of `b`, or returns null if it is corrupt. */
 export function decodeSegmentHeader(b: Buffer): { version: number; header: SegmentHeader } | null {
   if (b.length < segmentHeaderBytes || !b.subarray(0, 8).equals(segmentMagic)) return null;
   if (b.readUInt32LE(60) !== crc32(b.subarray(0, 60), 0)) return null;
@@ -134,7 +136,7 @@ export function encodeFrameHeader(b: Buffer, h: FrameHeader, seed: number): void
   b.writeUInt32LE(crc32(b.subarray(8, frameHeaderBytes), seed), 4);
 }
 
-/** The frame header at `at`, or null if there is no undamaged one. */
+/** Decodes the frame header at `at`, or returns null if there is no valid header there. */
 export function decodeFrameHeader(b: Buffer, at: number, seed: number): FrameHeader | null {
   if (at + frameHeaderBytes > b.length || b.readUInt32LE(at) !== frameMagic) return null;
   if (b.readUInt32LE(at + 4) !== crc32(b.subarray(at + 8, at + frameHeaderBytes), seed)) return null;
@@ -154,7 +156,7 @@ function footerSeed(seed: number, sequence: number): number {
   return (seed ^ Math.imul(sequence | 0, 0x9e3779b1)) >>> 0;
 }
 
-/** Writes the header and the footer of a whole frame. Its table is there already. */
+/** Writes the header and footer of a frame whose records and table are already in place. */
 export function encodeFrame(frame: Buffer, header: FrameHeader, seed: number): void {
   encodeFrameHeader(frame, header, seed);
   const { sequence, tableBytes } = header;
@@ -165,7 +167,10 @@ export function encodeFrame(frame: Buffer, header: FrameHeader, seed: number): v
   frame.writeUInt32LE(crc32(frame.subarray(at - tableBytes, at + 12), footerSeed(seed, sequence)), at + 12);
 }
 
-/** Length and groups of the frame that ends at `end` and has this sequence number, or null. */
+/**
+ * Returns the length and groups of the frame that ends at `end`, or null if its footer is not valid for this
+ * sequence number.
+ */
 export function decodeFrameFooter(
   b: Buffer,
   end: number,
@@ -182,7 +187,10 @@ export function decodeFrameFooter(
   return { totalBytes, groupIds: decodeTable(b.subarray(at - tableBytes, at)) };
 }
 
-/** `000000000007.log`: segment 7. `.spare`: recycled, to be used again. `.new`: being filled. */
+/**
+ * Returns a file name such as `000000000007.log` for segment 7. A `.spare` file is waiting for reuse, and a
+ * `.new` file is being preallocated.
+ */
 export function segmentName(sequence: number, kind: 'log' | 'spare' | 'new'): string {
   return `${String(sequence).padStart(12, '0')}.${kind}`;
 }

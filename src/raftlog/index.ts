@@ -1,8 +1,9 @@
 /**
- * A store's one append-only Raft log, shared by all of its groups.
+ * The append-only Raft log (write-ahead log) that all groups of a store share.
  *
- * A store hosts thousands of groups, and a disk syncs a few thousand times a second. So one write and one
- * sync serve them all, and records that gather meanwhile go out with the next one (group commit).
+ * A store hosts thousands of groups, but a disk syncs only a few thousand times per second. The log therefore
+ * uses group commit: one synced write serves all groups, and the records that arrive during that write form
+ * the next batch.
  *
  *     take(records) ─▶ groups change in memory ─▶ records encoded at the end of the open batch
  *                                                             │
@@ -10,53 +11,54 @@
  *         ▼
  *     write batch through (O_DSYNC) ─▶ watcher.synced(number of the write) ─▶ next batch      (log_writer.ts)
  *
- * Where things are:
+ * The log is a sequence of segment files in a single address space. Each segment starts where the previous
+ * one ends and addresses are never reused, so one number locates an entry both on disk and in memory.
  *
- *     raft_log.ts                 the whole, as others see it
- *     log_writer.ts               batches, group commit, rolling to the next segment, the failure latch
- *     segmented_group.ts          one group's state and its entries: their places, in memory, back from disk
- *     format.ts, record_codec.ts  bytes on disk
- *     node_disk.ts                the real file system behind the Disk interface
- *     limits.ts                   all bounds, and what happens when the log grows up to them
+ * Files:
  *
- *     segments/                   the log's bytes, whatever they mean
- *       segment.ts                files, made whole in advance and recycled
- *       log_buffer.ts             the newest bytes in memory: batches are built there, entries stay cached
- *       slot_pool.ts              the places of all entries
+ *     raft_log.ts                 the public interface
+ *     log_writer.ts               batches, group commit, segment rollover, the failure latch
+ *     segmented_group.ts          one group's state and entry index; loads entries from disk
+ *     format.ts, record_codec.ts  the on-disk format
+ *     node_disk.ts                the Disk implementation for the real file system
+ *     limits.ts                   all limits, and what happens when the log reaches them
+ *
+ *     segments/                   storage of the log's bytes
+ *       segment.ts                segment files, which are preallocated and recycled
+ *       log_buffer.ts             the tail of the log in memory: write buffer and entry cache
+ *       slot_pool.ts              the addresses of all entries
  *       collector.ts              garbage collection, which frees the oldest segments
  *
- *     opening/                    reading a log that another process left
- *       log_scan.ts, replay.ts    without any change
- *       recovery.ts               with repairs
- *       inspect_log.ts            for `skerry store inspect`, which looks into a stopped store's log
- *
- * Addresses: a segment begins where the one before it ends, in one address space that is never used twice. So
- * an entry's place is one number, on disk and in memory.
+ *     opening/                    reading an existing log
+ *       log_scan.ts, replay.ts    read-only scan and replay
+ *       recovery.ts               crash recovery, which also repairs the log
+ *       inspect_log.ts            `skerry store inspect`, which examines a stopped store's log
  *
  * Invariants:
  *
- * - Only one batch at a time is on its way to disk. So after a crash only the newest batch can be torn. A bad
- *   batch with a good one of a higher number behind it is damage, never a torn tail.
- * - Every record carries its group's whole state. So a group is fully described by its newest record and the
- *   places of its entries.
- * - The segments of a log are an unbroken run. A segment leaves at the front after a synced batch said that
- *   it is not needed. A segment joins at the end before the seal of the one before it says that it must
- *   exist.
- * - A failed write or sync is final (INV-24), because the state of the file is unknown. Everything that waits
- *   is rejected, onFatal is called once, nothing is retried.
- * - Memory for the log's bytes is used again: no view of it leaves this folder, but to the disk.
- * - Opening writes the newest batch once more, which may be only in the page cache (INV-25).
+ * - Only one batch is written at a time, so a crash can tear only the newest batch. An invalid batch followed
+ *   by a valid one with a higher number is corruption, never a torn tail.
+ * - Every record carries the complete state of its group, so a group is fully described by its newest record
+ *   and the addresses of its entries.
+ * - The segment numbers have no gaps. The oldest segment is removed only after a synced batch declares it
+ *   obsolete. A new segment is created before the previous one is sealed, so a seal proves that the next
+ *   segment must exist.
+ * - A failed write or sync is fatal (INV-24), because it leaves the file in an unknown state. All pending
+ *   writes are rejected, onFatal is called once, and nothing is retried.
+ * - The log's buffers are reused, so views of them are never passed outside this module, except to the disk.
+ * - Recovery rewrites the newest batch, which may exist only in the page cache (INV-25).
  *
- * What opening accepts, repairs and refuses:
+ * How recovery handles each kind of problem:
  *
- *   torn tail         The newest batch is incomplete: it is cut off. It was never acknowledged, or the disk
- *                     lost it. If the process did not close its log, the two cannot be told apart
- *   damaged batch     Its groups, named in the batch's table, forget what they knew. Those that lack
- *                     something at the end are `damaged`, durably, until they are reset or dropped. If the
- *                     table is damaged, too, this holds for all groups
- *   lost segment      refused: RaftLogError segmentMissing, segmentForeign, segmentHeaderDamaged
+ * - Torn tail: the newest batch is incomplete and is truncated. Either it was never acknowledged or the disk
+ *   lost it. Without a clean shutdown, these two cases cannot be distinguished.
+ * - Corrupt batch: the groups listed in its table lose their replayed state. Those that are still incomplete
+ *   at the end of the replay are durably marked `damaged` until they are reset or dropped. If the table is
+ *   also corrupt, this applies to all groups.
+ * - Missing or invalid segment: opening fails with RaftLogError `segmentMissing`, `segmentForeign` or
+ *   `segmentHeaderDamaged`.
  *
- * Not here: room for a full disk is kept by the store (store/disk_watch.ts). A batch cannot meet a full disk,
- * because its segment has its full size already. Making the next segment can, and then the log fails when it
- * needs that segment.
+ * The store, not the log, reserves space for a full disk (store/disk_watch.ts). Writing a batch cannot run
+ * out of space, because its segment is preallocated. Creating the next segment can, in which case the log
+ * fails when it needs that segment.
  */

@@ -4,58 +4,61 @@ import { commandBytesMax } from '../base/limits.js';
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
-/** A segment: a change to the next one costs four syncs and should be rare, recycling should come soon. */
+/** The segment size. It balances rare rollovers, which cost four syncs each, against early recycling. */
 export const segmentBytesDefault = 64 * MiB;
-/** The smallest segment that makes sense; tests use it. */
+/** The smallest supported segment size, used by tests. */
 export const segmentBytesMin = 4 * KiB;
 /** Recently written log bytes kept in memory for followers and the apply loop. */
 export const cacheBytesMaxDefault = 64 * MiB;
 /**
- * Memory for the log comes in arenas of this size. A batch lies in one of them, so this bounds batches, too:
- * a sync must not hold up the next batch for long. A single write() above it gets an arena of its own.
+ * The size of the arenas in which the log allocates memory. A batch must fit into one arena, so this also
+ * limits the batch size and thus how long a sync delays the next batch. A single larger write() gets its own
+ * arena.
  */
 export const arenaBytesMax = 1 * MiB;
-/** Arenas that wait to be used again. More of them come free at once only after the disk stood still. */
+/** The maximum number of free arenas kept for reuse. More are freed together only after a disk stall. */
 export const spareArenasMax = 4;
-/** Entries that were read back from disk and wait to be used. Past it the oldest are forgotten. */
+/** The size of the cache of entries loaded from disk. Above it, the oldest entries are evicted. */
 export const loadedBytesMax = 32 * MiB;
-/** One write() call. Offsets within a segment have 32 bits on disk, so this keeps a batch far below them. */
+/** The maximum size of one write() call. It keeps a batch well within a segment's 32-bit offsets. */
 export const writeBytesMax = 1024 * MiB;
-/** One read when entries are loaded or moved. Bounds the memory per load. */
+/** The maximum size of one read when loading or relocating entries. It bounds the memory per load. */
 export const readBytesMax = 4 * MiB;
-/** Entries of one load: the cost of small entries depends on their number, not their bytes. */
+/**
+ * The maximum number of entries per load. The cost of small entries depends on their count, not their size.
+ */
 export const loadEntriesMax = 16_384;
-/** Up to this many bytes between two wanted entries are read, since that is cheaper than a second read. */
+/** Reads of two entries are merged across a gap of up to this size, which is cheaper than a second read. */
 export const readGapBytesMax = 16 * KiB;
-/** Recycled segments kept ready. Others are removed. */
+/** The maximum number of recycled segment files kept for reuse. Additional ones are deleted. */
 export const spareSegmentsMax = 2;
 /** Above this size garbage collection no longer waits until half of the log is garbage. */
 export const logBytesMaxDefault = 1024 * MiB;
 /**
- * The log's files never take more than this. Before that, entries are refused (RaftLogError `full`).
- * `reserveSegments` are left for what frees space: compactions, drops and garbage collection. Twice what the
- * host lets groups keep.
+ * The hard limit on the total size of the log's files. New entries are rejected earlier (RaftLogError
+ * `full`), which leaves `reserveSegments` for operations that free space: compactions, drops and garbage
+ * collection. The default is twice what the host lets its groups retain.
  */
 export const logBytesHardMaxDefault = 8 * 1024 * MiB;
-/** Segments that entries may not use: two spares, one made ahead, three for what frees space. */
+/** Segments that new entries may not use: two spares, one preallocated, and three for freeing space. */
 export const reserveSegments = 6;
-/** From this share of the hard bound on the log's owner must refuse proposals and compact. */
+/** Above this fraction of the space for entries, the log's owner must apply backpressure and compact. */
 export const pressureShare: number = 0.75;
-/** From this share on no entries should be proposed or accepted. Those in flight have room in the rest. */
+/** Above this fraction, no entries should be proposed or accepted. The rest is for entries in flight. */
 export const nearlyFullShare = 0.875;
-/** Groups that garbage collection looks at before it yields to the event loop. */
+/** The number of groups that garbage collection scans before it yields to the event loop. */
 export const collectorGroupsPerTurn = 1024;
-/** Slots that garbage collection looks at before it yields to the event loop: about a millisecond. */
+/** The number of slots that garbage collection scans before it yields (about a millisecond of work). */
 export const collectorSlotsPerTurn = 131_072;
-/** How much of a segment garbage collection moves at a time: some thousand entries, a few milliseconds. */
+/** The bytes of a segment that garbage collection relocates at a time (a few milliseconds of work). */
 export const collectorWindowBytes = 256 * KiB;
-/** How many bytes garbage collection counts for moving a group's newest record. */
+/** The estimated cost, in bytes, of relocating a group's newest record during garbage collection. */
 export const restingRecordBytes = 40;
-/** A new segment is synced each time so much was filled. One long sync would hold up those of batches. */
+/** Preallocation syncs after this many bytes, because one long sync would delay the syncs of batches. */
 export const fillSyncBytes = 4 * MiB;
-/** Entries of one page of an inspection. */
+/** The number of entries per page in an inspection. */
 export const inspectEntriesMax = 4096;
-/** Damaged stretches that are described one by one. Others are only counted. */
+/** The maximum number of corrupt regions reported individually. Further ones are only counted. */
 export const lossesToldMax = 256;
 /** Sync durations kept for the percentiles. */
 export const syncSamplesMax = 512;

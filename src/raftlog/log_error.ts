@@ -1,17 +1,17 @@
-/** What is wrong with a log, or why a call to it cannot be served. */
+/** Why a log cannot be opened, or why a call to it failed. */
 export type RaftLogErrorCode =
   | 'closed' // the log was closed
-  | 'failed' // a write or a sync failed earlier; the process must end
-  | 'full' // the files have reached their bound; nothing was written; compactions and drops help
+  | 'failed' // a write or a sync failed earlier; the process must exit
+  | 'full' // the size limit was reached and nothing was written; compact or drop groups
   | 'noLog' // the directory to inspect holds no Raft log
-  | 'segmentMissing' // a segment between the first needed one and the newest
-  | 'segmentForeign' // its name, size or log id contradicts its header: renamed, cut, or of another log
-  | 'segmentHeaderDamaged' // both copies of it
-  | 'formatVersion' // written by a version of Skerry that this one does not know
+  | 'segmentMissing' // a segment that the log needs does not exist
+  | 'segmentForeign' // a segment was renamed or truncated, or belongs to another log
+  | 'segmentHeaderDamaged' // both copies of a segment header are corrupt
+  | 'formatVersion' // the log has a format that this version of Skerry cannot read
   | 'entryDamaged' // an entry on disk does not match its checksum
-  | 'entriesGone'; // the entries asked for are not in the log
+  | 'entriesGone'; // the requested entries are not in the log
 
-/** An error of the Raft log. `code` is stable, the message is for people. */
+/** An error of the Raft log. `code` is stable, but the message may change. */
 export class RaftLogError extends Error {
   override readonly name = 'RaftLogError';
   readonly code: RaftLogErrorCode;

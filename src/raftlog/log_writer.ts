@@ -22,14 +22,14 @@ import type { EntryAccess } from './segmented_group.js';
 import type { LogBuffer } from './segments/log_buffer.js';
 import type { Segment, SegmentFiles, SegmentTable } from './segments/segment.js';
 
-/** One batch. It is being filled, waits, or is being written. */
+/** A batch that is being filled, is queued, or is being written. */
 export interface LogBatch {
   readonly segment: Segment;
   readonly offset: number;
-  /** The number of the batch, and of the write that puts it on disk. */
+  /** The number of the batch, which also identifies its write. */
   readonly sequence: number;
   readonly sinceMs: number;
-  /** Where its frame starts in the arena. */
+  /** The offset of the batch's frame in its arena. */
   readonly start: number;
   readonly table: number[];
   frame: Buffer;
@@ -51,7 +51,7 @@ export class SyncTimes {
     this.count++;
   }
 
-  /** The duration below which `fraction` of the recent syncs stayed; 0 before the first. */
+  /** Returns the given quantile of the recent sync durations, or 0 before the first sync. */
   percentile(fraction: number): number {
     const n = Math.min(this.count, syncSamplesMax);
     if (n === 0) return 0;
@@ -60,18 +60,19 @@ export class SyncTimes {
   }
 }
 
-/** What the writer needs besides the log's memory, and whom it tells. */
+/** The writer's dependencies and callbacks. */
 interface WriterParts {
   readonly files: SegmentFiles;
   readonly runtime: Runtime;
-  /** Everything up to the write of this number is on disk. */
+  /** Called when all writes up to this number are durable. */
   readonly onSynced: (sequence: number) => void;
   readonly onFailure: (error: Error) => void;
 }
 
 /**
- * The log's only writer. Batches are filled in memory, at the addresses that they will have on disk. They go
- * out one by one: write, sync, tell. Meanwhile the next one fills (group commit).
+ * The log's only writer. It builds batches in memory, at the addresses that they will have on disk, and
+ * writes and syncs them one at a time. The next batch fills while the previous one is being written (group
+ * commit).
  */
 export class LogWriter {
   readonly syncTimes = new SyncTimes();
@@ -82,16 +83,16 @@ export class LogWriter {
   private readonly buffer: LogBuffer;
   private readonly table: SegmentTable;
   private readonly parts: WriterParts;
-  /** The segment behind the last one in the table, made before it is needed. */
+  /** The preallocated segment that will follow the last one in the table. */
   ahead: Segment | null;
-  /** The segment to which batches are written now. Later ones in the table are still empty on disk. */
+  /** The segment that is currently being written. Later segments in the table are still empty on disk. */
   writtenSegment: Segment;
-  /** Batches that are not being written yet, oldest first. Only the last one may be open. */
+  /** The batches waiting to be written, oldest first. Only the last one may be open. */
   private readonly queue: LogBatch[] = [];
   private open: LogBatch | null = null;
   private writing: LogBatch | null = null;
   private startedMs = 0;
-  /** Ascending by number. */
+  /** Sorted by sequence number. */
   private readonly waiters: Waiter[] = [];
 
   constructor({ buffer, table }: EntryAccess, nextSequence: number, parts: WriterParts) {
@@ -111,7 +112,7 @@ export class LogWriter {
     return this.buffer.pos - open.start + closingBytes(open) + needed <= open.segment.roomBytes;
   }
 
-  /** Returns the batch for the next `bytes` of records, with the buffer's cursor at their place. */
+  /** Returns the batch for the next `bytes` of records, and positions the buffer's cursor for them. */
   reserve(bytes: number): LogBatch {
     const open = this.open;
     if (open === null) return this.begin(bytes);
@@ -123,9 +124,9 @@ export class LogWriter {
   }
 
   /**
-   * Starts to write, unless that is running or there is nothing to write. The disk gets the oldest batch
-   * within this call, so a caller that goes on to send frames does not delay it. Returns the number of the
-   * write after which everything reserved so far is on disk.
+   * Starts writing the oldest batch, unless a write is in progress or the queue is empty. The write is
+   * submitted within this call, so the caller's later work, such as sending frames, does not delay it.
+   * Returns the number of the write that will make everything reserved so far durable.
    */
   kick(): number {
     try {
@@ -142,7 +143,7 @@ export class LogWriter {
     return this.synced();
   }
 
-  /** Kicks, and resolves when everything reserved so far is on disk. */
+  /** Starts writing, and resolves when everything reserved so far is durable. */
   synced(): Promise<void> {
     const sequence = this.kick();
     if (this.failure !== null) return Promise.reject(this.failure);
@@ -150,26 +151,26 @@ export class LogWriter {
     return new Promise((resolve, reject) => this.waiters.push({ sequence, resolve, reject }));
   }
 
-  /** Writes the close mark. The log can then tell a torn tail from a damaged last batch. */
+  /** Writes the close mark, which lets recovery distinguish a corrupt last batch from a torn tail. */
   async close(): Promise<void> {
-    // A failure has been reported.
+    // Any failure has already been reported.
     await this.synced().catch(() => undefined);
     if (this.failure !== null) return;
     await this.ahead?.ready;
     const mark = this.bareFrame(LogFrameKind.close);
     const segment = this.writtenSegment;
     assert(segment === this.table.last, 'all batches are written');
-    // The mark uses the room of the seal. There is none if the segment was sealed already.
+    // Skip the mark if it would use the space reserved for the seal.
     if (segment.tail + mark.length > segment.sizeBytes - emptyFrameBytes) return;
     await segment.openFile().writeThrough([mark], segment.tail);
   }
 
-  /** True once a write or sync has failed: nothing is acknowledged from then on (INV-24). */
+  /** Returns true once a write or sync has failed. Nothing is acknowledged after that (INV-24). */
   hasFailed(): boolean {
     return this.failure !== null;
   }
 
-  /** When the oldest batch that is not on disk yet was begun; null when all is on disk. */
+  /** When the oldest batch that is not yet durable was started, or null if all are durable. */
   get pendingSinceMs(): number | null {
     return this.writing?.sinceMs ?? this.queue[0]?.sinceMs ?? null;
   }
@@ -204,7 +205,7 @@ export class LogWriter {
     return segment;
   }
 
-  /** Closes the batch: table, footer, checksums, header. */
+  /** Completes the batch's frame by writing its table, checksums, header and footer. */
   private finish(batch: LogBatch): void {
     assert(batch === this.open, 'the open batch is the one to finish');
     this.open = null;
@@ -257,7 +258,10 @@ export class LogWriter {
     this.parts.onSynced(sequence);
   };
 
-  /** Goes on to the batch's segment, durable before the seal that says it exists; then writes the batch. */
+  /**
+   * Rolls over to the batch's segment and writes the batch. Each new segment must be durable before the
+   * previous one is sealed.
+   */
   private async roll(batch: LogBatch): Promise<void> {
     while (this.writtenSegment !== batch.segment) {
       // Looked up each time, since the collector may remove segments from the front meanwhile.
@@ -281,7 +285,7 @@ export class LogWriter {
     return b;
   }
 
-  /** Latches the failure: rejects everything that waits, and reports to the owner once (INV-24). */
+  /** Latches the failure: rejects all waiters and notifies the owner once (INV-24). */
   readonly fail = (cause: unknown): void => {
     if (this.failure !== null) return;
     this.failure = new RaftLogError('failed', 'the Raft log failed to write or sync; the process must exit', { cause });
@@ -292,7 +296,7 @@ export class LogWriter {
   };
 }
 
-/** The most bytes that the end of this batch takes. */
+/** Returns the maximum size of the batch's table, padding and footer. */
 function closingBytes(batch: LogBatch): number {
   return batch.table.length * tableItemBytesMax + frameFooterBytes + frameAlignBytes;
 }

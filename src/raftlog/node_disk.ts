@@ -5,10 +5,10 @@ import { assert } from '../base/assert.js';
 import type { Disk, DiskFile } from '../base/disk.js';
 import { hasCode } from '../base/thrown.js';
 
-/** Buffers that one writev takes; the kernel's limit (IOV_MAX) is 1024. */
+/** The maximum number of buffers per writev call, which is the kernel's IOV_MAX. */
 const writevBuffersMax = 1024;
 
-/** Opens an existing file for reading only: the kernel refuses every change. */
+/** Opens an existing file read-only. */
 export async function openReadOnly(path: string): Promise<DiskFile> {
   return new NodeFile(await openFd(path, fs.constants.O_RDONLY), false);
 }
@@ -19,7 +19,7 @@ const statFd = promisify(fs.fstat);
 const datasyncFd = promisify(fs.fdatasync);
 const readFd = promisify(fs.read);
 
-/** The real file system. What runs per batch uses the callbacks of node:fs, cheaper than its promises. */
+/** The real file system. Per-batch calls use the callback API of node:fs, which is cheaper than promises. */
 export class NodeDisk implements Disk {
   readonly rename = fsPromises.rename;
   readonly unlink = fsPromises.unlink;
@@ -38,7 +38,7 @@ export class NodeDisk implements Disk {
     }
   }
 
-  /** Makes the directory and those above it; their names are on disk when it resolves. */
+  /** Creates the directory and its parents, and syncs their directory entries. */
   async makeDirectory(directory: string): Promise<void> {
     const first = await fsPromises.mkdir(directory, { recursive: true });
     if (first === undefined) return;
@@ -68,7 +68,7 @@ export class NodeDisk implements Disk {
 
 class NodeFile implements DiskFile {
   private readonly fd: number;
-  /** The file opened with O_DSYNC, which syncs each write. Undefined: not yet. Null: not on this system. */
+  /** A second descriptor, opened with O_DSYNC. Undefined until first use, and null if unavailable. */
   private syncedFd: number | null | undefined;
   private closed = false;
 
@@ -85,7 +85,7 @@ class NodeFile implements DiskFile {
     return this.writeAll(this.fd, buffers, position);
   }
 
-  /** With O_DSYNC it waits for the thread pool once, and not for a write and then for a sync. */
+  /** With O_DSYNC, the write and the sync take one round trip to the thread pool instead of two. */
   writeThrough(buffers: readonly Buffer[], position: number): Promise<void> {
     if (this.syncedFd === undefined && !this.closed) this.syncedFd = openSynced(this.fd);
     if (typeof this.syncedFd === 'number') return this.writeAll(this.syncedFd, buffers, position);
@@ -96,7 +96,7 @@ class NodeFile implements DiskFile {
     return new Promise((resolve, reject) => {
       this.checkOpen();
       const done = (error: Error | null, written: number): void => {
-        // The kernel may take fewer bytes than offered.
+        // The kernel may perform a short write.
         const rest = error === null ? skipBytes(buffers, written) : [];
         if (error !== null) reject(error);
         else if (rest.length === 0) resolve();
@@ -132,7 +132,7 @@ class NodeFile implements DiskFile {
     await closeFd(this.fd);
   }
 
-  /** A closed descriptor's number goes to the next file that is opened, which a late call would hit. */
+  /** Descriptor numbers are reused, so a call after close() could access a different file. */
   private checkOpen(): void {
     assert(!this.closed, 'a file is closed once, and not used after that');
   }
@@ -144,13 +144,13 @@ class NodeFile implements DiskFile {
 }
 
 /**
- * Opens an open file again, with O_DSYNC. Null where that is impossible: the caller writes and syncs in two
- * steps. It blocks, so that the write can begin at once; the kernel has all it needs in memory.
+ * Reopens a file with O_DSYNC. Returns null if that is not possible, in which case the caller writes and
+ * syncs separately. The call is synchronous so that the write can start immediately; it needs no disk I/O.
  */
 function openSynced(fd: number): number | null {
   if (process.platform !== 'linux') return null;
   try {
-    // By its descriptor, since a segment's name changes while it is open.
+    // Open it through its descriptor, because a segment is renamed while it is open.
     return fs.openSync(`/proc/self/fd/${fd}`, fs.constants.O_WRONLY | fs.constants.O_DSYNC);
   } catch {
     return null;

@@ -30,24 +30,24 @@ import { EntryAccess, type GroupLog, SegmentedGroup } from './segmented_group.js
 import { Collector } from './segments/collector.js';
 import type { SegmentFiles } from './segments/segment.js';
 
-/** One change of one group. */
+/** One change to one group. */
 export type LogRecord = { readonly groupId: number } & (
   | { readonly kind: 'drop' }
-  /** The entries replace all from entries[0].index on, without a gap. Null: the old hardState stays. */
+  /** Replaces the log from entries[0].index on, without a gap. A null hardState keeps the old one. */
   | { readonly kind: 'append'; readonly hardState: HardState | null; readonly entries: readonly Entry[] }
-  /** Entries up to and including index are no longer needed. term is that of index. */
+  /** Discards the entries up to and including `index`, whose term is `term`. */
   | { readonly kind: 'compact'; readonly index: number; readonly term: number }
-  /** Makes the group, or drops all of its entries. Its log then begins after index. */
+  /** Creates the group or discards all of its entries. Its log then starts after `index`. */
   | { readonly kind: 'reset'; readonly index: number; readonly term: number; readonly hardState: HardState | null }
 );
 
-/** Is told what becomes of the log's writes. */
+/** Receives the results of the log's writes. */
 export interface LogWatcher {
-  /** Everything up to the write of this number is on disk. Called once for each write, in order. */
+  /** Called once per write, in order, when that write and all earlier ones are durable. */
   synced(write: number): void;
-  /** Entries of a group turned out to be lost. It must stop at once: see RaftLog.damaged. */
+  /** Called when a group has lost entries. The group must stop immediately (see RaftLog.damaged). */
   damaged(groupId: number): void;
-  /** A write or sync failed. Nothing is on disk that synced() did not tell, and nothing will be. */
+  /** Called when a write or sync fails. Only writes already reported by synced() are known to be durable. */
   failed(error: Error): void;
 }
 
@@ -58,21 +58,24 @@ export interface RaftLogOptions {
   readonly directory: string;
   readonly runtime: Runtime;
   readonly logger: Logger;
-  /** Size of a segment. A log that is opened with another size keeps its old segments as they are. */
+  /** The size of new segments. Existing segments keep their size. */
   readonly segmentBytes?: number;
-  /** Bound of the memory for recent entries. */
+  /** The memory limit for caching recent entries. */
   readonly cacheBytesMax?: number;
-  /** Garbage collection tries to keep the log below this size. Needed entries can exceed it. */
+  /** Garbage collection tries to keep the log below this size. Live entries can exceed it. */
   readonly logBytesMax?: number;
-  /** The files never exceed it while each write fits a segment. At least `reserveSegments` + 2 segments. */
+  /**
+   * The hard limit on the files' total size, provided that each write fits into a segment. It must be at
+   * least `reserveSegments` + 2 segments.
+   */
   readonly logBytesHardMax?: number;
-  /** Called once, when a write or sync failed. The process must end: nothing is acknowledged after it. */
+  /** Called once if a write or sync fails. The process must exit, as no further write is acknowledged. */
   onFatal(error: Error): void;
 }
 
 /**
- * Opens the log in `directory`, or makes one where there is none. Cuts off a torn tail, and marks groups that
- * lost something to damage. Throws RaftLogError when the directory has a log that cannot be used.
+ * Opens or creates the log in `directory`. Truncates a torn tail and marks groups that lost data to
+ * corruption. Throws RaftLogError if the existing log is unusable.
  */
 export async function openRaftLog(options: RaftLogOptions): Promise<RaftLog> {
   const segmentBytes = options.segmentBytes ?? segmentBytesDefault;
@@ -88,27 +91,27 @@ export async function openRaftLog(options: RaftLogOptions): Promise<RaftLog> {
 
 const noEntries: readonly Entry[] = [];
 
-/** The most bytes that a record with these entries can take in its batch. */
+/** Returns an upper bound on the encoded size of a record with these entries. */
 function recordBytesMax(entries: readonly Entry[]): number {
   let bytes = recordHeaderBytesMax + tableItemBytesMax;
   for (const entry of entries) bytes += entryHeaderBytes + entry.data.length;
   return bytes;
 }
 
-/** A store's one Raft log, shared by all of its groups. See index.ts for how it works. */
+/** The Raft log that all groups of a store share. See index.ts for an overview. */
 export class RaftLog {
   private readonly groups: Map<number, SegmentedGroup>;
   private readonly marked = new Set<number>();
   /**
-   * Groups that lost entries or hard state to damage. They have no entries, and must neither vote nor lead
-   * until a `reset` or `drop` record clears the mark, which survives reopening.
+   * The groups that lost entries or hard state to corruption. They have no entries and must not vote or lead
+   * until a `reset` or `drop` record clears the mark. The mark survives restarts.
    */
   readonly damaged: ReadonlySet<number> = this.marked;
   private readonly host: EntryAccess;
   private readonly files: SegmentFiles;
   private readonly writer: LogWriter;
   private readonly collector: Collector;
-  /** The bound of all files, and the part of it that entries may use. */
+  /** The limit on the size of all files, and the part of it that new entries may use. */
   private readonly hardMaxBytes: number;
   private readonly entriesMaxBytes: number;
   private entriesWritten = 0;
@@ -155,7 +158,7 @@ export class RaftLog {
     host.failure = () => this.refusal();
   }
 
-  /** After opening: puts on disk what opening found, so that it holds for the next opening, too. */
+  /** Completes recovery by persisting the damage marks and recycling obsolete segments. */
   async settle(recovered: Recovered): Promise<void> {
     for (const group of this.groups.values()) if (group.damaged) this.markDamaged(group);
     if (this.damaged.size > 0) await this.writer.flush();
@@ -164,9 +167,9 @@ export class RaftLog {
   }
 
   /**
-   * Takes records, in order. The groups' state in memory changes at once. They go to disk together, with the
-   * next flush() at the latest. False, and nothing was taken: there are entries among the records, and the
-   * log's files have reached their bound. It takes entries again when compactions or drops have made room.
+   * Adds records to the log, in order. The groups' in-memory state changes immediately, and the records are
+   * written in one batch, no later than the next flush(). If the records contain entries and the log is full,
+   * adds nothing and returns false. The log accepts entries again after compactions or drops free space.
    * @throws RaftLogError failed, closed
    */
   take(records: readonly LogRecord[]): boolean {
@@ -187,16 +190,17 @@ export class RaftLog {
   }
 
   /**
-   * Begins to write what was taken. If a write is going on, all that is taken meanwhile shares the next one
-   * (group commit). Returns the number of the write after which all of it is on disk.
+   * Starts writing the records added so far. If a write is in progress, they share the next one (group
+   * commit). Returns the number of the write that will make all of them durable.
    */
   flush(): number {
     return this.writer.kick();
   }
 
   /**
-   * Takes records and flushes. Resolves when they and all earlier ones are on disk. Rejects with RaftLogError
-   * `failed`, `closed` or `full`. Each waits for itself: for rare records.
+   * Adds records and flushes. Resolves when they and all earlier records are durable, or rejects with
+   * RaftLogError `failed`, `closed` or `full`. Each call allocates its own promise, so use it only for
+   * infrequent records.
    */
   async write(records: readonly LogRecord[]): Promise<void> {
     if (!this.take(records)) {
@@ -209,18 +213,20 @@ export class RaftLog {
     return this.writer.synced();
   }
 
-  /** Who is told of finished writes. There is one. */
+  /** Registers the log's only watcher. */
   watch(watcher: LogWatcher): void {
     assert(this.watcher === null, 'one owner watches the log');
     this.watcher = watcher;
   }
 
-  /** So full that proposals and other leaders' entries should be refused. Cheap to read for each. */
+  /**
+   * True if proposals and replicated entries should be rejected. It is cheap enough to check for each one.
+   */
   get nearlyFull(): boolean {
     return this.host.table.sizeBytes > this.entriesMaxBytes * nearlyFullShare;
   }
 
-  /** A group's view, or undefined if the log does not know the group. */
+  /** Returns a group's log, or undefined if the group does not exist. */
   group(groupId: number): GroupLog | undefined {
     return this.groups.get(groupId);
   }
@@ -229,7 +235,7 @@ export class RaftLog {
     return this.groups.keys();
   }
 
-  /** Since when the oldest unsynced write waits (Runtime.nowMs); null: none does. Cheap to read. */
+  /** When the oldest unsynced write started waiting (Runtime.nowMs), or null. It is cheap to read. */
   get pendingSinceMs(): number | null {
     return this.writer.pendingSinceMs;
   }
@@ -241,27 +247,27 @@ export class RaftLog {
       groups: this.groups.size,
       segments: table.list.length,
       diskBytes: table.sizeBytes + (writer.ahead?.sizeBytes ?? 0) + this.files.bytesBesides,
-      /** What diskBytes never exceeds. */
+      /** The upper limit of diskBytes. */
       diskBytesMax: this.hardMaxBytes,
-      /** Entries will soon be refused: accept no proposals, and compact even what followers still need. */
+      /** True if the log is filling up. The owner should reject proposals and force compaction. */
       underPressure: table.sizeBytes > this.entriesMaxBytes * pressureShare,
       /** Bytes of the entries that groups keep. Only compaction shrinks the log below this. */
       liveBytes: table.liveBytes,
       cacheBytes: buffer.bytes + loaded.bytes,
-      /** Batches written and synced since open. */
+      /** The number of batches written and synced since the log was opened. */
       syncs: writer.batchBytes.cumulative.at(-1) ?? 0,
       entries: this.entriesWritten,
       bytesWritten: writer.batchBytes.sum,
-      /** Duration of all syncs since open, and bytes of the batches that they wrote. */
+      /** Histograms of sync durations and batch sizes since the log was opened. */
       syncSeconds: writer.syncSeconds,
       batchBytes: writer.batchBytes,
-      /** Duration of recent syncs, milliseconds. */
+      /** Percentiles of recent sync durations, in milliseconds. */
       syncMsP50: writer.syncTimes.percentile(0.5),
       syncMsP99: writer.syncTimes.percentile(0.99),
     };
   }
 
-  /** Removes the files that are kept for later segments. */
+  /** Deletes the spare segment files. */
   trim(): Promise<void> {
     return this.files.dropSpares();
   }
@@ -275,7 +281,7 @@ export class RaftLog {
     return this.closing === null ? null : new RaftLogError('closed', 'the Raft log is closed');
   }
 
-  /** True if a write of this size does not touch the reserve. */
+  /** Returns true if a write of this size fits without using the reserve. */
   private hasRoom(bytes: number): boolean {
     if (this.writer.fits(bytes)) return true;
     const taken = this.host.table.sizeBytes + this.files.recyclingBytes;
@@ -331,7 +337,7 @@ export class RaftLog {
       assert(first > group.baseIndex && first <= group.lastIndex() + 1, 'appended entries leave no gap');
       if (first <= group.lastIndex()) group.truncate(first - 1);
     }
-    // The record names the last index, so the header goes first but counts the entries behind it.
+    // The header is written first, but its last index already includes the entries that follow.
     const address = this.beginRecord(group, batch, first, count, group.lastIndex() + count);
     for (let i = 0; i < count; i++) {
       const entry = must(entries[i], 'entry');
@@ -342,7 +348,7 @@ export class RaftLog {
     group.moveAnchor(address);
   }
 
-  /** Garbage collection: writes entries of the group, which exist already, once more. */
+  /** Relocates existing entries of the group to the end of the log, for garbage collection. */
   private rewrite(group: SegmentedGroup, entries: readonly Entry[]): void {
     const batch = this.writer.reserve(recordBytesMax(entries));
     const address = this.beginRecord(group, batch, entries[0]?.index ?? 0, entries.length, group.lastIndex());
@@ -360,7 +366,7 @@ export class RaftLog {
     return putRecordHeader(this.host.buffer, group, lastIndex, first, count);
   }
 
-  /** Gives up the group's entries. The mark stays until the group is reset or dropped. */
+  /** Marks the group as damaged and discards its entries. Only a reset or drop clears the mark. */
   private markDamaged(group: SegmentedGroup): void {
     group.damaged = true;
     this.marked.add(group.groupId);
@@ -371,7 +377,7 @@ export class RaftLog {
   private async shutDown(): Promise<void> {
     await this.collector.stop();
     await this.writer.close();
-    // A failed log has released its waiters. The next opening finds out what the files contain.
+    // After a failure, skip the file operations. The next recovery determines what the files contain.
     if (this.writer.failure === null) await this.files.close();
     await this.writer.ahead?.file?.close();
     for (const segment of this.host.table.list) await segment.file?.close();

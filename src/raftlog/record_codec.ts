@@ -4,10 +4,10 @@ import type { Entry, EntryType, HardState } from '../raft/message.js';
 import type { LogBuffer } from './segments/log_buffer.js';
 
 /**
- * The records of a frame. Besides its entries every record has the whole state of its group: hard state, base
- * and last index. So a group's newest record says all about it except its older entries. One rule replays
- * appends, truncations, compactions, resets and moved entries alike. And after damage the log knows exactly
- * which groups lost something.
+ * Encodes and decodes the records of a frame. In addition to its entries, every record carries the complete
+ * state of its group: hard state, base index and last index. A group's newest record therefore describes
+ * everything except its older entries. This lets one rule replay appends, truncations, compactions, resets
+ * and relocations, and lets recovery determine exactly which groups lost data to corruption.
  *
  *   record   flags u8 ‖ group ‖ [term ‖ vote ‖ commit] ‖ base ‖ base term ‖ last - base ‖ count
  *            ‖ [first - base] ‖ entries
@@ -18,9 +18,9 @@ const knownFlags = RecordFlags.hardState | RecordFlags.dropped | RecordFlags.dam
 
 export const entryHeaderBytes = 17;
 const varintBytesMax = 8;
-/** The longest record without its entries. */
+/** The maximum size of a record, excluding its entries. */
 export const recordHeaderBytesMax = 1 + 9 * varintBytesMax;
-/** What one record may add to its frame's table. */
+/** The maximum number of bytes that one record adds to its frame's table. */
 export const tableItemBytesMax = varintBytesMax;
 
 /** A group's state as a record holds it. */
@@ -47,8 +47,8 @@ export function putVarint(b: Uint8Array, at: number, value: number): number {
 }
 
 /**
- * Writes what comes before a record's entries; returns its address. `first` is ignored when `count` is 0. The
- * caller has made room for it, and for what is written below.
+ * Writes a record's header and returns its address. `first` is ignored if `count` is 0. As with the other put
+ * functions, the caller must have reserved the space.
  */
 export function putRecordHeader(
   out: LogBuffer,
@@ -83,8 +83,8 @@ export function putDroppedRecord(out: LogBuffer, groupId: number): void {
 }
 
 /**
- * The seed of an entry's own checksum. It contains the entry's group, index and header. So the checksum
- * refuses an entry of another group or index, and a damaged header, without a second pass.
+ * Returns the seed of an entry's checksum, derived from its group, index and header fields. The checksum thus
+ * also detects a corrupt header or an entry of another group or index, without a second pass.
  */
 export function entrySeed(groupId: number, index: number, term: number, type: number, length: number): number {
   let h = Math.imul(groupId | 0, 0x9e3779b1) ^ Math.imul((groupId / 2 ** 32) | 0, 0x85ebca6b);
@@ -127,7 +127,7 @@ function entryTypeOf(value: number): EntryType | null {
   return value === 0 || value === 1 || value === 2 ? value : null;
 }
 
-/** A copy of the entry at `at`. Only for bytes that this process has written. */
+/** Returns a copy of the entry at `at` without verifying it. Use it only for bytes this process wrote. */
 export function copyEntry(b: Buffer, at: number, index: number): Entry {
   const type = entryTypeOf(b[at + 8] ?? -1);
   assert(type !== null, 'entry type in memory is valid');
@@ -138,7 +138,7 @@ export function copyEntry(b: Buffer, at: number, index: number): Entry {
   return { term: termAt(b, at), index, type, data };
 }
 
-/** The entry at `at`, its data a view of `b`; null: it is not this one, byte for byte. */
+/** Verifies and returns the entry at `at`, or null on a mismatch. Its data is a view into `b`. */
 export function checkEntry(b: Buffer, at: number, groupId: number, index: number, length: number): Entry | null {
   if (at < 0 || at + entryHeaderBytes + length > b.length || b.readUInt32LE(at + 4) !== length) return null;
   const type = entryTypeOf(b[at + 8] ?? -1);
@@ -152,15 +152,15 @@ export function checkEntry(b: Buffer, at: number, groupId: number, index: number
 /** Receives the content of a frame's records, in order. */
 export interface RecordSink {
   dropped(groupId: number): void;
-  /** `position` is where the record starts in the buffer. Calls of `entry` follow, `record.count` of them. */
+  /** Starts a record at buffer offset `position`. It is followed by `record.count` calls to entry(). */
   state(record: DecodedState, position: number): void;
   entry(index: number, term: number, length: number, position: number): void;
 }
 
-/** A record's state. One object for all records of a batch: valid until the sink returns. */
+/** A decoded record header. The object is reused for each record, so the sink must not keep it. */
 export class DecodedState {
   groupId = 0;
-  /** False: the group has no hard state, and the three numbers no meaning. */
+  /** If false, `term`, `vote` and `commit` are meaningless. */
   hasHardState = false;
   term = 0;
   vote = 0;
@@ -169,7 +169,7 @@ export class DecodedState {
   baseTerm = 0;
   lastIndex = 0;
   damaged = false;
-  /** Index of the first entry that follows; without meaning when there is none. */
+  /** The index of the record's first entry. It is meaningless if `count` is 0. */
   first = 0;
   count = 0;
 }
@@ -189,7 +189,7 @@ class RecordReader {
     return this.at < this.end ? (this.b[this.at++] ?? -1) : -1;
   }
 
-  /** The next varint, or -1 if it is cut off, longer than it may be, or above 2^53 - 1. */
+  /** Reads the next varint. Returns -1 if it is truncated, too long, or above 2^53 - 1. */
   varint(): number {
     const { at, b } = this;
     // Nearly all take one or two bytes.
@@ -222,7 +222,7 @@ class RecordReader {
   }
 }
 
-/** Reads the part of a record before its entries into `out`. False: the bytes are no record. */
+/** Decodes a record's header into `out`. Returns false if it is malformed. */
 function decodeState(r: RecordReader, flags: number, out: DecodedState): boolean {
   out.groupId = r.varint();
   out.hasHardState = (flags & RecordFlags.hardState) !== 0;
@@ -257,7 +257,7 @@ function decodeEntries(r: RecordReader, state: DecodedState, sink: RecordSink): 
   return true;
 }
 
-/** Reads b[start, end) as records. False: not all are; the sink has got those before the fault. */
+/** Decodes b[start, end) into the sink. Stops and returns false at the first malformed record. */
 export function decodeRecords(b: Buffer, start: number, end: number, sink: RecordSink): boolean {
   const r = new RecordReader(b, start, end);
   const state = new DecodedState();
@@ -278,7 +278,7 @@ export function decodeRecords(b: Buffer, start: number, end: number, sink: Recor
   return true;
 }
 
-/** The group ids of a frame's table. The table's checksum was good. */
+/** Decodes the group ids in a frame's table, whose checksum the caller has verified. */
 export function decodeTable(table: Buffer): number[] {
   const ids: number[] = [];
   const r = new RecordReader(table, 0, table.length);

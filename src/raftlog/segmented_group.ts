@@ -15,14 +15,17 @@ export interface WantedEntry {
   readonly length: number;
 }
 
-/** A wanted entry and the entry that was found; null if its checksum is wrong. */
+/** The result of reading a wanted entry. `entry` is null if it failed its checksum. */
 export type FoundEntry = WantedEntry & { readonly entry: Entry | null };
 
 function endOf(wanted: WantedEntry): number {
   return wanted.address + entryHeaderBytes + wanted.length;
 }
 
-/** Splits wanted entries into runs, one read each. Moved ones may lie anywhere: a step back begins one. */
+/**
+ * Splits the wanted entries into runs that take one read each. Relocated entries may be anywhere in the log,
+ * so a lower address starts a new run.
+ */
 export function planReads(wanted: readonly WantedEntry[], table: SegmentTable): WantedEntry[][] {
   const runs: WantedEntry[][] = [];
   let run: WantedEntry[] = [];
@@ -45,7 +48,7 @@ export function planReads(wanted: readonly WantedEntry[], table: SegmentTable): 
   return runs;
 }
 
-/** Reads one run. The entries' data are views of one buffer, which has little besides them. */
+/** Reads one run. The entries' data are views into one buffer, which holds little else. */
 export async function readRun(run: readonly WantedEntry[], table: SegmentTable): Promise<FoundEntry[]> {
   const first = must(run[0], 'first entry of a run');
   const segment = must(table.find(first.address), 'segment of a wanted entry');
@@ -65,8 +68,8 @@ interface LoadedRange {
 }
 
 /**
- * Entries that were read back from disk and wait to be used. Their bytes are bounded: the oldest range goes
- * first, the newest always stays. An entry counts only at its group's present address for it.
+ * A size-limited cache of entries loaded from disk. It evicts the oldest range first and always keeps the
+ * newest. A cached entry is valid only while its address matches the group's index.
  */
 export class LoadedEntries {
   private readonly bytesMax: number;
@@ -88,7 +91,7 @@ export class LoadedEntries {
     return null;
   }
 
-  /** Takes entries of consecutive indexes, with the addresses at which they were read. */
+  /** Adds consecutive entries, with the addresses from which they were read. */
   add(groupId: number, entries: readonly Entry[], addresses: readonly number[]): void {
     const first = must(entries[0], 'first loaded entry').index;
     let bytes = 0;
@@ -111,12 +114,12 @@ export class LoadedEntries {
   }
 }
 
-/** What all groups of a log share. */
+/** The state that all groups of a log share. */
 export class EntryAccess {
   onDamagedEntry: (group: SegmentedGroup, index: number) => void = () => undefined;
   failure: () => Error | null = () => null;
   readonly slots = new SlotPool();
-  /** Counts the needed bytes of each segment. */
+  /** Tracks the live bytes of each segment. */
   readonly table = new SegmentTable();
   readonly buffer: LogBuffer;
   readonly loaded: LoadedEntries;
@@ -126,7 +129,7 @@ export class EntryAccess {
     this.loaded = new LoadedEntries(Math.min(loadedBytesMax, cacheBytesMax));
   }
 
-  /** An entry that is in memory, or null. */
+  /** Returns an entry if it is in memory, otherwise null. */
   cachedEntry(group: SegmentedGroup, index: number, address: number): Entry | null {
     const piece = this.buffer.find(address);
     if (piece !== null) return copyEntry(piece.buffer, address - piece.shift, index);
@@ -134,7 +137,7 @@ export class EntryAccess {
   }
 }
 
-/** The address of an entry that must exist but was not found yet while opening. */
+/** The placeholder address of an entry that recovery expects but has not found yet. */
 const missing = 0;
 
 /** A group's state in memory and the index of its entries. */
@@ -144,17 +147,17 @@ export class SegmentedGroup {
   baseIndex = 0;
   baseTerm = 0;
   damaged = false;
-  /** Address of the newest record; the segment that holds it is needed. */
+  /** The address of the group's newest record, which keeps its segment alive. */
   anchor = 0;
   /** The sequence number of the last batch whose table has this group. */
   tabledSequence = 0;
-  /** The hard state while opening: one object, filled again by each record. */
+  /** The hard state during recovery. Each record overwrites the same object. */
   private restored: { term: number; vote: number; commit: number } | null = null;
   private readonly host: EntryAccess;
   private readonly slots: SlotPool;
-  /** Blocks of slots, which have the places of the entries, in order. */
+  /** The blocks of slots that hold the entries' addresses, in index order. */
   private blocks: number[] = [];
-  /** Slots of compacted entries at the front of the first block. */
+  /** The number of slots at the start of the first block whose entries were compacted. */
   private head = 0;
   private count = 0;
   private dataBytes = 0;
@@ -165,7 +168,7 @@ export class SegmentedGroup {
     this.slots = host.slots;
   }
 
-  /** Index of the first entry kept; firstIndex - 1 is the compacted or reset index, its term is known. */
+  /** Returns the index of the first retained entry. The term at firstIndex - 1 is also available. */
   firstIndex(): number {
     return this.baseIndex + 1;
   }
@@ -184,7 +187,7 @@ export class SegmentedGroup {
     return index > this.lastIndex() ? 'unavailable' : this.slots.term(this.slotOf(index));
   }
 
-  /** Entries from memory. `pending`: the first of them are only on disk, call load(). */
+  /** Returns entries from memory, or `pending` if the first one is only on disk and needs load(). */
   entries(lo: number, hi: number, maxBytes: number): readonly Entry[] | EntriesUnavailable {
     if (lo <= this.baseIndex) return 'compacted';
     if (hi > this.lastIndex() + 1) return 'unavailable';
@@ -220,7 +223,7 @@ export class SegmentedGroup {
     for (const run of planReads(wanted, this.host.table)) await this.loadRun(run);
   }
 
-  /** Where the entry lies; undefined if there is no such entry. */
+  /** Returns the entry's address, or undefined if the log has no such entry. */
   addressOf(index: number): number | undefined {
     if (index <= this.baseIndex || index > this.lastIndex()) return undefined;
     return this.slots.address(this.slotOf(index));
@@ -256,7 +259,7 @@ export class SegmentedGroup {
     while (this.blocks.length > blocksKept) this.slots.give(must(this.blocks.pop(), 'last block'));
   }
 
-  /** Moves the base up to `index`, which may lie past the last entry. */
+  /** Advances the base to `index`, which may be beyond the last entry. */
   compact(index: number, term: number): void {
     if (index >= this.lastIndex()) this.truncate(this.baseIndex);
     else this.dropFront(index - this.baseIndex);
@@ -271,7 +274,7 @@ export class SegmentedGroup {
     this.baseTerm = term;
   }
 
-  /** While opening: takes a hard state from a record. Nobody has got it yet, so all share one object. */
+  /** Restores the hard state during recovery. It has no readers yet, so the object can be reused. */
   restoreHardState(term: number, vote: number, commit: number): void {
     this.restored ??= { term, vote, commit };
     this.restored.term = term;
@@ -280,7 +283,7 @@ export class SegmentedGroup {
     this.hardState = this.restored;
   }
 
-  /** While opening: takes bounds from a record. Unknown entries within the bounds count as missing. */
+  /** Restores the index range during recovery. Entries in it that were not replayed yet count as missing. */
   restoreBounds(baseIndex: number, baseTerm: number, lastIndex: number): void {
     if (baseIndex < this.baseIndex) this.reset(baseIndex, baseTerm);
     else if (baseIndex > this.baseIndex) this.compact(baseIndex, baseTerm);
@@ -290,7 +293,7 @@ export class SegmentedGroup {
     for (; more > 0; more--) this.slots.set(this.nextSlot(), missing, 0, 0);
   }
 
-  /** While opening: a batch of this group is lost, so nothing known before still holds. */
+  /** Marks all entries as missing during recovery, because a later batch of this group was lost. */
   forgetEntries(): void {
     for (let index = this.baseIndex + 1; index <= this.lastIndex(); index++) {
       const slot = this.slotOf(index);
@@ -311,7 +314,7 @@ export class SegmentedGroup {
     this.anchor = address;
   }
 
-  /** Calls back for every entry that lies in [start, end). */
+  /** Calls `visit` for each entry whose address is in [start, end). */
   eachEntryIn(start: number, end: number, visit: (index: number, address: number) => void): void {
     for (let index = this.baseIndex + 1; index <= this.lastIndex(); index++) {
       const address = this.slots.address(this.slotOf(index));
@@ -320,7 +323,7 @@ export class SegmentedGroup {
   }
 
   private async loadRun(run: readonly WantedEntry[]): Promise<void> {
-    // The group may have changed while the run before this one was read.
+    // The group may have changed while the previous run was being read.
     const current = run.filter((w) => this.addressOf(w.index) === w.address);
     if (current.length === 0) return;
     const found = await readRun(current, this.host.table);
@@ -348,14 +351,14 @@ export class SegmentedGroup {
     return must(this.blocks.at(-1), 'last block') + at;
   }
 
-  /** Most groups have one block. A list made with one item takes a sixth of the memory of a grown one. */
+  /** Most groups have one block, and an array literal uses a sixth of the memory of one grown by push(). */
   private addBlock(): void {
     const block = this.slots.take();
     if (this.blocks.length === 0) this.blocks = [block];
     else this.blocks.push(block);
   }
 
-  /** The entry in this slot is no longer needed. */
+  /** Removes the entry in this slot from the live byte counts. */
   private release(slot: number): void {
     const address = this.slots.address(slot);
     if (address === missing) return;
@@ -374,7 +377,7 @@ export class SegmentedGroup {
   }
 }
 
-/** A group's part of the log, as of the last write() call. */
+/** A group's part of the log, including records that are not yet durable. */
 export type GroupLog = Readonly<
   Pick<SegmentedGroup, 'hardState' | 'firstIndex' | 'lastIndex' | 'term' | 'entries' | 'load' | 'bytes'>
 >;

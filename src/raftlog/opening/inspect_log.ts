@@ -14,16 +14,16 @@ import { EntryAccess, planReads, readRun } from '../segmented_group.js';
 import type { Segment, SegmentTable } from '../segments/segment.js';
 import { type LogSource, openSegments, scanLog, type ScannedLog, whatIsMissing } from './log_scan.js';
 
-/** Reads the log of a stopped store as opening does, and shows what that would find, but changes nothing. */
+/** Scans the log of a stopped store as recovery would, and reports the result without changing anything. */
 
 /** The role of a file in the log. */
 type InspectedState =
   | 'sealed' // full; the next segment follows
   | 'current' // the log ends here
-  | 'ahead' // made before it is needed, empty
-  | 'givenUp' // no longer needed, not recycled yet
-  | 'spare' // recycled, to be used again
-  | 'unfinished' // being made when the process ended; opening removes it
+  | 'ahead' // preallocated and empty
+  | 'givenUp' // obsolete, but not recycled yet
+  | 'spare' // waiting for reuse
+  | 'unfinished' // being created when the process exited; recovery deletes it
   | 'unknown'; // not a file of a Raft log
 
 export type InspectedSegment = ReturnType<typeof segmentReports>[number];
@@ -32,8 +32,9 @@ export type LogInspection = Awaited<ReturnType<typeof inspectRaftLog>>;
 export type LogReport = LogInspection['report'];
 
 /**
- * A report, and the log's entries. The files stay open for them until close().
- * @throws RaftLogError noLog; segmentForeign, segmentHeaderDamaged, formatVersion: it is not one log
+ * Returns a report and a way to read the log's entries. The files stay open until close().
+ * @throws RaftLogError `noLog`; or `segmentForeign`, `segmentHeaderDamaged` or `formatVersion` if the files
+ * do not form a valid log
  */
 export async function inspectRaftLog(source: LogSource, directory: string) {
   const names = await source.list(directory);
@@ -45,13 +46,13 @@ export async function inspectRaftLog(source: LogSource, directory: string) {
   const report = {
     formatVersion,
     directory,
-    /** False: the file with the log's id is damaged. Opening writes it again. */
+    /** False if the identity file is corrupt. Recovery rewrites it. */
     identityGood,
-    // Count the needed bytes before damaged groups give up their entries: that is what the files contain.
+    // Count the live bytes before damaged groups discard their entries, to reflect the files' contents.
     segments: [...(scanned === null ? [] : segmentReports(scanned)), ...others],
     groups: scanned === null ? [] : groupReports(scanned),
     tail: scanned === null ? null : tailReport(scanned),
-    /** The first damaged stretches before the end. `damagedStretches` counts all of them. */
+    /** The first corrupt regions before the tail. `damagedStretches` is the total number. */
     losses: scanned?.replay.losses ?? [],
     damagedStretches: scanned?.replay.lossCount ?? 0,
     /** Why the log cannot be opened, or null. */
@@ -60,7 +61,7 @@ export async function inspectRaftLog(source: LogSource, directory: string) {
   };
   return {
     report,
-    /** The group's entries in pages of bounded memory, from the first one kept. A damaged group has none. */
+    /** Yields all retained entries of a group, in pages of bounded size. A damaged group has none. */
     entries: (groupId: number) => pagesOf(groupId, scanned?.replay.groups.get(groupId), host.table),
     close: async () => {
       for (const segment of host.table.list) await segment.file?.close();
@@ -112,9 +113,9 @@ function segmentReports(scanned: ScannedLog) {
       batches,
       firstBatch,
       lastBatch,
-      /** Bytes up to the end of the last good frame. */
+      /** The offset at which the last valid frame ends. */
       usedBytes: state === 'ahead' ? 0 : end,
-      /** Bytes of entries in it that a shard still needs. */
+      /** The bytes of live entries in the segment. */
       neededBytes: segment.liveBytes,
     };
   });
@@ -128,14 +129,14 @@ function groupReports({ replay }: ScannedLog) {
     return {
       groupId: group.groupId,
       firstIndex: group.firstIndex(),
-      /** firstIndex - 1: no entries. */
+      /** Equal to firstIndex - 1 if the group has no entries. */
       lastIndex: group.lastIndex(),
-      /** Term of the last entry, or of the index that the log begins after. */
+      /** The term of the last entry, or the base term if there are no entries. */
       lastTerm: typeof lastTerm === 'number' ? lastTerm : 0,
-      /** Null: the group never had one. */
+      /** Null if the group never stored a hard state. */
       hardState: group.hardState,
       bytes: group.bytes(),
-      /** The group lost data to damage, now or before an earlier start: it will neither vote nor lead. */
+      /** Whether the group lost data to corruption, now or earlier. It then cannot vote or lead. */
       damaged: group.damaged,
     };
   });
@@ -143,7 +144,7 @@ function groupReports({ replay }: ScannedLog) {
 
 function tailReport({ tail }: ScannedLog) {
   const { segment, end, closed, tornBytes } = tail;
-  // closed: by its process. open: it was not, but no batch is torn. torn: the last batch is incomplete.
+  // `closed` is a clean shutdown, `open` is a crash without a torn batch, and `torn` is a crash with one.
   const state = tornBytes > 0 ? 'torn' : closed ? 'closed' : 'open';
   return { segment: segment.sequence, offset: end, state, tornBytes } as const;
 }
@@ -151,7 +152,7 @@ function tailReport({ tail }: ScannedLog) {
 export type DecodedEntry = ReturnType<typeof decodeInspected>;
 export type InspectedCommand = ReturnType<typeof commandOf>;
 
-/** Decodes an entry of a store's log. Unreadable bytes give a description, never an exception. */
+/** Decodes an entry of a store's log. Malformed bytes produce a description instead of an exception. */
 export function decodeInspected({ index, entry }: Pick<FoundEntry, 'index' | 'entry'>) {
   if (entry === null) return { index, term: 0, bytes: 0, content: { kind: 'damaged' } } as const;
   return { index, term: entry.term, bytes: entry.data.length, content: contentOf(entry) };
@@ -159,11 +160,11 @@ export function decodeInspected({ index, entry }: Pick<FoundEntry, 'index' | 'en
 
 function contentOf(entry: Entry) {
   if (entry.type !== EntryType.EntryNormal) return confChangeOf(entry);
-  // That of a new leader.
+  // A new leader appends an empty entry.
   if (entry.data.length === 0) return { kind: 'empty' } as const;
   try {
     const commands = decodeEntryPayload(entry.data).map(({ kind, bytes }) => commandOf(kind, bytes));
-    // The leader's clock, milliseconds since the Unix epoch. Revisions begin there or later.
+    // The leader's clock in milliseconds since the Unix epoch. The entry's revisions are no earlier.
     const stampMs = decodeEntryStamp(entry.data).timeMs;
     return { kind: 'commands', stampMs, commands } as const;
   } catch (error) {
@@ -171,7 +172,7 @@ function contentOf(entry: Entry) {
   }
 }
 
-/** In words: "AddNode 4". No changes: the joint configuration is left. */
+/** Describes each change as text, such as "AddNode 4". An empty list leaves the joint configuration. */
 function confChangeOf(entry: Entry) {
   const change = decodeConfChange(entry.data);
   if (change === null) return { kind: 'malformed', reason: 'not a membership change' } as const;
@@ -180,7 +181,7 @@ function confChangeOf(entry: Entry) {
   return { kind: 'confChange', changes: change.changes.map((c) => `${nameOf(c.type)} ${c.replicaId}`) } as const;
 }
 
-/** `malformed`: the state machine would refuse these bytes, too. */
+/** Describes a command. The result is `malformed` if the state machine would also reject the bytes. */
 function commandOf(kind: Command['kind'], bytes: Buffer) {
   try {
     return kind === 'write' ? writeOf(bytes) : adminOf(bytes);
@@ -193,15 +194,15 @@ function writeOf(bytes: Buffer) {
   const { sessionId, sequence, mutations } = decodeWriteCommand(bytes);
   return {
     kind: 'write',
-    /** 0: no session. */
+    /** 0 if the write has no session. */
     sessionId,
     sequence,
     mutations: mutations.map((m) => ({
       kind: m.kind,
       key: m.key,
-      /** Null: the mutation has no value, because it deletes. */
+      /** Null if the mutation has no value, as with a delete. */
       valueBytes: 'value' in m ? (m.value?.length ?? null) : null,
-      /** Null: the write names no expiry. */
+      /** Null if the mutation has no TTL. */
       expireInMs: ('expireInMs' in m && m.expireInMs) || null,
     })),
   } as const;
@@ -215,7 +216,7 @@ function adminOf(bytes: Buffer) {
     const { splitKey, newShard } = command.value;
     return { kind: 'split', splitKey: Buffer.from(splitKey), newShardId: newShard?.shardId ?? 0 } as const;
   }
-  // The other shard is 0 where it is not named.
+  // `otherShardId` is 0 if the command does not name the other shard.
   if (command.$case === 'prepareMerge') {
     return { kind: 'merge', step: 'prepare', otherShardId: command.value.target?.shardId ?? 0 } as const;
   }

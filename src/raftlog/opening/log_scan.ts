@@ -29,12 +29,15 @@ import type { EntryAccess } from '../segmented_group.js';
 import { Segment } from '../segments/segment.js';
 import { Replay } from './replay.js';
 
-/** Reads a log that another process left. Nothing here changes the disk. */
+/** Scans an existing log without modifying it. */
 
 /** The part of a disk that is needed to read a log's directory. */
 export type LogSource = Pick<Disk, 'open' | 'list'>;
 
-/** The log's id; null: the file that has it is damaged. @throws RaftLogError formatVersion */
+/**
+ * Returns the log id, or null if the identity file is corrupt.
+ * @throws RaftLogError formatVersion
+ */
 async function readIdentity(source: LogSource, directory: string): Promise<Buffer | null> {
   const file = await source.open(`${directory}/${identityName}`, { create: false });
   const bytes = await file.read(0, 64);
@@ -54,12 +57,12 @@ function checkVersion(version: number, name: string): void {
 }
 
 /**
- * Opens the segments of the log, whose headers must be undamaged. They must belong to the log that the
- * identity file names, or to the same one as the first of them. `names` are sorted, as from Disk.list().
+ * Opens the log's segments and validates their headers. All segments must have the id from the identity file
+ * or, if that is unavailable, the id of the first segment. `names` must be sorted, as by Disk.list().
  * @throws RaftLogError segmentForeign, segmentHeaderDamaged, formatVersion
  */
 export async function openSegments(source: LogSource, directory: string, names: readonly string[]) {
-  /** There is an identity file: there was a log. */
+  /** An identity file proves that the directory held a log. */
   const held = names.includes(identityName);
   const identity = held ? await readIdentity(source, directory) : null;
   const segments: Segment[] = [];
@@ -104,15 +107,15 @@ async function readHeader(file: DiskFile, name: string): Promise<SegmentHeader> 
 /** A log as found in its segments, before any repair. */
 export interface ScannedLog {
   readonly replay: Replay;
-  /** One for each segment. */
+  /** One scan per segment. */
   readonly scans: readonly SegmentScan[];
-  /** That of the segment in which the log ends. Segments behind it were made in advance and are empty. */
+  /** The scan of the segment in which the log ends. Later segments are preallocated and empty. */
   readonly tail: SegmentScan;
-  /** Number of the first segment behind the last gap in the numbers; of the first one if there is no gap. */
+  /** The number of the first segment after the last gap in the numbering, or of the first segment. */
   readonly firstAfterGap: number;
 }
 
-/** Reads all segments, at least one, into a replay and into the host's table. Changes nothing on disk. */
+/** Replays the segments (at least one) and adds them to the host's table. Changes nothing on disk. */
 export async function scanLog(segments: readonly Segment[], host: EntryAccess, logger: Logger): Promise<ScannedLog> {
   const first = must(segments[0], 'first segment');
   const replay = new Replay(host, logger, first.sequence === 1 ? 1 : 0);
@@ -120,7 +123,7 @@ export async function scanLog(segments: readonly Segment[], host: EntryAccess, l
   const scans: SegmentScan[] = [];
   let tail: SegmentScan | null = null;
   let firstAfterGap = first.sequence;
-  // Each segment is read while the one before it is replayed. Two buffers take turns.
+  // Use two alternating buffers, so that each segment is read while the previous one is replayed.
   let [free, busy] = [emptyBuffer, emptyBuffer];
   const read = (segment: Segment): Promise<Buffer> => {
     const into = free.length >= segment.sizeBytes ? free : Buffer.allocUnsafeSlow(segment.sizeBytes);
@@ -145,7 +148,7 @@ export async function scanLog(segments: readonly Segment[], host: EntryAccess, l
   return { replay, scans, tail: must(tail, 'end of the log'), firstAfterGap };
 }
 
-/** Describes the missing segments in words; null if the log is complete. */
+/** Describes the missing segments, or returns null if the log is complete. */
 export function whatIsMissing({ replay, tail, firstAfterGap }: ScannedLog): string | null {
   if (replay.firstSegment < firstAfterGap) {
     return `segments ${replay.firstSegment} to ${firstAfterGap - 1} are needed, but not all of them exist`;
@@ -157,8 +160,8 @@ export function whatIsMissing({ replay, tail, firstAfterGap }: ScannedLog): stri
 export type SegmentScan = ReturnType<typeof scanSegment>;
 
 /**
- * Reads all frames of a segment into `replay` (INV-25). A bad frame is damage if a good one with a higher
- * number comes behind it, here or in a later segment; otherwise it is a torn tail, which ends the log.
+ * Replays all frames of a segment (INV-25). An invalid frame is corruption if a valid frame with a higher
+ * number follows it in this or a later segment. Otherwise it is a torn tail, which ends the log.
  */
 export function scanSegment(segment: Segment, bytes: Buffer, replay: Replay) {
   let at = framesOffset;
@@ -187,17 +190,17 @@ export function scanSegment(segment: Segment, bytes: Buffer, replay: Replay) {
   const torn = kind === LogFrameKind.seal ? null : headerAt(segment, bytes, at, replay.nextSequence);
   return {
     segment,
-    /** Good batches in it, and the sequence numbers of the first and last one; 0 when there are none. */
+    /** The number of valid batches, and the sequence numbers of the first and last (0 if there are none). */
     batches,
     firstBatch,
     lastBatch,
-    /** Where the last good frame ends. */
+    /** The offset at which the last valid frame ends. */
     end: at,
-    /** The last good frame is the seal: the next segment must be there. */
+    /** Whether the last valid frame is a seal, in which case the next segment must exist. */
     sealed: kind === LogFrameKind.seal,
-    /** The last good frame is a close mark. */
+    /** Whether the last valid frame is a close mark. */
     closed: kind === LogFrameKind.close,
-    /** The length that a bad batch behind `end` claims; 0 when nothing there looks like a batch. */
+    /** The declared length of an invalid batch at `end`, or 0 if there is no frame header there. */
     tornBytes: torn === null ? 0 : lengthOf(torn),
   };
 }
@@ -215,12 +218,13 @@ function takeFrame(segment: Segment, bytes: Buffer, at: number, header: FrameHea
   replay.lastBatch = { segment, offset: at, bytes: total };
   const start = at + frameHeaderBytes;
   const whole = replay.batch(bytes, start, start + header.recordsBytes, segment.base + start);
-  // The checksum was right: the writer had a fault or is newer. Only the table tells which groups it meant.
+  // Undecodable records with a valid checksum come from a faulty or newer writer. The table lists the
+  // affected groups.
   if (!whole)
     replay.lose(decodeFrameFooter(bytes, at + total, header.sequence, segment.seed)?.groupIds ?? null, segment, at);
 }
 
-/** The header of the frame at `at`, if its records are undamaged and its number is not too low. */
+/** Returns the header of the frame at `at` if its records are intact and its number is not stale. */
 function goodFrame(segment: Segment, bytes: Buffer, at: number, nextSequence: number): FrameHeader | null {
   const header = headerAt(segment, bytes, at, nextSequence);
   if (header === null) return null;
@@ -235,7 +239,7 @@ function headerAt(segment: Segment, bytes: Buffer, at: number, nextSequence: num
   return at + lengthOf(header) <= bytes.length ? header : null;
 }
 
-/** Where the first frame from `from` on lies whose header and records are good; -1: there is none. */
+/** Returns the offset of the first valid frame at or after `from`, or -1. */
 function findFrame(segment: Segment, bytes: Buffer, from: number, nextSequence: number): number {
   let at = bytes.indexOf(frameMagicBytes, from);
   while (at !== -1 && (at % frameAlignBytes !== 0 || goodFrame(segment, bytes, at, nextSequence) === null)) {
@@ -244,16 +248,19 @@ function findFrame(segment: Segment, bytes: Buffer, from: number, nextSequence: 
   return at;
 }
 
-/** Loses the groups of the bad stretch before the good frame `next`. It walks back over the footers. */
+/**
+ * Reports the loss of the corrupt region before the valid frame at `next`. Finds the affected groups by
+ * walking backwards through the footers.
+ */
 function loseBetween(segment: Segment, bytes: Buffer, from: number, next: number, replay: Replay): void {
   const expected = replay.nextSequence;
   const found = must(headerAt(segment, bytes, next, expected), 'header of a good frame').sequence;
-  if (found === expected) return; // Only a close mark was hit: it says nothing about groups.
+  if (found === expected) return; // Only a close mark was corrupt, so no group lost data.
   let sequence = found;
   let end = next;
   const groupIds = new Set<number>();
   while (end > from) {
-    // The frame before this one is the batch before it, or a close mark with the same number.
+    // The previous frame is either the previous batch or a close mark with the same number.
     const mark = decodeFrameFooter(bytes, end, sequence, segment.seed);
     const footer = mark ?? decodeFrameFooter(bytes, end, sequence - 1, segment.seed);
     if (footer === null || footer.totalBytes > end - from) break;

@@ -9,12 +9,12 @@ import { type Segment, SegmentFiles } from '../segments/segment.js';
 import { openSegments, scanLog, type SegmentScan, whatIsMissing } from './log_scan.js';
 import type { Replay } from './replay.js';
 
-/** What opening found. The segments are in the table that the caller passed. */
+/** The result of recovery. The segments are added to the table that the caller passed. */
 export interface Recovered {
   readonly files: SegmentFiles;
   readonly groups: Map<number, SegmentedGroup>;
   readonly nextSequence: number;
-  /** Segments that the log had given up but not yet recycled. */
+  /** Segments that were obsolete but not yet recycled. */
   readonly obsolete: readonly Segment[];
 }
 
@@ -31,11 +31,11 @@ interface RecoveryOptions {
 export async function recover(o: RecoveryOptions): Promise<Recovered> {
   await o.disk.makeDirectory(o.directory);
   const names = await o.disk.list(o.directory);
-  // A killed process may have renamed files without a sync, which a power cut could undo: sync the names.
+  // A killed process may have left unsynced renames that a power failure could undo, so sync them.
   await o.disk.syncDirectory(o.directory);
   const { held, identityGood, logId: found, segments } = await openSegments(o.disk, o.directory, names);
   if (held && !identityGood) {
-    // Every segment's header has the id, too.
+    // The id can be recovered from the segment headers.
     o.logger.warn({ directory: o.directory }, 'raft log: rewriting the corrupt identity file');
   }
   if (held && segments.length === 0) {
@@ -57,7 +57,7 @@ async function makeFirst(o: RecoveryOptions, files: SegmentFiles): Promise<Recov
   return { files, groups: new Map(), nextSequence: 1, obsolete: [] };
 }
 
-/** Written once the first segment exists. From then on a directory without segments has lost them. */
+/** Called once the first segment exists, so an identity file without segments always means data loss. */
 async function writeIdentity(o: RecoveryOptions, id: Buffer): Promise<void> {
   const path = `${o.directory}/${identityName}`;
   const file = await o.disk.open(`${path}.new`, { create: true });
@@ -68,7 +68,7 @@ async function writeIdentity(o: RecoveryOptions, id: Buffer): Promise<void> {
   await o.disk.syncDirectory(o.directory);
 }
 
-/** Takes over spares of the right size. Removes other spares and unfinished files. */
+/** Keeps spare files of the configured size, and deletes other spares and unfinished files. */
 async function collectSpares(o: RecoveryOptions, names: readonly string[], files: SegmentFiles): Promise<void> {
   let removed = false;
   for (const name of names) {
@@ -96,7 +96,7 @@ async function replayAll(o: RecoveryOptions, segments: readonly Segment[], files
   if (gap !== null) throw new RaftLogError('segmentMissing', gap);
   await mendTail(tail, replay, o.logger);
   const { table } = o.host;
-  // Segments that were made in advance are recycled first, so that their numbers are free for the next ones.
+  // Recycle preallocated segments first, so that their numbers can be used again.
   while (table.last !== tail.segment) await files.recycle(table.pop());
   const obsolete: Segment[] = [];
   while (table.first.sequence < replay.firstSegment && table.first !== table.last && !table.first.needed) {
@@ -107,16 +107,16 @@ async function replayAll(o: RecoveryOptions, segments: readonly Segment[], files
 }
 
 /**
- * Repairs the end of the log. The newest batch may be only in the page cache, because the process died
- * between write and sync, or the sync failed. Replay has relied on it, so it is written once more and synced.
- * Everything behind it is cut off, so that a torn batch is never read again.
+ * Repairs the end of the log. The newest batch may exist only in the page cache, if the process crashed
+ * before the sync or the sync failed. Replay has relied on that batch, so it is rewritten and synced. A torn
+ * batch after it is zeroed so that it is never read again.
  */
 async function mendTail(scan: SegmentScan, replay: Replay, logger: Logger): Promise<void> {
   const tail = scan.segment;
   tail.tail = scan.end;
   const file = tail.openFile();
   if (scan.closed && scan.tornBytes === 0) {
-    // The close mark may be only in the page cache, and a later batch syncs nothing but itself.
+    // The close mark may exist only in the page cache, and later batches sync only their own bytes.
     await file.datasync();
     return;
   }

@@ -5,28 +5,28 @@ import { type DecodedState, decodeRecords, type RecordSink } from '../record_cod
 import { type EntryAccess, SegmentedGroup } from '../segmented_group.js';
 import type { Segment } from '../segments/segment.js';
 
-/** A power of two. */
+/** The size of the direct-mapped group cache, a power of two. */
 const nearGroups = 1 << 14;
 
 /**
- * Rebuilds the groups from the batches of the log, oldest first. Older segments are gone, and garbage
- * collection has moved needed entries to later segments. So a group may first appear without its older
- * entries. They count as missing until they are read.
+ * Rebuilds the groups from the log's batches, oldest first. Garbage collection deletes old segments after
+ * relocating their live entries, so a group may first appear without its older entries. Those entries count
+ * as missing until the replay reaches them.
  *
- * When a batch is lost, everything known about its groups is forgotten. Later records may make up for the
- * loss: they carry the whole state, and a compaction may have passed the lost entries. A group that still
- * lacks something at the end is damaged.
+ * When a batch is lost, everything known about its groups is discarded. Later records may make up for the
+ * loss, because they carry the complete state and a compaction may cover the lost entries. A group that is
+ * still incomplete at the end is marked as damaged.
  */
 export class Replay implements RecordSink {
   readonly groups = new Map<number, SegmentedGroup>();
-  /** `groups` by the low bits of their ids: for ids close together this is faster than a map. */
+  /** A cache of `groups` indexed by the low bits of the id. For dense ids it is faster than the map. */
   private readonly near = new Array<SegmentedGroup | undefined>(nearGroups).fill(undefined);
   /** The oldest segment that is needed according to the newest batch. */
   firstSegment = 1;
-  /** The sequence number of the next batch. 0: any may come, because the oldest segments are gone. */
+  /** The expected number of the next batch, or 0 if it is unknown because older segments were deleted. */
   nextSequence: number;
   lastBatch: { readonly segment: Segment; readonly offset: number; readonly bytes: number } | null = null;
-  /** The first damaged stretches, for people. Groups null: unknown, so all that were known then. */
+  /** The first corrupt regions, for diagnostics. A null `groupIds` means all groups known at that point. */
   readonly losses: { segment: number; offset: number; groupIds: readonly number[] | null }[] = [];
   lossCount = 0;
   private readonly host: EntryAccess;
@@ -41,7 +41,7 @@ export class Replay implements RecordSink {
     this.nextSequence = nextSequence;
   }
 
-  /** Takes the records in b[start, end), whose first byte has this address. False: they are unreadable. */
+  /** Replays the records in b[start, end), which start at `address`. Returns false if they are malformed. */
   batch(b: Buffer, start: number, end: number, address: number): boolean {
     this.address = address - start;
     return decodeRecords(b, start, end, this);
@@ -62,7 +62,7 @@ export class Replay implements RecordSink {
     if (record.hasHardState) group.restoreHardState(record.term, record.vote, record.commit);
     else group.hardState = null;
     group.damaged = record.damaged;
-    // The entries of an append are new. Those of a rewrite exist already, at another place in the log.
+    // An append adds new entries. A rewrite relocates entries that already exist.
     const appends = record.count > 0 && record.first + record.count - 1 === record.lastIndex;
     group.restoreBounds(record.baseIndex, record.baseTerm, appends ? record.first - 1 : record.lastIndex);
     group.moveAnchor(this.address + position);
@@ -76,7 +76,7 @@ export class Replay implements RecordSink {
     else group.place(index, this.address + position, length, term);
   }
 
-  /** A batch with records of these groups is lost; null: the groups are unknown. */
+  /** Records the loss of a batch with records of these groups. Null means that the groups are unknown. */
   lose(groupIds: readonly number[] | null, segment: Segment, offset: number): void {
     this.lossCount++;
     if (this.losses.length < lossesToldMax) this.losses.push({ segment: segment.sequence, offset, groupIds });
@@ -93,14 +93,14 @@ export class Replay implements RecordSink {
     }
   }
 
-  /** Forgets everything: it was before a gap in the segments. */
+  /** Discards everything replayed so far. Called at a gap in the segment numbers. */
   forgetAll(): void {
     for (const groupId of [...this.groups.keys()]) this.dropped(groupId);
     this.stateLost.clear();
     this.nextSequence = 0;
   }
 
-  /** Marks the damaged groups, and gives up their entries. */
+  /** Marks incomplete groups as damaged and discards their entries. */
   finish(): void {
     for (const group of this.groups.values()) {
       if (!group.damaged && !this.stateLost.has(group.groupId) && !group.hasMissing()) continue;

@@ -9,7 +9,7 @@ import type { EntryAccess, FoundEntry, SegmentedGroup, WantedEntry } from '../se
 import { planReads, readRun } from '../segmented_group.js';
 import type { Segment, SegmentFiles } from './segment.js';
 
-/** What garbage collection works on. */
+/** The parts of the log that garbage collection uses. */
 export interface CollectedLog extends Pick<EntryAccess, 'table' | 'onDamagedEntry'> {
   readonly groups: ReadonlyMap<number, SegmentedGroup>;
   readonly files: SegmentFiles;
@@ -21,23 +21,26 @@ export interface CollectedLog extends Pick<EntryAccess, 'table' | 'onDamagedEntr
 }
 
 /**
- * Garbage collection. Segments are freed from the front only, so the log is always an unbroken run of
- * segments and a dropped group's tombstone always outlives what it drops.
+ * Garbage collection. Only the oldest segment is ever freed, so the segment numbers have no gaps and the
+ * tombstone of a dropped group outlives that group's records.
  *
- * A front segment that nothing needs is freed at once. One that is needed is emptied first: its needed
- * entries, and the newest records of groups that have theirs in it, are written again at the end of the log.
- * That happens while at least half of the sealed log is garbage. Above `logBytesMax` an eighth is enough.
- * From half of `logBytesMax` on it also happens when at most a quarter of the front segment is needed, so
- * that a few groups cannot pin it. Rewriting is bounded by what was written and what groups gave up.
- * Otherwise a log of tiny entries, whose frames look like garbage, could keep the collector running for ever.
+ * If the oldest segment has no live data, it is freed immediately. Otherwise its live entries, and any
+ * group's newest record in it, are first relocated to the end of the log. Relocation runs when:
  *
- *   empty the front segment ─▶ sync ─▶ leave it out of `firstSegment` of a batch ─▶ sync ─▶ recycle its file
+ * - at least half of the sealed log is garbage, or an eighth if the log exceeds `logBytesMax`; or
+ * - the log exceeds half of `logBytesMax` and at most a quarter of the oldest segment is live, so that a few
+ *   groups cannot pin it.
+ *
+ * Relocation has a budget based on the bytes written and released. Without it, a log of tiny entries, whose
+ * framing overhead looks like garbage, could keep the collector running forever.
+ *
+ *   relocate live data ─▶ sync ─▶ write a batch with a higher `firstSegment` ─▶ sync ─▶ recycle the file
  */
 export class Collector {
   private readonly log: CollectedLog;
   private running: Promise<void> | null = null;
   private stopped = false;
-  /** Bytes of entries moved, and of groups' newest records. */
+  /** The bytes of relocated entries, and of relocated group records. */
   private movedBytes = 0;
   private restingBytes = 0;
   private saidFull = false;
@@ -46,7 +49,7 @@ export class Collector {
     this.log = log;
   }
 
-  /** Starts a collection if there is something to collect and none is running. Cheap when there is not. */
+  /** Starts a collection if one is needed and none is running. The check is cheap. */
   maybeStart(): void {
     if (this.running !== null || this.stopped || !this.wanted()) return;
     this.running = this.run()
@@ -54,7 +57,7 @@ export class Collector {
       .finally(() => (this.running = null));
   }
 
-  /** Resolves when no collection is running. None starts afterwards. */
+  /** Waits for the running collection to finish and prevents new ones. */
   async stop(): Promise<void> {
     this.stopped = true;
     await this.running;
@@ -69,11 +72,11 @@ export class Collector {
     if (above && !this.saidFull) this.log.logger.warn({ sealed, needed }, 'raft log exceeds its size limit');
     this.saidFull = above;
     const cost = first.liveBytes + first.anchors * restingRecordBytes;
-    // A few groups pin a segment that is otherwise garbage: cheap to free, but not worth it in a small log.
+    // A mostly dead segment that a few groups pin is cheap to free, but not worth it in a small log.
     const pinned = sealed * 2 > this.log.logBytesMax && cost * 4 <= first.sizeBytes;
     const worthIt = pinned || (sealed - needed) * (above ? 8 : 2) >= sealed;
-    // Entries that groups gave up. Each of their bytes pays for moving eight others, which is enough for the
-    // whole log when an eighth of it is garbage.
+    // The bytes of entries that groups have discarded. Each one adds eight bytes of credit, which is meant to
+    // cover the whole log when an eighth of it is garbage.
     const released = addedBytes - needed - this.movedBytes;
     const earned = this.log.writer.batchBytes.sum + released * 8 + first.sizeBytes;
     const credit = earned - (this.movedBytes + this.restingBytes) * 2;
@@ -87,14 +90,14 @@ export class Collector {
       if (this.log.writer.hasFailed()) return;
       if (segment.needed) continue;
       this.log.table.shift();
-      // The batch names the new first segment. The old one may change only when that batch is on disk.
+      // This batch records the new first segment. It must be durable before the old segment is recycled.
       await this.log.writer.flush();
       await this.log.files.recycle(segment);
     }
   }
 
   private async empty(segment: Segment): Promise<void> {
-    // By place, so that each window of the segment is read once, whichever groups have entries in it.
+    // Group the entries by address, so that each window of the segment is read only once.
     const windows: WantedEntry[][] = [];
     const resting: SegmentedGroup[] = [];
     let groupsSeen = 0;
@@ -130,7 +133,7 @@ export class Collector {
     await this.log.writer.synced();
   }
 
-  /** Writes entries again that are still where they were found; consecutive ones in one record. */
+  /** Relocates the entries whose address has not changed since the read. Consecutive ones share a record. */
   private rewriteFound(found: readonly FoundEntry[]): void {
     let group: SegmentedGroup | null = null;
     let entries: Entry[] = [];

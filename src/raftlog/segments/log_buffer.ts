@@ -2,7 +2,7 @@ import { assert, must } from '../../base/assert.js';
 import { firstIndex } from '../../base/first_index.js';
 import { spareArenasMax } from '../limits.js';
 
-/** A stretch of the log that is in memory: address A of [start, end) is buffer[A - shift]. */
+/** A region of the log that is in memory. Address A in [start, end) is at buffer[A - shift]. */
 export interface Piece {
   readonly start: number;
   end: number;
@@ -11,27 +11,26 @@ export interface Piece {
 }
 
 /**
- * The newest bytes of the log, in memory. Frames are built here and written to disk from here. Then they stay
- * as the entry cache, until newer bytes push them out: there is no bookkeeping per entry.
+ * The tail of the log in memory. Frames are built here and written to disk from here. They then serve as the
+ * entry cache until newer bytes evict them, so the cache needs no per-entry bookkeeping.
  *
- * Memory comes in arenas, which are used again: new ones, several a second, would call V8's full garbage
- * collection again and again. So nobody outside of the log may keep a view of an arena. Entries are copied
- * when they are handed out.
+ * Memory is allocated in arenas, which are reused because allocating several per second would repeatedly
+ * trigger V8's full garbage collection. Code outside the log must therefore never hold a view of an arena,
+ * and entries are copied when they are returned.
  *
- * It is also the cursor with which frames are encoded: `buffer` and `pos` say where the next byte goes. A
- * frame lies in one arena. Bytes are forgotten only once they are on disk, so bytes that are being written
- * may exceed `bytesMax`.
+ * This class is also the cursor for encoding frames: the next byte goes to `buffer[pos]`. A frame never spans
+ * arenas. Only durable bytes are evicted, so pending writes may push the size above `bytesMax`.
  */
 export class LogBuffer {
   buffer: Buffer = Buffer.alloc(0);
   pos = 0;
-  /** What the address of a byte at the cursor is above its position in `buffer`. */
+  /** The log address of a byte at the cursor, minus its position in `buffer`. */
   private shift = 0;
   private readonly pieces: Piece[] = [];
   private readonly bytesMax: number;
   private readonly arenaBytes: number;
   private readonly spares: Buffer[] = [];
-  /** Of all arenas with bytes of the log. */
+  /** The total size of the arenas in use. */
   bytes = 0;
   private hit: Piece | null = null;
 
@@ -44,12 +43,12 @@ export class LogBuffer {
     return this.pos + this.shift;
   }
 
-  /** Contiguous bytes behind the cursor. */
+  /** The contiguous bytes available after the cursor. */
   get roomBytes(): number {
     return this.buffer.length - this.pos;
   }
 
-  /** Moves the cursor to this address, with room for `bytes` contiguous ones. */
+  /** Moves the cursor to `address` and ensures that `bytes` contiguous bytes are available. */
   beginFrame(address: number, bytes: number): void {
     const last = this.pieces.at(-1);
     if (last !== undefined) {
@@ -72,12 +71,12 @@ export class LogBuffer {
     return piece;
   }
 
-  /** Apart from find(), which so needs no closure when it has a hit. */
+  /** This is separate from find() so that a cache hit there does not allocate a closure. */
   private search(address: number): Piece | undefined {
     return this.pieces[firstIndex(this.pieces.length, (i) => must(this.pieces[i], 'piece').start > address) - 1];
   }
 
-  /** Forgets the oldest bytes until the rest fits the bound, but only bytes below `writtenAddress`. */
+  /** Evicts the oldest bytes until the size is within the limit, but only bytes below `writtenAddress`. */
   trim(writtenAddress: number): void {
     if (this.bytes <= this.bytesMax) return;
     let count = 0;
@@ -97,7 +96,7 @@ export class LogBuffer {
   }
 
   private takeArena(bytes: number): void {
-    // Outside the pool of small buffers. A frame above the usual size has an arena of its own.
+    // Bypass Node's pool of small buffers. An oversized frame gets its own arena.
     this.buffer =
       (bytes <= this.arenaBytes ? this.spares.pop() : undefined) ??
       Buffer.allocUnsafeSlow(Math.max(this.arenaBytes, bytes));

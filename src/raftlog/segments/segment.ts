@@ -14,11 +14,11 @@ const sizeAlignBytes = 4096;
 const fillBytes = 1024 * 1024;
 
 /**
- * One segment. Its life:
+ * One segment of the log. Its lifecycle is:
  *
- *   planned ──prepare──▶ ready ──frames──▶ sealed ──collected──▶ spare ──prepare──▶ ready (another number)
+ *   planned ──prepare──▶ ready ──frames──▶ sealed ──collected──▶ spare ──prepare──▶ ready (new number)
  *
- * A segment is planned, and addresses in it are used, before its file exists. The writer waits for `ready`.
+ * A planned segment's addresses can be assigned before its file exists. The writer waits for `ready`.
  */
 export class Segment {
   readonly sequence: number;
@@ -27,11 +27,11 @@ export class Segment {
   readonly seed: number;
   file: DiskFile | null = null;
   ready: Promise<void> = Promise.resolve();
-  /** Where the next frame goes. */
+  /** The offset of the next frame. */
   tail = framesOffset;
-  /** Bytes of entries in it that are needed. */
+  /** The bytes of live entries in this segment. */
   liveBytes = 0;
-  /** Groups whose newest record is in it. */
+  /** The number of groups whose newest record is in this segment. */
   anchors = 0;
   private readers = 0;
   private idleWaiters: (() => void)[] = [];
@@ -43,12 +43,12 @@ export class Segment {
     this.seed = seed;
   }
 
-  /** First address behind the segment. */
+  /** The first address after the segment. */
   get end(): number {
     return this.base + this.sizeBytes;
   }
 
-  /** Bytes that are left for frames, without the room for the seal. */
+  /** The bytes available for frames, excluding the space reserved for the seal. */
   get roomBytes(): number {
     return this.sizeBytes - emptyFrameBytes - this.tail;
   }
@@ -61,7 +61,7 @@ export class Segment {
     return must(this.file, 'file of a ready segment');
   }
 
-  /** Reads from the segment, see DiskFile.read. Its file is not recycled until the read is over. */
+  /** Reads from the segment (see DiskFile.read). The file is not recycled while a read is in progress. */
   async read(address: number, bytes: number, into?: Buffer): Promise<Buffer> {
     this.readers++;
     try {
@@ -72,22 +72,22 @@ export class Segment {
     }
   }
 
-  /** Resolves when no read is going on. */
+  /** Resolves when no read is in progress. */
   idle(): Promise<void> {
     if (this.readers === 0) return Promise.resolve();
     return new Promise((resolve) => this.idleWaiters.push(resolve));
   }
 }
 
-/** The segments of a log in order, by number and by address, and how much of each is needed. */
+/** The segments of a log, ordered by number and address, with the live bytes of each. */
 export class SegmentTable {
   readonly list: Segment[] = [];
   liveBytes = 0;
-  /** Bytes of all entries ever added. An entry that was moved counts each time. */
+  /** The bytes of all entries ever added. A relocated entry is counted again. */
   addedBytes = 0;
-  /** Sizes of all segments. */
+  /** The total size of all segments. */
   sizeBytes = 0;
-  /** The segment that was found last: of any address, and of a new one. */
+  /** Cached lookups: the segment last returned by find(), and the one last returned by findNew(). */
   private hit: Segment | null = null;
   private newest: Segment | null = null;
 
@@ -153,7 +153,7 @@ export class SegmentTable {
     assert(segment.liveBytes >= 0, 'live bytes are not negative');
   }
 
-  /** A group's newest record moved; 0: none. */
+  /** Moves a group's anchor, the address of its newest record. Address 0 means none. */
   moveAnchor(from: number, to: number): void {
     if (to !== 0) {
       const target = this.findNew(to);
@@ -163,7 +163,7 @@ export class SegmentTable {
     if (from !== 0) must(this.find(from), 'segment of an anchor').anchors--;
   }
 
-  /** Finds the segment of a new address. It is the same one for a long time. */
+  /** Finds the segment of a newly written address, which is nearly always the same as last time. */
   private findNew(address: number): Segment {
     const { newest } = this;
     if (newest !== null && address >= newest.base && address < newest.end) return newest;
@@ -173,14 +173,14 @@ export class SegmentTable {
 }
 
 /**
- * Makes, recycles and removes segment files, one at a time and in order. A file is written over its whole
- * size and synced before it becomes a segment. So the syncs of frames have no new size or extents to record.
- * A rename makes a file a segment, or ends that, and is synced before anything relies on it.
+ * Creates, recycles and deletes segment files, one operation at a time and in order. A new file is filled
+ * with zeros and synced before it becomes a segment, so syncing a frame never has to record a new size or new
+ * extents. A rename adds a file to the log or removes it, and is synced before anything relies on it.
  */
 export class SegmentFiles {
-  /** Recycled segment files, open and of the usual size. */
+  /** Recycled segment files. They are open and have the configured size. */
   readonly spares: { readonly name: string; readonly file: DiskFile }[] = [];
-  /** Bytes of segments that left the log and are neither spares nor removed yet. */
+  /** The size of the segments that were removed from the log but are not yet recycled or deleted. */
   recyclingBytes = 0;
   private readonly disk: Disk;
   private readonly directory: string;
@@ -195,12 +195,12 @@ export class SegmentFiles {
     this.segmentBytes = segmentBytes;
   }
 
-  /** Bytes of the spares, and of segments that left the log and are not recycled yet. */
+  /** The size of the files outside the log: spares and segments that are being recycled. */
   get bytesBesides(): number {
     return this.spares.length * this.segmentBytes + this.recyclingBytes;
   }
 
-  /** Plans the segment behind `previous`, with room for `frameBytes`, and begins to make its file. */
+  /** Plans the segment after `previous`, large enough for `frameBytes`, and starts creating its file. */
   plan(previous: Segment | null, frameBytes: number): Segment {
     const sequence = (previous?.sequence ?? 0) + 1;
     const size = this.sizeFor(frameBytes);
@@ -215,7 +215,7 @@ export class SegmentFiles {
     return Math.max(this.segmentBytes, Math.ceil(needed / sizeAlignBytes) * sizeAlignBytes);
   }
 
-  /** Takes a segment that is no longer needed out of the log. */
+  /** Turns an obsolete segment's file into a spare, or deletes it. */
   recycle(segment: Segment): Promise<void> {
     this.recyclingBytes += segment.sizeBytes;
     return this.enqueue(async () => {
@@ -258,7 +258,7 @@ export class SegmentFiles {
     return `${this.directory}/${name}`;
   }
 
-  /** A spare keeps its name until it is used. It is not the segment's number, which may be used again. */
+  /** Returns an unused name for a spare. It does not use the segment's number, which may be reused. */
   private spareName(): string {
     for (let n = 0; ; n++) {
       const name = segmentName(n, 'spare');
@@ -267,7 +267,7 @@ export class SegmentFiles {
   }
 
   private enqueue(work: () => Promise<void>): Promise<void> {
-    // After a failure no file is touched: every later step fails with the same error. Its waiters get it.
+    // After a failure, every later operation is skipped and rejects with the same error.
     this.chain = this.chain.then(work);
     this.chain.catch(() => undefined);
     return this.chain;

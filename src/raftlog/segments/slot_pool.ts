@@ -5,7 +5,7 @@ const blockShift = 4;
 const slabShift = 14;
 const slabBlocks = 1 << (slabShift - blockShift);
 const slabMask = (1 << slabShift) - 1;
-/** Slot numbers are small integers. */
+/** Keeps slot numbers within V8's small integers. */
 const slotsMax = 2 ** 30;
 
 /** Per slot: address, data length, term. */
@@ -13,20 +13,22 @@ const slotNumbers = 3;
 const atLength = 1;
 const atTerm = 2;
 
-/** Slots of a block: few, so that idle groups waste little; enough for busy ones to rarely take more. */
+/**
+ * The slots per block: few enough that idle groups waste little, and enough that busy ones rarely allocate.
+ */
 export const blockSlots = 1 << blockShift;
 
 /**
- * A slot for each entry of the log: its address, the length of its data, and its term. Groups take slots in
- * blocks. They are in typed arrays: a million entries cost V8's garbage collector nothing, and a group's
- * index grows without being copied. Memory is never given back.
+ * Holds one slot per log entry, with its address, data length and term. Groups allocate slots in blocks. The
+ * slots live in typed arrays, so a million entries add no work for V8's garbage collector and a group's index
+ * grows without copying. The pool never shrinks.
  */
 export class SlotPool {
   private readonly slabs: Float64Array[] = [];
   private readonly free: number[] = [];
   private blocks = 0;
 
-  /** Takes a block and returns the number of its first slot. Its slots still have their old content. */
+  /** Allocates a block and returns the number of its first slot. The slots are not cleared. */
   take(): number {
     const free = this.free.pop();
     if (free !== undefined) return free;
@@ -62,7 +64,7 @@ export class SlotPool {
     slab[at + atTerm] = term;
   }
 
-  /** Blocks that groups hold. */
+  /** The number of blocks in use. */
   get heldBlocks(): number {
     return this.blocks - this.free.length;
   }
