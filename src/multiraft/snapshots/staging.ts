@@ -186,7 +186,7 @@ function wholeChunks(block: Buffer, limit: number, path: string): { found: Buffe
   let used = 0;
   while (found.length < limit && used + chunkPrefixBytes <= block.length) {
     const length = block.readUInt32LE(used);
-    if (length > stagedChunkBytesMax) throw new StagedFileError(`${path} is truncated`);
+    if (length > stagedChunkBytesMax) throw new StagedFileError(`${path} has an invalid chunk length`);
     const start = used + chunkPrefixBytes;
     if (start + length > block.length) return { found, used, wanted: chunkPrefixBytes + length };
     const chunk = block.subarray(start, start + length);
