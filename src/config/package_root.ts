@@ -6,7 +6,7 @@ function findRoot(): string {
   let directory = dirname(fileURLToPath(import.meta.url));
   while (!existsSync(join(directory, 'package.json'))) {
     const parent = dirname(directory);
-    if (parent === directory) throw new Error('the package of skerry is incomplete: package.json is missing');
+    if (parent === directory) throw new Error('the skerry package is incomplete: package.json is missing');
     directory = parent;
   }
   return directory;

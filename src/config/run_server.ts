@@ -72,7 +72,7 @@ export async function runServer<C extends ServerConfig, S extends Server>(
     const code = program.chooseExitCode(error) ?? chooseExitCode(error);
     // Most errors at the start are the user's to fix, and need no stack.
     const isOurFault = code === exitCodes.failure && (serving || error instanceof AssertionError);
-    if (isOurFault && logger !== null) logger.fatal({ err: error }, 'the server cannot go on');
+    if (isOurFault && logger !== null) logger.fatal({ err: error }, 'the server failed and is exiting');
     else {
       for (const line of linesOf(error)) process.stderr.write(`${program.name}: ${redactSecrets(line)}\n`);
       logger?.debug({ err: error }, 'the server could not start');
@@ -111,7 +111,7 @@ function flagsOf(
     .description(description)
     .version(packageVersion)
     .option('--exit-on-stdin-end', 'stop when standard input ends, for a server that must not outlive its parent')
-    .option('--check', 'only check the configuration and the certificates: exit code 0 if a server could start with it')
+    .option('--check', 'validate the configuration and certificates, then exit (code 0 if they are valid)')
     .configureOutput({ outputError: (text, write) => write(redactSecrets(text)) })
     .exitOverride((error) => process.exit(error.exitCode === 0 ? exitCodes.ok : exitCodes.usage));
   addConfigFlags(command, schema);
@@ -140,7 +140,7 @@ function closeAndExit(server: Server, why: string, logger: Logger): void {
   server.close().then(
     () => process.exit(exitCodes.ok),
     (error: unknown) => {
-      logger.error({ err: error }, 'could not close in order');
+      logger.error({ err: error }, 'graceful shutdown failed');
       process.exit(exitCodes.failure);
     },
   );

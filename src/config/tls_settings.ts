@@ -61,8 +61,8 @@ export function securityProblems({ tls, insecure }: SecuritySettings, addresses:
     .filter(([, address]) => !isLoopback(address))
     .map(
       ([key, address]) =>
-        `${key}: ${address} can be reached from other machines, and there is no TLS: ` +
-        'set tls.cert, tls.key and tls.ca (skerry cert makes them), or insecure: true',
+        `${key}: ${address} can be reached from other machines, but TLS is not configured: ` +
+        'set tls.cert, tls.key and tls.ca (skerry cert creates them), or insecure: true',
     );
 }
 
@@ -87,12 +87,14 @@ export function tlsOfServer(
   logger: Logger,
 ): TlsOfServer | null {
   if (tls.cert === undefined) {
-    if (insecure) logger.warn({ insecure }, 'there is no TLS: whoever reaches a port of this server owns the cluster');
+    if (insecure) logger.warn({ insecure }, 'TLS is disabled: anyone who can reach this server controls the cluster');
     return null;
   }
   const { cert, key, passphrase, ca, clientCa, revoked, minVersion, requireCertificate: certificateRequired } = tls;
   const open = (sources: TlsSources): TlsFiles =>
-    new TlsFiles(sources, runtime, (problem) => logger.error({ problem }, 'the changed certificates are not used'));
+    new TlsFiles(sources, runtime, (problem) =>
+      logger.error({ problem }, 'certificate reload failed; keeping the old ones'),
+    );
   try {
     const files = open({ cert, key, passphrase, ca, revoked, minVersion });
     const clients = clientCa === undefined ? null : open({ ca: clientCa });
@@ -113,7 +115,7 @@ export function requireName(tls: TlsOfServer | null, address: string): void {
   if (typeof cert !== 'string' || host === undefined) return;
   if (checkServerIdentity(host, new X509Certificate(cert).toLegacyObject()) === undefined) return;
   throw new ConfigError([
-    `tls.cert: the certificate does not name ${host}, so nobody would believe this server; ` +
-      `skerry cert --hosts makes one for all hosts that it names`,
+    `tls.cert: the certificate does not name ${host}, so clients and peers would reject it; ` +
+      `create one that lists this host with skerry cert --hosts`,
   ]);
 }

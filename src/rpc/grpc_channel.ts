@@ -207,7 +207,7 @@ class Line {
     const end = (): void => {
       if (isOver) return;
       isOver = true;
-      handlers.over(status ?? { code: unavailable, message: this.reason ?? 'the other side broke off' });
+      handlers.over(status ?? { code: unavailable, message: this.reason ?? 'the other side aborted the call' });
     };
     if (this.isSpent) {
       this.runtime.nextTurn(end);

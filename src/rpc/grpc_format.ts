@@ -32,8 +32,8 @@ export class MessageParser {
       let bytes = this.chunks.length === 1 ? chunk : Buffer.concat(this.chunks, this.length);
       while (bytes.length >= headBytes) {
         const messageBytes = bytes.readUInt32BE(1);
-        if (bytes.readUInt8(0) !== 0) throw new Error('a compressed message came, which nobody asked for');
-        if (messageBytes > this.bytesMax) throw new Error(`a message of ${messageBytes} bytes came`);
+        if (bytes.readUInt8(0) !== 0) throw new Error('received a compressed message, but compression is not enabled');
+        if (messageBytes > this.bytesMax) throw new Error(`a message of ${messageBytes} bytes exceeds the size limit`);
         this.wanted = headBytes + messageBytes;
         if (bytes.length < this.wanted) break;
         messages.push(bytes.subarray(headBytes, this.wanted));
@@ -66,7 +66,7 @@ export function statusOf(headers: IncomingHttpHeaders): GrpcStatus | null {
   const status = headers[':status'];
   if (code === undefined) {
     if (status === undefined || Number(status) === 200) return null;
-    return { code: 2, message: `it answered with HTTP status ${String(status)}, so it is no server of Skerry` };
+    return { code: 2, message: `received HTTP status ${String(status)}: this is not a Skerry server` };
   }
   const text = String(headers['grpc-message'] ?? '').replace(/(%[0-9a-fA-F]{2})+/g, (escaped) =>
     Buffer.from(escaped.replaceAll('%', ''), 'hex').toString(),

@@ -44,10 +44,10 @@ export class TlsDialler {
     if (this.files.revoked.has(certificate.raw)) return new Error('its key was revoked');
     const identity = identityOfNames(certificate.subjectaltname);
     // Without this, users could pass for a server whose name is like theirs.
-    if (identity.kind === 'user') return new Error('it has the certificate of a user, not of a server');
+    if (identity.kind === 'user') return new Error('it presented a user certificate instead of a server certificate');
     const role = identity.kind === 'server' ? identity.role : null;
     if (this.expected !== 'any' && role !== this.expected) {
-      return new Error(`its certificate does not have the role that is expected there (skerry://${this.expected})`);
+      return new Error(`its certificate does not have the expected role (skerry://${this.expected})`);
     }
     if (checkServerIdentity(host, certificate) === undefined) return undefined;
     const names = certificate.subjectaltname ?? 'nobody';
@@ -56,11 +56,11 @@ export class TlsDialler {
   }
 }
 
-const strangeAuthority = 'its certificate is from an authority that is not in `ca`';
+const strangeAuthority = 'its certificate was issued by a CA that is not in `ca`';
 
 /** What to tell people about errors of TLS, by their code. */
 const causes: Readonly<Record<string, string>> = {
-  ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION: 'it wants another version of TLS: see `min_version`',
+  ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION: 'it requires a different TLS version: see `min_version`',
   ERR_SSL_UNSUPPORTED_PROTOCOL: 'it offers only older versions of TLS: see `min_version`',
   DEPTH_ZERO_SELF_SIGNED_CERT: strangeAuthority,
   SELF_SIGNED_CERT_IN_CHAIN: strangeAuthority,
@@ -78,7 +78,7 @@ export function reasonOfError(error: Error): string {
   if (error instanceof AggregateError) return error.errors.map(String).join('; ');
   // It comes as an error of reading or of writing, with different codes.
   if (error.message.includes('wrong version number')) {
-    return 'it speaks no TLS: connect without `tls`, or give that server a certificate';
+    return 'it does not use TLS: connect without `tls`, or give that server a certificate';
   }
   const code = 'code' in error && typeof error.code === 'string' ? error.code : '';
   return causes[code] ?? error.message;

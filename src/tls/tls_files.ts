@@ -128,7 +128,7 @@ export class TlsFiles {
 function read(sources: TlsSources): SecureContextOptions {
   const [ca, cert, key] = (['ca', 'cert', 'key'] as const).map((name) => readPem(name, sources[name]));
   if ((cert === undefined) !== (key === undefined)) {
-    throw new TlsFilesError('a certificate and its key belong together: name both, or neither');
+    throw new TlsFilesError('cert and key must be specified together');
   }
   const passphrase: unknown = sources.passphrase ?? undefined;
   // The type error of Node.js would quote the value.
@@ -147,7 +147,7 @@ function materialOf(options: SecureContextOptions): TlsMaterial {
     const isEncrypted = typeof key === 'string' && /BEGIN ENCRYPTED |Proc-Type: 4,ENCRYPTED/.test(key);
     const hint = isEncrypted ? `; the key is encrypted: ${passphrase === undefined ? 'set' : 'check'} passphrase` : '';
     const cause = redactSecrets(messageOf(error));
-    throw new TlsFilesError(`certificate, key and authorities cannot be used together: ${cause}${hint}`);
+    throw new TlsFilesError(`cannot load the certificate, key and CA certificates: ${cause}${hint}`);
   }
 }
 

@@ -129,16 +129,16 @@ export const failureTextMax = 500;
 /** A stopping server waits this long for calls in progress, then cuts them. */
 export const serverCloseGraceMs = 1_000;
 
-assert(commandBytesMax + valueBytesMax <= envelopeBytesMax, 'an envelope has room beside the largest command');
+assert(commandBytesMax + valueBytesMax <= envelopeBytesMax, 'an envelope fits the largest command plus one value');
 assert(envelopeBytesMax * 2 <= frameBytesMax, 'an envelope of the largest size, one message over, fits a frame');
 assert(envelopeBytesMax <= outboxBytesMax, 'the outbox holds at least one envelope');
 assert(valueBytesMax + keyBytesMax < snapshotChunkBytesMax, 'the largest row fits a chunk');
 assert(snapshotChunkBytesMax < frameBytesMax, 'a chunk fits a frame');
-assert(snapshotResumeWaitMs + handshakeTimeoutMs < snapshotParkedMs, 'what is kept outlasts the wait of its sender');
-assert(2 * hostPace.intervalMs < silenceNoticedMs / 3, 'an end that speaks every two intervals may be late');
+assert(snapshotResumeWaitMs + handshakeTimeoutMs < snapshotParkedMs, 'a partial snapshot outlasts the sender wait');
+assert(2 * hostPace.intervalMs < silenceNoticedMs / 3, 'the silence timeout tolerates late pings');
 assert(firstFrameBytesMax > 4 * keyBytesMax && firstFrameBytesMax <= frameBytesMax, 'a shard with its bounds fits');
 assert(unauthenticatedFrameBytesMax > 2 * tokenBytesMax, 'a token fits with its framing');
-assert(handshakeWaitMsMax * 2 <= handshakeTimeoutMs, 'who has waited still has time for the handshake');
+assert(handshakeWaitMsMax * 2 <= handshakeTimeoutMs, 'a queued connection has time for its handshake');
 assert(frameBytesMax * 2 <= unfinishedBytesMax, 'the largest frame fits beside a second one');
 assert(
   serverSilentIntervalsMax * serverKeepaliveTimeMs > serverKeepaliveTimeMs + serverKeepaliveTimeoutMs,

@@ -233,7 +233,7 @@ export class RemoteHost {
   private logOutage(reason: string): void {
     if (this.outageLogged) return;
     this.outageLogged = true;
-    this.logger.warn({ address: this.address, reason }, 'host cannot be reached; retrying until it can');
+    this.logger.warn({ address: this.address, reason }, 'host cannot be reached; retrying');
   }
 
   private dialAfter(delayMs: number): void {

@@ -104,7 +104,7 @@ t.test('with --tls all that it runs is encrypted, and commands have what they ne
   const { code, stdout, stderr } = await runSkerry(['playground', '--tls', '--stores', '1', '--exec', command]);
   t.equal(stdout.toString(), 'b');
   t.equal(code, exitCodes.unavailable);
-  t.match(stderr, /this port speaks TLS: connect with `tls`/);
+  t.match(stderr, /this port requires TLS: connect with `tls`/);
 });
 
 t.test('on SIGTERM everything stops and the temporary data directory is removed', async (t) => {

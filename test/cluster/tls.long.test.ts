@@ -47,7 +47,7 @@ const openssl = spawnSync('openssl', ['version']).status === 0 ? false : 'NOT TE
 t.test('openssl s_client gets a refusal from every port, and nothing else', { skip: openssl }, async (t) => {
   const { cert, key } = filesOf(strange, 'store');
   const refused: [string, readonly string[], RegExp][] = [
-    ['no certificate', [], /^SKERRY[^]{7}this server wants a certificate: connect with `cert` and `key`$/],
+    ['no certificate', [], /^SKERRY[^]{7}this server requires a client certificate: connect with `cert` and `key`$/],
     ['another authority', ['-cert', cert, '-key', key], /^SKERRY[^]{7}this server does not accept the certificate/],
     ['TLS 1.2', ['-tls1_2', '-cert', cert, '-key', key], /^$/],
   ];

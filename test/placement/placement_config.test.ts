@@ -39,15 +39,18 @@ t.test('members are given by flag, environment, list or map alike', async (t) =>
 
 t.test('what cannot work is refused by name', async (t) => {
   t.equal(problemOf({}), '');
-  t.match(problemOf({ insecure: false }), /address: h1:4000 can be reached from other machines, and there is no TLS/);
+  t.match(
+    problemOf({ insecure: false }),
+    /address: h1:4000 can be reached from other machines, but TLS is not configured/,
+  );
   t.match(problemOf({ memberId: '2' }), /member_id: 2 is not one of the members \(1\)/);
   t.match(problemOf({ members: '1=a:1,2=b:2' }), /1, 3 or 5 members, not 2/);
   t.match(problemOf({ members: '1=a:1,2=b:0,3=c:3' }), /member 2 needs a fixed port/);
   t.match(problemOf({ members: '1=a:1,1=b:2,3=c:3' }), /two members have the same id/);
   t.match(problemOf({ members: 'h1:4000' }), /id=host:port/);
   t.match(problemOf({ members: '1=h1' }), /is not host:port/);
-  t.match(problemOf({ members: '1=0.0.0.0:4000' }), /member 1: nobody can dial 0.0.0.0:4000/);
-  t.match(problemOf({ join: 'h1:4000', address: '[::]:4000' }), /address: nobody can dial/);
+  t.match(problemOf({ members: '1=0.0.0.0:4000' }), /member 1: 0.0.0.0:4000 is a wildcard address/);
+  t.match(problemOf({ join: 'h1:4000', address: '[::]:4000' }), /address: .* is a wildcard address/);
   t.match(problemOf({ storeDownMs: '5', storeDisconnectMs: '10' }), /store_down_ms/);
   t.match(problemOf({ balanceWindows: '61 * * * * for 10' }), /its minute is "61"/);
   t.match(problemOf({ balanceWindows: 'midnight for 10' }), /five fields/);

@@ -288,7 +288,7 @@ t.test('a server may listen on an address that nobody can dial, but never advert
     storeConfigProblems(configOf({ placement: ['127.0.0.1:1'], data_dir: 'x', ...values }));
   const insecure = true;
   t.match(problemsOf({ address: '0.0.0.0:4100', insecure }), [
-    /^address: nobody can dial 0.0.0.0:4100.*advertise_address$/,
+    /^address: 0.0.0.0:4100 is a wildcard address.*advertise_address$/,
   ]);
   t.match(problemsOf({ advertise_address: '[::]:4100' }), [/^advertise_address: /]);
   t.same(problemsOf({ address: '0.0.0.0:4100', advertise_address: 'store1:4100', insecure }), []);

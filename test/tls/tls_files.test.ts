@@ -40,7 +40,7 @@ t.test('changed files are used once both parts of a pair are there', async (t) =
     world.nowMs += 1_000;
     t.equal(world.files.current(), before, 'a new key alone is not used');
   }
-  t.match(world.problems, [/cannot be used together/]);
+  t.match(world.problems, [/cannot load the certificate, key and CA/]);
   t.equal(world.problems.length, 1, 'it is told once');
   await replace('cert');
   world.nowMs += 1_000;
@@ -70,14 +70,14 @@ t.test('files that cannot be used are refused at the start, with what is wrong',
   const { cert, key } = filesOf(world.at, 'store');
   const open = (sources: ConstructorParameters<typeof TlsFiles>[0]) => () =>
     new TlsFiles(sources, { ...runtime, nowMs: () => 0 }, () => undefined);
-  t.throws(open({ cert }), new TlsFilesError('a certificate and its key belong together: name both, or neither'));
+  t.throws(open({ cert }), new TlsFilesError('cert and key must be specified together'));
   t.throws(open({ ca: `${world.at}/none.pem` }), /cannot read .*none.pem: ENOENT/);
-  t.throws(open({ cert, key: filesOf(second, 'store').key }), /cannot be used together/);
+  t.throws(open({ cert, key: filesOf(second, 'store').key }), /cannot load the certificate, key and CA/);
   // With a line before it, as some tools write it and as variables of the environment often begin.
   const text = `\n${await readFile(key, 'utf8')}`;
   t.doesNotThrow(open({ cert, key: text }), 'the text itself is no path');
   await writeFile(cert, 'no certificate');
-  t.throws(open({ cert, key }), /cannot be used together/);
+  t.throws(open({ cert, key }), /cannot load the certificate, key and CA/);
 });
 
 t.test('two sides agree on the cipher that costs least', async (t) => {

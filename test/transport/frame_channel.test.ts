@@ -119,7 +119,7 @@ t.test('a connection that cannot be made says why', async (t) => {
   const http = await listening(t, (socket) => void socket.end('HTTP/1.1 400 Bad Request\r\n\r\n'));
   t.match(await channelTo(t, http).connected(waitMs), /does not speak the protocol of Skerry/);
   const host = await listening(t, (socket) => void socket.write(encodePreamble('exchange')));
-  t.match(await channelTo(t, host).connected(waitMs), /a stream of kind exchange in the place of client/);
+  t.match(await channelTo(t, host).connected(waitMs), /expected a stream of kind client, but received exchange/);
   const closed = channelTo(t, free);
   const waiting = closed.connected(waitMs);
   closed.close();
@@ -134,7 +134,7 @@ t.test('a host that serves no clients refuses them with the reason', async (t) =
   t.equal(await channel.connected(waitMs), null);
   const heard = new Heard(channel);
   await heard.until(() => heard.reasons.length > 0);
-  t.same(heard.reasons, ['operations of clients are not served here']);
+  t.same(heard.reasons, ['this server does not serve client operations']);
 });
 
 t.test('an end of the stream is told once, with the reason; after cancel() nothing is', async (t) => {
@@ -148,7 +148,7 @@ t.test('an end of the stream is told once, with the reason; after cancel() nothi
   for (const [reason, end] of [
     [/the other side ended it/, (socket: Socket) => void socket.end()],
     [/ECONNRESET|closed/, (socket: Socket) => void socket.resetAndDestroy()],
-    [/inside a frame/, (socket: Socket) => void socket.end(encodeFrameHead('data', 10))],
+    [/in the middle of a frame/, (socket: Socket) => void socket.end(encodeFrameHead('data', 10))],
     [/exceeds the limit/, (socket: Socket) => void socket.write(encodeFrameHead('data', frameBytesMax + 1))],
     [/unknown kind of frame/, (socket: Socket) => void socket.write(Buffer.alloc(frameHeadBytes, 0xff))],
   ] as const) {
@@ -235,7 +235,7 @@ t.test('a store that says nothing any more is given up after the intervals that 
   t.same(heard.reasons, []);
   ticks[0]?.tick();
   await heard.until(() => heard.reasons.length > 0);
-  t.match(heard.reasons, [/nothing came for 1500 ms/]);
+  t.match(heard.reasons, [/received no data for 1500 ms/]);
   await over;
   t.ok(sentBytes > preambleBytes, 'it said that it lives, meanwhile');
 });

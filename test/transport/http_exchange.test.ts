@@ -81,7 +81,7 @@ t.test('with TLS, too, and their certificates are known', async (t) => {
   const client = { ca: readFileSync(ca), cert: readFileSync(own.cert), key: readFileSync(own.key) };
   for (const call of [overHttp1, overHttp2]) {
     t.match(await call(url, client), { ...heard, identity: { kind: 'user', name: 'ada' } });
-    t.match(await call(url, { ca: client.ca }), { refusal: /wants a certificate/ });
+    t.match(await call(url, { ca: client.ca }), { refusal: /requires a client certificate/ });
   }
 });
 

@@ -23,10 +23,10 @@ t.test('a sender that breaks the rules is told so, and its snapshot is thrown aw
   t.teardown(() => b.stop());
   const broken: [SnapshotFrame[], RegExp][] = [
     [[chunk(0, 'rows', 1)], /checksum/],
-    [[chunk(0, 'rows'), chunk(2, 'rows')], /chunk 2 came in the place of chunk 1/],
-    [[chunk(0, 'rows'), chunk(0, 'rows')], /chunk 0 came in the place of chunk 1/],
-    [[chunk(0, 'rows'), { kind: 'end', chunks: 2, bytes: 8 }], /2 of 8 were sent/],
-    [[chunk(0, 'rows'), { kind: 'end', chunks: 1, bytes: 5 }], /1 of 5 were sent/],
+    [[chunk(0, 'rows'), chunk(2, 'rows')], /expected chunk 1, but received chunk 2/],
+    [[chunk(0, 'rows'), chunk(0, 'rows')], /expected chunk 1, but received chunk 0/],
+    [[chunk(0, 'rows'), { kind: 'end', chunks: 2, bytes: 8 }], /sender reported 2 chunks .8 bytes/],
+    [[chunk(0, 'rows'), { kind: 'end', chunks: 1, bytes: 5 }], /sender reported 1 chunks .5 bytes/],
     [[head], /head frame/],
   ];
   for (const [frames, failure] of broken) {

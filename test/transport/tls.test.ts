@@ -130,8 +130,8 @@ t.test('with a certificate a caller is answered and known by its name', async (t
 t.test('whoever has no certificate that counts gets only the reason', async (t) => {
   const { address, met } = await listen(t, serverTls());
   const refused: [string, TlsSources | null, RegExp][] = [
-    ['no TLS', null, /this port speaks TLS: connect with `tls`/],
-    ['no certificate', { ca }, /wants a certificate: connect with `cert` and `key`/],
+    ['no TLS', null, /this port requires TLS: connect with `tls`/],
+    ['no certificate', { ca }, /requires a client certificate: connect with `cert` and `key`/],
     ['another authority', { ca, ...filesOf(strange, 'user-ada') }, /does not accept the certificate/],
     ['another authority of servers', { ca, ...filesOf(strange, 'store') }, /does not accept the certificate/],
     ['an expired certificate', { ca, ...filesOf(old, 'user-ada') }, /does not accept.*CERT_HAS_EXPIRED/],
@@ -160,7 +160,7 @@ t.test('an authority for clients cannot make servers', async (t) => {
   // The certificate is one of a store, from the authority that vouches for clients only.
   const { address } = await listen(t, serverTls({ clientCa: filesOf(strange, 'ca').cert }));
   t.equal(await frameTo(address, { ca, ...filesOf(strange, 'user-ada') }), 'hello');
-  t.match(await frameTo(address, { ca, ...filesOf(strange, 'store') }), /cannot vouch for a server/);
+  t.match(await frameTo(address, { ca, ...filesOf(strange, 'store') }), /cannot be issued by the client CA/);
   t.equal(await frameTo(address, store, 'exchange'), 'hello');
 });
 
@@ -175,10 +175,10 @@ t.test('a client believes only a server whose certificate names the address that
   const plain = await listen(t, null);
   const unbelieved: [string, TlsSources, RegExp][] = [
     [wrongName.address, ada, /does not name 127.0.0.1, but URI:skerry:..store, DNS:store1/],
-    [right.address, { ...ada, ca: filesOf(strange, 'ca').cert }, /authority that is not in `ca`/],
+    [right.address, { ...ada, ca: filesOf(strange, 'ca').cert }, /CA that is not in `ca`/],
     [expired.address, ada, /its certificate has expired/],
-    [asServer.address, ada, /purpose|certificate of a user/],
-    [plain.address, ada, /it speaks no TLS: connect without `tls`/],
+    [asServer.address, ada, /purpose|presented a user certificate/],
+    [plain.address, ada, /it does not use TLS: connect without `tls`/],
   ];
   for (const [address, sources, reason] of unbelieved) {
     t.match(await frameTo(address, sources), reason);
@@ -195,7 +195,7 @@ t.test('a server believes only a server with the role that it looks for', async 
     return channel.connected(10_000);
   };
   t.equal(await connected('store'), null);
-  t.match(await connected('placement'), /does not have the role that is expected there .skerry:..placement/);
+  t.match(await connected('placement'), /does not have the expected role .skerry:..placement/);
 });
 
 t.test('clients with tokens may come without a certificate where the configuration says so', async (t) => {
@@ -242,7 +242,7 @@ t.test('a client without a certificate sends only small frames until its token i
   const [small, large] = [unauthenticatedFrameBytesMax, unauthenticatedFrameBytesMax + 1].map((size) =>
     Buffer.alloc(size),
   ) as [Buffer, Buffer];
-  const refusal = 'a frame of 4097 bytes exceeds the limit of 4096: its token does not count';
+  const refusal = 'a frame of 4097 bytes exceeds the limit of 4096: the client has not presented a valid token';
   t.same(await heard({ ca }, [small, large]), ['4096 bytes', refusal]);
   t.same(await heard({ ca }, [Buffer.from('token'), large]), ['5 bytes', '4097 bytes']);
   t.same(await heard(ada, [large]), ['4097 bytes'], 'with a certificate');

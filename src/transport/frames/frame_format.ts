@@ -188,6 +188,6 @@ export class UnfinishedBytes {
   add(bytes: number, ofConnection: number): void {
     this.total += bytes;
     if (bytes <= 0 || ofConnection <= this.max - this.total) return;
-    throw new FramingError('too many clients are sending large frames at a time: try again');
+    throw new FramingError('too many clients are sending large frames concurrently: try again');
   }
 }

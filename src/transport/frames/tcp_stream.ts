@@ -68,7 +68,7 @@ export class TcpStream implements FrameStream {
     this.pace = pace;
     const taker: FrameTaker = {
       preamble: (stream) => {
-        if (stream !== kind) throw new FramingError(`a stream of kind ${stream} in the place of ${kind}`);
+        if (stream !== kind) throw new FramingError(`expected a stream of kind ${kind}, but received ${stream}`);
         this.listener?.opened?.();
       },
       frame: (frameKind, payload) => this.handleFrame(frameKind, payload),
@@ -154,7 +154,7 @@ export class TcpStream implements FrameStream {
       if (!(error instanceof FramingError)) throw error;
       // It may be a client whose token counts no more, and whose user wonders what is wrong.
       if (this.pace === unauthenticatedPace)
-        this.send('refusal', Buffer.from(`${error.message}: its token does not count`));
+        this.send('refusal', Buffer.from(`${error.message}: the client has not presented a valid token`));
       this.handleClose({ kind: error.otherVersion ? 'refused' : 'failed', reason: error.message });
       this.finish();
     }
@@ -172,7 +172,7 @@ export class TcpStream implements FrameStream {
 
   private handleEnd(): void {
     if (this.parser.isBetweenFrames()) this.handleClose({ kind: 'ended', reason: 'the other side ended it' });
-    else this.handleClose({ kind: 'failed', reason: 'the connection ended inside a frame' });
+    else this.handleClose({ kind: 'failed', reason: 'the connection closed in the middle of a frame' });
     this.finish();
   }
 
@@ -217,7 +217,7 @@ export class TcpStream implements FrameStream {
     const { silentIntervalsMax, intervalMs } = this.pace;
     // Until the other end has answered, the owner's timeout applies. An owner that has called end() has none.
     if ((this.wasHeard || this.ended) && this.silentIntervals >= silentIntervalsMax) {
-      this.cut(`nothing came for ${silentIntervalsMax * intervalMs} ms`);
+      this.cut(`received no data for ${silentIntervalsMax * intervalMs} ms`);
     }
   }
 }

@@ -34,7 +34,7 @@ export class TcpTransport extends StreamTransport {
       if (kind === 'exchange') this.acceptExchange(stream);
       else if (kind === 'snapshot') this.acceptSnapshot(stream);
       else if (kind === 'client' && acceptClient !== undefined) acceptClient(stream, identity);
-      else if (kind === 'client') stream.destroy('operations of clients are not served here');
+      else if (kind === 'client') stream.destroy('this server does not serve client operations');
     };
   }
 }

@@ -93,7 +93,8 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   descriptors ??= loadDescriptors();
   new ReflectionService(descriptors, { services: [...serviceNames, 'grpc.health.v1.Health'] }).addToServer(server);
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
-  if (!tuneSessions(server)) logger.warn({}, 'grpc-js hides its HTTP/2 servers: unfinished calls are not bounded');
+  if (!tuneSessions(server))
+    logger.warn({}, 'cannot configure the HTTP/2 servers of grpc-js; open calls are not limited');
   const listener =
     typeof address === 'string' ? await new PortListener({ runtime, logger, tls }).listen(address) : address;
   listener.serve({

@@ -18,7 +18,7 @@ export function isWildcard(address: string): boolean {
 }
 
 export function wildcardProblem(address: string): string {
-  return `nobody can dial ${address}, which stands for every address of a machine: name the one at which others reach it`;
+  return `${address} is a wildcard address and cannot be dialled: specify an address at which others can reach this server`;
 }
 
 /** Port 0 stands for the port that a server has got. */

@@ -81,15 +81,17 @@ export function startMetricsServer(
 ): Promise<SocketServer> {
   collectDefaultMetrics({ register: registry });
   const { gauge } = createMeter(registry);
-  gauge('build_info', '1, with the version.', () => [[{ version: packageVersion }, 1]], ['version']);
+  gauge('build_info', 'Always 1. The label holds the Skerry version.', () => [[{ version: packageVersion }, 1]], [
+    'version',
+  ]);
   gauge(
     'certificate_expires_seconds',
-    'Unix time at which the certificate of this server expires; 0: it has none.',
+    'Unix time at which the certificate of this server expires, or 0 without TLS.',
     () => (tls?.files.current().life?.untilMs ?? 0) / 1_000,
   );
   gauge(
     'certificate_overdue',
-    '1 while less than a tenth of the life of the certificate is left: it should have been renewed.',
+    '1 if less than 10% of the validity period of the certificate remains and it should be renewed.',
     () => ((tls?.files.overdueMs() ?? 0) === 0 ? 0 : 1),
   );
   return startHttpServer({

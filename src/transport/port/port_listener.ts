@@ -128,7 +128,7 @@ export class PortListener {
         socket,
         ([byte]) => byte ?? null,
         (byte) => {
-          if (byte !== tlsHandshake) readKind(socket, () => 'this port speaks TLS: connect with `tls`');
+          if (byte !== tlsHandshake) readKind(socket, () => 'this port requires TLS: connect with `tls`');
           else tls.accept(socket, (safe) => readKind(safe, () => refusalOn(safe, tls.settings)));
         },
       );

@@ -74,7 +74,10 @@ export function boundOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
       }
       if (answerBytes > bytesMax) {
         // Not the code of a call that was refused: this one may have taken effect.
-        this.sendStatus({ code: status.UNKNOWN, details: 'too many answers wait for clients: look what it did' });
+        this.sendStatus({
+          code: status.UNKNOWN,
+          details: 'response dropped under load; the request may have been applied',
+        });
         return;
       }
       super.sendMessage(answer, () => {

@@ -58,15 +58,15 @@ export function refusalOn(socket: Socket, tls: ServerTls | null): string | null 
   const { files, clients, certificateRequired } = tls;
   const certificate = socket.getPeerX509Certificate();
   if (certificate === undefined) {
-    return certificateRequired ? 'this server wants a certificate: connect with `cert` and `key`' : null;
+    return certificateRequired ? 'this server requires a client certificate: connect with `cert` and `key`' : null;
   }
   if (files.revoked.has(certificate)) return 'the key of this certificate was revoked';
   if (!socket.authorized) {
     const why = String(socket.authorizationError);
-    return `this server does not accept the certificate (${why}): it has expired, or is from another authority`;
+    return `this server does not accept the certificate (${why}): it has expired or was issued by an untrusted CA`;
   }
   if (clients === null || identityOfSocket(socket).kind !== 'server') return null;
-  return isIssuedBy(certificate, files.current()) ? null : 'an authority for clients cannot vouch for a server';
+  return isIssuedBy(certificate, files.current()) ? null : 'a server certificate cannot be issued by the client CA';
 }
 
 /**

@@ -78,7 +78,7 @@ export class SnapshotChannel {
   async next(limitMs = snapshotIdleTimeoutMs): Promise<SnapshotFrame> {
     if (this.received.length === 0) await this.waitAtMost('frame', limitMs, 'the other side sent nothing');
     const item = this.received.shift();
-    if (item === undefined) throw this.failure ?? new SnapshotError('broken', 'the snapshot stream is over');
+    if (item === undefined) throw this.failure ?? new SnapshotError('broken', 'the snapshot stream is closed');
     this.receivedBytes -= item.bytes;
     return item.frame;
   }
@@ -87,7 +87,7 @@ export class SnapshotChannel {
   async write(frame: SnapshotFrame): Promise<void> {
     this.check();
     if (!this.stream.write(encodeSnapshotFrame(frame))) this.blocked = true;
-    if (this.blocked) await this.waitAtMost('room', snapshotIdleTimeoutMs, 'the other side took nothing');
+    if (this.blocked) await this.waitAtMost('room', snapshotIdleTimeoutMs, 'the other side read nothing');
   }
 
   /** Waits; ends early, with an error, when the stream breaks. */
@@ -136,7 +136,7 @@ export class SnapshotChannel {
     this.receivedBytes += bytes.length;
     if (this.receivedBytes > receivedBytesMax) {
       this.received.length = 0;
-      this.destroy(new SnapshotError('broken', 'the sender does not keep to the window'));
+      this.destroy(new SnapshotError('broken', 'the sender exceeded the flow control window'));
       return;
     }
     this.waiting.get('frame')?.resolve();

@@ -51,7 +51,7 @@ export class OutgoingSnapshot {
       this.next = this.acked + this.unacked.length;
       const ack = await nextAck(channel);
       if (ack.chunks < this.acked) {
-        throw new SnapshotError('lost', `the receiver has ${ack.chunks} chunks and had ${this.acked}`);
+        throw new SnapshotError('lost', `the receiver has ${ack.chunks} chunks, but had acknowledged ${this.acked}`);
       }
       this.wasAccepted = true;
       this.take(ack);

@@ -74,7 +74,7 @@ export class Snapshots {
         if (!goesOn || fruitless > snapshotResumesFruitlessMax) throw error;
         await this.untilUp(peer, error);
         const { logger } = this.context;
-        logger.info({ peer: peer.hostId, chunks: outgoing.acked }, 'snapshot continues over another stream');
+        logger.info({ peer: peer.hostId, chunks: outgoing.acked }, 'resuming the snapshot on a new stream');
       }
     }
   }
@@ -116,7 +116,7 @@ export class Snapshots {
       await work(channel);
       channel.end();
     } catch (error) {
-      channel.destroy(new SnapshotError('broken', 'this side gave up'));
+      channel.destroy(new SnapshotError('broken', 'this host aborted the transfer'));
       throw error;
     } finally {
       this.channels.delete(channel);
@@ -136,7 +136,7 @@ export class Snapshots {
     const key = `${hello.fromId}/${hello.incarnation}/${snapshotId}`;
     // A sender may come back before this side has noticed that the old stream is broken.
     for (let earlier = this.receiving.get(key); earlier !== undefined; earlier = this.receiving.get(key)) {
-      earlier.channel.destroy(new SnapshotInterruptedError('its sender came back on another stream'));
+      earlier.channel.destroy(new SnapshotInterruptedError('the sender reconnected on another stream'));
       await earlier.over;
     }
     const received = this.receive(channel, key, head.groupId, () => handlers.snapshot(hello.fromId, head));
@@ -182,11 +182,11 @@ export class Snapshots {
     const { groupId, chunks } = incoming;
     this.drop(groupId, 'replaced');
     const { runtime, logger } = this.context;
-    const timer = runtime.after(snapshotParkedMs, () => this.drop(groupId, 'its sender did not come back'));
+    const timer = runtime.after(snapshotParkedMs, () => this.drop(groupId, 'the sender did not reconnect'));
     this.parked.set(groupId, { incoming, timer });
     logger.info({ groupId, chunks }, 'snapshot stream broke; the received part is kept for a while');
     const [oldest] = this.parked.keys();
-    if (this.parked.size > snapshotsParkedMax && oldest !== undefined) this.drop(oldest, 'too many are kept');
+    if (this.parked.size > snapshotsParkedMax && oldest !== undefined) this.drop(oldest, 'too many partial snapshots');
   }
 
   /** Takes out the received part of this snapshot, or null. A part of the group's other one is dropped. */
@@ -197,7 +197,7 @@ export class Snapshots {
       this.parked.delete(groupId);
       return parked.incoming;
     }
-    this.drop(groupId, 'another one came');
+    this.drop(groupId, 'superseded by another snapshot');
     await Promise.all(this.aborting);
     return null;
   }
@@ -252,14 +252,14 @@ async function receiveChunks(channel: SnapshotChannel, incoming: IncomingSnapsho
     channel.check();
     if (frame.kind === 'end') {
       if (frame.chunks === chunks && frame.bytes === bytes) return;
-      const sent = `${frame.chunks} of ${frame.bytes} were sent`;
-      throw new SnapshotError('broken', `${chunks} chunks of ${bytes} bytes came, ${sent}`);
+      const sent = `the sender reported ${frame.chunks} chunks (${frame.bytes} bytes)`;
+      throw new SnapshotError('broken', `received ${chunks} chunks (${bytes} bytes), but ${sent}`);
     }
-    if (frame.kind === 'ack') throw new SnapshotError('broken', `the sender gave up: ${frame.failure}`);
+    if (frame.kind === 'ack') throw new SnapshotError('broken', `the sender aborted: ${frame.failure}`);
     if (frame.kind === 'head') throw new SnapshotError('broken', 'the sender sent a second head frame');
     const { data, crc32: checksum, sequence } = frame;
     if (sequence !== chunks)
-      throw new SnapshotError('broken', `chunk ${sequence} came in the place of chunk ${chunks}`);
+      throw new SnapshotError('broken', `expected chunk ${chunks}, but received chunk ${sequence}`);
     if (data.length > snapshotChunkBytesMax) {
       throw new SnapshotError('broken', `chunk ${chunks} has ${data.length} bytes`);
     }
