@@ -62,7 +62,8 @@ export class TestCluster extends Cluster {
     const clock = new LiveClock();
     const cluster = new TestCluster(clock, seed, stores);
     await cluster.#begin({ replicas: Math.min(stores, 3), ...keyspace });
-    clock.follow();
+    // follow() skips ahead to the real time. Stores distrust a jump of the clock, but accept a suspension.
+    await cluster.#whileSuspended(() => clock.follow());
     return cluster;
   }
 
@@ -126,19 +127,19 @@ export class TestCluster extends Cluster {
     for (;;) {
       const leftMs = untilMs - this.#clock.nowMs;
       const idleMs = Math.min(leftMs - jumpEdgeMs, this.#clients.idleMs());
-      if (idleMs > awakeMs) await this.#sleep(idleMs);
+      if (idleMs > awakeMs) await this.#whileSuspended(() => this.#clock.jump(idleMs));
       else if (leftMs > 0) await this.#clock.jump(Math.min(leftMs, awakeMs));
       else return;
     }
   }
 
   /** Long jumps are nearly all ticks of servers. So these sleep while no client wants anything. */
-  async #sleep(ms: number): Promise<void> {
+  async #whileSuspended(passTime: () => Promise<void> | void): Promise<void> {
     const { net, stores, placements } = this.#cluster;
     const servers = [net, ...stores, ...placements].flatMap(({ runtime }) => runtime ?? []);
     const awake = servers.filter((runtime) => !runtime.isPaused);
     for (const runtime of awake) runtime.sleep();
-    await this.#clock.jump(ms);
+    await passTime();
     for (const runtime of awake) runtime.resume();
   }
 

@@ -25,6 +25,7 @@ export class LiveClock extends VirtualClock {
 
   /** From now on it goes by itself. */
   follow(): void {
+    this.now = Math.max(this.now, realWallMs() - this.wallOriginMs);
     this.#originMs = realNowMs() - this.now;
     this.wallOriginMs = realWallMs() - this.now;
     this.#arm();
