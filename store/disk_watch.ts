@@ -4,13 +4,14 @@ import { diskWatchMs, reclaimSpaceMs, snapshotPauseMs } from './limits.js';
 import type { StoreParts } from './store_parts.js';
 
 /**
- * Watches the free space. A store with a full disk hands its leaderships over and refuses writes and
- * snapshots. In the end it also refuses entries from leaders elsewhere. It goes on with everything else.
+ * Monitors free disk space. A store with a full disk transfers its leaderships and rejects writes and
+ * snapshots. If space becomes critical, it also rejects log entries from other leaders. It continues all
+ * other work.
  */
 export class DiskWatch {
   totalBytes = 0;
   freeBytes = 0;
-  /** By this store. */
+  /** Bytes that this store uses. */
   usedBytes = 0;
   private readonly parts: StoreParts;
   private readonly setRoom: (room: DiskSpaceLevel) => void;
@@ -33,7 +34,7 @@ export class DiskWatch {
     });
     this.reclaimTimer = this.parts.runtime.every(reclaimSpaceMs, () => {
       this.parts.engine.reclaimSpace(this.room !== 'enough').catch((error: unknown) => {
-        // A failed write ends the store through the engine's own failure callback.
+        // A failed write stops the store through the engine's own failure callback.
         if (this.timer !== null) this.parts.logger.warn({ err: error }, 'cannot free the space of deleted rows');
       });
     });
@@ -45,14 +46,15 @@ export class DiskWatch {
     this.reclaimTimer?.cancel();
   }
 
-  /** False also for a while after a snapshot was given up: it would come again at once, and in vain. */
+  /** Also false for a while after a snapshot did not fit, because an immediate retry would fail again. */
   get takesReplicas(): boolean {
     return this.room === 'enough' && this.parts.runtime.nowMs() >= this.pausedUntilMs;
   }
 
   /**
-   * Whether snapshots of which so much is staged can be installed. That writes as much again, and the last
-   * look may have come before the staged files. 0: whether another one may begin.
+   * Whether snapshots with `stagedBytes` staged can be installed. Installing them writes the same amount
+   * again, and the last measurement may not include the staged files. With 0, returns whether a new snapshot
+   * may start.
    */
   hasRoomFor(stagedBytes: number): boolean {
     if (stagedBytes === 0 || this.room !== 'enough') return this.takesReplicas;
@@ -82,7 +84,7 @@ export class DiskWatch {
     this.setRoom(room);
   }
 
-  /** Hysteresis: a disk at a limit must not change its state at every look. */
+  /** Adds hysteresis, so that a disk near a threshold does not change state at every check. */
   private limit(share: number, room: DiskSpaceLevel): number {
     const within = this.room === room || this.room === 'critical';
     return within ? share * 1.1 : share;

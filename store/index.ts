@@ -1,6 +1,6 @@
 /**
- * The store server: one process with replicas of many shards. It serves them to clients, and placement moves
- * them.
+ * The store server: one process that hosts replicas of many shards. It serves them to clients, and placement
+ * moves them between stores.
  *
  *        clients                 other stores               placement leader
  *           │ frames, calls          │ envelopes                 │ commands ▲ reports
@@ -14,28 +14,31 @@
  *        ▼                     apply ▼                                   │
  *     src/engine ◀── one batch ── shard_state_machine ◀──────────────────┘
  *
- * Rooms:
+ * Directories:
  *
- * - kv/: clients' operations, from frame or call to answer
- * - shard/: one shard's replicated state, with splits, merges and checksums
- * - transactions/: locks and records of writes over several shards (lock_table.ts, apply_step.ts)
- * - watches/: clients that are told of changes (watches.ts)
- * - replicas/: all replicas of the store, and how they come and go
- * - expiry/: finds and removes what has expired
- * - snapshots/: a shard's state as a file, both ways
- * - placement/: the session with the placement leader, its commands and the reports
+ * - kv/: the request path, from a client's frame or call to the response
+ * - access/: authentication and authorization
+ * - shard/: the replicated state of one shard, including splits, merges and checksums
+ * - transactions/: locks and commit records of two-phase commit (lock_table.ts, apply_step.ts)
+ * - watches/: change notifications for clients (watches.ts)
+ * - replicas/: the lifecycle of the store's replicas
+ * - expiry/: the TTL index and the removal of expired entries
+ * - clock/: the cluster time, and the repair of shards whose time is ahead of it
+ * - snapshots/: creating and installing shard snapshots
+ * - placement/: the session with the placement leader, its commands and the store's reports
  *
- * What becomes of a write and of a read: ARCHITECTURE.md. The state machine checks the range and session of a
- * write again, because a split or an earlier attempt may have come first. Every operation is a KvCall with a
- * deadline, and is answered exactly once.
+ * ARCHITECTURE.md describes the write and read paths. The state machine checks the range and session of a
+ * write again when it applies it, because a split or an earlier attempt may have been applied first. Every
+ * admitted operation is a KvCall with a deadline, and gets exactly one response.
  *
- * How replicas come and go, and which of them may serve: replicas.ts.
+ * replicas.ts explains how replicas are created and destroyed, and which of them may serve requests.
  *
- * Two long arguments have their own files: merges (merge_rules.ts; merges.ts and merge_driver.ts carry them
- * out), and shards that go on from one replica after the majority is lost for good (replica_recovery.ts).
+ * Two protocols have their own correctness arguments: merges (merge_rules.ts, implemented by merges.ts and
+ * merge_driver.ts), and unsafe recovery from one replica after a permanent loss of quorum
+ * (replica_recovery.ts).
  *
- * store.ts wires all of this together without a process, so that the simulator can run it. store_server.ts
- * adds directories, sockets and RocksDB; run_store.ts adds flags and signals.
+ * store.ts connects these parts without depending on a process, so that the simulator can run them.
+ * store_server.ts adds directories, sockets and RocksDB, and run_store.ts adds flags and signals.
  *
  * Missing: a bound on the staleness of stale reads; removing old tombstones.
  */

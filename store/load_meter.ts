@@ -3,12 +3,12 @@ import { delayBoundsMs } from '../src/base/delay_buckets.js';
 import type { StoreLoad } from '../src/gen/skerry/v1/placement.js';
 import type { KvCounters } from './kv/kv_call.js';
 
-/** Reports that follow each other faster say the same, so that a rate is not that of a moment. */
+/** Reports within this interval repeat the previous figures, because a shorter sample would be noisy. */
 const measureMsMin = 500;
 
-/** Measures for placement what the store does from one report to the next. */
+/** Measures the store's load between two reports to placement. */
 export class LoadMeter {
-  /** Durations of all writes that took effect since the start, milliseconds. */
+  /** The latencies of all writes applied since startup, in milliseconds. */
   readonly writes = new BucketCounts(delayBoundsMs);
   private readonly counters: KvCounters;
   private before: ReturnType<LoadMeter['counted']>;
@@ -19,7 +19,9 @@ export class LoadMeter {
     this.before = this.counted(nowMs);
   }
 
-  /** undefined: it has not measured for long enough. lagP99Us: as StoreParts.eventLoopLagP99Us. */
+  /**
+   * Returns undefined until the first interval has passed. For `lagP99Us`, see StoreParts.eventLoopLagP99Us.
+   */
   report(nowMs: number, lagP99Us: () => number): StoreLoad | undefined {
     const { before } = this;
     const elapsedMs = nowMs - before.atMs;

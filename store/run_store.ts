@@ -6,13 +6,13 @@ import { PlacementRefusal } from './placement/registration.js';
 import { storeConfigSchema } from './store_config.js';
 import { StoreServer } from './store_server.js';
 
-/** Of a process that makes much garbage, most of which lives for some milliseconds. */
+/** V8 settings for a process that allocates many objects, most of which live for a few milliseconds. */
 const v8Flags = [
-  // What often waits for a disk would count as old at once. There it would die unnoticed until the next full
-  // collection, and keep alive whatever it points to.
+  // Objects that often wait for the disk would be allocated in the old generation. They would then stay until
+  // the next full collection and retain everything that they reference.
   '--no-allocation-site-pretenuring',
-  // Frames and entries lie outside of the heap. They would call for a full collection every second, since the
-  // heap is small. It may grow to four times what the last one has left.
+  // Frames and entries are allocated outside the small heap and would trigger a full collection every second.
+  // Let the heap grow to four times its size after the last collection.
   '--heap-growing-percent=300',
 ];
 

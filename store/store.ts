@@ -40,7 +40,7 @@ import type { ShardStateMachine } from './shard/shard_state_machine.js';
 import { UnwantedReplicas } from './replicas/unwanted_replicas.js';
 import type { StoreParts } from './store_parts.js';
 
-/** A running store without its process. */
+/** A running store, independent of the process that hosts it. */
 export class Store {
   readonly replicas: Replicas;
   readonly kv: KvService;
@@ -144,7 +144,7 @@ export class Store {
     });
   }
 
-  /** Begins to talk to peers and placement. The servers for others must already listen. */
+  /** Starts communicating with peers and placement. The listeners must already be open. */
   async start(): Promise<void> {
     await this.diskWatch.start();
     this.multi.start();
@@ -162,7 +162,7 @@ export class Store {
     ];
   }
 
-  /** Hands leaderships over to other replicas where it can, and waits a moment for that. */
+  /** Transfers leaderships to other replicas where possible, and waits briefly for the transfers. */
   async leave(): Promise<void> {
     const { runtime } = this.parts;
     const leaving = [...this.multi.groups()].filter((group) => {
@@ -184,7 +184,7 @@ export class Store {
     const prepared = this.repairs.stop();
     this.diskWatch.stop();
     this.lockSweeper.stop();
-    // Its writes settle when the host closes.
+    // The sweeper's proposals complete when the host closes.
     const swept = this.expiry.stop();
     await this.multi.close();
     await swept;
@@ -248,7 +248,7 @@ export class Store {
       clock.highestRevision = Math.max(clock.highestRevision, revision);
   }
 
-  /** Asks the engine for the sizes of the next few shards led here. A round takes many calls. */
+  /** Refreshes the sizes of the next few shards that this store leads. A full round takes many calls. */
   private refreshSizes(): void {
     this.sizeCursor ??= this.replicas.machines();
     const questions = Math.max(1, Math.floor(sizeRefreshShardsMax / Math.max(1, this.multi.leaderCount)));
@@ -269,8 +269,8 @@ export class Store {
   }
 
   /**
-   * Reports the size of a shard. After a start it takes many questions to count all of it. Until then it
-   * would look like a small one, which placement would merge. Only a size that speaks against that is told.
+   * Reports the size of a shard. After startup, the engine needs many calls to count a whole shard. A partial
+   * count would look like a small shard, which placement would merge, so it is reported only if it is large.
    */
   private async measure({ shardId, keyspaceId, startKey, endKey }: Shard, questions: number): Promise<void> {
     const { start, end } = dataRange(keyspaceId, startKey, endKey);

@@ -27,8 +27,8 @@ import { type BindingName, bindingNames } from '../src/engine/rocksdb/load_bindi
  *     lock         pid of the process that has it open
  *     raftlog/ engine/ staging/
  *
- * A directory is refused when another living process has it open, when it has another format version, or when
- * its identity is damaged. The version counts for the rows in the engine, too: version 1 had values without
+ * A directory is rejected if another running process has it open, if it has another format version, or if its
+ * identity file is corrupt. The version also covers the rows in the engine. Version 1 stored values without
  * revisions.
  */
 const directoryFormatVersion = 2;
@@ -47,16 +47,16 @@ function formatVersionOf({ engineBinding, clusterVersion }: Partial<StoreIdentit
 
 export interface StoreIdentity {
   readonly formatVersion: number;
-  /** 0: the store is not registered yet. */
+  /** Zero until the store has registered. */
   readonly clusterId: number;
   readonly storeId: number;
-  /** Random, made once. A repeated registration finds its store id again by it. */
+  /** A random id that makes registration idempotent: a retry gets the same store id. */
   readonly directoryId: string;
   /** Number of starts. */
   readonly incarnation: number;
   /** Absent until the binding is selected, and in directories of releases that had only nxtedition. */
   readonly engineBinding?: BindingName;
-  /** Absent: version 1. */
+  /** Defaults to version 1. */
   readonly clusterVersion?: ClusterVersion;
 }
 
@@ -65,7 +65,7 @@ export class StoreDirectoryError extends Error {
   override readonly name = 'StoreDirectoryError';
 }
 
-/** Another living process has the directory open. */
+/** Another running process has the directory open. */
 export class StoreDirectoryInUseError extends StoreDirectoryError {}
 
 export class StoreDirectory {
@@ -83,7 +83,7 @@ export class StoreDirectory {
     this.identity = identity;
   }
 
-  /** Opens a directory, or makes one, and counts the start. @throws StoreDirectoryError */
+  /** Opens or creates a directory, and increments its incarnation. @throws StoreDirectoryError */
   static open(path: string): StoreDirectory {
     mkdirSync(path, { recursive: true, mode: 0o700 });
     lock(path);
@@ -109,7 +109,7 @@ export class StoreDirectory {
   update(change: Partial<StoreIdentity>): void {
     this.identity = { ...this.identity, ...change };
     const path = join(this.path, 'identity');
-    // Of text Node.js 20 may forget to sync it.
+    // Pass a Buffer, because Node.js 20 may ignore `flush` for a string.
     writeFileSync(`${path}.new`, Buffer.from(`${JSON.stringify(this.identity, null, 2)}\n`), { flush: true });
     renameSync(`${path}.new`, path);
     const handle = openSync(this.path, 'r');
@@ -136,10 +136,9 @@ export class StoreDirectory {
 }
 
 /**
- * Reads a directory's identity without opening the directory: nothing in it changes, not even the lock. null:
- * it has none.
- * @throws StoreDirectoryInUseError when a living process has it open
- * @throws StoreDirectoryError when its identity is damaged or has another format version
+ * Reads a directory's identity without locking or changing the directory. Returns null if it has none.
+ * @throws StoreDirectoryInUseError if a running process has it open
+ * @throws StoreDirectoryError if its identity is corrupt or has another format version
  */
 export function peekStoreDirectory(path: string): StoreIdentity | null {
   const holder = readHolder(join(path, 'lock'));
@@ -187,12 +186,12 @@ function parseIdentity(text: string): StoreIdentity | null {
     if (engineBinding === undefined) return identity;
     return bindingNames.includes(engineBinding) ? { ...identity, engineBinding } : null;
   } catch {
-    // Not JSON. The caller reports the damage.
+    // The file is not JSON. The caller reports it as corrupt.
     return null;
   }
 }
 
-/** Takes the lock file, also if its process is gone: the pid is free, or of a process that began later. */
+/** Acquires the lock file. A lock is stale, and is replaced, if its pid is unused or has been reused. */
 function lock(directory: string): void {
   const path = join(directory, 'lock');
   for (;;) {
@@ -228,8 +227,7 @@ function readHolder(path: string): Holder | null {
 }
 
 function isAlive({ pid, start }: Holder): boolean {
-  // This process's own pid can be there from an earlier life of the machine or container, or from this
-  // process itself.
+  // The file can hold our own pid because of this process, or from before the machine or container restarted.
   if (pid === process.pid) return start !== '' && start === startOf(pid) && start !== 'unknown';
   try {
     process.kill(pid, 0);
@@ -240,7 +238,7 @@ function isAlive({ pid, start }: Holder): boolean {
   return start === 'unknown' || now === 'unknown' || now === start;
 }
 
-/** When a process started, in kernel ticks since boot; `unknown` where the system does not say. */
+/** Returns a process's start time in kernel ticks since boot, or `unknown` if it is not available. */
 function startOf(pid: number): string {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');

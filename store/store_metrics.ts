@@ -13,7 +13,9 @@ import {
 import type { StreamTransport } from '../src/transport/stream_transport.js';
 import type { Store } from './store.js';
 
-/** What a store tells Prometheus: figures per store and peer, never per shard, read when a scrape asks. */
+/**
+ * The store's Prometheus metrics. They are per store or per peer, never per shard, and are read on scrape.
+ */
 export function storeMetrics(store: Store, raftLog: RaftLog, transport: StreamTransport): Registry {
   const registry = new Registry();
   const meter = createMeter(registry);
@@ -125,7 +127,7 @@ function clockMetrics({ counter, gauge }: Meter, { clock, timeRepair }: Store): 
   );
 }
 
-/** Every second bound: these are enough for a graph. */
+/** Converts to seconds and keeps every second bucket, which is enough for a graph. */
 function inSeconds({ bounds, cumulative, sum }: BucketCounts): HistogramCounts {
   const isKept = (_: number, n: number): boolean => n % 2 === 0 || n >= bounds.length;
   return {

@@ -7,8 +7,8 @@ import type { RecordedVersion } from './placement/recorded_version.js';
 import type { Registration } from './placement/registration.js';
 
 /**
- * What a store is made of. Everything that touches the outside world is passed in, so that the simulator can
- * replace it.
+ * The dependencies of a store. Everything that performs I/O is injected, so that the simulator can replace
+ * it.
  */
 export interface StoreParts extends Pick<
   MultiRaftConfig,
@@ -22,20 +22,20 @@ export interface StoreParts extends Pick<
   readonly members: PlacementCalls;
   readonly registration: Pick<Registration, 'address' | 'recorded'>;
   readonly clusterVersion: RecordedVersion;
-  /** Rows that the engine lost to damage while the store was off: their replicas are given up. null: none. */
+  /** Rows that the engine lost to corruption while the store was down. Their replicas are quarantined. */
   readonly lostRows?: LostRows | null;
   /** Monotonic milliseconds that include the time in which the machine was suspended. */
   readonly uptimeMs: () => number;
   readonly dataDirectory: string;
   readonly reportIntervalMs: number;
-  /** Capacity to report; 0: the disk's. */
+  /** The capacity to report, or 0 to report the size of the disk. */
   readonly capacityBytes: number;
   readonly diskReserveBytes: number;
   readonly raft?: MultiRaftOptionsInput;
-  /** How late timers have fired since the last call, 99th percentile, microseconds. Default: not measured. */
+  /** The 99th percentile of event loop delay since the last call, in microseconds. Optional. */
   readonly eventLoopLagP99Us?: () => number;
-  /** When an overdue certificate expires, milliseconds since 1970; 0 (the default): none is overdue. */
+  /** The expiry of a certificate that is overdue for renewal, in milliseconds since the Unix epoch, or 0. */
   readonly certificateExpiresAtMs?: () => number;
-  /** Called once. From then on nothing is acknowledged, and the process must end. */
+  /** Called once on a fatal error. Nothing is acknowledged afterwards, and the process must exit. */
   readonly fatal: (error: Error) => void;
 }

@@ -35,13 +35,13 @@ import { type StoreConfig, storeConfigProblems } from './store_config.js';
 type StoreServerOptions = Pick<OwnProcess<StoreConfig>, 'config' | 'logger' | 'fatal'>;
 
 /**
- * The store as a process. A start is always a recovery: there is no other way in.
+ * The store as a server process. Every start runs crash recovery, and there is no separate clean-start path.
  *
  *      data directory ─▶ port ─▶ identity (registered, the first time) ─▶ engine
  *        ─▶ Raft log ─▶ replicas ─▶ serve ─▶ peers ─▶ placement ─▶ metrics
  *
- * The port is opened before the registration. So a store that cannot have its address never takes it away
- * from the store that listens there.
+ * The port is opened before registration, so a store that cannot bind its address never takes that address
+ * from the store that is listening on it.
  */
 export class StoreServer {
   /** host:port that clients and other stores dial. */
@@ -84,7 +84,7 @@ export class StoreServer {
     });
   }
 
-  /** What it says about itself once it serves. */
+  /** The ids and addresses that the store announces once it is serving. */
   ready(): { storeId: number; clusterId: number; address: string; metrics: string } {
     const { redisAddress = '' } = this.options.config;
     const { storeId = 0, clusterId = 0 } = this.directory?.identity ?? {};
@@ -96,8 +96,8 @@ export class StoreServer {
   }
 
   /**
-   * Resolves when the store serves. At its first start it waits for placement, however long that takes. Later
-   * it starts without.
+   * Resolves when the store is serving. The first start waits indefinitely for placement. Later starts do not
+   * need placement.
    * @throws StoreDirectoryError, BindError, PlacementRefusal, EngineError
    */
   async start(): Promise<void> {
@@ -158,7 +158,7 @@ export class StoreServer {
       members: this.members,
       registration: this.registration,
       clusterVersion: new RecordedVersion(clusterVersion, (version) => directory.recordClusterVersion(version)),
-      // Elsewhere the uptime has whole seconds only, and the monotonic clock includes suspensions.
+      // On other platforms the uptime has only whole seconds, and the monotonic clock includes suspensions.
       uptimeMs: process.platform === 'linux' ? () => uptime() * 1000 : () => runtime.nowMs(),
       dataDirectory: directory.path,
       stagingDirectory: directory.stagingPath,
@@ -179,19 +179,19 @@ export class StoreServer {
     await store.start();
     this.registration.reportAddress();
     await this.startFronts(store);
-    // The last port to open. The first one has been open since before the recovery, so probes ask this one.
+    // This port opens last, so readiness probes use it. The main port is already open during recovery.
     const registry = storeMetrics(store, this.raftLog, transport);
     this.metrics = await startMetricsServer(config.metricsAddress, registry, logger, this.tls?.accepting);
     logger.info({ storeId, clusterId, address: this.address, replicas: store.multi.groupCount }, 'store is serving');
   }
 
-  /** The doors for clients of other systems. Behind them is a client of the cluster, as this server. */
+  /** Starts the Redis and Deno KV listeners. They use a cluster client with this server's identity. */
   private async startFronts(store: Store): Promise<void> {
     const { config, logger } = this.options;
     const { redisAddress, denoKvAddress } = config;
     const { cert, key, passphrase, ca } = config.tls;
     const clientTls = cert === undefined ? undefined : { cert, key, passphrase, ca };
-    // A remembered member's address may be another cluster's by now.
+    // Pin the cluster id, because a remembered member's address may now belong to another cluster.
     const { clusterId } = store.kv;
     const cluster = { placement: this.members.addresses, clusterId, tls: clientTls, ownStore: store.kv };
     const tls = this.tls?.accepting ?? null;
@@ -226,7 +226,7 @@ export class StoreServer {
 
   private async closeAll(): Promise<void> {
     this.grpc?.setServing(false);
-    // Both wait for what has begun, and the process has little time.
+    // Close both concurrently, because each waits for its requests and the time for shutdown is short.
     await Promise.all([this.redis?.close(), this.denoKv?.close()]);
     const { store } = this;
     await store?.leave();
@@ -242,7 +242,7 @@ export class StoreServer {
   }
 }
 
-/** Node.js measures the time between two timers, so that an idle event loop has the whole resolution. */
+/** Node.js measures the time between two timers, so an idle event loop reports this value as its delay. */
 const lagResolutionMs = 20;
 
 function eventLoopLag(): () => number {

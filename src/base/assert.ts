@@ -1,17 +1,17 @@
 /**
- * What this folder is: small pieces that any other folder may use.
+ * This directory holds small utilities that any other directory may use.
  *
- * - Here: assertions, limits and typed errors that clients and servers share, the schema of configurations,
- *   keys and slots, delays and deadlines, and the interfaces of clock, disk and log (runtime.ts, disk.ts,
- *   logger.ts).
- * - Not here: anything that only one folder needs, and I/O, clocks and randomness. node_runtime.ts is the one
- *   exception: it is the clock that others are given.
+ * - It contains assertions, the limits and typed errors that clients and servers share, the configuration
+ *   schema, key encoding, backoff and deadlines, and the clock, disk and logging interfaces (runtime.ts,
+ *   disk.ts, logger.ts).
+ * - It does not contain code that only one directory needs, or I/O, clocks and randomness. The exceptions are
+ *   node_runtime.ts and real_time.ts, which implement the clock that is injected elsewhere.
  *
- * Assertions. They stay on in production: a broken invariant ends the process, because a store that
- * goes on after one could lose an acknowledged write (docs/design.md, "Errors").
+ * Assertions stay enabled in production. A violated invariant terminates the process, because a store that
+ * continued could lose an acknowledged write (see docs/design.md).
  */
 
-/** A broken invariant. Never caught except by the outermost handler, which ends the process. */
+/** A violated invariant. Only the outermost handler catches it, and terminates the process. */
 export class AssertionError extends Error {
   override readonly name = 'AssertionError';
 }
@@ -23,7 +23,7 @@ export function assert(condition: boolean, message: string | (() => string)): as
   }
 }
 
-/** The value, where the caller knows that there is one. Throws AssertionError when there is none. */
+/** Returns a value that is known to be present. Throws AssertionError if it is null or undefined. */
 export function must<T>(value: T | null | undefined, what: string): T {
   if (value === null || value === undefined) throw new AssertionError(`missing: ${what}`);
   return value;

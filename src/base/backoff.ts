@@ -1,12 +1,13 @@
-/** The first and the longest of a series of growing delays, milliseconds. */
+/** The initial and maximum delay of an exponential backoff, in milliseconds. */
 export interface DelayBounds {
   readonly firstMs: number;
   readonly maxMs: number;
 }
 
 /**
- * The delay before retry number `attempt` (from 0), milliseconds. It doubles up to its bound. The upper half
- * is random, so that those who failed together do not come back together. `random` is in [0, 1).
+ * Returns the delay before retry number `attempt` (from 0), in milliseconds. It doubles up to the maximum.
+ * The upper half is jitter, so that callers that failed together do not retry together. `random` is in [0,
+ * 1).
  */
 export function backoffMs(attempt: number, { firstMs, maxMs }: DelayBounds, random: number): number {
   const ceiling = Math.min(maxMs, firstMs * 2 ** Math.min(attempt, 30));

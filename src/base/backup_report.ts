@@ -1,15 +1,18 @@
-/** What the last backup at a place came to. It is in the metadata table, for `cluster health` and metrics. */
+/**
+ * The outcome of the last backup to a destination. It is stored in the metadata table for `cluster health`
+ * and metrics.
+ */
 export interface BackupReport {
   /** Milliseconds since the Unix epoch. */
   readonly endedAtMs: number;
-  /** null: it is whole. */
+  /** Null if the backup is complete. */
   readonly problem: string | null;
 }
 
-/** With what the keys of all reports begin; the place follows. */
+/** The key prefix of all reports. The destination follows it. */
 export const backupReportPrefix = 'skerry/backup/';
 
-/** null: the value is no report. */
+/** Parses a report. Returns null if the value is not one. */
 export function readBackupReport(value: Buffer): BackupReport | null {
   let parsed: unknown;
   try {

@@ -1,6 +1,6 @@
 import { assert } from './assert.js';
 
-/** What a Prometheus histogram holds: how many values are up to each bound, and the sum of all values. */
+/** The data of a Prometheus histogram: a count per bucket and the sum of all values. */
 export class BucketCounts {
   /** Upper bounds in ascending order; a value equal to a bound belongs to it. */
   readonly bounds: readonly number[];
@@ -13,7 +13,7 @@ export class BucketCounts {
       'bounds ascend',
     );
     this.bounds = bounds;
-    // One more than there are bounds: for values above all of them.
+    // The extra bucket counts the values above the last bound.
     this.#counts = new Array<number>(bounds.length + 1).fill(0);
   }
 
@@ -24,12 +24,12 @@ export class BucketCounts {
     this.#sum += value;
   }
 
-  /** How many values each bucket has, the last one those above all bounds. */
+  /** Returns the count of each bucket. The last one counts the values above all bounds. */
   counts(): number[] {
     return [...this.#counts];
   }
 
-  /** For each bound, how many values are up to it; at the end the number of all values. */
+  /** The number of values up to each bound, followed by the total count. */
   get cumulative(): number[] {
     let total = 0;
     return this.#counts.map((count) => (total += count));

@@ -2,14 +2,14 @@ import { closest, distance } from 'fastest-levenshtein';
 import { z } from 'zod';
 
 /**
- * Server configuration. A schema is a zod object with camelCase names, at most one level of sections:
+ * Server configuration. A schema is a zod object with camelCase names and at most one level of sections:
  *
  *   z.object({ dataDir: z.string(), raft: z.object({ tickMs: z.number().default(100) }).prefault({}) })
  *
- * One key has three spellings: `raft.tick_ms` in the YAML file (a section `raft` with `tick_ms`),
- * `PREFIX_RAFT_TICK_MS` in the environment, `--raft-tick-ms` as a flag. Flag over environment over file over
- * default. Flags and variables write lists as `a,b` and maps as `k=v,k2=v2`. An unknown key is refused, with
- * the nearest known one named.
+ * Each key has three spellings: `raft.tick_ms` in the YAML file (`tick_ms` in the section `raft`),
+ * `PREFIX_RAFT_TICK_MS` in the environment, and the flag `--raft-tick-ms`. Flags override the environment,
+ * which overrides the file, which overrides the defaults. In flags and variables, lists are written as `a,b`
+ * and maps as `k=v,k2=v2`. An unknown key is rejected, and the error suggests the closest known one.
  */
 export type ConfigObject = z.ZodObject;
 
@@ -28,7 +28,7 @@ interface ConfigKey {
   readonly description: string;
 }
 
-/** A configuration that cannot be used. Every problem is a line of its own. */
+/** An invalid configuration. The message has one line per problem. */
 export class ConfigError extends Error {
   override readonly name = 'ConfigError';
   readonly problems: readonly string[];
@@ -39,7 +39,7 @@ export class ConfigError extends Error {
   }
 }
 
-/** What one source says: key name (`raft.tick_ms`) to value, and how to name the source in a problem. */
+/** The values from one source by key name (`raft.tick_ms`), and how error messages refer to the source. */
 export interface ConfigSource {
   readonly values: ReadonlyMap<string, unknown>;
   describe(key: string): string;
@@ -88,12 +88,12 @@ function kindOf(schema: JsonSchema): ConfigKind {
   return 'string';
 }
 
-/** As keys are spelled in files. */
+/** Converts a name to its spelling in configuration files. */
 export function snakeCase(name: string): string {
   return name.replace(/[A-Z]/g, (c) => `_${c.toLowerCase()}`);
 }
 
-/** Parses a flag or variable. A text that does not fit is returned as it is: the schema refuses it. */
+/** Parses a flag or variable. Invalid text is returned unchanged, for the schema to reject. */
 export function parseConfigString(kind: ConfigKind, text: string): unknown {
   switch (kind) {
     case 'string':
@@ -121,7 +121,9 @@ function splitList(text: string): string[] {
     .filter((item) => item !== '');
 }
 
-/** Values of a parsed file by key name. @throws ConfigError on unknown keys and sections of another form */
+/**
+ * Returns the values of a parsed file by key name. @throws ConfigError on unknown keys and malformed sections
+ */
 export function fileValues(keys: readonly ConfigKey[], content: unknown, fileName: string): Map<string, unknown> {
   const values = new Map<string, unknown>();
   if (content === null || content === undefined) return values;
@@ -149,7 +151,10 @@ function sectionOf(name: string): string {
   return name.slice(0, name.indexOf('.'));
 }
 
-/** Values of variables with the prefix. @throws ConfigError on unknown ones, except for service links */
+/**
+ * Returns the values of the variables with the prefix. @throws ConfigError on unknown ones, except for
+ * Kubernetes service links
+ */
 export function environmentValues(
   keys: readonly ConfigKey[],
   prefix: string,
@@ -189,7 +194,9 @@ function unknownKey(name: string, known: readonly string[]): string {
   return `unknown key ${name}${isNear ? `; did you mean ${spelled.get(guess)}?` : ''}`;
 }
 
-/** Overlays the sources, the first one wins. @throws ConfigError that names each bad key and its source */
+/**
+ * Merges the sources. Earlier ones take precedence. @throws ConfigError naming each bad key and its source
+ */
 export function resolveConfig<S extends ConfigObject>(schema: S, sources: readonly ConfigSource[]): z.output<S> {
   const keys = configKeys(schema);
   const input: Record<string, unknown> = {};
@@ -215,7 +222,7 @@ export function resolveConfig<S extends ConfigObject>(schema: S, sources: readon
   );
 }
 
-/** What a value must be, by zod's names. */
+/** Readable descriptions of zod's type names. */
 const kinds: Readonly<Record<string, string>> = {
   number: 'a number without a unit',
   int: 'a whole number',

@@ -1,31 +1,30 @@
 import { assert } from './assert.js';
 
 export interface DelayWindowLimits {
-  /** The delay that must not last, milliseconds. */
+  /** The target latency, in milliseconds. The window shrinks while latency stays above it. */
   readonly targetMs: number;
   /** How often the window is adjusted, milliseconds. */
   readonly intervalMs: number;
-  /** The smallest window; this many operations are never a queue. */
+  /** The smallest window. So few operations are not considered a queue. */
   readonly opsMin: number;
-  /** The first window, before anything was measured. */
+  /** The initial window. */
   readonly opsFirst: number;
   readonly opsMax: number;
-  /** By how much the window grows in an interval that keeps the target. */
+  /** How much the window grows in an interval that meets the target. */
   readonly growthOps: number;
 }
 
 /**
- * Limits the operations in flight by how long they take: additive increase, multiplicative decrease.
+ * An adaptive concurrency limit based on latency, with additive increase and multiplicative decrease.
  *
- * - The window halves when even the fastest operation of an interval took longer than the target. Then
- *   everybody waits in a queue (CoDel, RFC 8289 §3.1); it is not one slow shard.
- * - It halves from the number that was in flight, not from a bound that nobody reached.
- * - After that it only counts operations that began later, because older ones still tell of the old window.
- * - A few operations are never a queue, however long they take.
- * - It doubles while operations take less than a quarter of the target, so that it recovers soon after a
- *   load.
+ * - The window halves when even the fastest operation of an interval exceeded the target. That indicates a
+ *   standing queue (CoDel, RFC 8289 §3.1) rather than one slow shard.
+ * - It halves the number of operations that were actually in flight, not a limit that was never reached.
+ * - Afterwards it measures only newer operations, because older ones reflect the previous window.
+ * - It never shrinks below its minimum, regardless of latency.
+ * - It doubles while latency is below a quarter of the target, so that it recovers quickly after overload.
  *
- * Pure: the caller passes the time.
+ * The class is pure, and the caller passes in the time.
  */
 export class DelayWindow {
   readonly #limits: DelayWindowLimits;
@@ -34,7 +33,7 @@ export class DelayWindow {
   #opsPeak = 0;
   #fastestMs = Infinity;
   #delayMs = 0;
-  /** Operations that began before it say nothing about the present window. */
+  /** Operations that started before this time are not measured. */
   #countedFromMs = -Infinity;
   #decidedMs = -Infinity;
 
@@ -65,7 +64,7 @@ export class DelayWindow {
     return this.#ops;
   }
 
-  /** What the fastest operation of the last interval took, milliseconds. */
+  /** The latency of the fastest operation in the last interval, in milliseconds. */
   get delayMs(): number {
     return this.#delayMs;
   }
@@ -74,13 +73,13 @@ export class DelayWindow {
     return this.#ops < this.#opsMax;
   }
 
-  /** An operation begins. It is counted whether or not there is room. */
+  /** Counts an operation as in flight, even if the window is full. */
   enter(): void {
     this.#ops++;
     if (this.#ops > this.#opsPeak) this.#opsPeak = this.#ops;
   }
 
-  /** An operation has ended. If its duration tells something about a queue, pass that to observe(). */
+  /** Counts an operation as finished. If its latency is a valid sample, also call observe(). */
   leave(): void {
     assert(this.#ops > 0, 'an operation that completes was admitted');
     this.#ops--;

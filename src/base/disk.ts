@@ -1,10 +1,10 @@
 /**
- * The disk as a parameter: what the Raft log and snapshot staging need of a file system. The real
- * one is NodeDisk; the simulator has a twin that loses and tears what was not synced.
+ * The file system interface that the Raft log and snapshot staging use. NodeDisk is the real implementation.
+ * The simulator's implementation loses and tears unsynced writes.
  *
- * Durability: bytes written are on disk after datasync() of the same file resolved; a created,
- * renamed or unlinked name is on disk after syncDirectory() of its directory resolved. After a
- * failed datasync or writeThrough the state of the file is unknown: the caller must give up, never retry.
+ * Written bytes are durable once datasync() on the same file has resolved. A created, renamed or unlinked
+ * name is durable once syncDirectory() on its directory has resolved. After a failed datasync() or
+ * writeThrough(), the state of the file is unknown, and the caller must not retry.
  */
 export interface Disk {
   /** Opens for reading and writing; `create` makes the file if it is not there. */
@@ -20,31 +20,33 @@ export interface Disk {
 }
 
 /**
- * How much is left of the free space that a store keeps, or of the bound of the Raft log. `full`: the reserve
- * is touched. `critical`: less than half of it is left.
+ * The state of the store's disk reserve, or of the Raft log's size limit. At `full` the reserve is in use,
+ * and at `critical` less than half of it is left.
  *
- *   full       Refused: clients' writes and snapshots. Leaderships move to stores with room. Still taken:
- *              deletes, reads, membership changes, and entries from leaders elsewhere.
- *   critical   Entries from leaders elsewhere are refused, too. The rest of the space is for votes, deletes,
+ *   full       Client writes and snapshots are rejected, and leaderships move to stores with free space.
+ *              Deletes, reads, membership changes and entries from other leaders are still accepted.
+ *   critical   Entries from other leaders are rejected too. The remaining space is for votes, deletes,
  *              compaction and the next start.
  */
 export type DiskSpaceLevel = 'enough' | 'full' | 'critical';
 
 export interface DiskFile {
   size(): Promise<number>;
-  /** Writes all buffers one after the other from `position` on, until the file system has taken all. */
+  /** Writes the buffers consecutively at `position`, and continues after short writes. */
   write(buffers: readonly Buffer[], position: number): Promise<void>;
   /**
-   * Writes as write() does and syncs these bytes, and the size if it grew, but nothing else of the file. They
-   * are on disk when it resolves. Until then they may be there, or be torn, like any written bytes.
+   * Like write(), but also syncs these bytes and any growth of the file. Other parts of the file are not
+   * synced. The bytes are durable when it resolves, and may be lost or torn until then.
    */
   writeThrough(buffers: readonly Buffer[], position: number): Promise<void>;
   /**
-   * Reads up to `length` bytes; fewer only at the end of the file. The result may lie in `into`, which is at
-   * least that long: for callers that read much and keep none of it.
+   * Reads `length` bytes, or fewer at the end of the file. Callers that do not keep the data can pass a
+   * reusable buffer of at least that length as `into`, and the result may be a view of it.
    */
   read(position: number, length: number, into?: Buffer): Promise<Buffer>;
   datasync(): Promise<void>;
-  /** Call it once, and nothing afterwards: the descriptor may belong to another file. Both are asserted. */
+  /**
+   * Must be called only once and as the last call, because the descriptor may be reused. Both are asserted.
+   */
   close(): Promise<void>;
 }

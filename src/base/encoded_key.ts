@@ -22,7 +22,10 @@ export function decodeKey(partitioning: number, encoded: Buffer): Buffer {
   return partitioning === partitioningHash ? encoded.subarray(tokenBytes) : encoded;
 }
 
-/** The greatest encoded key below `end`; empty: of all. Longer than any stored key: only for comparisons. */
+/**
+ * Returns the greatest encoded key below `end`, where an empty `end` is unbounded. The result can be longer
+ * than any stored key and is only for comparisons.
+ */
 export function lastKeyBelow(end: Uint8Array): Buffer {
   if (end.length === 0) return highest;
   const last = end[end.length - 1] ?? 0;
@@ -35,7 +38,7 @@ const highest = Buffer.alloc(keyBytesMax + tokenBytes, 0xff);
 /** A range of encoded keys. */
 export interface KeySpan {
   readonly startKey: Buffer;
-  /** Empty: the end of the keyspace. */
+  /** An empty key means the end of the keyspace. */
   readonly endKey: Buffer;
 }
 
@@ -43,7 +46,7 @@ export function hasPrefix(key: Buffer, prefix: Buffer): boolean {
   return key.length >= prefix.length && key.compare(prefix, 0, prefix.length, 0, prefix.length) === 0;
 }
 
-/** The first key past all keys with a prefix; empty: there is none. */
+/** Returns the first key after all keys with a prefix, or an empty buffer if there is none. */
 export function endOfPrefix(prefix: Buffer): Buffer {
   let length = prefix.length;
   while (length > 0 && prefix[length - 1] === 0xff) length--;
@@ -52,10 +55,10 @@ export function endOfPrefix(prefix: Buffer): Buffer {
   return end;
 }
 
-/** So many bytes are compared one by one: a keyspace's prefix and a token, and some more. */
+/** The number of bytes compared in JavaScript: a keyspace prefix, a token and a few more. */
 const loopBytes = 16;
 
-/** Whether a key sorts before a bound. Most differ early: a loop costs less than a native call. */
+/** Whether a key sorts before a bound. Most keys differ early, where a loop is cheaper than a native call. */
 export function isBelow(key: Uint8Array, bound: Uint8Array): boolean {
   const early = Math.min(key.length, bound.length, loopBytes);
   for (let at = 0; at < early; at++) {

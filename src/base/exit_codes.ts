@@ -1,26 +1,26 @@
 /**
- * Exit codes of the skerry command and of both servers. They are stable: scripts and supervisors may rely on
- * them. docs/command_line.md has the same table for people.
+ * Exit codes of the skerry command and of both servers. They are stable, so scripts and supervisors may rely
+ * on them. docs/command_line.md documents them.
  */
 export const exitCodes = Object.freeze({
-  /** Done. Of a server: it stopped as asked. */
+  /** Success. For a server, a requested shutdown. */
   ok: 0,
-  /** Anything that has no code of its own. */
+  /** Any failure without a more specific code. */
   failure: 1,
   /** Wrong arguments or configuration, or a request that can never succeed. */
   usage: 2,
-  /** The key, keyspace, shard, store or operator is not there. */
+  /** The key, keyspace, shard, store or operator does not exist. */
   notFound: 3,
   /** The cluster did not answer in time; nothing took effect. */
   unavailable: 4,
   /** A change may or may not have taken effect. */
   undetermined: 5,
-  /** The cluster's state does not allow it, the thing exists already, or another process holds it. */
+  /** The cluster's state does not allow it, the resource already exists, or another process holds it. */
   conflict: 6,
-  /** Of `cluster health`: a new placement leader has not heard from the stores yet. Ask again soon. */
+  /** For `cluster health`: a new placement leader has no reports from the stores yet. Retry soon. */
   notKnownYet: 7,
-  /** The user lacks a grant, or the cluster does not know who asks. */
+  /** The caller is not authenticated or lacks a grant. */
   denied: 8,
-  /** Ended by Ctrl-C. */
+  /** Interrupted by Ctrl-C. */
   interrupted: 130,
 });

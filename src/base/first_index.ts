@@ -1,4 +1,7 @@
-/** The first index below `count` that `holds`, as all that follow do; `count`: none. Binary search. */
+/**
+ * Binary search for the first index below `count` at which a monotonic predicate holds. Returns `count` if
+ * there is none.
+ */
 export function firstIndex(count: number, holds: (index: number) => boolean): number {
   let low = 0;
   let high = count;

@@ -1,28 +1,28 @@
-/** Who is at the other end of a connection. */
+/** The identity of the peer of a connection. */
 export type Identity =
   | { readonly kind: 'server'; readonly role: ServerRole }
   | { readonly kind: 'user'; readonly name: string }
-  /** There is no certificate, or it names nobody. */
+  /** The peer has no certificate, or its certificate contains no identity. */
   | { readonly kind: 'anonymous' };
 
 export type ServerRole = 'store' | 'placement';
 
 export const anonymous: Identity = Object.freeze({ kind: 'anonymous' });
 
-/** Characters that a user's name consists of. */
+/** The pattern of a valid user name. */
 export const userNamePattern = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,127}$/;
 
-/** How an identity stands in a certificate: as a URI among its subject's alternative names. */
+/** Returns the URI that represents an identity among a certificate's subject alternative names. */
 export function identityUri(identity: Exclude<Identity, { kind: 'anonymous' }>): string {
   return identity.kind === 'server' ? `skerry://${identity.role}` : `skerry://user/${identity.name}`;
 }
 
 /**
- * Reads the identity from a certificate's alternative names, as Node writes them: `DNS:a.example,
- * URI:skerry://store`. A certificate with several identities names nobody.
+ * Parses the identity from a certificate's subject alternative names in Node.js format, such as
+ * `DNS:a.example, URI:skerry://store`. A certificate with several identities is anonymous.
  */
 export function identityOfNames(subjectAltName: string | undefined): Identity {
-  // Node quotes names with a comma in them, which could pass for several. No name of ours needs that.
+  // Node.js quotes a name that contains a comma, which could be mistaken for several. Valid names have none.
   if (subjectAltName === undefined || subjectAltName.includes('"')) return anonymous;
   const uris = subjectAltName.split(', ').filter((name) => name.startsWith('URI:skerry://'));
   const path = uris[0]?.slice('URI:skerry://'.length);

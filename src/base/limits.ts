@@ -1,18 +1,18 @@
 import { assert } from './assert.js';
 
-/** Limits that clients and servers share. Each part has its own limits.ts beside it. */
+/** Limits that clients and servers share. Each component also has its own limits.ts. */
 
-/** A user key. Large enough for paths and composite keys, small enough to keep in memory indexes. */
+/** The size of a user key: large enough for paths and composite keys, small enough for in-memory indexes. */
 export const keyBytesMax = 4 * 1024;
-/** A value. One value must fit a Raft entry, a frame and an engine batch without paging. */
+/** The size of a value. It must fit in one Raft entry, one frame and one engine batch. */
 export const valueBytesMax = 8 * 1024 * 1024;
-/** All keys and values of a WriteCommand, unframed: room to swap a value of the largest size for another. */
+/** The total size of a WriteCommand's keys and values. It allows a compare-and-swap of the largest values. */
 export const commandBytesMax = 2 * (valueBytesMax + keyBytesMax);
-/** Mutations of one WriteCommand, keys of one BatchGet. */
+/** Mutations per WriteCommand, and keys per BatchGet. */
 export const commandOpsMax = 4096;
-/** Mutations of one WriteCommand that take whole entries: a new expiry copies the value, large or small. */
+/** Mutations per WriteCommand that load a whole entry. An expiry change, for example, copies the value. */
 export const wholeEntriesMax = 16;
-/** So much each of them counts at least towards commandBytesMax. */
+/** The minimum that each such mutation counts toward commandBytesMax. */
 export const wholeEntryBytes: number = commandBytesMax / wholeEntriesMax;
 /**
  * How long a cross-shard transaction may take from its first prepare step to its commit, in milliseconds by
@@ -23,19 +23,19 @@ export const transactionMsMax: number = 5_000;
 export const followingWritesMax = 1_023;
 /** Bytes of a write run with more than one write. It is one Raft entry, whose usual limit this is. */
 export const writeRunBytesMax = 1024 * 1024;
-/** One gRPC frame, either way. Holds the largest command with its framing. */
+/** The size of a gRPC frame in either direction. It holds the largest command with its framing. */
 export const frameBytesMax = 64 * 1024 * 1024;
 /** Rows that one Scan page may hold. */
 export const scanRowsMax = 10_000;
-/** Rows of a Scan page when the caller names no limit. */
+/** Rows per Scan page if the caller specifies no limit. */
 export const scanRowsDefault = 1_000;
 /** Bytes of one Scan page; the page ends early beyond it. */
 export const scanBytesMax = 4 * 1024 * 1024;
 /** Hash shards of one keyspace: one per Redis Cluster slot. */
 export const hashShardsMax = 16_384;
-/** Hash shards of a keyspace when the creator names no number. */
+/** Shards of a new hash keyspace if no number is specified. */
 export const hashShardsDefault = 16;
-/** The longest time after which an entry may expire, milliseconds: a hundred years. */
+/** The longest TTL, in milliseconds: a hundred years. */
 export const expireInMsMax = 100 * 366 * 24 * 60 * 60 * 1000;
 /** The latest time at which an entry may expire, milliseconds since the Unix epoch: the year 2200. */
 export const expiresAtMsMax = 7_258_118_400_000;
@@ -43,13 +43,13 @@ export const expiresAtMsMax = 7_258_118_400_000;
 export const keyspaceNameBytesMax = 128;
 /** Addresses of placement members that a client or a store knows at a time. */
 export const placementMembersMax = 32;
-/** Bytes of a token. Ours have some 50. */
+/** The size of an access token. Skerry's tokens have about 50 bytes. */
 export const tokenBytesMax = 256;
-/** One call to a placement member, milliseconds; then another is asked. Enough for an election. */
+/** The timeout of a call to one placement member, in milliseconds. It is long enough for an election. */
 export const placementCallTimeoutMs = 3_000;
-/** The lowest speed of comparing replicas, bytes per second. With a lower one, views stay open for days. */
+/** The minimum scrub rate, in bytes per second. A lower rate would keep engine views open for days. */
 export const scrubBytesPerSecondMin = 64 * 1024;
-/** Deadlines of operations fire to within one tick, milliseconds. */
+/** The resolution of operation deadlines, in milliseconds. */
 export const wheelTickMs = 10;
 /** Slots of a timing wheel; a power of two. Longer deadlines go round more than once. */
 export const wheelSlots = 1_024;

@@ -20,9 +20,9 @@ export function libraryRuntime(): Runtime {
 }
 
 /**
- * Node.js runs due timers before it reads from sockets. After a stall, a deadline would be judged without the
- * answer that waits in a socket, and an election would begin without the heartbeat. So a due timer first lets
- * the turn's I/O happen.
+ * Node.js runs due timers before it reads from sockets. After a stall, a deadline would expire although its
+ * response has arrived, and an election would start despite a pending heartbeat. A due timer therefore waits
+ * until the I/O of this event loop iteration has been processed.
  */
 function timerOf(begin: (due: () => void) => TimerHandle, fn: () => void): TimerHandle {
   let turn: TimerHandle | undefined;
@@ -39,7 +39,9 @@ function timerOf(begin: (due: () => void) => TimerHandle, fn: () => void): Timer
 
 const randomBytesEach = 6;
 
-/** Floats in [0, 1) from the system's generator, fetched many at a time: each call costs microseconds. */
+/**
+ * Returns floats in [0, 1) from the system's generator. It buffers them, because a call costs microseconds.
+ */
 function pooledRandom(): () => number {
   const pool = Buffer.alloc(256 * randomBytesEach);
   let used = pool.length;

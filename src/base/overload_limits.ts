@@ -1,7 +1,7 @@
 /**
- * The limits in ServerIsBusy errors that mean "this store is asked for too much". Other limits stand for a
- * state that passes by itself: a merge, a transfer of leadership, a stop. Clients bound their retries after
- * overload (src/client/load/overload_budget.ts).
+ * The limits in ServerIsBusy errors that indicate overload. Other limits indicate a transient state, such as
+ * a merge, a leader transfer or a shutdown. Clients limit their retries after overload
+ * (src/client/load/overload_budget.ts).
  */
 const overloadLimits = [
   'stream_in_flight',

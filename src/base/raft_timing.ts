@@ -1,7 +1,7 @@
 /**
- * The settings that read leases rest on (INV-15). A leader counts on each voter to grant no vote for as long
- * as the leader's own settings say. So all stores of a cluster need equal settings, and so do all placement
- * members.
+ * The settings on which read leases depend (INV-15). A leader assumes that each voter withholds its vote for
+ * the period that the leader's own settings specify. All stores of a cluster therefore need the same
+ * settings, and so do all placement members.
  */
 export interface RaftTiming {
   /** Milliseconds. */
@@ -10,7 +10,7 @@ export interface RaftTiming {
   readonly leases: boolean;
 }
 
-/** Null: the two hosts may work together (INV-15). Otherwise the reason and the cure, for people. */
+/** Returns null if the two hosts are compatible (INV-15), and otherwise an error message with the remedy. */
 export function timingConflict(
   host: string,
   timing: RaftTiming | undefined,

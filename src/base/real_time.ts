@@ -86,7 +86,7 @@ export const realNowMs: () => number = realPerformance.now?.bind(performance) ??
 
 let dateNow: (() => number) | undefined;
 
-/** Milliseconds since the Unix epoch. A new context has its own Date, which nobody has replaced. */
+/** Milliseconds since the Unix epoch. A new context has its own Date, which fake timers have not replaced. */
 export function realWallMs(): number {
   dateNow ??= runInNewContext('Date.now') as () => number;
   return dateNow();

@@ -1,6 +1,6 @@
 /**
- * The world as a parameter. Code above the pure core takes a Runtime instead of using timers,
- * clocks and random numbers of its own, so that the simulator can run it on virtual time.
+ * The source of time and randomness. Code above the pure core takes a Runtime instead of using timers, clocks
+ * and random numbers directly, so that the simulator can run it on virtual time.
  */
 
 export interface TimerHandle {
@@ -9,12 +9,12 @@ export interface TimerHandle {
 }
 
 export interface Runtime {
-  /** Monotonic milliseconds, with fractions. It stands still while the machine is suspended. */
+  /** Monotonic time in fractional milliseconds. It does not advance while the machine is suspended. */
   nowMs(): number;
   /**
-   * Milliseconds since the Unix epoch. For people (logs, reports), not for decisions, since it may be set to
-   * any time. It goes on while the machine is suspended: a jump against nowMs() shows that this may have
-   * happened.
+   * Milliseconds since the Unix epoch. The wall clock can be set to any time, so do not use it to measure
+   * durations. It advances while the machine is suspended, so a jump relative to nowMs() can reveal a
+   * suspension.
    */
   wallMs(): number;
   /** Runs `fn` once, after the I/O of this turn of the event loop (setImmediate). */
@@ -36,7 +36,7 @@ export function sleep(runtime: Runtime, delayMs: number): Promise<void> {
   return new Promise((resolve) => void runtime.after(delayMs, resolve));
 }
 
-/** What the promise resolves with, or null if that takes longer than `limitMs`. */
+/** Resolves with the result of `work`, or with null if that takes longer than `limitMs`. */
 export function within<T>(runtime: Runtime, limitMs: number, work: Promise<T>): Promise<T | null> {
   return new Promise((resolve, reject) => {
     const timer = runtime.after(limitMs, () => resolve(null));

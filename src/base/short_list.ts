@@ -1,6 +1,6 @@
 /**
- * Adds an item to a list that mostly holds none or one, and returns the list. The first push() to an array
- * makes room for 17 more items: these were a third of the memory that a log entry took on its way.
+ * Appends an item to a list that usually has at most one, and returns the list. It avoids the first push(),
+ * which allocates capacity for 17 items and would waste memory for every log entry in flight.
  */
 export function added<T>(list: T[], item: T): T[] {
   const first = list[0];

@@ -1,10 +1,10 @@
 /**
- * The same number, stored as V8's small integer if it fits.
+ * Returns the same number, represented as a V8 small integer if it fits.
  *
- * A number from a Float64Array, from readDoubleBE, or from arithmetic past 32 bits is a boxed float even when
- * it is 3. The first such term or id in a field gives all objects of that shape another hidden class:
- * compiled code for the old class is thrown away, and every old object is migrated when it is first read. So
- * whatever reads terms, ids and indexes from bytes passes them through here.
+ * A number from a Float64Array, from readDoubleBE or from arithmetic beyond 32 bits is a boxed float even if
+ * its value is 3. Storing one in a field changes the hidden class of all objects of that shape. V8 then
+ * discards the optimized code and migrates each old object when it is next read. Code that decodes terms, ids
+ * and indexes therefore passes them through this function.
  */
 export function smallInteger(value: number): number {
   const small = value | 0;

@@ -1,6 +1,6 @@
-/** What a `catch` was given, which may be anything. */
+/** Helpers for caught values, which can have any type. */
 
-/** Jest runs tests in a context of their own, where the errors of Node.js are no instances of Error. */
+/** Jest runs tests in a separate context, in which errors from Node.js are not instances of Error. */
 function isError(thrown: unknown): thrown is Error {
   return thrown instanceof Error || Object.prototype.toString.call(thrown) === '[object Error]';
 }
@@ -13,7 +13,7 @@ export function messageOf(thrown: unknown): string {
   return toError(thrown).message;
 }
 
-/** Whether it is an error of the system with this code, as `ENOENT`. */
+/** Whether the value is a system error with this code, such as `ENOENT`. */
 export function hasCode(thrown: unknown, code: string): boolean {
   return isError(thrown) && 'code' in thrown && thrown.code === code;
 }

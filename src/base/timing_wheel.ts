@@ -5,7 +5,7 @@ export interface WheelEntry {
   /** Its neighbours in the slot. Only the wheel uses these fields. */
   wheelNext: WheelEntry | null;
   wheelPrevious: WheelEntry | null;
-  /** The tick at which it is due; -1: not in a wheel. */
+  /** The tick at which it is due, or -1 if it is not in a wheel. */
   dueTick: number;
 }
 

@@ -17,7 +17,9 @@ function typed<Case extends Detail['$case']>(
   return { message, detail: { $case, value } as Detail };
 }
 
-/** This replica does not lead; nothing was proposed. leaderReplicaId 0: no leader is known. */
+/**
+ * This replica is not the leader, and nothing was proposed. A replica id of 0 means that no leader is known.
+ */
 export function notLeader(
   shardId: number,
   leader: { readonly replicaId: number; readonly storeId: number },
@@ -53,7 +55,7 @@ export function clusterMismatch(requestedClusterId: number, actualClusterId: num
   return typed('clusterMismatch', { requestedClusterId, actualClusterId }, message);
 }
 
-/** limit: the name of the limit that was reached. */
+/** `limit` is the name of the limit that was reached. */
 export function serverIsBusy(limit: string, retryAfterMs: number): TypedError {
   const message = `the limit ${limit} is reached; try again in ${retryAfterMs} ms`;
   return typed('serverIsBusy', { limit, retryAfterMs }, message);
@@ -70,7 +72,7 @@ export function undetermined(shardId: number, leaderStoreId: number): TypedError
   return typed('undetermined', { shardId, leaderStoreId }, message);
 }
 
-/** reason: stable and upper case, for example KEY_EMPTY. */
+/** `reason` is a stable upper-case code, such as KEY_EMPTY. */
 export function invalidArgument(field: string, reason: string, message?: string): TypedError {
   return typed('invalidArgument', { field, reason }, message ?? `${field}: ${reason}`);
 }
@@ -84,12 +86,14 @@ export function alreadyExists(resource: string): TypedError {
   return typed('alreadyExists', { resource }, `${resource} already exists`);
 }
 
-/** reason: stable and upper case, for example NOT_BOOTSTRAPPED. storeIds: the stores that are the reason. */
+/**
+ * `reason` is a stable upper-case code, such as NOT_BOOTSTRAPPED. `storeIds` lists the stores that cause it.
+ */
 export function failedPrecondition(reason: string, message?: string, storeIds: readonly number[] = []): TypedError {
   return typed('failedPrecondition', { reason, storeIds: [...storeIds] }, message ?? reason);
 }
 
-/** leaderAddress empty: no leader is known. */
+/** `leaderAddress` is empty if no leader is known. */
 export function placementUnavailable(leaderAddress: string): TypedError {
   const where = leaderAddress === '' ? 'no leader is known' : `the leader is ${leaderAddress}`;
   return typed('placementUnavailable', { leaderAddress }, `this placement member cannot serve the request; ${where}`);
@@ -100,14 +104,15 @@ export function sessionExpired(sessionId: number): TypedError {
   return typed('sessionExpired', { sessionId }, message);
 }
 
-/** An unfinished transaction has the key. Nothing took effect. */
+/** The key is locked by an unfinished transaction. The request had no effect. */
 export function keyLocked(): TypedError {
   return typed('keyLocked', {}, 'the key is locked by an unfinished transaction');
 }
 
 /**
- * `grant`: what is missing. keyspaceId 0: it is not about a keyspace, or about all. Nothing took effect.
- * `keyspace`: only clients put a name here. Stores do not know it, and nobody may learn it by guessing ids.
+ * The request lacks `grant` and had no effect. `keyspaceId` is 0 if the grant is not for a single keyspace.
+ * Only clients pass a name as `keyspace`. Stores do not know it, and callers must not learn it by guessing
+ * ids.
  */
 export function permissionDenied(
   user: string,
@@ -127,7 +132,7 @@ const unauthenticatedTexts = Object.freeze({
   TOKEN_EXPIRED: 'the token has expired; create a new one with skerry token create',
 });
 
-/** Nothing took effect. */
+/** The caller is not authenticated. The request had no effect. */
 export function unauthenticated(reason: keyof typeof unauthenticatedTexts): TypedError {
   return typed('unauthenticated', { reason }, unauthenticatedTexts[reason]);
 }

@@ -11,8 +11,8 @@ import {
 import { WireError } from './wire_error.js';
 
 /**
- * StoreBeat: the heartbeats of many groups as columns. A column is one packed field, so a group costs about
- * twelve bytes and no message of its own.
+ * The codec of StoreBeat, which coalesces the heartbeats of many groups. They are stored in columns of packed
+ * fields, so a group costs about twelve bytes and needs no message of its own.
  */
 
 /** One store heartbeat with the heartbeats of the groups that need one (columns on the wire). */
@@ -38,13 +38,13 @@ export interface GroupHeartbeat {
   readonly sleep: BeatSleep;
 }
 
-/** What a row of a beat says about the hibernation of its group. */
+/** The hibernation flag of one group in a store heartbeat. */
 export const BeatSleep = Object.freeze({
-  /** Nothing. */
+  /** No change. */
   none: 0,
-  /** A heartbeat asks for it; a response says that its replica hibernates from now on. */
+  /** In a heartbeat, a request to hibernate. In a response, confirmation that the replica is hibernating. */
   sleep: 1,
-  /** In place of a heartbeat: the leader's replica was stopped while its host lives on. */
+  /** Replaces a heartbeat when the leader's replica has stopped but its host is still running. */
   leaderStopped: 2,
 } as const);
 export type BeatSleep = (typeof BeatSleep)[keyof typeof BeatSleep];
@@ -67,7 +67,7 @@ const clockFields = [
 ] as const;
 const clockBytesMax = 2 + 9 * clockFields.length;
 
-/** Bytes that a beat takes at most. */
+/** Returns an upper bound on the encoded size of a store heartbeat. */
 export function beatBytesMax({ heartbeats, responses }: Beat): number {
   return beatHeadBytesMax + clockBytesMax + (heartbeats.length + responses.length) * rowBytesMax;
 }
@@ -114,7 +114,7 @@ function readClock(reader: Reader): ClockSample {
   return clock;
 }
 
-/** Reads up to the reader's present end. */
+/** Reads up to the reader's current end. */
 export function readBeat(reader: Reader): Beat {
   let sequence = 0;
   let syncAgeMs = 0;
@@ -145,12 +145,12 @@ const columns: readonly BeatColumn[] = [
   (row) => row.term,
   (row) => row.commit,
   (row) => row.context,
-  // Left out while every row says nothing.
+  // This column is omitted if every row has the default value.
   (row) => row.sleep,
 ];
 
 const rowBytesMax = columns.length * varintSize(Number.MAX_SAFE_INTEGER);
-/** The numbers of a beat, and tag and length of each column. */
+/** An upper bound for the scalar fields, and for the tag and length of each column. */
 const beatHeadBytesMax = 256;
 
 function encodeColumns(rows: readonly GroupHeartbeat[]): Buffer {
@@ -184,7 +184,7 @@ function readColumns(reader: Reader): GroupHeartbeat[] {
   }));
 }
 
-/** A value that only a later version knows counts as none. */
+/** An unknown value from a later version is treated as `none`. */
 function knownSleep(value: number): BeatSleep {
   return value === BeatSleep.sleep || value === BeatSleep.leaderStopped ? value : BeatSleep.none;
 }

@@ -2,9 +2,9 @@ import { CopyOp as CopyOpMessage, CopyPage as CopyPageMessage } from '../gen/ske
 import { decoded, encodeRare, viewOf } from './rare_messages.js';
 import { bytesFieldSize, Writer } from './writer.js';
 
-/** Contents of the operation that copies a shard, and of its results. kv.proto says what the fields mean. */
+/** The codec of the shard copy operation and its results. kv.proto documents the fields. */
 
-/** What is known of a range is its hash; an empty one: nothing. */
+/** `sha256` is the hash of the content that the caller already has for the range, or empty. */
 export type CopyOp = Readonly<Omit<CopyOpMessage, 'startKey' | 'endKey' | 'sha256'>> & {
   readonly startKey: Buffer;
   readonly endKey: Buffer;
@@ -14,7 +14,7 @@ export type CopyOp = Readonly<Omit<CopyOpMessage, 'startKey' | 'endKey' | 'sha25
 export type CopyPage = Readonly<Omit<CopyPageMessage, 'nextKey' | 'sha256' | 'content'>> & {
   readonly nextKey: Buffer;
   readonly sha256: Buffer;
-  /** null: the caller has it. */
+  /** Null if the caller already has the content. */
   readonly content: Buffer | null;
 };
 
@@ -31,7 +31,7 @@ export function decodeCopyOp(body: Buffer): CopyOp {
   return { ...op, startKey: viewOf(op.startKey), endKey: viewOf(op.endKey), sha256: viewOf(op.sha256) };
 }
 
-/** What comes before the page's content. `contentBytes`: null: the caller has the content. */
+/** Encodes the fields before the page's content. `contentBytes` is null if the content is omitted. */
 export function encodeCopyPageHead(page: Omit<CopyPage, 'content'>, contentBytes: number | null): Buffer {
   const head = encodeRare(CopyPageMessage, { ...page, content: undefined });
   if (contentBytes === null) return head;

@@ -9,17 +9,17 @@ type CommandKind = 'write' | 'admin';
 export interface Command {
   readonly kind: CommandKind;
   readonly bytes: Buffer;
-  /** What a state machine has decoded from the bytes, so that it does so once. Never on the wire. */
+  /** A cache for the state machine's decoded form of the bytes. It is not encoded. */
   content?: unknown;
-  /** The bytes of its entry that it takes at least, since applying it is so much work. Never on the wire. */
+  /** The minimum size that it counts toward its entry, because it is costly to apply. It is not encoded. */
   readonly weight?: number;
-  /** True: it must be in the same entry as the command before it. Never on the wire. */
+  /** True if it must be in the same entry as the previous command. It is not encoded. */
   readonly isJoined?: boolean;
 }
 
 /** What the leader adds to the commands of an entry: the fields of EntryPayload in kv.proto. */
 export interface EntryStamp {
-  /** The cluster time in milliseconds since the Unix epoch; 0: the leader does not know it. */
+  /** The cluster time in milliseconds since the Unix epoch, or 0 if the leader does not know it. */
   readonly timeMs: number;
   /** The cluster version whose rules apply to the entry. */
   readonly clusterVersion: number;

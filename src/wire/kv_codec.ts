@@ -6,11 +6,11 @@ import { WireError } from './wire_error.js';
 import { currentWireVersion } from './wire_version.js';
 
 /**
- * Frames of the batch stream: many operations in one direction, many results in the other. The content of an
- * operation or result stays encoded here; read_codec.ts and write_codec.ts know it.
+ * The frames of the batch stream, which carry many operations in one direction and many results in the other.
+ * Their bodies stay encoded here, and read_codec.ts and write_codec.ts decode them.
  */
 
-/** What an operation is: the field number of BatchOp's oneof. `unknown`: none that this version knows. */
+/** The kind of an operation, as the field number in BatchOp's oneof. Unrecognized kinds are `unknown`. */
 export const OpKind = Object.freeze({
   unknown: 0,
   write: 8,
@@ -24,7 +24,7 @@ export const OpKind = Object.freeze({
 } as const);
 export type OpKind = (typeof OpKind)[keyof typeof OpKind];
 
-/** What a result is: the field number of BatchResult's oneof. `unknown`: none that this version knows. */
+/** The kind of a result, as the field number in BatchResult's oneof. Unrecognized kinds are `unknown`. */
 export const ResultKind = Object.freeze({
   unknown: 0,
   error: 2,
@@ -44,13 +44,13 @@ export interface WireOp {
   readonly shardId: number;
   readonly confVer: number;
   readonly version: number;
-  /** 0: the store's default. */
+  /** Zero selects the store's default. */
   readonly timeoutMs: number;
   /** A number of kv.proto's Consistency. */
   readonly consistency: number;
   readonly allowForward: boolean;
   readonly kind: OpKind;
-  /** WriteCommand, key, key, KeyList, ScanOp, ScanOp, WatchMore or CopyOp: a view of the frame. */
+  /** A view of the encoded WriteCommand, key, KeyList, ScanOp, WatchMore or CopyOp, depending on `kind`. */
   readonly body: Buffer;
   /** The WriteCommands that follow `body` in a write run (docs/protocol.md). */
   readonly followingWrites?: readonly Buffer[] | undefined;
@@ -73,7 +73,7 @@ interface WireBatchRequest {
   readonly clusterId: number;
   readonly storeId: number;
   readonly ops: WireOp[];
-  /** By which the client identifies itself; undefined: it has done so, or has none. */
+  /** The client's access token. It is undefined if the client has already sent it or has none. */
   readonly token: string | undefined;
   /** The highest wire version that the client reads, or 0 if it announces none. */
   readonly wireVersion: number;
@@ -130,7 +130,7 @@ export function decodeBatchRequest(frame: Buffer): WireBatchRequest {
   return { clusterId, storeId, ops, token, wireVersion };
 }
 
-/** It is hashed before anything is known of its client, so a long one would cost much. */
+/** The length is limited because the token is hashed before the client is authenticated. */
 function tokenOf(bytes: Buffer): string {
   if (bytes.length > tokenBytesMax) throw new WireError(`a token has at most ${tokenBytesMax} bytes`);
   return bytes.toString('utf8');
@@ -159,7 +159,7 @@ const opAllowForwardTag = (7 << 3) | 0;
 const opFollowingWritesTag = (16 << 3) | 2;
 const opKinds = byTag(Object.values(OpKind));
 
-/** What a kind is, by the tag of its field if that has a length. */
+/** Builds a table from the tag of a length-delimited field to its kind. */
 function byTag<Kind extends number>(kinds: readonly Kind[]): (Kind | undefined)[] {
   const found = new Array<Kind | undefined>(128).fill(undefined);
   for (const kind of kinds) found[(kind << 3) | 2] = kind;
@@ -236,7 +236,7 @@ function readOp(reader: Reader): WireOp {
 const resultsTag = (1 << 3) | 2;
 const responseVersionTag = (2 << 3) | 0;
 
-/** One frame. `tailBytes` more of the last result's body follow behind what this returns. */
+/** Encodes one frame. The caller appends the last `tailBytes` bytes of the last result's body. */
 export function encodeBatchResponse(results: readonly WireResult[], tailBytes = 0, wireVersion = 0): Buffer {
   const last = results.at(-1);
   let size = numberFieldSize(wireVersion) - tailBytes;
@@ -271,7 +271,7 @@ function checkResponseVersion(version: number): void {
   throw new WireError(`the store uses wire version ${version}, this client version ${currentWireVersion}: ${remedy}`);
 }
 
-/** One BatchResult by itself, as the answer to a forwarded operation. */
+/** Encodes a single BatchResult, as the response to a forwarded operation. */
 export function encodeResult(result: WireResult): Buffer {
   const writer = new Writer(resultSize(result));
   writeResult(writer, result);
@@ -284,7 +284,7 @@ export function decodeResult(bytes: Buffer): WireResult {
 }
 
 const resultIdTag = (1 << 3) | 0;
-/** The only kind without a length. */
+/** The only kind that is not length-delimited. */
 const resultExistsTag = (5 << 3) | 0;
 const resultKinds = byTag(Object.values(ResultKind).filter((kind) => kind !== ResultKind.exists));
 

@@ -9,12 +9,12 @@ export const varintBytesMax = 10;
  */
 export const frameItemsMax = 1_048_576;
 
-/** A message that the generated code decodes: it takes as many elements as fit. */
+/** The size of a message for the generated decoders, which do not limit the number of elements. */
 export const rareBytesMax = 256 * 1024;
 
 /**
- * Operations in one frame of a client. Each is answered, even if only with an error, which takes far more
- * time than its two bytes on the way. Clients send many small frames.
+ * Operations per client frame. An operation can be as small as two bytes but always needs a response, if only
+ * an error. Clients send many small frames.
  */
 export const frameOpsMax = 8_192;
 

@@ -2,8 +2,8 @@ import type { CommitRecord, Lock, PreparedWrite, TransactionId } from '../gen/sk
 import { bytesFieldSize, numberFieldSize, Writer } from './writer.js';
 
 /**
- * KeyLocks (kv.proto): each transaction over several shards writes such a row on every replica concerned.
- * They are read only when a store starts, so the generated decoder does for that.
+ * The encoder of KeyLocks (kv.proto), which every cross-shard transaction writes on each replica involved.
+ * These rows are decoded only when a replica is loaded, so the generated decoder is fast enough.
  */
 interface Content {
   readonly locks: readonly Lock[];

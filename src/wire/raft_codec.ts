@@ -7,13 +7,13 @@ import { bytesFieldSize, numberFieldSize, optionalBytesFieldSize, plainBytesFiel
 
 /** Envelope: one frame between two hosts with the messages of all groups. */
 
-/** What opens every stream between two hosts. */
+/** The handshake that opens every stream between two hosts. */
 export type Hello = Readonly<HelloMessage>;
 
 /** A forwarded request or the response to one. */
 export interface Forwarded {
   readonly id: number;
-  /** BatchOp one way, BatchResult the other. A view of the frame. */
+  /** A BatchOp in a request, or a BatchResult in a response. It is a view of the frame. */
   readonly payload: Buffer;
 }
 

@@ -10,8 +10,8 @@ import { bytesFieldSize, numberFieldSize, plainBytesFieldSize, type Writer } fro
 import { WireError } from './wire_error.js';
 
 /**
- * RaftMessage: one message of one group. Sizes first, then one pass of writing; entry data is copied once,
- * into the frame, and is a view of the frame on the other side.
+ * The codec of RaftMessage, one message of one group. Entry data is copied once into the frame, and the
+ * receiver gets a view of the frame.
  */
 
 const messageTypeTag = (1 << 3) | 0;
@@ -86,7 +86,7 @@ export interface GroupMessage {
   readonly message: Message;
 }
 
-/** Reads up to the reader's present end. */
+/** Reads up to the reader's current end. */
 export function readRaftMessage(reader: Reader): GroupMessage {
   const message = newMessage(MsgType.MsgHup, 0, 0);
   let entries: Entry[] | null = null;
@@ -154,7 +154,7 @@ function readEntry(reader: Reader): Entry {
   return { term, index, type, data };
 }
 
-/** Few messages have one. */
+/** Snapshot metadata is rare, so it uses the generated code. */
 function encodeMeta({ index, term, confState }: SnapshotMeta): Buffer {
   const { voters, votersOutgoing, learners, learnersNext, autoLeave } = confState;
   const lists = {

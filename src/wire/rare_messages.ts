@@ -1,7 +1,7 @@
 import { rareBytesMax } from './limits.js';
 import { WireError } from './wire_error.js';
 
-/** What is sent seldom is left to the generated code. Its decoders throw anything, and bound no lists. */
+/** Rare messages use the generated code. Its decoders can throw any error and do not limit list lengths. */
 
 interface Codec<T> {
   encode(message: T): { finish(): Uint8Array };
@@ -18,7 +18,7 @@ export function decodeRare<T>(codec: Codec<T>, bytes: Buffer): T {
   return decoded(codec, bytes);
 }
 
-/** For messages with much content, and no lists. @throws WireError */
+/** Decodes without a size limit, for large messages that have no lists. @throws WireError */
 export function decoded<T>(codec: Pick<Codec<T>, 'decode'>, bytes: Buffer): T {
   try {
     return codec.decode(bytes);

@@ -4,15 +4,15 @@ import { emptyBytes, Reader } from './reader.js';
 import { bytesFieldSize, numberFieldSize, optionalBytesFieldSize, plainBytesFieldSize, Writer } from './writer.js';
 
 /**
- * Contents of the operations that read, and of their results. Decoded byte strings are views of the body. An
- * entry travels as its row (row_codec.ts).
+ * The codecs of read operations and their results. Decoded byte strings are views of the body. An entry is
+ * sent in its row format (row_codec.ts).
  */
 
 export interface ScanOp {
   readonly startKey: Buffer;
-  /** Empty: the end of the shard. */
+  /** An empty key means the end of the shard. */
   readonly endKey: Buffer;
-  /** Rows at most; 0: the store's default. */
+  /** The maximum number of rows. Zero selects the store's default. */
   readonly limit: number;
   readonly reverse: boolean;
   readonly keysOnly: boolean;
@@ -27,14 +27,14 @@ export interface KeyRow {
 
 export interface RowsResult {
   readonly rows: readonly KeyRow[];
-  /** True: there are more rows from nextKey on. */
+  /** True if more rows follow from nextKey. */
   readonly more: boolean;
   readonly nextKey: Buffer;
 }
 
 const valueTag = (1 << 3) | 2;
 
-/** null: the key has no entry. */
+/** `row` is null if the key does not exist. */
 export function encodeValueResult(row: Buffer | null): Buffer {
   const writer = new Writer(optionalBytesFieldSize(row));
   writer.optionalBytesField(valueTag, row);

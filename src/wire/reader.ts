@@ -10,7 +10,7 @@ const wireFixed32 = 5;
 
 const twoTo28 = 2 ** 28;
 
-/** A bytes field that is not there. */
+/** The value of an absent bytes field. */
 export const emptyBytes: Buffer = Buffer.alloc(0);
 
 /**
@@ -32,7 +32,7 @@ export class Reader {
     this.end = buffer.length;
   }
 
-  /** True while the present message has more fields. */
+  /** True while the current message has more fields. */
   more(): boolean {
     return this.pos < this.end;
   }
@@ -67,7 +67,7 @@ export class Reader {
     return this.longVarint(pos, value);
   }
 
-  /** The rest of a number from its fifth byte on, where 32-bit operations no longer hold it. */
+  /** Reads a varint from its fifth byte on, where it no longer fits in 32-bit arithmetic. */
   private longVarint(from: number, low: number): number {
     let pos = from;
     let value = low;
@@ -105,7 +105,7 @@ export class Reader {
     return this.buffer.subarray(start, this.pos);
   }
 
-  /** A nested message: more() ends with it, and `read` reads up to there. It counts as an element. */
+  /** Reads a nested message with `read`, during which more() stops at its end. It counts as one element. */
   nested<T>(read: (reader: Reader) => T): T {
     this.countItem();
     const length = this.length();
@@ -123,7 +123,7 @@ export class Reader {
     if (this.itemsLeft < 0) throw new WireError(`a frame holds more than ${frameItemsMax} elements`);
   }
 
-  /** Appends the numbers of a repeated field that may come packed or one by one; false: neither wire type. */
+  /** Appends the numbers of a packed or unpacked repeated field. Returns false for any other wire type. */
   numbers(tag: number, into: number[]): boolean {
     if ((tag & 7) === wireVarint) {
       this.countItem();
@@ -160,7 +160,7 @@ export class Reader {
     }
   }
 
-  /** An unknown field may be negative or beyond 2^53, which is no fault as long as nobody reads it. */
+  /** An unknown field may be negative or above 2^53, which is valid because its value is not used. */
   private skipVarint(): void {
     for (let read = 0; read < varintBytesMax; read++) {
       if (this.pos >= this.end) throw new WireError('the message ends inside a number');

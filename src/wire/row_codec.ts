@@ -1,19 +1,19 @@
 import { WireError } from './wire_error.js';
 
 /**
- * A row: what a store keeps of an entry, in the engine, in snapshots and in answers to clients. Integers are
+ * A row is the encoding of an entry in the engine, in snapshots and in responses to clients. Integers are
  * big-endian.
  *
  *   layout u8 ‖ tag u8 ‖ revision u64 ‖ [expiresAtMs u64] ‖ value
  *
- * The layout is the format's version, too: 1 without, 2 with an expiry.
+ * The layout byte is also the format version. It is 1 without an expiry and 2 with one.
  */
 export interface DecodedRow {
   /** How the value is encoded (Mutation.tag in kv.proto). */
   readonly tag: number;
-  /** Microseconds on the shard's clock at the write of the value. It grows with each write to a key. */
+  /** The shard's hybrid logical clock when the value was written. It increases with each write to a key. */
   readonly revision: number;
-  /** Milliseconds since the Unix epoch, on the shard's clock; 0: it does not expire. */
+  /** The expiry by the shard's clock, in milliseconds since the Unix epoch, or 0 for none. */
   readonly expiresAtMs: number;
   /** A view of the row. */
   readonly value: Buffer;
@@ -28,14 +28,14 @@ const plainHeadBytes = 10;
 const expiringHeadBytes = 18;
 const twoTo32 = 2 ** 32;
 
-/** The longest head. */
+/** The maximum size of a row header. */
 export const rowHeadBytesMax = expiringHeadBytes;
 
-/** Heads that are copied at once and used again. */
+/** Reusable header buffers. */
 const plainHead = Buffer.alloc(plainHeadBytes, plainLayout);
 const expiringHead = Buffer.alloc(expiringHeadBytes, expiringLayout);
 
-/** What stands before a value in its row. Valid until the next call: copy it at once. */
+/** Returns a row header. The buffer is reused by the next call, so copy it immediately. */
 export function rowHead(tag: number, revision: number, expiresAtMs: number): Buffer {
   const head = expiresAtMs === 0 ? plainHead : expiringHead;
   head[1] = tag;
@@ -55,10 +55,10 @@ export function decodeRow(row: Buffer): DecodedRow {
   };
 }
 
-/** How a key lost its entry. */
+/** Why an entry was removed. */
 export type Cause = 'delete' | 'expire';
 
-/** Stands for the row of a key that has no entry any more, where changes are told. No store keeps it. */
+/** Encodes the tombstone that replaces the row of a removed entry in watch results. It is never stored. */
 export function encodeTombstone(cause: Cause, revision: number): Buffer {
   const mark = Buffer.alloc(plainHeadBytes, goneLayout);
   mark[1] = cause === 'expire' ? 1 : 0;
@@ -66,13 +66,13 @@ export function encodeTombstone(cause: Cause, revision: number): Buffer {
   return mark;
 }
 
-/** Why a key has no entry any more; null: it has one, and this is its row. */
+/** Returns why the entry was removed, or null if the row is not a tombstone. */
 export function readTombstoneCause(row: Buffer): Cause | null {
   if (row[0] !== goneLayout) return null;
   return row[1] === 1 ? 'expire' : 'delete';
 }
 
-/** Of a row, of its head, or of a mark. @throws WireError */
+/** Returns the revision of a row, a row header or a tombstone. @throws WireError */
 export function revisionOf(row: Buffer): number {
   if (row.length < plainHeadBytes) throw new WireError('a row is shorter than its header');
   return readU64(row, revisionAt);
@@ -92,7 +92,7 @@ export function isExpired(row: Buffer, clockUs: number): boolean {
   return mayExpire(row) && readU64(row, expiryAt) * 1000 <= clockUs;
 }
 
-/** 0: it does not expire. */
+/** Returns 0 if the row has no expiry. */
 export function expiresAtMsOf(row: Buffer): number {
   return mayExpire(row) ? readU64(row, expiryAt) : 0;
 }
@@ -118,7 +118,7 @@ export function revisionText(revision: number): string {
   return revision.toString(16).padStart(20, '0');
 }
 
-/** null: the text is no revision. */
+/** Parses a revision. Returns null if the text is invalid. */
 export function revisionOfText(text: string): number | null {
   const revision = /^[0-9a-f]{20}$/.test(text) ? Number.parseInt(text, 16) : NaN;
   return Number.isSafeInteger(revision) ? revision : null;

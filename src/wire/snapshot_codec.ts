@@ -7,7 +7,7 @@ import { emptyBytes, Reader } from './reader.js';
 import { bytesFieldSize, numberFieldSize, optionalBytesFieldSize, plainBytesFieldSize, Writer } from './writer.js';
 import { WireError } from './wire_error.js';
 
-/** What a snapshot is, before its rows. */
+/** The header of a snapshot, which precedes its rows. */
 export interface SnapshotHeadInfo {
   readonly groupId: number;
   /** MsgSnap with the snapshot's real index, term and configuration. */

@@ -2,18 +2,18 @@ import { keyRowsSize, readKeyRow, writeKeyRows, type KeyRow } from './read_codec
 import { Reader } from './reader.js';
 import { numberFieldSize, Writer } from './writer.js';
 
-/** Contents of what a client and a store say about an open watch. */
+/** The codecs of the messages of an open watch. */
 
 export interface WatchResult {
-  /** The last state of keys that changed. The row of a key without an entry is a mark (row_codec.ts). */
+  /** The latest state of each changed key. A removed key has a tombstone as its row (row_codec.ts). */
   readonly changes: readonly KeyRow[];
-  /** Not 0: read the range now. All changes with a larger revision will be told. */
+  /** If it is not 0, the client must read the range now. All changes with a higher revision will follow. */
   readonly sinceRevision: number;
 }
 
 const moreResultsTag = (1 << 3) | 0;
 
-/** 0: end the watch. */
+/** Grants credit for more results. Zero cancels the watch. */
 export function encodeWatchMore(results: number): Buffer {
   const writer = new Writer(numberFieldSize(results));
   writer.numberField(moreResultsTag, results);

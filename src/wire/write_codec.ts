@@ -11,33 +11,33 @@ import {
 import { WireError } from './wire_error.js';
 
 /**
- * The content of a write and of its result. A WriteCommand goes from the client's frame into the log and to
- * every replica as it is. Decoded byte strings are views of it.
+ * The codecs of a write and its result. A WriteCommand passes unchanged from the client's frame into the log
+ * and to every replica. Decoded byte strings are views of it.
  */
 export type Mutation =
   | SetMutation
   | { readonly kind: 'delete'; readonly key: Buffer }
-  /** Compares by value. `expected` null: there is no entry; `value` null: delete it. */
+  /** Compare-and-swap by value. A null `expected` matches a missing entry, and a null `value` deletes it. */
   | { readonly kind: 'swap'; readonly key: Buffer; readonly expected: Buffer | null; readonly value: Buffer | null }
-  /** Everything from key on and before end (empty: the end of the keyspace); both are encoded keys. */
+  /** Deletes [key, end). Both are encoded keys, and an empty `end` means the end of the keyspace. */
   | { readonly kind: 'deleteRange'; readonly key: Buffer; readonly end: Buffer }
   | FoldMutation
-  /** Sets when the entry expires; expireInMs 0 and no expiresAtMs: never. */
+  /** Sets the expiry of an entry, or removes it if expireInMs is 0 and expiresAtMs is not given. */
   | { readonly kind: 'touch'; readonly key: Buffer; readonly expireInMs: number; readonly expiresAtMs?: number };
 
 interface SetMutation {
   readonly kind: 'set';
   readonly key: Buffer;
   readonly value: Buffer;
-  /** How the value is encoded; absent: 0, bytes. */
+  /** The encoding of the value. The default, 0, means raw bytes. */
   readonly tag?: number;
-  /** Absent or 0: it does not expire, unless expiresAtMs says when. */
+  /** The TTL. If it is absent or 0, the entry expires only if expiresAtMs is set. */
   readonly expireInMs?: number;
-  /** Milliseconds since the Unix epoch, on the shard's clock; absent or 0: not given. */
+  /** The expiry by the shard's clock, in milliseconds since the Unix epoch. Zero means that it is not set. */
   readonly expiresAtMs?: number;
 }
 
-/** Combines a counter with a number; both are signed integers of 64 bits, big-endian. */
+/** An atomic counter operation. The counter and the operand are signed 64-bit big-endian integers. */
 export interface FoldMutation {
   readonly kind: 'fold';
   readonly key: Buffer;
@@ -46,7 +46,7 @@ export interface FoldMutation {
   readonly expireInMs?: number;
 }
 
-/** Whether applying it takes the whole entry that is there, to write it anew or to compare its value. */
+/** Whether applying the mutation needs the whole existing entry, to rewrite it or to compare its value. */
 export function takesEntry({ kind }: Mutation): boolean {
   return kind === 'touch' || kind === 'swap';
 }
@@ -56,17 +56,17 @@ export const foldings = Object.freeze({ sum: 1, min: 2, max: 3 } as const);
 export type Folding = keyof typeof foldings;
 const foldingNames = ['sum', 'min', 'max'] as const;
 
-/** The revision of a check that holds whatever there is. It only keeps writers away, in a transaction. */
+/** The revision of a check that always passes. In a transaction, such a check only takes a read lock. */
 export const anyRevision: number = Number.MAX_SAFE_INTEGER;
 
-/** Holds if the entry has this revision; 0: if there is no entry. */
+/** Passes if the entry has this revision or, for revision 0, if it does not exist. */
 export interface Check {
   readonly key: Buffer;
   readonly revision: number;
 }
 
 export interface WriteCommand {
-  /** 0: no session. */
+  /** Zero means no session. */
   readonly sessionId: number;
   readonly sequence: number;
   readonly ackedBelow: number;
@@ -74,19 +74,19 @@ export interface WriteCommand {
   readonly mutations: readonly Mutation[];
   /** Sequences of larger writes of which this one is a part, ascending. */
   readonly partOf: readonly number[];
-  /** All must hold, otherwise nothing takes effect. Absent: none. */
+  /** The write is applied only if all checks pass. */
   readonly checks?: readonly Check[];
-  /** True: the result says what each mutation found. */
+  /** If true, the response includes a result for each mutation. */
   readonly report?: boolean;
   /** An encoded TransactionStep. Few writes have one, so it is left to the generated code. */
   readonly transaction?: Buffer;
-  /** Of a deletion that goes on in other shards: where it ends, an encoded key; empty: the keyspace's end. */
+  /** For a range delete that spans shards, the encoded end of the whole range. Empty means unbounded. */
   readonly rangeEnd?: Buffer;
-  /** The revision will be greater than this one, which may be of another shard. */
+  /** The write's revision will be greater than this one, which may come from another shard. */
   readonly after?: number;
 }
 
-/** What a mutation found: delete and touch whether there was an entry, a fold the new counter. */
+/** The result of a mutation: whether the entry existed and, for a fold, the new counter value. */
 export interface Finding {
   readonly found: boolean;
   readonly counter: Buffer;
@@ -97,15 +97,15 @@ export interface Finding {
 export interface WriteResult {
   /** False when a check or a swap failed. */
   readonly applied: boolean;
-  /** What a failed swap found. */
+  /** The value that a failed swap found. */
   readonly current: Buffer | null;
-  /** Of all that was written; 0: nothing was. */
+  /** The revision of the write, or 0 if nothing was written. */
   readonly revision: number;
-  /** Places of the checks that failed. */
+  /** The indexes of the checks that failed. */
   readonly failedChecks: readonly number[];
   /** One for each mutation, if a report was wanted. */
   readonly findings: readonly Finding[];
-  /** Only when a transaction's fate was asked for: the keys that it has locked in other shards. */
+  /** For a transaction status query, the keys that the transaction has locked in other shards. */
   readonly lockedKeys?: readonly Buffer[];
   /** Only for a write run: the revisions of the following writes that took effect, in their order. */
   readonly followingRevisions?: readonly number[];
@@ -113,7 +113,7 @@ export interface WriteResult {
 
 /** Bytes of a counter. */
 export const counterBytes = 8;
-/** Shared by all writes that are no part of another one, have no checks, and so on. */
+/** Empty lists that all writes share. */
 const noNumbers: readonly number[] = [];
 const noChecks: readonly Check[] = [];
 const noFindings: readonly Finding[] = [];
@@ -132,7 +132,7 @@ const transactionTag = (9 << 3) | 2;
 const rangeEndTag = (10 << 3) | 2;
 const afterTag = (11 << 3) | 0;
 
-/** The WriteCommand as it stands in a Raft entry. */
+/** Encodes a WriteCommand as it is stored in a Raft entry. */
 export function encodeWriteCommand(command: WriteCommand): Buffer {
   const { checks = noChecks, report = false, transaction = null, rangeEnd = null, after = 0 } = command;
   let size =
@@ -309,7 +309,7 @@ function writeMutation(writer: Writer, mutation: Mutation): void {
   }
 }
 
-/** The last operation wins when there are several, as protobuf has it for a oneof. */
+/** If there are several operations, the last one wins, as protobuf specifies for a oneof. */
 function readMutation(reader: Reader): Mutation {
   let key = emptyBytes;
   let kind: Mutation['kind'] | null = null;
@@ -390,7 +390,7 @@ function readFold(reader: Reader): { folding: number; value: Buffer | null } {
   return { folding, value };
 }
 
-/** undefined: this version does not know it. */
+/** Returns undefined for a number that this version does not know. */
 function foldingOf(number: number): Folding | undefined {
   return foldingNames.find((name) => foldings[name] === number);
 }
@@ -438,7 +438,7 @@ export function encodeWriteResult(result: WriteResult): Buffer {
   return writer.finish();
 }
 
-/** The result of a write that took effect, as encodeWriteResult() makes it. */
+/** A fast path of encodeWriteResult() for a plain successful write. */
 export function encodeWritten(revision: number): Buffer {
   const writer = new Writer(2 + numberFieldSize(revision));
   writer.boolField(writeAppliedTag, true);

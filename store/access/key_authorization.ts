@@ -12,16 +12,16 @@ import { highestStepRevision, type KeyedStep, ShardWrite } from '../shard/shard_
 import type { RevisionBounds } from '../clock/revision_bounds.js';
 
 /**
- * Whether a user may carry out an operation, by every key and range that it touches. null: it may. One key
- * that is not allowed refuses all of it.
+ * Authorizes an operation against every key and range that it touches. These functions return the error, or
+ * null if the operation is allowed. A single forbidden key rejects the whole operation.
  *
  *   get, exists, batchGet, scan, watch, checks          read
  *   set, delete, touch, a fold that is not reported     write
- *   swap, a reported fold                               write, and read: the answer has the value
- *   a deleted range                                     write, for all of it, over all shards
+ *   swap, a reported fold                               write and read, because the response has the value
+ *   a range delete                                      write on the whole range, across all shards
  */
 
-/** For an operation that is not decoded yet. @throws WireError */
+/** Decodes and authorizes an operation. @throws WireError */
 export function authorizeOperation(
   rights: Rights,
   machine: ShardStateMachine,
@@ -48,7 +48,7 @@ export function authorizeOperation(
   }
 }
 
-/** The range of a scan, watch or copy that touches keys of several shards is judged as a whole. */
+/** Authorizes the whole range of a scan, watch or copy, even if it spans several shards. */
 export function authorizeScan(
   rights: Rights,
   shard: Shard,
@@ -64,7 +64,7 @@ export function authorizeReads(rights: Rights, shard: Shard, userKeys: readonly 
   return read.isAll || userKeys.every((key) => read.has(key)) ? null : denied(rights, 'read', shard);
 }
 
-/** Where the shards of a keyspace begin, which may be keys, is for those who have any grant there. */
+/** Shard boundaries can reveal keys, so only users with a grant in the keyspace may see them. */
 export function authorizeRoutes(rights: Rights | null, shard: Shard): TypedError | null {
   return rights === null || rights.in(shard.keyspaceId).any ? null : denied(rights, 'read', shard);
 }
@@ -92,7 +92,7 @@ export function authorizeWrite(
     (checks.every(({ key }) => there.read.has(key)) &&
       mutations.every((one) => !isRead(one) || there.read.has(one.key)));
   if (!mayRead) return denied(rights, 'read', shard);
-  // It raises the shard's revision, which makes the commits of other users miss their deadline.
+  // A revision far in the future raises the shard's revision, so commits of other users miss their deadline.
   const clock = Math.max(command.after ?? 0, step === null ? 0 : highestStepRevision(step));
   if (!there.admin && !revisions.allows(clock, nonAdminRevisionLeadMsMax)) {
     return invalidArgument('revision', 'REVISION_TOO_LATE', 'a revision is too far ahead of the clock');
@@ -102,12 +102,14 @@ export function authorizeWrite(
 }
 
 /**
- * Steps of transactions:
+ * Authorizes a transaction step.
  *
- * - A prepare or commit step is judged as the write that it is, in the user's session. A commit has its
- *   record at a key that the user may write or check, and names keys in other shards that it may write:
- *   whoever meets the record settles them.
- * - Only who has begun a transaction asks for its fate and ends its locks. If its client is gone, stores do.
+ * - A prepare or commit step is authorized like any other write, and must use the user's own session. The
+ *   user must be allowed to write or check the key that holds the commit record. The user must also be
+ *   allowed to write the keys that the record lists in other shards, because the lock resolver will commit
+ *   them.
+ * - Only the user who started a transaction may query its status or resolve its locks. If the client crashes,
+ *   the stores do this.
  */
 function mayStep({ read, write }: KeyspaceRights, userNumber: number, { content }: KeyedStep): boolean {
   const mayUse = (id: TransactionId | undefined): boolean => mayUseSession(id?.sessionId ?? 0, userNumber);
@@ -128,11 +130,11 @@ function mayStep({ read, write }: KeyspaceRights, userNumber: number, { content 
   }
 }
 
-/** Bounds are encoded keys. */
+/** Whether a grant covers a range. The bounds are encoded keys. */
 function hasRange(reach: Reach, shard: Shard, start: Buffer, end: Buffer): boolean {
   if (reach.isAll) return true;
   if (shard.partitioning !== partitioningHash) return reach.hasRange(start, end);
-  // Keys with one prefix lie anywhere in a hash keyspace, unless a hash tag gives them one token.
+  // In a hash keyspace, keys with a common prefix are scattered unless a hash tag gives them the same token.
   const token = start.subarray(0, tokenBytes);
   const userStart = start.subarray(tokenBytes);
   if (token.length < tokenBytes) return false;

@@ -9,43 +9,46 @@ import { busyRetryAfterMs, tokenCheckMs } from '../limits.js';
 
 const rowKey = storeKey('access_rules');
 
-/** Who sends operations over a connection. */
+/** The sender of the operations on a connection. */
 export interface Requester {
   readonly identity: Identity;
-  /** SHA-256 of its token; null or absent: it has none. */
+  /** The SHA-256 hash of its token, if it has one. */
   readonly tokenHash?: Buffer | null;
-  /** What it may do, as of a state of the rules. Only StoreAccess looks at it. */
+  /** Its cached permissions and the state of the rules for which they hold. Only StoreAccess uses this. */
   admitted?: { readonly state: number; readonly admission: Admission } | null;
 }
 
 /**
- * Who may do what, as placement said last. The store keeps it on its disk and judges by itself: while
- * placement is away, nobody is locked out and nobody let in.
+ * The access rules that placement last sent. The store persists them and enforces them locally, so an outage
+ * of placement does not change who has access.
  *
- * What a connection may do is found out once for each state of the rules, not for each operation. So a change
- * counts at once, also for connections that are open.
+ * The permissions of a connection are cached until the rules change. A change therefore applies immediately,
+ * even to open connections.
  */
 export class StoreAccess {
-  /** Version of the rules that are on disk, too; 0: none. */
+  /** The version of the rules that have been persisted, or 0 if there are none. */
   version = 0;
   private readonly authenticator = new Authenticator();
-  /** Grows when somebody may do more or less than before. */
+  /** Incremented whenever permissions may have changed, which invalidates the cached ones. */
   private state = 0;
-  /** True while the store has yet to hear the rules from placement: nobody is let in before. */
+  /** True until the store has received the rules from placement. All requests are rejected meanwhile. */
   private isUnknown = false;
   private readonly engine: Engine;
   private readonly runtime: Runtime;
   private readonly changed: () => void;
   private expiry: TimerHandle | null = null;
 
-  /** `changed`: ends what open connections may no longer do. */
+  /** The `changed` callback must close whatever open connections are no longer allowed to do. */
   constructor(engine: Engine, runtime: Runtime, changed: () => void) {
     this.engine = engine;
     this.runtime = runtime;
     this.changed = changed;
   }
 
-  /** `mayHaveNone`: the store is new, or lost rows. Otherwise it is of a time when everybody was let in. */
+  /**
+   * Loads the rules. `mayHaveNone` is true if the store is new or has lost rows. Otherwise, missing rules
+   * mean that authentication has never been enabled.
+   */
   async load(mayHaveNone: boolean): Promise<void> {
     const [row] = await this.engine.getMany([rowKey]);
     if (row === null || row === undefined) {
@@ -58,9 +61,12 @@ export class StoreAccess {
     this.version = rules.version;
   }
 
-  /** Takes placement's rules. Resolves once they are on disk (false: not new). Rejects if that fails. */
+  /**
+   * Adopts rules from placement. Resolves with true once they are durable, or false if they are not new.
+   * Rejects if they cannot be written.
+   */
   async update(rules: AccessRules): Promise<boolean> {
-    // An earlier leader may not know yet that it is none.
+    // A deposed placement leader may still send older rules.
     if (rules.version < this.authenticator.rules.version) return false;
     const isNew = rules.version > this.authenticator.rules.version;
     if (isNew || this.isUnknown) {
@@ -92,7 +98,10 @@ export class StoreAccess {
     this.expiry?.cancel();
   }
 
-  /** Now, and when a token expires: its connections stay open, so somebody has to look. */
+  /**
+   * Invalidates cached permissions now, and again when the next token expires, since its connections stay
+   * open.
+   */
   private judgeAnew(): void {
     this.state++;
     this.changed();

@@ -24,31 +24,31 @@ interface ExpirySweeperOptions extends Pick<StoreParts, 'runtime' | 'logger'> {
   readonly replicas: Pick<Replicas, 'engine' | 'hints' | 'ranges' | 'machine' | 'machines' | 'group'>;
 }
 
-/** A hint that is due. */
+/** A TTL index row (hint) that is due. */
 interface Due {
   readonly hint: Buffer;
   readonly second: number;
-  /** Engine key of the entry, and the same as a string. */
+  /** The entry's engine key. `name` is the same key as a string. */
   readonly key: Buffer;
   readonly name: string;
 }
 
 /**
- * Removes what has expired. An entry is gone for everybody as soon as its shard's clock is past its expiry
- * (INV-48). After that it does not matter when its row goes. So each replica removes it for itself, beside
- * the log (INV-50): no write waits for that. Only the clock is in the log. It stands still while nobody
- * writes to the shard, and then the leader moves it.
+ * Garbage-collects expired entries. An entry is invisible as soon as its shard's clock passes its expiry
+ * (INV-48), so it does not matter when its row is deleted. Each replica therefore deletes expired rows on its
+ * own, outside the Raft log (INV-50), and no write waits for that. Only the clock is replicated. It does not
+ * advance in an idle shard, so the leader proposes an empty write to advance it.
  *
- * Rounds go over the hints that are due (ttl_index.ts), in small pages with a pause after each, so that a
- * million entries that expire at once disturb nobody. Of an entry that was renewed the next hint is made. A
- * hint stays for the next round if the shard's clock is behind, or somebody has the entry locked or has just
- * written it.
+ * Each round scans the due hints of the TTL index (ttl_index.ts) in small pages with a pause after each, so
+ * that a million entries expiring together do not delay requests. An entry that was renewed gets a new hint.
+ * A hint is kept for the next round if the shard's clock is behind, or if the entry is locked or has just
+ * been written.
  *
- * While nothing is due there is nothing to do but compare two numbers.
+ * While nothing is due, a check only compares two numbers.
  */
 export class ExpirySweeper {
   private readonly options: ExpirySweeperOptions;
-  /** Entries that were removed from shards led here. */
+  /** The number of entries removed from shards that this store leads. */
   removed = 0;
   private timer: TimerHandle | null = null;
   private round: Promise<void> | null = null;
@@ -74,7 +74,7 @@ export class ExpirySweeper {
     });
   }
 
-  /** Resolves when it uses the engine no more. */
+  /** Resolves when the sweeper no longer uses the engine. */
   async stop(): Promise<void> {
     this.timer?.cancel();
     this.timer = null;
@@ -111,7 +111,7 @@ export class ExpirySweeper {
     }
   }
 
-  /** Moves the clocks of shards that are led here, if they are behind what is due. */
+  /** Advances the clocks of the shards that this store leads, if they are behind a due hint. */
   private async moveClocks(due: readonly Due[]): Promise<void> {
     const { replicas } = this.options;
     const groups = new Set<Group>();
@@ -122,7 +122,7 @@ export class ExpirySweeper {
       const group = replicas.group(machine.shardId);
       if (group?.isLeader() === true) groups.add(group);
     }
-    // If one does not succeed, its hints stay, and the next round tries again.
+    // If a proposal fails, its hints remain and the next round retries.
     await Promise.all([...groups].map((group) => new Promise((done) => proposeWrite(group, [], done))));
   }
 
@@ -142,7 +142,7 @@ export class ExpirySweeper {
       batch.keep = false;
       for (const one of due) {
         const row = rows.get(one.name) ?? null;
-        // Of an entry that was renewed there may be two hints.
+        // A renewed entry may have two hints.
         if (this.settleOne(one, row, batch)) rows.set(one.name, null);
       }
       if (batch.count > 0) await replicas.engine.write(batch);
@@ -176,7 +176,7 @@ export class ExpirySweeper {
     return isOver;
   }
 
-  /** The replica that has a key, if its rows are whole. */
+  /** Returns the replica that holds a key, if its data is complete. */
   private machineOf(key: Buffer): ShardStateMachine | undefined {
     const { replicas } = this.options;
     const range = replicas.ranges.find(keyspaceIdOf(key), encodedKeyOf(key));

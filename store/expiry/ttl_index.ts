@@ -9,21 +9,26 @@ import { hintsPerLife, pageRowsMax } from '../limits.js';
 const empty: Buffer = Buffer.alloc(0);
 
 /**
- * A store's index of what may expire: a row for each entry with an expiry, sorted by time over all shards
- * (src/engine/keys.ts). So whoever looks for what is due reads nothing else, and idle shards cost nothing.
+ * The store's TTL index. It has a row, called a hint, for each entry with an expiry, sorted by time across
+ * all shards (src/engine/keys.ts). The sweeper reads only the hints that are due, so idle shards cost
+ * nothing.
  *
- * A hint says where to look, never what is true. It is written in the same engine batch as its entry and may
- * outlive it. What holds: each entry with an expiry has a hint that is not later (INV-50). So an entry that
- * is renewed keeps its hint, however often, and gets the next one when that is due. One that is set anew may
- * have had any expiry, or none. Hints of long lives are at round times, so that these sets share them.
+ * A hint only says when to check an entry and may be stale. It is written in the same engine batch as its
+ * entry and may outlive it. The invariant is that each entry with an expiry has a hint at or before that
+ * expiry (INV-50). A renewed entry therefore keeps its hint, and gets a new one when the old one is due. A
+ * set does not know the previous expiry and always writes a hint. The hints of long TTLs are rounded down, so
+ * that repeated sets share them.
  */
 export class TtlIndex {
-  /** No earlier hint is left to be looked at; Infinity: none at all. 0 at the start: look at all. */
+  /**
+   * No unprocessed hint is earlier than this second. Infinity means that there are none. It starts at 0, so
+   * that the first round scans all hints.
+   */
   earliestSecond = 0;
 
   /**
-   * Adds the hint of an entry. `lifeMs`: how long the entry has left, if it may be set again and again. Then
-   * it has at most 2 * hintsPerLife hints, and each is early by less than a part of that life.
+   * Adds a hint for an entry. Pass the remaining TTL as `lifeMs` if the entry may be set repeatedly. It then
+   * has at most 2 * hintsPerLife hints, and each is early by less than `lifeMs / hintsPerLife`.
    */
   add(batch: EngineBatch, dataKey: Buffer, expiresAtMs: number, lifeMs = 0): void {
     const spacing = 2 ** Math.floor(Math.log2(Math.max(1, lifeMs / 1000 / hintsPerLife)));
@@ -36,18 +41,18 @@ export class TtlIndex {
     batch.keep = keep;
   }
 
-  /** Makes the next round begin no later than at this second. */
+  /** Makes the next round start at this second or earlier. */
   scanFrom(second: number): void {
     this.earliestSecond = Math.min(this.earliestSecond, second);
   }
 }
 
-/** The first full second at which the entry has expired. What expires after 2106 gets its next hint then. */
+/** The first full second at which the entry has expired. The result is capped at the year 2106. */
 export function hintSecondOf(expiresAtMs: number): number {
   return Math.min(Math.ceil(expiresAtMs / 1000), lastHintSecond - 1);
 }
 
-/** Makes the hints of all entries of a shard: after a snapshot, which has none, or when they were lost. */
+/** Rebuilds the hints of a shard after they were lost or after a snapshot, which does not contain them. */
 export async function rebuildTtlIndex(engine: Engine, hints: TtlIndex, shard: Shard): Promise<void> {
   const { start, end } = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
   const limits = { limit: pageRowsMax, maxBytes: scanBytesMax, valueBytesMax: rowHeadBytesMax };

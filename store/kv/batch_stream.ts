@@ -29,39 +29,41 @@ import {
   streamReplyBytesMax,
 } from '../limits.js';
 
-/** The transport's side of a batch stream: it carries frames both ways. */
+/** The transport connection under a batch stream. It carries frames in both directions. */
 export interface ClientLink {
   readonly identity: Identity;
-  /** Of the gRPC call. Over TCP the first frame has the token. */
+  /** The token hash of a gRPC call. Over TCP, the token comes in the first frame. */
   readonly tokenHash?: Buffer | null;
-  /** `tail`: the end of the frame, in pieces. False: wait for drained() before the next frame. */
+  /** Sends a frame followed by the buffers of `tail`. If it returns false, wait for drained(). */
   write(frame: Buffer, tail: readonly Buffer[]): boolean;
   /** Pauses reading. */
   pause(): void;
   resume(): void;
-  /** The client may do something here, so its frames may be large. Called with each of them. */
+  /** Allows large frames because the client is authenticated. Called for each accepted frame. */
   trust?(): void;
-  /** Ends the stream after what was written. problem: how the client broke the protocol, or null. */
+  /**
+   * Ends the stream after the written frames. `problem` describes the client's protocol violation, if any.
+   */
   end(problem: string | null): void;
 }
 
 interface Answer extends WireResult {
-  /** Pieces at the end of the body. Copying megabytes makes V8 collect garbage while everybody waits. */
+  /** The end of the body, as separate buffers. Copying megabytes would cause garbage collection pauses. */
   readonly tail: readonly Buffer[];
 }
 
 const noTail: readonly Buffer[] = [];
 
-/** What executes the operations. */
+/** The service that executes the operations. */
 export type BatchTarget = Pick<KvService, 'checkTarget' | 'execute' | 'flush' | 'holdAnswers' | 'deadlines'>;
 
 /**
- * One client's batch stream. The results that one pass settles leave with it in one frame, or in several past
- * the bounds of a frame. While the connection takes no more frames, results wait here. When too many bytes
- * wait, nothing more is read from the client.
+ * One client's batch stream. Results that complete in the same turn are sent in one frame, or in several if
+ * they exceed the frame limits. While the connection is blocked, results are queued here. If too many bytes
+ * are queued, the stream applies backpressure by no longer reading from the client.
  *
- * What a client does not take leaves others less room (answerBytesMax). So its stream ends when it has taken
- * nothing for as long as any caller waits, and a stranger's at once.
+ * Unread responses use a budget that all clients share (answerBytesMax). The stream is therefore closed when
+ * it stays blocked for the maximum operation timeout, or immediately if the client is not authenticated.
  */
 export class BatchStream implements Caller {
   private readonly service: BatchTarget;
@@ -70,15 +72,15 @@ export class BatchStream implements Caller {
   readonly load = new Load();
   tokenHash: Buffer | null;
   admitted: NonNullable<Requester['admitted']> | null = null;
-  /** null: the stream ends. */
+  /** Becomes null when the stream is closing. */
   watches: Map<number, OpenWatch> | null = new Map();
   private results: Answer[] = [];
   private resultBytes = 0;
   private scheduled = false;
-  /** No frame of the client has been accepted yet. */
+  /** True until a frame of the client has been accepted. */
   private isStranger = true;
   private blocked = false;
-  /** In the wheel while the connection is blocked. */
+  /** The timeout that runs while the connection is blocked. */
   private readonly patience: Due = { ...notInWheel, expire: () => this.end('the client does not read its responses') };
   private paused = false;
   private closed = false;
@@ -135,21 +137,21 @@ export class BatchStream implements Caller {
     else this.answer(op, ResultKind.error, encodeErrorResult(error));
   }
 
-  /** The connection takes frames again. */
+  /** Called when the connection accepts frames again. */
   drained(): void {
     this.blocked = false;
     this.service.deadlines.remove(this.patience);
     this.flush();
   }
 
-  /** The client will send no more. It still gets the answers to what it has sent. */
+  /** Called when the client stops sending. It still gets the responses to its outstanding operations. */
   clientEnded(): void {
     this.ending = true;
     this.endWatches();
     this.maybeEnd();
   }
 
-  /** The client is gone, or about to be. Later results are dropped. */
+  /** Called when the client disconnects. Later results are dropped. */
   close(): void {
     this.closed = true;
     this.service.deadlines.remove(this.patience);
@@ -176,14 +178,15 @@ export class BatchStream implements Caller {
     }
     if (this.scheduled || this.blocked) return;
     this.scheduled = true;
-    // Runs when the code that settles operations now is through. A turn later would be a whole pass later.
+    // Flush after the current batch of completions. Waiting for the next tick would delay the results by a
+    // turn.
     inMicrotask(() => {
       this.scheduled = false;
       this.flush();
     });
   }
 
-  /** What a client says about a watch that is over has crossed the watch's end. */
+  /** Grants credit to a watch or cancels it. An unknown watch has ended while the message was in flight. */
   private allow(op: WireOp): void {
     const watch = this.watches?.get(op.id);
     if (watch === undefined) return;
@@ -223,7 +226,7 @@ export class BatchStream implements Caller {
     }
   }
 
-  /** Only the results that wait here are still held: the others have left. */
+  /** Releases the budget of the results that have been sent. Only the queued ones still count. */
   private releaseSent(): void {
     const left = this.load.answerBytes - this.resultBytes;
     if (left > 0) this.service.holdAnswers(this.load, -left);
@@ -231,7 +234,7 @@ export class BatchStream implements Caller {
 
   private maybeEnd(): void {
     if (!this.ending || this.closed || this.load.ops > 0 || this.results.length > 0) return;
-    // No event tells that the connection has sent its last frame.
+    // There is no event for the connection having sent its last frame.
     this.end(null);
   }
 
@@ -240,7 +243,7 @@ export class BatchStream implements Caller {
     this.stream.end(problem);
   }
 
-  /** Takes the results of one frame: at least one, then as many as fit. One with a tail is the last. */
+  /** Dequeues as many results as fit in one frame, and at least one. A result with a tail ends the frame. */
   private takeFrame(): Answer[] {
     let bytes = 0;
     let count = 0;
@@ -295,13 +298,13 @@ export class ClientStreams {
     });
   }
 
-  /** Ends each stream once everything that it asked for is answered. Clients go to other stores at once. */
+  /** Closes each stream once its operations have completed, so that clients fail over immediately. */
   close(): void {
     for (const batch of [...this.streams]) batch.clientEnded();
   }
 }
 
-/** About what a waiting result takes of memory, bytes. */
+/** The approximate memory use of a queued result, in bytes. */
 function sizeOf({ body, tail }: Answer): number {
   return body.length + bytesOf(tail) + resultOverheadBytes;
 }

@@ -1,25 +1,24 @@
 import { isExpired, mayExpire } from '../../src/wire/row_codec.js';
 
-/** What was found at some keys. null: there is no row. */
+/** The rows found at a list of keys, with null for a key that has no row. */
 export type Rows = readonly (Buffer | null)[];
 
 /**
- * Tells which of the rows that a read found have expired. Only the shard's clock decides, so that all
- * replicas agree, and so that an entry which one read called expired is shown by no later one, whoever leads
- * (INV-48).
+ * Filters expired rows out of a read. Only the shard's replicated clock decides, so all replicas agree, and
+ * an entry that one read saw as expired never reappears, even after a leader change (INV-48).
  *
- * The shard's clock stands still while nothing is written. So for a linearizable read the leader's own clock
- * counts, too: a row that has expired by it makes the read wait until the shard's clock has moved.
+ * The shard's clock does not advance without writes. A linearizable read therefore also checks the leader's
+ * clock. If a row has expired by that clock, the read waits until the shard's clock has advanced.
  */
 export class ExpiryFilter {
-  /** The leader's clock is past the expiry of a row that the shard's clock still lets live. */
+  /** True if a row has expired by the leader's clock but not yet by the shard's. */
   isClockBehind = false;
   private readonly timeUs: number;
   private readonly leaderTimeMs: (() => number) | null;
 
   /**
-   * `timeUs`: the shard's clock from before the rows were read. With a later one, an entry that was renewed
-   * in between would be missing. `leaderTimeMs`: the leader's clock; null: it does not count.
+   * `timeUs` must be the shard's time from before the rows were read. With a later time, an entry renewed in
+   * between would be missing. `leaderTimeMs` reads the leader's clock, or is null to ignore it.
    */
   constructor(timeUs: number, leaderTimeMs: (() => number) | null) {
     this.timeUs = timeUs;

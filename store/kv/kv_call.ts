@@ -13,14 +13,14 @@ import type { StoreAdmission, Load } from './store_admission.js';
 
 /** Something with a deadline. */
 export interface Due extends WheelEntry {
-  /** Called when the deadline has passed. It is no longer in the wheel. */
+  /** Called when the deadline has passed, after the entry has been removed from the wheel. */
   expire(): void;
 }
 
-/** Makes a Due of a mere function: { ...notInWheel, expire }. */
+/** Turns a plain function into a Due: `{ ...notInWheel, expire }`. */
 export const notInWheel: WheelEntry = Object.freeze({ wheelNext: null, wheelPrevious: null, dueTick: -1 });
 
-/** Deadlines of many operations with one timer, which runs only while something is waiting. */
+/** Tracks the deadlines of many operations with one timer, which runs only while there are any. */
 export class DeadlineWheel {
   private readonly runtime: Runtime;
   private readonly wheel: TimingWheel<Due>;
@@ -31,12 +31,12 @@ export class DeadlineWheel {
     this.wheel = new TimingWheel(runtime.nowMs());
   }
 
-  /** Adds a deadline. It passes no earlier than `delayMs` from now, and soon after it. */
+  /** Adds a deadline that fires shortly after `delayMs` from now, and never earlier. */
   add(due: Due, delayMs: number): void {
     assert(due.dueTick === -1, 'a deadline is in the wheel once');
     this.wheel.add(due, this.runtime.nowMs() + delayMs);
     this.timer ??= this.runtime.every(wheelTickMs, () => {
-      // After a stall, what arrived in the meantime is read before any deadline is judged by the new time.
+      // After a stall, process the input that arrived meanwhile before expiring any deadline.
       const nowMs = this.runtime.nowMs();
       this.runtime.nextTurn(() => {
         this.wheel.advance(nowMs, (due) => due.expire());
@@ -57,21 +57,21 @@ export class DeadlineWheel {
   }
 }
 
-/** A watch as its client's stream knows it. */
+/** The handle through which a client's stream controls a watch. */
 export interface OpenWatch {
-  /** Allows more results. */
+  /** Grants credit for this many more results. */
   allow(results: number): void;
-  /** The client wants to hear no more. */
+  /** Cancels the watch. */
   end(): void;
 }
 
-/** Who wants an operation done. */
+/** The sender of an operation. */
 export interface Caller extends Requester {
-  /** What its stream has in flight. null: a call by itself, which counts only for its shard and the store. */
+  /** The load of its stream. Null for a unary call, which counts only against the shard and store limits. */
   readonly load: Load | null;
-  /** Its watches, by the ids of their operations. null or absent: it cannot have any, or none any more. */
+  /** Its watches by operation id. Absent if it cannot have watches, and null once its stream is closing. */
   readonly watches?: Map<number, OpenWatch> | null;
-  /** Takes an operation's one result, or one of the many of a watch. `tail`: the rest of a large body. */
+  /** Receives the result of an operation. A watch has many results. `tail` is the rest of a large body. */
   answer(op: Pick<WireOp, 'id'>, kind: ResultKind, body: Buffer, tail?: readonly Buffer[]): void;
 }
 
@@ -88,7 +88,7 @@ export const noKvCounts = {
 };
 export type KvCounters = typeof noKvCounts;
 
-/** Hears of a lock that somebody met. The client of its transaction may be gone. */
+/** Called when a request hits a lock, whose coordinator may have crashed. */
 export type LockListener = (machine: ShardStateMachine, met: LockConflict) => void;
 
 /** What all calls share. */
@@ -99,7 +99,7 @@ export interface KvCallContext {
   readonly lockConflict: LockListener;
 }
 
-/** An operation that was admitted. It is answered once, by its outcome or its deadline: what comes first. */
+/** An admitted operation. It completes exactly once, with its outcome or at its deadline. */
 export class KvCall implements Due {
   wheelNext: WheelEntry | null = null;
   wheelPrevious: WheelEntry | null = null;
@@ -108,7 +108,7 @@ export class KvCall implements Due {
   readonly caller: Caller;
   readonly machine: ShardStateMachine;
   readonly group: Group;
-  /** True once a write may take effect, whatever happens next. */
+  /** True once a write may be applied regardless of what happens to this call. */
   proposed = false;
   settled = false;
   private readonly context: KvCallContext;
@@ -121,7 +121,7 @@ export class KvCall implements Due {
     this.group = group;
   }
 
-  /** Whether the client has taken enough of its earlier answers to get this one. */
+  /** Whether the client has read enough of its earlier responses to be sent this one. */
   get hasRoom(): boolean {
     return this.context.admission.hasRoomFor(this.caller.load);
   }
@@ -147,8 +147,9 @@ export class KvCall implements Due {
   }
 
   /**
-   * Calls `goOn` once the lock of an unfinished transaction is gone: most go within a few milliseconds. If it
-   * stays, its client may be gone (lock_resolver.ts). Then the call fails with `keyLocked`, and comes again.
+   * Calls `goOn` once a transaction's lock is released, which usually takes a few milliseconds. If the lock
+   * stays, its coordinator may have crashed (lock_resolver.ts). The call then fails with `keyLocked`, and the
+   * client retries.
    */
   waitForLock(met: LockConflict, goOn: () => void): void {
     const { machine, context } = this;

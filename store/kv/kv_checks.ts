@@ -17,7 +17,7 @@ import { highestStepRevision, endsOrAsks, type KeyedStep, type ShardWrite } from
 import { clockAheadMsMax, deletedRangesMax, sessionSequencesMax, writeBytesMax } from '../limits.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
 
-/** Checks the key range, then the sizes. A write refused here can never succeed, or only in another shard. */
+/** Validates the key range, then the sizes. A rejected write can never succeed in this shard. */
 export function checkWrite(
   shard: Shard,
   keys: ShardKeys,
@@ -32,7 +32,7 @@ export function checkWrite(
   if (step !== null) {
     const wrongStep = checkStep(shard, keys, write, step, revisions);
     if (wrongStep !== null) return wrongStep;
-    // What is not judged below must not get into the log.
+    // These steps skip the validation below, so they must not carry mutations or checks into the log.
     if (endsOrAsks(step)) {
       if (mutations.length + checks.length === 0) return null;
       return invalidArgument('transaction', 'MALFORMED', 'a settle or ask step must not have mutations or checks');
@@ -93,7 +93,7 @@ function wrong(reason: string, message: string): TypedError {
   return invalidArgument('mutations', reason, message);
 }
 
-/** For a write that is too long before anything is known of its content. */
+/** The error for a write that exceeds the size limit before it is decoded. */
 export function writeTooLarge(): TypedError {
   return wrong('BATCH_TOO_LARGE', `a write has at most ${writeBytesMax} bytes when encoded`);
 }
@@ -108,7 +108,7 @@ function checkStep(
   const outside = step.keys.find((key) => !keys.contains(key));
   if (outside !== undefined) return keyNotInShard(shard, keys.userKey(outside));
   const { content } = step;
-  // Those in other shards.
+  // The keys that the transaction has locked in other shards.
   const others = content.$case === 'commit' ? content.value.keys : [];
   if (Math.max(others.length, step.keys.length) > commandOpsMax) {
     return invalidArgument('transaction', 'BATCH_TOO_LARGE', `a transaction step has at most ${commandOpsMax} keys`);
@@ -124,7 +124,7 @@ function checkStep(
   return wrong('RANGE_IN_TRANSACTION', 'a range delete cannot be part of a write that spans shards');
 }
 
-/** What goes into the head of a row. */
+/** Validates the fields that are stored in the row header. */
 function checkHead(mutation: Mutation): TypedError | null {
   if ('tag' in mutation && (mutation.tag ?? 0) > 0xff)
     return invalidArgument('tag', 'TAG_TOO_LARGE', 'a tag must be between 0 and 255');
@@ -139,11 +139,14 @@ function checkHead(mutation: Mutation): TypedError | null {
   return null;
 }
 
-/** Whether a fold or touch, which looks at the entry from before the write, shares its key with another. */
+/**
+ * Whether a fold or touch, which reads the entry as it was before the write, shares its key with another
+ * mutation.
+ */
 function changesTwice(mutations: readonly Mutation[]): boolean {
   const looks = ({ kind }: Mutation): boolean => kind === 'fold' || kind === 'touch';
   if (mutations.length === 1 || !mutations.some(looks)) return false;
-  /** By key: whether one of its mutations looks at the entry. */
+  /** For each key, whether one of its mutations reads the entry. */
   const known = new Map<string, boolean>();
   for (const mutation of mutations) {
     const name = mutation.key.toString('latin1');
@@ -154,7 +157,7 @@ function changesTwice(mutations: readonly Mutation[]): boolean {
   return false;
 }
 
-/** The engine keys of a read, or its error. */
+/** Validates the keys of a read, and returns their engine keys or an error. */
 export function checkKeys(shard: Shard, keys: ShardKeys, userKeys: readonly Buffer[]): Buffer[] | TypedError {
   const engineKeys: Buffer[] = [];
   for (const userKey of userKeys) {
@@ -172,7 +175,7 @@ export function checkKeys(shard: Shard, keys: ShardKeys, userKeys: readonly Buff
   return engineKeys;
 }
 
-/** For what reads a range. A page may begin right behind the longest key. */
+/** Validates the bounds of a range read. A page may start just after a key of the maximum length. */
 export function checkSpan({ startKey, endKey, prefix }: KeySpan & { readonly prefix?: Buffer }): TypedError | null {
   const boundBytesMax = keyBytesMax + tokenBytes + 1;
   if (Math.max(startKey.length, endKey.length, prefix?.length ?? 0) <= boundBytesMax) return null;

@@ -41,7 +41,7 @@ interface Outcome<T> {
   readonly value?: T;
 }
 
-/** A unary call: one operation as on the batch stream. Its header names the cluster, store and shard. */
+/** Runs a unary call as a batch stream operation. Its header identifies the cluster, store and shard. */
 class UnaryCall {
   private readonly service: KvService;
   private readonly visitor: Requester;
@@ -95,7 +95,7 @@ class UnaryCall {
   }
 }
 
-/** Makes a unary handler. A rejection is a fault of this program: INTERNAL, never a typed error. */
+/** Creates a unary handler. A rejected promise is a bug, so it becomes INTERNAL instead of a typed error. */
 function unary<Request extends { readonly header: RequestHeader | undefined }, Response>(
   service: KvService,
   handle: (kv: UnaryCall, request: Request) => Promise<Response>,
@@ -109,7 +109,7 @@ function unary<Request extends { readonly header: RequestHeader | undefined }, R
   };
 }
 
-/** KvServer has an index signature. These are the calls that it really has. */
+/** Lists the unary calls explicitly, because KvServer has an index signature. */
 type UnaryHandlers = Pick<
   KvServer,
   'set' | 'delete' | 'get' | 'exists' | 'scan' | 'batchGet' | 'batchWrite' | 'compareAndSwap'
@@ -134,7 +134,7 @@ function unaryHandlers(service: KvService): UnaryHandlers {
     }),
     scan: unary(service, async (kv, request) => {
       const { startKey, endKey, reverse } = request;
-      // A reverse scan begins in the shard that lies below its end.
+      // A reverse scan starts in the shard just below its end key.
       const find = (): number => kv.shardFrom(reverse ? endKey : startKey, reverse);
       return pageOf(await kv.execute(OpKind.scan, encodeRare(ScanOp, request), find, decodeRowsResult));
     }),

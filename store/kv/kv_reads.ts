@@ -23,13 +23,13 @@ import { scanShard } from './scan_shard.js';
 import { ShardCopies } from './shard_copies.js';
 import { droppedError, epochError, needsLeader, type OpDemand } from './wrong_replica.js';
 
-/** Answers reads that the KV service has checked. The batcher gets them a read point and the rows. */
+/** Serves reads that the KV service has validated. The batcher obtains their read index and rows. */
 export class KvReads {
   private readonly replicas: Replicas;
   private readonly context: KvCallContext;
   private readonly batcher: ReadBatcher;
   private readonly copies: ShardCopies;
-  /** By group whose clock a write is about to move: the reads that wait for the next one. */
+  /** For each group with a clock-advancing write in flight, the reads that wait for the next such write. */
   private readonly clockWaits = new Map<Group, ShardRead[]>();
 
   constructor(runtime: Runtime, replicas: Replicas, context: KvCallContext, batcher: ReadBatcher) {
@@ -40,8 +40,8 @@ export class KvReads {
   }
 
   /**
-   * Answers a read that need not wait. It is never in flight, so it needs no admission and no deadline.
-   * False: it has to take the long way.
+   * The fast path: serves a read synchronously, without admission or a deadline. Returns false if the read
+   * must take the slow path.
    */
   answerNow(
     op: WireOp,
@@ -61,7 +61,9 @@ export class KvReads {
     return true;
   }
 
-  /** What such a read finds: views that last until something else happens. Null: it takes the long way. */
+  /**
+   * Returns the rows for the fast path, or null if it does not apply. The buffers must be used immediately.
+   */
   rowsNow(op: OpDemand, machine: ShardStateMachine, group: Group, engineKeys: readonly Buffer[]): Rows | null {
     if (machine.phase !== 'normal') return null;
     if (op.consistency !== Consistency.STALE && !group.readsNow()) return null;
@@ -96,7 +98,7 @@ export class KvReads {
     });
   }
 
-  /** The shard must be the same before and after the page is read. Otherwise rows could be missing. */
+  /** The shard's range and time epoch must not change while the page is read, or rows could be missing. */
   scan(call: KvCall, scan: ScanOp): void {
     this.context.counters.scans++;
     const { op, machine } = call;
@@ -115,7 +117,7 @@ export class KvReads {
     });
   }
 
-  /** The first page comes behind all that was acknowledged before: locks of transactions have to go first. */
+  /** The first page must include every acknowledged write, so it waits for the write locks that exist. */
   copy(call: KvCall, op: CopyOp): void {
     const { machine } = call;
     let before: readonly LockConflict[] | null = null;
@@ -131,7 +133,10 @@ export class KvReads {
     else this.batcher.run(read);
   }
 
-  /** `again`: reads once more when that lock is gone; without one, when the shard's clock has moved. */
+  /**
+   * `again` repeats the read when the given lock is released or, without a lock, when the shard's clock has
+   * advanced.
+   */
   private startRead(
     call: KvCall,
     engineKeys: readonly Buffer[],
@@ -141,13 +146,13 @@ export class KvReads {
     const again = (met?: LockConflict): void => {
       if (met !== undefined) this.batcher.waitForLock(read, met);
       else {
-        // The second time the shard's clock alone decides.
+        // On the second attempt only the shard's clock decides.
         leaderTimeMs = null;
         this.moveClock(call.group, [read]);
       }
     };
     const finish: ShardRead['finish'] = (found, timeUs) => {
-      // A repair has set the time back during the read, so the rows and the time may not belong together.
+      // A repair has set the time back during the read, so the rows may not match the time.
       if (call.machine.timeUs < timeUs) return this.batcher.run(read);
       return answer(found, new ExpiryFilter(timeUs, leaderTimeMs), again);
     };
@@ -158,9 +163,9 @@ export class KvReads {
   }
 
   /**
-   * Runs reads again once the clock of their shard has moved to where this store's is now. Each shard has one
-   * write for that under way. Reads that come meanwhile share the next one, because the entry on its way may
-   * have been stamped before they found their rows.
+   * Repeats reads once their shard's clock has advanced to the leader's current time. Each shard has at most
+   * one such write in flight. Reads that arrive meanwhile share the next one, because the entry in flight may
+   * have been stamped before they read their rows.
    */
   private moveClock(group: Group, reads: readonly ShardRead[]): void {
     const waiting = this.clockWaits.get(group);
@@ -173,7 +178,8 @@ export class KvReads {
       const next = must(this.clockWaits.get(group), 'the waiters of a write in flight');
       this.clockWaits.delete(group);
       if (next.length > 0) this.moveClock(group, next);
-      // If the outcome is not known, the reads go to the next leader: an empty write does no harm.
+      // If the outcome is unknown, the reads can be retried at the next leader, since an empty write is
+      // harmless.
       const reason = outcome.status === 'dropped' ? outcome.reason : 'notLeader';
       for (const read of reads) {
         if (outcome.status === 'applied') this.batcher.run(read);
@@ -188,12 +194,12 @@ export class KvReads {
   }
 }
 
-/** The time that counts beside the shard's own, for reads that go to the leader. */
+/** Returns the leader's clock for reads that require the leader, and null for other reads. */
 function leaderTimeFor(op: OpDemand, machine: ShardStateMachine): (() => number) | null {
   return needsLeader(op) ? () => machine.nextTimeMs() : null;
 }
 
-/** As many of the rows as were read. */
+/** Builds the result from the rows that were read, which may cover only the first keys. */
 function rowsOf(userKeys: readonly Buffer[], rows: Rows): RowsResult {
   const next = userKeys[rows.length];
   const found = userKeys.flatMap((key, at) => {

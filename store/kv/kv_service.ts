@@ -77,7 +77,7 @@ import { checkTime } from './time_checks.js';
 const noCommands: readonly Command[] = [];
 const linearizableGet = { kind: OpKind.get, consistency: Consistency.LINEARIZABLE };
 
-/** The parts of a WriteResult that say nothing. */
+/** The default fields of a WriteResult. */
 const nothingWritten = { applied: false, current: null, revision: 0, failedChecks: [], findings: [] } as const;
 
 const foldErrors = {
@@ -85,7 +85,7 @@ const foldErrors = {
   COUNTER_OVERFLOW: 'the sum overflows a signed 64-bit integer; the counter is unchanged',
 } as const;
 
-/** Who asks for what another store has passed on. That store has judged the client. */
+/** The identity for forwarded operations. The forwarding store has already authorized the client. */
 const otherStore: Identity = Object.freeze({ kind: 'server', role: 'store' });
 
 export interface KvServiceOptions extends Pick<StoreParts, 'clusterId' | 'storeId' | 'runtime' | 'clusterVersion'> {
@@ -98,15 +98,15 @@ export interface KvServiceOptions extends Pick<StoreParts, 'clusterId' | 'storeI
 }
 
 /**
- * Executes operations on keys, whether they came by a batch stream, a unary call or another store.
+ * Executes key-value operations from batch streams, unary calls and other stores.
  *
- *  op ─▶ cluster, store ─▶ shard ─▶ epoch ─▶ leader ─▶ key range ─▶ sizes ─▶ admission
- *                                              │                              ├─ write ─▶ propose ─▶ outcome
- *                                    forward or NotLeader                     └─ read ─▶ read point ─▶ engine
+ *   op ─▶ cluster, store ─▶ shard ─▶ epoch ─▶ leader ─▶ key range ─▶ sizes ─▶ admission
+ *                                               │                              ├─ write ─▶ propose ─▶ outcome
+ *                                     forward or NotLeader                     └─ read ─▶ read index ─▶ engine
  *
- * A read whose answer is at hand leaves this picture after its key range: see KvReads.answerNow().
+ * A read that can be served from memory takes a fast path before admission (KvReads.answerNow()).
  *
- * The first check that fails answers with its typed error, which names the cure.
+ * The first check that fails returns a typed error, which tells the client how to recover.
  */
 export class KvService {
   readonly clusterId: number;
@@ -117,9 +117,9 @@ export class KvService {
   readonly deadlines: DeadlineWheel;
   readonly watches: Watches;
   readonly lockConflict: LockListener;
-  /** True while the disk has only its reserve left: writes that need space are refused. */
+  /** True while only the disk reserve is left. Writes that need space are rejected. */
   diskFull = false;
-  /** True: everything new is refused. Operations in flight go on. */
+  /** When true, new operations are rejected and those in flight continue. */
   stopping = false;
   private readonly runtime: Runtime;
   private readonly replicas: Replicas;
@@ -127,7 +127,7 @@ export class KvService {
   private readonly batcher: ReadBatcher;
   private readonly reads: KvReads;
   private readonly revisionBounds: RevisionBounds;
-  /** For what happens seldom. */
+  /** Used outside the hot path. */
   private readonly options: KvServiceOptions;
 
   constructor(options: KvServiceOptions) {
@@ -147,7 +147,9 @@ export class KvService {
     this.options = options;
   }
 
-  /** Checks what a frame says once for all of its operations, and who sends it. storeId 0 is not checked. */
+  /**
+   * Authenticates the sender of a frame and checks its cluster and store ids. A store id of 0 is not checked.
+   */
   checkTarget(clusterId: number, storeId: number, visitor: Requester): TypedError | null {
     const { error } = this.access.admit(visitor);
     if (error !== undefined) return error;
@@ -156,7 +158,7 @@ export class KvService {
     return null;
   }
 
-  /** The shard on this store that holds a user key; 0: none. For callers that name no shard. */
+  /** Returns the local shard that holds a user key, or 0. It serves callers that do not specify a shard. */
   findShard(keyspaceId: number, userKey: Buffer): number {
     const any = this.replicas.ranges.anyOf(keyspaceId);
     const partitioning = any === undefined ? undefined : this.replicas.machine(any.shardId)?.shard.partitioning;
@@ -164,15 +166,18 @@ export class KvService {
     return this.replicas.ranges.find(keyspaceId, encodeKey(partitioning, userKey))?.shardId ?? 0;
   }
 
-  /** The same for an encoded key. `reverse`: for what is below it (empty: below the keyspace's end). */
+  /**
+   * Like findShard(), for an encoded key. With `reverse`, it finds the shard just below the key, and an empty
+   * key means the end of the keyspace.
+   */
   findShardOfEncoded(keyspaceId: number, encodedKey: Buffer, reverse = false): number {
     const { ranges } = this.replicas;
     return (reverse ? ranges.below(keyspaceId, encodedKey) : ranges.find(keyspaceId, encodedKey))?.shardId ?? 0;
   }
 
   /**
-   * The row of a key, for this process itself: a view that lasts until something else happens. undefined: it
-   * takes an operation.
+   * Reads a key synchronously for a caller in this process. The buffer must be used immediately. Returns
+   * undefined if the read needs a regular operation.
    */
   getNow(keyspaceId: number, userKey: Buffer): Buffer | null | undefined {
     const shardId = this.stopping ? 0 : this.findShard(keyspaceId, userKey);
@@ -184,7 +189,9 @@ export class KvService {
     return this.reads.rowsNow(linearizableGet, machine, group, [engineKey])?.[0];
   }
 
-  /** Executes one operation. The reply may come at once. flush() must follow in the same turn. */
+  /**
+   * Executes one operation. The response may be synchronous. The caller must call flush() in the same turn.
+   */
   execute(op: WireOp, caller: Caller): void {
     const error = this.tryExecute(op, caller);
     if (error === null) return;
@@ -192,12 +199,12 @@ export class KvService {
     caller.answer(op, ResultKind.error, encodeErrorResult(error));
   }
 
-  /** Ends a frame: starts the reads that came with it. */
+  /** Starts the reads of the current frame. */
   flush(): void {
     this.batcher.flush();
   }
 
-  /** Counts answers that a client has not taken yet. Below zero: it took some. */
+  /** Accounts for response bytes that a client has not read yet. A negative number releases them. */
   holdAnswers(stream: Load, bytes: number): void {
     this.admission.holdAnswers(stream, bytes);
     if (bytes >= 0) return;
@@ -205,7 +212,7 @@ export class KvService {
     this.watches.resume();
   }
 
-  /** Executes an operation that another store passed on. It is not passed on again. */
+  /** Executes an operation that another store forwarded. It is never forwarded again. */
   forwarded(payload: Buffer): Promise<Buffer> {
     return new Promise((resolve) => {
       const answer = ({ id }: WireOp, kind: ResultKind, body: Buffer, tail: readonly Buffer[] = []): void =>
@@ -238,7 +245,7 @@ export class KvService {
     }
   }
 
-  /** rights null: the caller may do everything. */
+  /** `rights` is null if the caller is unrestricted. */
   private begin(
     op: WireOp,
     machine: ShardStateMachine,
@@ -250,7 +257,7 @@ export class KvService {
     const { reads } = this;
     switch (op.kind) {
       case OpKind.write: {
-        // This check comes first, because refusing must cost little when there is much to refuse.
+        // This check comes first, because rejections must be cheap under overload.
         const waitMs = this.admission.refuseWriteForMs();
         if (waitMs > 0) return serverIsBusy('write_delay', waitMs);
         if (op.body.length > writeBytesMax) return writeTooLarge();
@@ -292,7 +299,7 @@ export class KvService {
         const { version } = epochOf(shard);
         return this.admit(op, caller, machine, group, (call) => {
           const finish = (): void => this.watches.begin(call, version, rights, scan);
-          // Its read point lies behind all that other stores have told watchers of this range.
+          // The read index covers every change that other stores have delivered to watchers of this range.
           this.batcher.add({ call, engineKeys: [], finish });
         });
       }
@@ -322,13 +329,14 @@ export class KvService {
     return null;
   }
 
-  /** `following`: the other commands of a write run. */
+  /** `following` holds the remaining commands of a write run. */
   private write(call: KvCall, write: ShardWrite, following: readonly Command[]): void {
     call.proposed = true;
     const { writes } = this.admission;
     const beganMs = this.runtime.nowMs();
     writes.enter();
-    // Waiting writes are bounded by their bytes. Many small mutations take far more than that once decoded.
+    // Pending writes are limited by their encoded size. Many small mutations take far more memory when
+    // decoded.
     const content = write.mutations.length <= 1 ? write : undefined;
     const command: Command = { kind: 'write', bytes: call.op.body, content, weight: weightOf(write) };
     const done = (outcome: ProposalOutcome): void => {
@@ -340,7 +348,7 @@ export class KvService {
         if (following.length === 0) this.finishWrite(call, write, following, outcome.result as WriteOutcome);
         else this.finishRun(call, write, following, outcome.result as [WriteOutcome, ...WriteOutcome[]]);
       } else if (outcome.status === 'dropped') {
-        // It says nothing about how long writes take.
+        // A dropped proposal is not a latency sample.
         call.fail(droppedError(call, outcome.reason, outcome.leaderId));
       } else call.fail(undetermined(call.op.shardId, call.machine.hostOf(outcome.leaderId)));
     };
@@ -371,11 +379,11 @@ export class KvService {
     const { machine } = call;
     if (result.kind === 'keyNotInShard') call.fail(epochError(this.replicas, machine));
     else if (result.kind === 'conflict') {
-      // It may have a large value.
+      // The response may contain a large value.
       const finish = (): void => call.settle(ResultKind.write, encodeWriteResult({ ...nothingWritten, ...result }));
       this.batcher.answer({ call, engineKeys: [], finish });
     } else if (result.kind !== 'locked') {
-      // A short write can ask for much: what an earlier attempt found, or the keys of a transaction.
+      // A small write can have a large response: the results of an earlier attempt, or a transaction's keys.
       const items = result.kind === 'fate' ? result.keys : result.kind === 'written' ? result.findings : [];
       if (items.length <= findingsAtOnceMax) this.answerWrite(call, result);
       else this.batcher.answer({ call, engineKeys: [], finish: () => this.answerWrite(call, result) });
@@ -383,7 +391,7 @@ export class KvService {
       call.proposed = false;
       call.waitForLock(result, () => this.write(call, write, following));
     } else {
-      // A transaction has locks itself. It gives way, so that no two of them wait for each other.
+      // A transaction may hold locks itself, so it fails instead of waiting. This prevents deadlocks.
       this.lockConflict(machine, result);
       call.fail(keyLocked());
     }
@@ -396,7 +404,7 @@ export class KvService {
     else call.fail(answer);
   }
 
-  /** Not the leader: passes the operation on if the caller allows it, or names the leader. */
+  /** On a follower, forwards the operation if the caller allows it, and otherwise returns NotLeader. */
   private passOn(
     op: WireOp,
     machine: ShardStateMachine,
@@ -407,7 +415,7 @@ export class KvService {
     const storeId = machine.hostOf(group.leaderId());
     const refusal = leaderError(machine, group);
     if (!op.allowForward || op.kind === OpKind.watch || storeId === 0 || storeId === this.storeId) return refusal;
-    // The leader does not know who asks.
+    // Authorize here, because the leader does not learn the client's identity.
     const denied = rights === null ? null : authorizeOperation(rights, machine, op, this.revisionBounds);
     if (denied !== null) return denied;
     return this.admit(op, caller, machine, group, (call) => {
@@ -423,7 +431,8 @@ export class KvService {
           (error: unknown) => {
             const unsent =
               error instanceof ForwardError && (error.reason === 'busy' || error.reason === 'notConnected');
-            // Otherwise the connection broke, or the answer is malformed. The outcome is not known here.
+            // If the request was sent, the connection failed or the response is malformed, so the outcome is
+            // unknown.
             call.fail(op.kind === OpKind.write && !unsent ? undetermined(op.shardId, storeId) : refusal);
           },
         );
@@ -447,7 +456,7 @@ export class KvService {
   }
 }
 
-/** For whatever reads a range. */
+/** Authorizes and validates a range read. */
 function refusalOfSpan(
   rights: Rights | null,
   shard: Shard,
@@ -460,7 +469,7 @@ function timeoutOf(op: WireOp): number {
   return op.timeoutMs === 0 ? opTimeoutDefaultMs : Math.min(op.timeoutMs, opTimeoutMaxMs);
 }
 
-/** An encoded WriteResult or the error that says what became of a write. null: no write comes to that. */
+/** Returns the encoded WriteResult or error, or null for an outcome that a client write cannot have. */
 function writeAnswerOf(
   result: Exclude<WriteOutcome, { kind: 'keyNotInShard' | 'conflict' | 'locked' }>,
   shardId: number,

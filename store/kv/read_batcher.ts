@@ -20,41 +20,41 @@ import { leaderError } from './wrong_replica.js';
 /** A read that passed all checks. */
 export interface ShardRead {
   readonly call: KvCall;
-  /** The engine keys to read; none for a scan. */
+  /** The engine keys to read. Empty for a scan. */
   readonly engineKeys: readonly Buffer[];
   /**
-   * Gets the values of engineKeys, or only of the first ones when all are too large for one answer. A scan
-   * does its reading here. `timeUs`: the shard's clock from right before they were read.
+   * Receives the values of `engineKeys`, or only the first ones if they do not all fit in one response. A
+   * scan does its own reading here. `timeUs` is the shard's time just before the values were read.
    */
   finish(values: Rows, timeUs: number): void | Promise<void>;
 }
 
-/** Reads that go to the engine together. */
+/** Reads that are sent to the engine together. */
 type Fetch = readonly ShardRead[];
 
 interface FetchQueueOptions {
-  /** Fetches that run at a time. */
+  /** The maximum number of concurrent fetches. */
   readonly inFlightMax: number;
-  /** Keys of one fetch. A read with more keys goes alone. */
+  /** The maximum number of keys per fetch. A read with more keys is fetched alone. */
   readonly keysMax: number;
-  /** Starts the reads. Settles when they are answered; never rejects. */
+  /** Starts the reads. Resolves when they have completed, and never rejects. */
   readonly begin: (reads: Fetch) => Promise<void>;
 }
 
 /**
- * Reads on their way to the engine. Few fetches run at a time, and reads that come meanwhile go together in
- * the next one. A read whose client has no room for its answer (StoreAdmission) lets others pass. One whose
- * deadline has passed is dropped when its turn comes.
+ * The queue of reads for the engine. Only a few fetches run concurrently, and reads that arrive meanwhile are
+ * batched into the next one. A read whose client has too many unread responses (StoreAdmission) is parked so
+ * that it does not block others. A read whose deadline has passed is dropped when it is dequeued.
  */
 export class FetchQueue {
   private readonly options: FetchQueueOptions;
   /** Parts of fetches that were too large. */
   private parts: Fetch[] = [];
   private waiting: ShardRead[] = [];
-  /** Reads whose clients have no room for the answers. */
+  /** Reads whose clients have too many unread responses. */
   private parked: Fetch[] = [];
   private underWay = 0;
-  /** resume() follows with the next microtask. */
+  /** True while a call to resume() is scheduled as a microtask. */
   private isPlanned = false;
 
   constructor(options: FetchQueueOptions) {
@@ -62,20 +62,20 @@ export class FetchQueue {
   }
 
   add(read: ShardRead): void {
-    // All callbacks of a host's turn run before the next microtask. So their reads share one fetch. This also
-    // drops parked reads whose deadline has passed.
+    // All callbacks of a host turn run before the next microtask, so their reads share one fetch. resume()
+    // also drops parked reads whose deadline has passed.
     if (!this.isPlanned) inMicrotask(() => this.resume());
     this.isPlanned = true;
     this.waiting.push(read);
   }
 
-  /** Adds parts of a fetch that was too large. They go first, one by one, since it already was their turn. */
+  /** Adds the parts of an oversized fetch. They have already waited, so they go to the front of the queue. */
   addParts(parts: readonly Fetch[]): void {
     this.parts.unshift(...parts);
     this.goOn();
   }
 
-  /** Tries again the reads whose clients had no room. */
+  /** Retries the parked reads. */
   resume(): void {
     this.isPlanned = false;
     if (this.parked.length > 0) {
@@ -117,17 +117,17 @@ export class FetchQueue {
 }
 
 /**
- * Gathers the reads of one turn:
+ * Batches the reads of one turn:
  *
- * 1. One readIndex per shard, for all reads of a frame.
- * 2. What is in memory is answered at once.
- * 3. One getMany reads the rest, over all shards whose read point came in the same turn.
+ * 1. It requests one read index per shard for all reads of a frame.
+ * 2. It serves cached values immediately.
+ * 3. It reads the rest with one getMany, across all shards whose read index arrived in the same turn.
  *
- * Between the first step and the others the shard is checked again. It may have been split, moved away or
- * replaced by a snapshot in the meantime.
+ * The shard is checked again after step 1, because it may have been split, moved or replaced by a snapshot in
+ * the meantime.
  *
- * The size of values is known only once they are read. So a getMany has a bound, and what exceeds it is read
- * again in halves.
+ * The size of the values is unknown until they are read. A getMany therefore has a size limit, and a fetch
+ * that exceeds it is retried in halves.
  */
 export class ReadBatcher {
   private readonly replicas: Pick<Replicas, 'engine' | 'damaged'>;
@@ -148,7 +148,7 @@ export class ReadBatcher {
     this.fatal = fatal;
   }
 
-  /** Adds a read that needs a read point. It starts at the next flush(). */
+  /** Adds a read that needs a read index. It starts at the next flush(). */
   add(read: ShardRead): void {
     const { group } = read.call;
     const reads = this.gathered.get(group);
@@ -156,7 +156,7 @@ export class ReadBatcher {
     else reads.push(read);
   }
 
-  /** Asks for the read points of the added reads. Called at the end of every frame, in the same turn. */
+  /** Requests a read index for the added reads. Called at the end of every frame, in the same turn. */
   flush(): void {
     if (this.gathered.size === 0) return;
     const { gathered } = this;
@@ -171,7 +171,7 @@ export class ReadBatcher {
     }
   }
 
-  /** Continues a read that has its read point, or needs none. */
+  /** Continues a read that has its read index or needs none. */
   run(read: ShardRead): void {
     const { call, engineKeys } = read;
     if (call.settled) return;
@@ -186,13 +186,13 @@ export class ReadBatcher {
     this.queueFor(read).add(read);
   }
 
-  /** Gives an answer that is in memory and may be large, once its client has room for it. */
+  /** Sends a possibly large response from memory once its client has capacity for it. */
   answer(read: ShardRead): void {
     if (read.call.hasRoom) void read.finish([], read.call.machine.timeUs);
     else this.answers.add(read);
   }
 
-  /** Clients took answers. Reads that waited for room may go on. */
+  /** Resumes the parked reads after clients have read responses. */
   resume(): void {
     for (const queue of [this.answers, this.values, this.exists, this.scans]) queue.resume();
   }
@@ -219,7 +219,7 @@ export class ReadBatcher {
         const from = at;
         at += read.engineKeys.length;
         const reading = this.finish(read, values.slice(from, at), clocks[index] ?? 0);
-        // Only a scan goes on reading. Without a pause between them, all answers leave in one frame.
+        // Only a scan is asynchronous here. Not awaiting the others lets their responses share one frame.
         if (reading !== undefined) await reading;
       }
     } catch (error) {
@@ -228,7 +228,9 @@ export class ReadBatcher {
     }
   }
 
-  /** False: the shard cannot serve the read now. It is answered with the reason, or waits for a lock. */
+  /**
+   * Returns false if the shard cannot serve the read now. The read has then failed or is waiting for a lock.
+   */
   private mayRead(read: ShardRead): boolean {
     const refusal = refusalOf(read);
     if (refusal !== null) read.call.fail(refusal);
@@ -243,7 +245,7 @@ export class ReadBatcher {
     this.waitForLock(read, met);
   }
 
-  /** Reads again once a lock is gone. The read point that the read has stays good. */
+  /** Repeats the read when a lock is released. Its read index remains valid. */
   waitForLock(read: ShardRead, met: LockConflict): void {
     read.call.waitForLock(met, () => this.run(read));
   }
@@ -258,12 +260,12 @@ export class ReadBatcher {
     } else if (engineKeys.length > 1) {
       this.values.addParts([[{ ...read, engineKeys: engineKeys.slice(0, engineKeys.length >> 1) }]]);
     } else {
-      // A single value always fits an answer. Only a read that asks for mere existence has a lower bound.
+      // A single value always fits in a response. Only existence checks have a smaller limit.
       void this.readHead(read);
     }
   }
 
-  /** Reads only the head of a row: it tells whether the entry has expired. */
+  /** Reads only the row header, which shows whether the entry has expired. */
   private async readHead(read: ShardRead): Promise<void> {
     const start = must(read.engineKeys[0], 'a key');
     if (!this.mayRead(read)) return;
@@ -285,7 +287,7 @@ export class ReadBatcher {
     } else this.fatal(error);
   }
 
-  /** Some of these reads want rows that are lost. Their replica is given up, the others are read again. */
+  /** Retries reads one by one after corruption was detected, and quarantines the replica that is affected. */
   private findDamage(reads: Fetch): void {
     const read = must(reads[0], 'a read of lost rows');
     if (reads.length > 1) {
@@ -298,7 +300,7 @@ export class ReadBatcher {
   }
 }
 
-/** The first lock because of which these keys cannot be read now; null: none. */
+/** Returns the first lock that blocks reading these keys, or null. */
 export function lockOnKeys({ locks }: ShardStateMachine, engineKeys: readonly Buffer[]): LockConflict | null {
   if (locks.isEmpty) return null;
   for (const key of engineKeys) {
@@ -308,7 +310,7 @@ export function lockOnKeys({ locks }: ShardStateMachine, engineKeys: readonly Bu
   return null;
 }
 
-/** A lock on an entry that was read and has expired, because of which nobody may see it gone; null: none. */
+/** Returns a lock on an entry that expired while it was locked, or null. The read must wait for that lock. */
 export function lockOnExpired(
   { locks }: ShardStateMachine,
   engineKeys: readonly Buffer[],
@@ -328,7 +330,7 @@ function seesLocks({ call }: ShardRead): boolean {
   return call.op.consistency !== Consistency.STALE;
 }
 
-/** Why the shard cannot serve a read, or cannot any more. */
+/** Returns the error if the shard cannot serve a read, or null. */
 function refusalOf({ call: { machine }, engineKeys }: ShardRead): TypedError | null {
   if (machine.phase === 'installing') return serverIsBusy('snapshot', busyRetryAfterMs);
   if (machine.phase !== 'normal') return shardNotFound(machine.shardId);

@@ -12,14 +12,14 @@ import { ShardKeys } from '../shard/shard_keys.js';
 import { type LockConflict, type LockTable, prepareTimeUs } from '../transactions/lock_table.js';
 
 /**
- * One page of a scan, limited to the shard, without entries that have expired. Bounds are encoded keys.
+ * Reads one page of a scan within the shard, and omits expired entries. The bounds are encoded keys.
  *
- * - In a range keyspace a prefix narrows the bounds.
- * - In a hash keyspace the rows with one prefix lie anywhere, so rows are filtered. They are read in steps
- *   that double. The page ends after a bounded number of rows, perhaps empty, with `more` set.
+ * - In a range keyspace, a prefix narrows the bounds.
+ * - In a hash keyspace, rows with a common prefix are scattered, so they are filtered. They are read in steps
+ *   that double in size. The page ends after a bounded number of rows and may be empty with `more` set.
  *
- * nextKey is the startKey of the next forward page, or the endKey of the next reverse page. A lock in the way
- * of a row of the page is returned instead. `locks` null: it does not matter.
+ * nextKey is the startKey of the next forward page, or the endKey of the next reverse page. If a lock blocks
+ * a row of the page, the lock is returned instead. Pass null as `locks` to ignore locks.
  */
 export async function scanShard(
   engine: Engine,
@@ -40,7 +40,7 @@ export async function scanShard(
   while (more && rows.length < limit && bytes < scanBytesMax && visited < scanVisitedRowsMax) {
     const wanted = filter === null ? limit : Math.min(Math.max(limit, visited), scanVisitedRowsMax - visited);
     const rowsMax = Math.min(wanted, scanStepRowsMax);
-    // The page shows the rows as they are now.
+    // Capture the locks at the same point in time as the rows.
     const held = locks === null || locks.isEmpty ? [] : locks.within(start, end);
     const page = await engine.scan({
       start,
@@ -48,7 +48,7 @@ export async function scanShard(
       limit: rowsMax,
       maxBytes: scanBytesMax - bytes,
       reverse: scan.reverse,
-      // Whether an entry has expired stands in the head of its row.
+      // The row header is needed to check the expiry.
       ...(scan.keysOnly ? { valueBytesMax: rowHeadBytesMax } : {}),
     });
     more = page.more;
@@ -67,7 +67,7 @@ export async function scanShard(
     }
     const met = held.find((one) => isInWay(one, page, last, scan.reverse, judge));
     if (met !== undefined) return met;
-    // A page without a filter must show one point in time, and one step does.
+    // An unfiltered page must be a consistent snapshot, so it is read in a single step.
     if (last === null || filter === null) break;
     if (scan.reverse) end = last;
     else start = keyAfter(last);
@@ -77,8 +77,8 @@ export async function scanShard(
 }
 
 /**
- * Whether a lock is on a row of the page, or where one may appear. `last`: the last row that counts. It may
- * be of an earlier page, if this one is empty.
+ * Whether a lock is on a row of the page, or on a key that could appear in it. `last` is the last row that
+ * was examined. If this page is empty, it may belong to an earlier page.
  */
 function isInWay(
   { key, lock }: LockConflict,

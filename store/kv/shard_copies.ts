@@ -24,18 +24,18 @@ const pageLimits = {
   chunkBytes: 2 * snapshotPageBytesMax,
 };
 
-/** A view of a shard, as of the moment at which the copy began. */
+/** A consistent view of a shard from the time when the copy began. */
 interface Copy {
   readonly shard: Shard;
   readonly revision: number;
   readonly view: EngineView;
-  /** Closes it when its client asked for no page for long. */
+  /** The idle timeout, which closes the view if the client stops requesting pages. */
   readonly idle: Due;
 }
 
 /**
- * Clients that copy whole shards, for backups. All pages of a copy are read from one view, whatever becomes
- * of the shard meanwhile.
+ * Exports whole shards for backups. All pages of a copy are read from one engine view, regardless of later
+ * changes to the shard.
  */
 export class ShardCopies {
   private readonly engine: Engine;
@@ -44,14 +44,14 @@ export class ShardCopies {
   private opening = 0;
   private lastId: number;
 
-  /** `firstId`: another one for each process, so that nobody goes on with a view of an earlier one. */
+  /** `firstId` must differ for each process, so that a view id from before a restart is not accepted. */
   constructor(engine: Engine, deadlines: DeadlineWheel, firstId: number) {
     this.engine = engine;
     this.deadlines = deadlines;
     this.lastId = firstId;
   }
 
-  /** Answers one page. Rejects when the engine has failed. */
+  /** Serves one page. Rejects if the engine has failed. */
   async page(call: KvCall, op: CopyOp): Promise<void> {
     const id = op.view === 0 ? await this.open(call.machine) : op.view;
     if (id === null) {
@@ -75,7 +75,7 @@ export class ShardCopies {
     // While a page is read, its view is not idle.
     this.deadlines.remove(copy.idle);
     try {
-      // Several pages of the storage thread: others get their turn in between.
+      // Read in several smaller steps, so that other requests can use the storage thread in between.
       while (next !== null && bytes < copyPageBytesMax) {
         const from = { start: next, end, tag: RowTag.data, skip: keys.prefix.length };
         const page: PackedPage = await view.pack({ ...from, ...pageLimits });
@@ -89,21 +89,21 @@ export class ShardCopies {
       }
       isLast = next === null && end.equals(keys.end);
     } finally {
-      // Another attempt for the same page may have ended before, and even closed the view.
+      // Another attempt at the same page may have finished first, and may have closed the view.
       this.deadlines.remove(copy.idle);
       if (isLast) this.close(id);
       else if (this.copies.has(id)) this.deadlines.add(copy.idle, copyIdleMs);
     }
     const sha256 = hash.digest();
     const head = { view: isLast ? 0 : id, revision, nextKey: encodedKeyOf(next ?? end), entries, sha256 };
-    // The caller may have the content.
+    // The content is omitted if the caller already has it.
     const isKnown = sha256.equals(op.sha256);
     call.settle(ResultKind.copy, encodeCopyPageHead(head, isKnown ? null : bytes), isKnown ? undefined : parts);
   }
 
   private async open(machine: ShardStateMachine): Promise<number | null> {
     if (this.copies.size + this.opening >= copiesMax) return null;
-    // The view is of this moment: of all that was applied until now.
+    // The view includes everything that has been applied so far.
     const { shard, revision } = machine;
     this.opening++;
     try {

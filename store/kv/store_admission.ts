@@ -17,11 +17,11 @@ import {
   writeWindowOpsMin,
 } from '../limits.js';
 
-/** Operations and bytes in flight, to compare with a bound. */
+/** Counts the operations and bytes in flight. */
 export class Load {
   ops = 0;
   bytes = 0;
-  /** Bytes of answers that were given and are not taken yet. */
+  /** Bytes of responses that the client has not read yet. */
   answerBytes = 0;
 
   add(bytes: number): void {
@@ -43,9 +43,9 @@ export class Load {
 type BusyLimit = keyof StoreAdmission['refusals'];
 
 /**
- * Bounds what is in flight per stream, per shard and per store. Past a bound an operation is refused, never
- * queued. Writes are bounded by time as well: `writes` measures them from proposal to outcome, even past
- * their client's deadline, and allows fewer while all of them take too long.
+ * Admission control. It limits the operations in flight per stream, per shard and per store. An operation
+ * above a limit is rejected, never queued. Writes are also limited by latency: `writes` measures them from
+ * proposal to outcome, even beyond the client's deadline, and admits fewer while all of them are too slow.
  */
 export class StoreAdmission {
   readonly store = new Load();
@@ -60,7 +60,7 @@ export class StoreAdmission {
     targetMs: writeDelayTargetMs,
     intervalMs: writeDelayIntervalMs,
     opsMin: writeWindowOpsMin,
-    // Begins at the maximum: without measurements nothing is refused, and clients begin with little.
+    // Start at the maximum, so nothing is rejected without a measurement. Clients ramp up by themselves.
     opsFirst: storeOpsMax,
     opsMax: storeOpsMax,
     growthOps: writeWindowGrowthOps,
@@ -68,27 +68,27 @@ export class StoreAdmission {
   private readonly shards = new Map<number, Load>();
 
   /**
-   * Whether a client may get one more answer: what it has not taken must fit into what is free. null: a call
-   * without a stream, whose answers are not counted.
+   * Whether a client may be sent another response. Its unread bytes must not exceed the free budget. `stream`
+   * is null for a unary call, whose response is not counted.
    */
   hasRoomFor(stream: Load | null): boolean {
     return (stream?.answerBytes ?? 0) <= answerBytesMax - this.store.answerBytes;
   }
 
-  /** Counts answers that wait for a client. Below zero: the client took them. */
+  /** Accounts for response bytes that a client has not read yet. A negative number releases them. */
   holdAnswers(stream: Load, bytes: number): void {
     stream.answerBytes += bytes;
     this.store.answerBytes += bytes;
   }
 
-  /** How long one more write should wait, about as long as writes take now, milliseconds; 0: it may go. */
+  /** Returns 0 to admit a write, or else a retry delay in milliseconds close to the current write latency. */
   refuseWriteForMs(): number {
     if (this.writes.hasRoom) return 0;
     this.refusals.write_delay++;
     return Math.min(busyRetryAfterMsMax, Math.max(busyRetryAfterMs, Math.ceil(this.writes.delayMs)));
   }
 
-  /** Admits an operation, or names the limit that it has reached. The first one of a shard always fits it. */
+  /** Admits an operation, or returns the limit that it hit. An idle shard always admits one operation. */
   admit(stream: Load | null, shardId: number, bodyBytes: number): BusyLimit | null {
     const bytes = bodyBytes + opOverheadBytes;
     if (stream?.hasRoom(bytes, streamOpsMax, streamBytesMax) === false) return this.refuse('stream_in_flight');

@@ -58,7 +58,7 @@ function isUnconditional({ command, mutations, checkKeys, step }: ShardWrite): b
   return (kind === 'set' || kind === 'delete') && !hasConditions;
 }
 
-/** The revisions of the writes at the start of a run that took effect. */
+/** Returns the revisions of the leading writes of a run that were applied. */
 export function revisionsOf(outcomes: readonly WriteOutcome[]): number[] {
   const revisions: number[] = [];
   for (const outcome of outcomes) {

@@ -9,15 +9,15 @@ import { epochOf } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { KvCall } from './kv_call.js';
 
-/** Which replica an operation belongs to, and what a client is told that came to another one. */
+/** Decides whether this replica may serve an operation, and builds the routing errors if it may not. */
 
-/** What decides who may answer an operation. */
+/** The fields that decide which replica may serve an operation. */
 export type OpDemand = Pick<WireOp, 'kind' | 'consistency'>;
 
 /**
- * Whether this replica can serve the epoch by which the operation was routed: the same version, and members
- * no older than this replica's. So a replica that lags behind a membership change may serve a client that
- * already knows of it. Without an epoch nothing is checked.
+ * Whether this replica can serve the epoch by which the operation was routed. The version must be equal, and
+ * the operation's confVer must not be older. A replica that lags behind a membership change may thus serve a
+ * client that already knows of it. An operation without an epoch is not checked.
  */
 export function routedByEpoch(op: WireOp, epoch: Epoch): boolean {
   if (op.confVer === 0 && op.version === 0) return true;
@@ -29,7 +29,7 @@ export function needsLeader({ kind, consistency }: OpDemand): boolean {
   return consistency !== Consistency.STALE && consistency !== Consistency.FOLLOWER;
 }
 
-/** EpochNotMatch with this shard and its neighbours to the right, which splits have made of it. */
+/** Returns EpochNotMatch with this shard and its right-hand neighbours, which may have been split from it. */
 export function epochError(replicas: Pick<Replicas, 'machine' | 'ranges'>, machine: ShardStateMachine): TypedError {
   const { shard } = machine;
   if (machine.phase === 'removed') return shardNotFound(shard.shardId);
@@ -45,7 +45,7 @@ export function epochError(replicas: Pick<Replicas, 'machine' | 'ranges'>, machi
   return epochNotMatch(shards);
 }
 
-/** NotLeader, with the leader and its store as far as they are known here. */
+/** Returns NotLeader with the leader and its store, if they are known. */
 export function leaderError(
   machine: ShardStateMachine,
   group: Group | undefined,
@@ -55,7 +55,7 @@ export function leaderError(
   return notLeader(machine.shardId, { replicaId: storeId === 0 ? 0 : leaderId, storeId }, group?.term() ?? 0);
 }
 
-/** The answer to an operation whose proposal can never commit. */
+/** Returns the error for an operation whose proposal can never commit. */
 export function droppedError({ machine, group }: KvCall, reason: DropReason, leaderId: number): TypedError {
   switch (reason) {
     case 'notLeader':

@@ -38,19 +38,19 @@ import { clockAgreementMs } from '../clock/limits.js';
 import type { TimeRepair } from '../clock/time_repair.js';
 import { shardTimeAhead } from '../kv/time_checks.js';
 
-/** Who carries out the longer commands. */
+/** The components that execute the longer commands. */
 interface CommandHelpers {
   readonly recovery: Pick<ReplicaRecovery, 'survey' | 'force'>;
   readonly merges: Pick<MergeDriver, 'cancel'>;
   readonly timeRepair: Pick<TimeRepair, 'run'>;
   readonly unwanted: Pick<UnwantedReplicas, 'dropKeyspace'>;
-  /** Takes the parts of the answer to SurveyReplicas. */
+  /** Receives the parts of the response to SurveyReplicas. */
   readonly surveyed: (parts: readonly ReplicaSurvey[]) => void;
 }
 
 /**
- * Executes placement's commands to this store. Every command may come twice. One that is already done
- * succeeds where this can be told; otherwise its epoch makes it fail.
+ * Executes placement's commands on this store. Any command may be delivered twice. A repeated command
+ * succeeds if the store can tell that it is already done, and otherwise fails its epoch check.
  */
 export class CommandExecutor {
   private readonly replicas: Replicas;
@@ -61,7 +61,7 @@ export class CommandExecutor {
     this.helpers = helpers;
   }
 
-  /** null: done. Rejects only when the store itself has failed. */
+  /** Resolves with null on success. Rejects only if the store itself has failed. */
   async execute({ command }: StoreCommand): Promise<TypedError | null> {
     if (command === undefined)
       return invalidArgument('command', 'UNKNOWN_COMMAND', 'this store does not support the command');
@@ -86,7 +86,7 @@ export class CommandExecutor {
     }
   }
 
-  /** Executes a command to the leader of a shard. */
+  /** Executes a command that is addressed to the leader of a shard. */
   private async executeAsLeader(command: LeaderCommand): Promise<TypedError | null> {
     const { shardId } = command.value;
     const machine = this.replicas.machine(shardId);
@@ -132,7 +132,10 @@ export class CommandExecutor {
     return proposed(led, { $case: 'split', value: command });
   }
 
-  /** The answer when a shard's rows cannot be read: not now, or never, which ends this replica alone. */
+  /**
+   * Returns the error for an unreadable shard. Corruption quarantines this replica without stopping the
+   * store.
+   */
   private unreadable({ shardId, replicaId }: ShardStateMachine, error: unknown): TypedError {
     if (!(error instanceof EngineError)) throw error;
     const isLost = isDamage(error);
@@ -149,7 +152,7 @@ export class CommandExecutor {
     return done ? null : failedPrecondition('REPLICA_BUSY', `replica ${replicaId} cannot be destroyed right now`);
   }
 
-  /** Begins a merge. merge_driver.ts carries it through. */
+  /** Starts a merge. merge_driver.ts completes it. */
   private async mergeShard(led: Led, { shardId, epoch, targetShardId }: MergeShard): Promise<TypedError | null> {
     const { machine, group } = led;
     if (!sameEpoch(machine.shard.epoch, epoch)) return epochNotMatch([machine.shard]);
@@ -172,7 +175,7 @@ export class CommandExecutor {
     return proposed(led, { $case: 'prepareMerge', value: { epoch, target: target.shard } });
   }
 
-  /** Gives a merge up, as merge_rules.ts says (INV-46). Once it has begun, merge_driver.ts does that. */
+  /** Aborts a merge as described in merge_rules.ts (INV-46). merge_driver.ts aborts one that has started. */
   private async cancelMerge(led: Led, { epoch }: CancelMerge): Promise<TypedError | null> {
     const { machine } = led;
     const { version } = epochOf(machine.shard);
@@ -184,7 +187,7 @@ export class CommandExecutor {
       this.helpers.merges.cancel(machine);
       return null;
     }
-    // The merge is already over or ruled out.
+    // The merge has already completed or been aborted.
     if (version > asked) return null;
     if (!sameEpoch(machine.shard.epoch, epoch)) return epochNotMatch([machine.shard]);
     return proposed(led, { $case: 'forbidMerge', value: { epoch } });
@@ -196,7 +199,7 @@ type LeaderCommand = Extract<
   { $case: 'changeReplicas' | 'transferLeader' | 'splitShard' | 'verifyShard' | 'mergeShard' | 'cancelMerge' }
 >;
 
-/** A shard that leads on this store, with its peer. */
+/** A shard that this store leads, with its Raft group. */
 interface Led {
   readonly machine: ShardStateMachine;
   readonly group: Group;

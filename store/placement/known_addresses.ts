@@ -14,12 +14,12 @@ interface KnownAddressesOptions extends Pick<StoreParts, 'storeId' | 'engine' | 
 }
 
 /**
- * Where the other stores and placement's members are, as placement said last. Both lists are kept in the
- * engine: a restarted store finds its peers while placement is away, and the members that the configuration
- * names may all have been removed by then.
+ * The addresses of the other stores and of the placement members, as placement last sent them. Both lists are
+ * persisted in the engine. A restarted store can thus find its peers while placement is unavailable, and can
+ * find placement even if all the members in its configuration have been removed.
  */
 export class KnownAddresses {
-  /** Version of the list of members that is on disk, too; 0: none. */
+  /** The version of the member list that has been persisted, or 0 if there is none. */
   membersVersion = 0;
   private readonly options: KnownAddressesOptions;
   private readonly stores = new Map<number, string>();
@@ -48,7 +48,10 @@ export class KnownAddresses {
     for (const [storeId, address] of JSON.parse(stores.toString()) as [number, string][]) this.set(storeId, address);
   }
 
-  /** Takes the list of members. Resolves once it is on disk (false: not new). Rejects if that fails. */
+  /**
+   * Adopts a member list. Resolves with true once it is durable, or false if it is not new. Rejects if it
+   * cannot be written.
+   */
   async updateMembers(list: MemberList): Promise<boolean> {
     const { engine, members } = this.options;
     if (list.version <= members.version) return false;
@@ -60,7 +63,7 @@ export class KnownAddresses {
     return true;
   }
 
-  /** Takes the addresses of stores. Rejects only when the engine has failed. */
+  /** Updates the addresses of stores. Rejects only if the engine has failed. */
   async updateStores(stores: readonly Store[]): Promise<void> {
     let changed = !this.isListed;
     this.isListed = true;

@@ -20,7 +20,7 @@ import { placementDelays } from '../limits.js';
 
 const limits = { timeoutMs: placementCallTimeoutMs };
 
-/** The placement members: which one to ask next, and how long to wait before that. */
+/** Chooses the placement member to contact next, and the backoff before that. */
 export class PlacementCalls extends MemberRotation {
   private readonly runtime: Runtime;
   private readonly strangers = new Set<string>();
@@ -31,15 +31,15 @@ export class PlacementCalls extends MemberRotation {
     this.runtime = runtime;
   }
 
-  /** This member answers: it stays the current one. */
+  /** Resets the backoff. The current member stays selected. */
   succeeded(): void {
     this.failures = 0;
   }
 
   /**
-   * The current member did not help. Moves on to the next one, or to the leader that it named, and returns
-   * how long to wait first, milliseconds. The pause grows with each round over all members. When several
-   * calls fail at one member, only the first moves on.
+   * Records a failed call and switches to the next member, or to the leader that the failed one named.
+   * Returns the backoff in milliseconds, which grows with each round over all members. If several calls fail
+   * at the same member, only the first one switches.
    */
   failed(address: string, leader = ''): number {
     this.leave(address);
@@ -50,8 +50,8 @@ export class PlacementCalls extends MemberRotation {
   }
 
   /**
-   * Asks the present member where a shard is. One that does not answer or does not know is left, so that the
-   * next call asks another: the session may go on elsewhere, and never find out that this member is gone.
+   * Looks up a shard at the current member. If the member fails or does not know the shard, the next call
+   * uses another one. The session may be connected elsewhere and would never notice that this member is down.
    */
   async findShard(connector: PlacementConnector, request: GetShardByIdRequest): Promise<GetShardByIdResponse> {
     const address = this.present;
@@ -66,8 +66,8 @@ export class PlacementCalls extends MemberRotation {
   }
 
   /**
-   * Whether a refusal only means that another cluster has the address of a former member by now: the store
-   * goes on with the others. At an address that the configuration names, it is a mistake there.
+   * Whether an error only means that another cluster now uses a former member's address, so that the store
+   * can continue with the other members. For an address in the configuration, it is a configuration error.
    */
   isStranger(address: string, { detail, message }: TypedError, logger: Logger): boolean {
     // The other cluster has no id yet.
@@ -85,7 +85,7 @@ export class PlacementCalls extends MemberRotation {
   }
 }
 
-/** What the parts of a store know of the connector. Tests have their own. */
+/** The interface of the connector, which tests replace. */
 export type PlacementConnector = Pick<RpcPlacementConnector, keyof RpcPlacementConnector>;
 
 /**

@@ -26,7 +26,7 @@ interface PlacementSessionOptions extends Pick<
   readonly storeReport: () => StoreReport;
   readonly addresses: Pick<KnownAddresses, 'updateMembers' | 'updateStores'>;
   readonly access: Pick<StoreAccess, 'update'>;
-  /** The store is broken, or does not belong to the cluster. */
+  /** Called if the store has failed or does not belong to the cluster. */
   readonly fatal: (error: unknown) => void;
 }
 
@@ -37,14 +37,14 @@ interface PlacementSessionOptions extends Pick<
  *     ▲                  │ ───broken, refused──▶ closed, the next member after a pause
  *     └──────────────────┘
  *
- * - Up: a report of the store at every interval, and changes of shards shortly after they happen. The first
- *   frames of a session report everything.
- * - Down: commands, which are executed as they come, and addresses of stores.
+ * - The store sends a store report at every interval, and shard changes shortly after they happen. The first
+ *   frames of a session report the full state.
+ * - Placement sends commands, which are executed as they arrive, and the addresses of stores.
  *
- * What is lost with a session is sent again in the next one, which starts from the beginning.
+ * Each session starts from scratch, so state that was lost with one session is sent again in the next.
  */
 export class PlacementSession {
-  /** The leader has answered. An attempt to connect takes seconds when packets are lost. */
+  /** True once the leader has responded. A connection attempt can take seconds if packets are lost. */
   connected = false;
   private readonly options: PlacementSessionOptions;
   private line: RpcStream<StoreSessionRequest> | null = null;
@@ -79,13 +79,13 @@ export class PlacementSession {
     this.send({ store: this.options.storeReport() });
   }
 
-  /** Something about a shard has changed. */
+  /** Schedules a report about a shard that has changed. */
   shardChanged(shardId: number): void {
     this.options.reports.changed(shardId);
     this.scheduleFlush();
   }
 
-  /** A checksum that placement asked for, perhaps in an earlier session. */
+  /** Queues a checksum that placement requested, possibly in an earlier session. */
   checksumTaken(report: ReplicaChecksum): void {
     if (this.checksums.length >= checksumReportsMax) {
       const dropped = this.checksums.shift();
@@ -95,9 +95,9 @@ export class PlacementSession {
     this.scheduleFlush();
   }
 
-  /** The parts of an answer that a person waits for. What is lost with the session, they ask for again. */
+  /** Sends the parts of a replica survey. If the session fails, the administrator must repeat the request. */
   replicasSurveyed(parts: readonly ReplicaSurvey[]): void {
-    // What changed before goes first: one frame of it, however many parts there are.
+    // Send one frame of earlier changes first, regardless of the number of parts.
     this.flush();
     for (const survey of parts) this.send({ surveys: [survey] });
   }
@@ -127,7 +127,7 @@ export class PlacementSession {
     this.flush();
   }
 
-  /** `leader`: the member that was named as such, which is asked next. */
+  /** Schedules a reconnect. `leader` is the address to try next, if the member named one. */
   private ended(address: string, reason: string, leader = ''): void {
     const { members, logger, runtime } = this.options;
     this.hangUp();
@@ -160,7 +160,7 @@ export class PlacementSession {
     for (const command of response.commands) this.run(command);
   }
 
-  /** Whoever made the change waits until this store reports that it knows it. */
+  /** Reports as soon as a change is durable, because the request that made the change waits for this. */
   private reportOnceKept(change: Promise<boolean>): void {
     change.then((isNew) => {
       if (isNew) this.reportNow();

@@ -12,7 +12,7 @@ import type { RegisterStoreRequest, RegisterStoreResponse } from '../../src/gen/
 import { addressTakenRetryMs } from '../limits.js';
 import type { PlacementCalls, PlacementConnector } from './placement_calls.js';
 
-/** Errors of a member that is late, busy or not the leader. Every request may be repeated. */
+/** Transient errors from a member that is slow, busy or not the leader. Every request is safe to retry. */
 const passing: ReadonlySet<NonNullable<TypedError['detail']>['$case']> = new Set([
   'placementUnavailable',
   'serverIsBusy',
@@ -20,7 +20,7 @@ const passing: ReadonlySet<NonNullable<TypedError['detail']>['$case']> = new Set
   'undetermined',
 ]);
 
-/** A typed error that a repeated request does not cure. */
+/** A permanent error from placement, which a retry would not fix. */
 export class PlacementRefusal extends Error {
   override readonly name = 'PlacementRefusal';
   readonly typed: TypedError;
@@ -31,7 +31,7 @@ export class PlacementRefusal extends Error {
   }
 }
 
-/** What a store says about itself when it registers. */
+/** The description that a store sends when it registers. */
 export type StoreDescription = Omit<RegisterStoreRequest, 'supportedVersions'>;
 
 interface RegistrationOptions {
@@ -39,18 +39,18 @@ interface RegistrationOptions {
   readonly logger: Logger;
   readonly members: PlacementCalls;
   readonly connector: Pick<PlacementConnector, 'bootstrap' | 'registerStore'>;
-  /** This store's present data. clusterId and storeId are 0 when it is new. */
+  /** Returns the current description. clusterId and storeId are 0 for a new store. */
   readonly store: () => StoreDescription;
-  /** Called when placement refuses a store that it knew: it was removed, or the directory is another's. */
+  /** Called if placement rejects a registered store, because it was removed or has the wrong directory. */
   readonly refused: (refusal: PlacementRefusal) => void;
 }
 
 /**
  * Keeps this store's record at placement up to date.
  *
- * - At its first start the store waits for its ids.
- * - Later it reports its address in the background, and again whenever placement has another one. (A silent
- *   store loses its address to another one that registers with the same.)
+ * - On its first start, the store waits for placement to assign its ids.
+ * - On later starts it reports its address in the background, and again whenever placement has a different
+ *   one. An unresponsive store loses its address if another store registers with it.
  */
 export class Registration {
   private readonly options: RegistrationOptions;
@@ -67,7 +67,7 @@ export class Registration {
     return this.options.store().address;
   }
 
-  /** Asks for the ids of a new store, however long placement takes. @throws PlacementRefusal */
+  /** Requests the ids of a new store, and retries indefinitely. @throws PlacementRefusal */
   async waitForIds(): Promise<{ clusterId: number; storeId: number; clusterVersion: ClusterVersion }> {
     const { connector } = this.options;
     const { clusterId, clusterVersion = initialClusterVersion } = await this.ask((member) =>
@@ -80,7 +80,7 @@ export class Registration {
     return { clusterId, storeId, clusterVersion };
   }
 
-  /** Reports this store's address to placement, unless a report is under way. */
+  /** Reports this store's address to placement, unless a report is in flight. */
   reportAddress(): void {
     if (this.reporting || this.stopped) return;
     this.reporting = true;
@@ -90,7 +90,7 @@ export class Registration {
     );
   }
 
-  /** Takes the address that placement has on record for this store. */
+  /** Called with the address that placement has on record for this store. */
   recorded(address: string): void {
     if (address !== this.address) this.reportAddress();
   }
@@ -109,7 +109,7 @@ export class Registration {
       refused(error);
       return;
     }
-    // Connected clients can go on. The store with the same address may be the wrong one, and go away.
+    // Keep serving connected clients. The other store with this address may be the misconfigured one.
     logger.error({ address: this.address, reason: error.message }, 'clients and other stores cannot find this store');
     this.retry = runtime.after(addressTakenRetryMs, () => {
       this.reporting = false;

@@ -25,11 +25,11 @@ const sizeChangeKeys = 10;
 
 type ShardSize = Pick<RangeSize, 'bytes' | 'keys'>;
 
-/** Age of an operation at which its weight has fallen to a third, milliseconds. */
+/** The time constant of the moving average of the load, in milliseconds. */
 const loadMemoryMs = 10_000;
 /** The shortest time between two measurements, milliseconds. */
 const loadCheckMs = 500;
-/** By how many operations per second, and by which share, the load must change to be reported again. */
+/** The absolute (operations per second) and relative change in load that triggers a new report. */
 const loadChangeMin = 20;
 const loadChangeRatio = 0.25;
 /** Operations per second below which a shard is reported as idle. */
@@ -42,15 +42,15 @@ interface SeenCounts extends ShardLoad {
   reads: number;
   writes: number;
   atMs: number;
-  /** Reads and writes together, as reported last. */
+  /** The last reported sum of reads and writes per second. */
   reportedPerS: number;
 }
 
 const none: ShardLoad = Object.freeze({ readsPerS: 0, writesPerS: 0 });
 
 /**
- * Operations per second of the shards that lead here, as exponentially weighted averages. An operation costs
- * one addition; the counters are read now and then.
+ * Tracks the operations per second of the shards that this store leads, as exponentially weighted moving
+ * averages. An operation only increments a counter, and the counters are sampled periodically.
  */
 export class ShardLoads {
   private readonly runtime: Pick<Runtime, 'nowMs'>;
@@ -65,7 +65,7 @@ export class ShardLoads {
     const nowMs = this.runtime.nowMs();
     const seen = this.seen.get(shardId);
     if (seen === undefined) {
-      // It is not known in what time the operations before this first look came.
+      // The first sample is only a baseline, because the period of the earlier operations is unknown.
       const fresh = { reads: readsTaken, writes: writesTaken, atMs: nowMs, ...none, reportedPerS: 0 };
       if (readsTaken + writesTaken > 0) this.seen.set(shardId, fresh);
       return;
@@ -99,21 +99,21 @@ export class ShardLoads {
     return seen.reportedPerS < idlePerS ? none : { readsPerS, writesPerS };
   }
 
-  /** The shard does not lead here any more. */
+  /** Called when this store no longer leads the shard. */
   forget(shardId: number): void {
     this.seen.delete(shardId);
   }
 
-  /** Number of remembered shards: those that lead here and had any operation. */
+  /** The number of tracked shards, which are those that this store leads and that have had an operation. */
   get size(): number {
     return this.seen.size;
   }
 }
 
 /**
- * Decides what placement hears about shards. Each shard that leads here is reported once per session, then
- * only when its descriptor, its term, its size, its load or a replica's health has changed. Match indexes are
- * sent along, but never cause a report.
+ * Decides which shards to report to placement. Each shard that this store leads is reported once per session,
+ * and then only when its descriptor, term, size, load or replica health changes. Match indexes are included
+ * but never trigger a report.
  */
 export class ShardReports {
   private readonly replicas: Replicas;
@@ -123,10 +123,10 @@ export class ShardReports {
   private readonly reported = new Map<number, { readonly print: string; readonly size: ShardSize | undefined }>();
   private readonly sizes = new Map<number, ShardSize>();
   private readonly loads: ShardLoads;
-  /** Since when a replica has been silent, by shard and replica. Shards without one have no entry. */
+  /** When each unresponsive replica fell silent, by shard and replica. */
   private readonly silent = new Map<number, Map<number, number>>();
   private cursor: IterableIterator<ShardStateMachine> | null = null;
-  /** Shards reported with a replica that is behind. Moves wait for the report that it has caught up. */
+  /** Shards that were reported with a lagging replica. A move waits for the report that it has caught up. */
   private readonly catchingUp = new Set<number>();
 
   constructor(replicas: Replicas, runtime: Pick<Runtime, 'nowMs'>) {
@@ -150,7 +150,7 @@ export class ShardReports {
     if (known === undefined || changedMuch(known, size)) this.dirty.add(shardId);
   }
 
-  /** A new session: placement knows nothing yet, so every shard that leads here is reported again. */
+  /** Called for a new session, in which every shard that this store leads must be reported again. */
   reset(): void {
     this.reported.clear();
     for (const machine of this.replicas.machines()) this.dirty.add(machine.shardId);
@@ -161,14 +161,14 @@ export class ShardReports {
     return [...this.replicas.machines(), ...this.replicas.quarantined()].map(heldReplica);
   }
 
-  /** Replicas that lost data, as many as a report may name. The others follow as these are replaced. */
+  /** The replicas that lost data, up to the limit per report. The others follow once these are replaced. */
   quarantined(): HeldReplica[] {
     const lost = [...this.replicas.quarantined()].map(heldReplica);
     const early = [...this.replicas.destroyedTooEarly()].map((one) => ({ ...one, epoch: undefined, keyspaceId: 0 }));
     return [...lost, ...early].slice(0, quarantinedReportedMax);
   }
 
-  /** Checks progress and load of shards that lead here, a slice at a time, and marks those to report. */
+  /** Checks the progress and load of the next slice of led shards, and marks those that need a report. */
   checkProgress(): void {
     this.cursor ??= this.replicas.machines();
     for (let looked = 0; looked < progressShardsMax; looked++) {
@@ -188,7 +188,7 @@ export class ShardReports {
     }
   }
 
-  /** The same for shards with a replica that was behind. Cheap when there are none. */
+  /** Checks the progress of the shards that had a lagging replica. It is cheap when there are none. */
   checkCatchingUp(): void {
     let left = Math.min(this.catchingUp.size, catchingUpShardsMax);
     for (const shardId of this.catchingUp) {
@@ -212,7 +212,7 @@ export class ShardReports {
       const machine = this.replicas.machine(shardId);
       const group = this.replicas.group(shardId);
       if (machine?.phase === 'normal' && group?.isLeader() === true) {
-        // Placement destroys replicas that are no longer listed. So it must not hear of a configuration that
+        // Placement destroys replicas that are no longer listed, so it must not learn of a configuration that
         // a power failure could undo.
         if (!group.membershipSettled()) {
           unsettled.push(shardId);
@@ -229,7 +229,7 @@ export class ShardReports {
         else this.catchingUp.delete(shardId);
         delta.shards.push({ ...report, ...this.loads.report(shardId) });
       } else {
-        // By the time that it leads again, its size is another one.
+        // The size will be out of date by the time this store leads the shard again.
         this.sizes.delete(shardId);
         this.silent.delete(shardId);
         this.loads.forget(shardId);
@@ -266,8 +266,8 @@ export class ShardReports {
   }
 
   /**
-   * How long a replica has been silent, milliseconds. The core forgets once per election timeout who was
-   * active, so only lasting silence counts.
+   * Returns how long a replica has been silent, in milliseconds. The Raft core resets its activity flags once
+   * per election timeout, so only sustained silence is meaningful.
    */
   private silenceMs(shardId: number, replicaId: number, active: boolean): number {
     const silent = this.silent.get(shardId);

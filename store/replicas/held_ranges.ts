@@ -6,8 +6,8 @@ import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 type IndexedRange = Pick<Shard, 'shardId' | 'keyspaceId' | 'startKey' | 'endKey'>;
 
 /**
- * The ranges of the shards on this store, by keyspace, in key order. Tells which shard holds a key, and which
- * shards a range touches. Ranges of one keyspace never overlap here (INV-41).
+ * An index of the key ranges of this store's shards, by keyspace and in key order. It finds the shard that
+ * holds a key and the shards that overlap a range. Ranges of one keyspace never overlap on a store (INV-41).
  */
 export class HeldRanges {
   private readonly keyspaces = new Map<number, IndexedRange[]>();
@@ -44,7 +44,7 @@ export class HeldRanges {
     return endKey.length === 0 ? list.at(-1) : list[firstAtOrAfter(list, endKey) - 1];
   }
 
-  /** Any shard of a keyspace, to read what all of them have in common. */
+  /** Returns any shard of a keyspace, for reading the properties that all of them share. */
   anyOf(keyspaceId: number): IndexedRange | undefined {
     return this.keyspaces.get(keyspaceId)?.[0];
   }

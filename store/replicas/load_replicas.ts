@@ -37,20 +37,20 @@ const noFile = 'lost-to-damage';
 type LoadOptions = StoreParts & { readonly replicas: Replicas };
 
 /**
- * Brings back the replicas that a store had when it stopped or crashed. What happens depends on the record:
+ * Restores the store's replicas after a shutdown or crash. The action depends on the replica's record:
  *
- *   NORMAL          start it at the engine's position; the log has the rest
- *   INSTALLING      install the same staged file again, then as above. If the file is gone or damaged:
- *                   quarantine the replica and drop the rows that it had before
+ *   NORMAL          start at the engine's applied index and replay the rest from the log
+ *   INSTALLING      install the staged file again, then start as above. If the file is missing or corrupt,
+ *                   quarantine the replica and drop its old rows
  *   UNINITIALIZED   start it empty
- *   TOMBSTONE       remember it; drop what the log still has of it
+ *   TOMBSTONE       remember it and drop its remaining log
  *
- * Afterwards the staging directory is not needed any more, and it is emptied.
+ * The staging directory is emptied afterwards.
  */
 export async function loadReplicas(options: LoadOptions): Promise<void> {
   const { engine, raftLog, disk, stagingDirectory, replicas, lostRows = null } = options;
   if (lostRows !== null) await giveUpReplicas(engine, lostRows);
-  // All shards in one walk, instead of ten thousand walks.
+  // Load the sessions of all shards in one scan instead of one scan per shard.
   const allSessions = { start: sessionRange(0).start, end: sessionRange(Number.MAX_SAFE_INTEGER - 1).end };
   const sessions = await loadSessions(engine, allSessions);
   const locks: Row[] = [];
@@ -84,8 +84,8 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
 }
 
 /**
- * Gives up the replicas that had some of these rows. Each gets a record that can never be finished, so that
- * every start quarantines the replica until it is replaced.
+ * Marks the replicas that lost rows. Each gets an INSTALLING record that can never complete, so every start
+ * quarantines the replica until it is replaced.
  */
 async function giveUpReplicas(engine: Engine, lost: LostRows): Promise<void> {
   const batch = engine.newBatch();
@@ -129,9 +129,9 @@ async function startReplica(
       const installation = { replicaId, shard, appliedIndex, appliedTerm, previous: null, taken: [] };
       rows = await installShardSnapshot(replicas, installation, staged);
     } catch (error) {
-      // Any other failure is one of the engine or the disk, and says nothing about this replica alone.
+      // Any other error comes from the engine or the disk and is not specific to this replica.
       if (!(error instanceof StagedFileError || error instanceof SnapshotFormatError)) throw error;
-      // It has applied nothing: a shard that it was merged into must not take it for whole (INV-46).
+      // Report nothing as applied, so that a merge target does not treat its data as complete (INV-46).
       const applied = { index: 0, term: 0 };
       const lost = { replicaId, shard, phase: 'normal', applied, sessions: new SessionTable() } as const;
       replicas.addQuarantined(new ShardStateMachine(replicas, lost), error.message);
@@ -141,7 +141,7 @@ async function startReplica(
   const phase = record.state === ReplicaState.UNINITIALIZED ? 'uninitialized' : 'normal';
   const state = { sessions: SessionTable.load(rows.sessions), locks: LockTable.load(rows.locks) };
   const machine = new ShardStateMachine(replicas, { replicaId, shard, phase, applied, ...state });
-  // A crash right after a shard was made may have come before its log was.
+  // The store may have crashed after creating the shard but before creating its log.
   const isNew = phase === 'normal' && applied.index === initialPosition.index;
   await replicas.start(machine, isNew ? { bootstrap: initialPosition } : {});
 }

@@ -11,33 +11,33 @@ import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 
 /**
- * Carries merges that have begun to their end, from the store on which the source leads (merge_rules.ts,
- * INV-46). The next step follows only from what this store has applied, so any store can go on with it:
+ * Drives prepared merges to completion on the store that leads the source (merge_rules.ts, INV-46). The next
+ * step depends only on the state that this store has applied, so any store can take over:
  *
- *   the target cannot take the source in any more    RollbackMerge, to the source
- *   the target leads elsewhere                       hand the source's leadership over to that store;
- *                                                    if the source's replica there cannot lead, ask
- *                                                    for the target's leadership
- *   every replica of the source has its last entry   CommitMerge, to the target
- *   it takes too long, or placement cancelled it     ForbidMerge, to the target
- *   this store has no target to look at              hand the source's leadership over
+ *   the target can no longer absorb the source       propose RollbackMerge to the source
+ *   another store leads the target                   transfer the source's leadership to that store;
+ *                                                    if the source's replica there cannot lead, request
+ *                                                    the target's leadership
+ *   every replica of the source has its last entry   propose CommitMerge to the target
+ *   the merge timed out or placement cancelled it    propose ForbidMerge to the target
+ *   this store has no replica of the target          transfer the source's leadership
  *
- * Only the target's log can rule a merge out. So while the target has no majority, the source waits until the
- * target has one again, or until it was made to go on without one (replica_recovery.ts). Only the leader that
- * was told knows that placement cancelled a merge: placement tells the next one.
+ * Only the target's log can abort a merge. If the target has no quorum, the source therefore waits until the
+ * quorum returns or the target undergoes unsafe recovery (replica_recovery.ts). A cancellation is known only
+ * to the leader that received it, so placement repeats it to the next leader.
  */
 interface MergeDriverOptions extends Pick<StoreParts, 'runtime' | 'logger'> {
   readonly replicas: Replicas;
   readonly multi: Pick<MultiRaft, 'retryHeld'>;
 }
 
-/** A source that leads on this store. */
+/** A merge source that this store leads. */
 interface Watched {
   readonly machine: ShardStateMachine;
   /** Log index at which the merge began. */
   readonly index: number;
   readonly sinceMs: number;
-  /** When placement cancelled the merge; null: it has not. */
+  /** When placement cancelled the merge, or null if it has not. */
   cancelledSinceMs: number | null;
   /** True while a proposal has no outcome yet. */
   proposing: boolean;
@@ -52,7 +52,7 @@ export class MergeDriver {
     this.options = options;
   }
 
-  /** Rules out the merge that a shard led here waits for, unless the target has taken it in by then. */
+  /** Aborts the merge of a source that this store leads, unless the target commits it first. */
   cancel(machine: ShardStateMachine): void {
     const into = machine.shard.merge?.into;
     if (into === undefined) return;
@@ -60,7 +60,7 @@ export class MergeDriver {
     this.look();
   }
 
-  /** Called again and again. */
+  /** Advances all merges. Called periodically. */
   look(): void {
     const { replicas } = this.options;
     this.options.multi.retryHeld();
@@ -102,15 +102,14 @@ export class MergeDriver {
         this.push(source, into, group);
         return;
       case 'unseen':
-      // Either this store is about to hear that this replica is gone, or only another store remembers what
-      // became of it.
+      // Either this replica is about to be destroyed, or only another store knows the outcome of the merge.
       case 'merged':
       case 'forgotten':
         if (this.ageMs(source) > mergeBlindMs) this.handOver(source, group, chooseTransferTarget(group.status()));
     }
   }
 
-  /** The target has the epoch that the merge is for, or an older one. */
+  /** Advances a merge whose target is at the expected epoch or an older one. */
   private push(source: Watched, into: MergingInto, group: Group): void {
     const { replicas } = this.options;
     const { machine } = source;
@@ -140,12 +139,12 @@ export class MergeDriver {
   }
 
   /**
-   * Whether the source's leadership may go to the target's store.
+   * Whether the source's leadership may be transferred to the store that leads the target.
    *
-   * - A replica that is behind or lost its log does not become leader. After a while this store stops trying,
-   *   and rules the merge out itself.
-   * - When the merge is cancelled, this store tries that first: the next leader would complete the merge
-   *   before placement has told it.
+   * - A replica that lags or has lost its log cannot become leader. After a timeout, this store stops trying
+   *   and aborts the merge itself.
+   * - If the merge was cancelled, this store first tries to abort it, because the next leader would complete
+   *   the merge before it learns of the cancellation.
    */
   private mayLeadElsewhere(source: Watched): boolean {
     const { cancelledSinceMs } = source;
@@ -157,7 +156,7 @@ export class MergeDriver {
     source.proposing = true;
     const { shardId } = source.machine;
     proposeAdmin(group, command, ({ status }) => {
-      // The outcome shows in the descriptors, and the next look begins with them.
+      // The next check reads the outcome from the descriptors.
       source.proposing = false;
       this.options.logger.debug({ shardId, kind: command.$case, status }, 'proposed a merge step');
     });

@@ -6,7 +6,9 @@ import { replicaOn } from '../shard/descriptor.js';
 import { findMergeOutcome, hasMerged, mergedOf } from '../shard/merge_rules.js';
 import type { MergeHost, ShardStateMachine } from '../shard/shard_state_machine.js';
 
-/** What a store has of a shard. No machine: the replica arrives, is being made or is gone. */
+/**
+ * The local state of a shard. `machine` is absent while the replica is being created, and for a tombstone.
+ */
 export interface HeldState {
   readonly kind: 'running' | 'arriving' | 'reserved' | 'quarantined' | 'tombstone';
   readonly replicaId: number;
@@ -26,17 +28,17 @@ interface MergeReplicas {
   readonly fail: (error: unknown) => void;
 }
 
-/** Brings sources and targets together on one store (merge_rules.ts, INV-46). */
+/** Coordinates the source and target replicas of merges on one store (merge_rules.ts, INV-46). */
 export class Merges implements MergeHost {
   private readonly replicas: MergeReplicas;
-  /** Sources: shards that wait for their merge. */
+  /** The ids of the source shards that are waiting for their merge. */
   private readonly waiting = new Set<number>();
 
   constructor(replicas: MergeReplicas) {
     this.replicas = replicas;
   }
 
-  /** The replica has a new descriptor, or is new or gone. */
+  /** Called when a replica is created, is destroyed or gets a new descriptor. */
   replicaChanged(machine: ShardStateMachine): void {
     if (machine.isMerging && machine.phase !== 'removed') this.waiting.add(machine.shardId);
     else this.waiting.delete(machine.shardId);
@@ -47,8 +49,8 @@ export class Merges implements MergeHost {
   }
 
   /**
-   * A descriptor that tells whether a target has taken a source in. It is the target's own one, or, if the
-   * target was itself merged into another shard, that shard's.
+   * Returns the descriptor that shows whether a target has absorbed a source. This is the target's own or, if
+   * the target has itself been merged, that of the shard that absorbed it.
    */
   stateOfTarget(shardId: number): Shard | undefined {
     const machine = this.replicas.machine(shardId);
@@ -59,7 +61,7 @@ export class Merges implements MergeHost {
     return undefined;
   }
 
-  /** True while a shard waits for a target here that has not decided. What it holds must stay as it is. */
+  /** True while a source waits for a local target to decide the merge. Its data must not change meanwhile. */
   awaitsTarget(shardId: number): boolean {
     const machine = this.replicas.machine(shardId);
     const into = machine?.phase === 'normal' ? machine.shard.merge?.into : undefined;
@@ -67,7 +69,7 @@ export class Merges implements MergeHost {
     return into !== undefined && target !== undefined && findMergeOutcome(shardId, into, target) === 'open';
   }
 
-  /** True when this other replica was merged into the shard: it ends with the shard's snapshot. */
+  /** True if the other replica was merged into `shard`, so that installing the snapshot destroys it. */
   endsWithSnapshotOf(shard: Shard, otherId: number): boolean {
     return hasMerged(shard, otherId) && this.replicas.held(otherId)?.machine?.phase !== 'installing';
   }
@@ -97,7 +99,7 @@ export class Merges implements MergeHost {
   }
 
   done(targetShardId: number, source: ShardStateMachine): void {
-    // The target serves other keys from now on.
+    // The target's range has changed.
     this.replicas.group(targetShardId)?.voidLease();
     const synced = this.replicas.engine.sync();
     synced.then(() => this.replicas.forget(source)).catch(this.replicas.fail);

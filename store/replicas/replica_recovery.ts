@@ -18,35 +18,34 @@ import { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 
 /**
- * A shard that lost the majority of its voters for good goes on from one remaining replica (`skerry recover`,
- * INV-47). This is the only place where a store gives up what Raft promises, and only because a person told
- * placement to.
+ * Unsafe recovery: a shard that has permanently lost its quorum restarts from one surviving replica (`skerry
+ * recover`, INV-47). This is the only place where a store gives up Raft's guarantees, and it happens only at
+ * an administrator's request.
  *
- * 1. The whole log counts as committed, and is applied (Group.learnCommit).
- * 2. One engine record is written and synced. It says: the shard has this replica alone, at the epoch that
- *    placement gave, as of position (last index + 1, the given term).
- * 3. The peer is started anew from that record. Its log is made to begin there (prepareLog), as after a
- *    snapshot.
+ * 1. The whole log is treated as committed and is applied (Group.learnCommit).
+ * 2. One engine record is written and synced. It makes this replica the shard's only member, with the epoch
+ *    that placement chose, at position (last index + 1, the given term).
+ * 3. The peer restarts from that record. Its log is reset to start there (prepareLog), as after a snapshot.
  *
- * Step 2 decides. After a crash before it the replica is as it was, and placement asks again. After a
- * later crash the start finds the record and does step 3. To other replicas it looks as if a snapshot at that
- * position had been installed here.
+ * Step 2 is the commit point. After a crash before it, the replica is unchanged and placement retries. After
+ * a later crash, startup finds the record and performs step 3. To other replicas, it looks as if this one had
+ * installed a snapshot at that position.
  *
- * Why the whole log: what the lost majority had committed and acknowledged may be the uncommitted end of the
- * log here. So entries that were never committed may be applied, too, as after any election that this replica
- * could have won. Retries of them change nothing (INV-44).
+ * The whole log is applied because its uncommitted suffix may contain writes that the lost majority had
+ * committed and acknowledged. Entries that were never committed may thus be applied too, as after any
+ * election that this replica could have won. Retries of them are deduplicated (INV-44).
  *
- * Why the old group cannot mix with the new one:
+ * The old group cannot interfere with the new one, for these reasons:
  *
- * - The old replicas' ids are not members any more, so messages from them and to them reach nobody. Members
- *   that are added later have new ids and begin with a snapshot.
- * - The term is above every term that the old group can have reached. So no other log has the position (last
- *   index + 1, term).
- * - The epoch's confVer is above every one that the old group can have had. So routes, reports and questions
- *   of stale replicas tell old from new.
+ * - The old replica ids are no longer members, so their messages are ignored. Members that are added later
+ *   have new ids and start from a snapshot.
+ * - The term is above every term that the old group can have reached, so no other log contains the position
+ *   (last index + 1, term).
+ * - The confVer is above every one that the old group can have had, so routes, reports and stale-replica
+ *   checks can distinguish the two.
  *
- * The old majority running on somewhere would break this. Therefore placement first removes its stores from
- * the cluster, and they must be down.
+ * This is unsafe if the old majority is still running somewhere. Its stores must therefore be down, and
+ * placement first removes them from the cluster.
  */
 interface ReplicaRecoveryOptions extends Pick<StoreParts, 'raftLog' | 'runtime' | 'logger'> {
   readonly replicas: Replicas;
@@ -55,14 +54,14 @@ interface ReplicaRecoveryOptions extends Pick<StoreParts, 'raftLog' | 'runtime' 
 
 export class ReplicaRecovery {
   private readonly options: ReplicaRecoveryOptions;
-  /** Shards whose recovery is running: a command may come twice. */
+  /** Shards that are being recovered. A command may be delivered twice. */
   private readonly forcing = new Set<number>();
 
   constructor(options: ReplicaRecoveryOptions) {
     this.options = options;
   }
 
-  /** This store's replicas of shards that have no leader, or a member on one of these stores. In parts. */
+  /** Lists, in parts, the local replicas of shards that have no leader or have a member on a dead store. */
   survey(surveyId: number, deadStoreIds: readonly number[]): ReplicaSurvey[] {
     const { replicas } = this.options;
     const found: SurveyedReplica[] = [];
@@ -99,7 +98,7 @@ export class ReplicaRecovery {
     };
   }
 
-  /** null: this replica is now its shard's only member, or already has that epoch or a later one. */
+  /** Resolves with null if this replica is now the only member, or already has that epoch or a later one. */
   async force(wanted: ForceReplica): Promise<TypedError | null> {
     const { shardId } = wanted;
     if (this.forcing.has(shardId)) return failedPrecondition('FORCE_UNDER_WAY');
@@ -133,7 +132,7 @@ export class ReplicaRecovery {
     return (log.hardState?.term ?? 0) < term ? null : 'FORCE_TERM';
   }
 
-  /** Has the end of the log applied. Returns why it cannot be, or null. */
+  /** Applies the rest of the log. Returns the reason for a failure, or null. */
   private async applyAll(machine: ShardStateMachine, log: GroupLog): Promise<string | null> {
     const { runtime, replicas } = this.options;
     const lastIndex = log.lastIndex();
@@ -155,7 +154,7 @@ export class ReplicaRecovery {
     const { replicas, multi, logger } = this.options;
     const { shardId, replicaId } = machine;
     const alone = { replicaId, storeId: replicas.storeId, role: ReplicaRole.VOTER };
-    // What was merged into it stays known. It is in no merge itself: obstacle() and applyAll() saw to that.
+    // The list of merged shards is kept. obstacle() and applyAll() have checked that no merge is in progress.
     const shard: Shard = { ...machine.shard, epoch, replicas: [alone] };
     const from = { shardId, replicaId, index, term, epoch };
     logger.warn(from, 'recovering a shard that lost its quorum from this replica alone');

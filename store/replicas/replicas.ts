@@ -35,15 +35,15 @@ type ReplicaEntry =
       readonly machine: ShardStateMachine;
       leaderlessSinceMs: number | null;
     }
-  /** A leader's message asked for it, and its record is being written. */
+  /** A leader's message triggered its creation, and its record is being written. */
   | { readonly kind: 'arriving'; readonly replicaId: number }
   /** Reserved for a replica whose peer is about to be started. */
   | { readonly kind: 'reserved'; readonly replicaId: number }
-  /** It lost what it had promised, acknowledged or applied. It must neither vote nor serve. */
+  /** It has lost votes, log entries or applied data. It must neither vote nor serve. */
   | { readonly kind: 'quarantined'; readonly replicaId: number; readonly machine: ShardStateMachine }
   | { readonly kind: 'tombstone'; readonly replicaId: number };
 
-/** What a store knows of its shards. Those that have left it stay for good, so they are kept apart. */
+/** The state of each shard on this store. Tombstones accumulate forever, so they are in a separate map. */
 class ReplicaEntries {
   /** All but the tombstones. */
   readonly present = new Map<number, ReplicaEntry>();
@@ -63,7 +63,7 @@ class ReplicaEntries {
 interface Arrival {
   readonly machine: ShardStateMachine;
   readonly fromHost: number;
-  /** The entry that was made for it. If the shard has another entry by now, something else took its place. */
+  /** The entry that was created for it. If the shard now has another entry, this arrival is obsolete. */
   readonly entry: ReplicaEntry;
 }
 
@@ -71,7 +71,7 @@ interface ReplicasOptions extends Pick<StoreParts, 'storeId' | 'engine' | 'runti
   readonly multi: MultiRaft;
   readonly repairs: RepairHost;
   readonly time: TimeSource;
-  /** The shard's descriptor or leader changed, or its replica is new or gone. */
+  /** Called when a shard's descriptor or leader changes, or its replica is created or destroyed. */
   readonly changed: (shardId: number) => void;
   readonly locksChanged: (shardId: number) => void;
   /** A replica applied a checksum command. */
@@ -83,22 +83,23 @@ interface ReplicasOptions extends Pick<StoreParts, 'storeId' | 'engine' | 'runti
 type ReplicaIds = Pick<ShardStateMachine, 'shardId' | 'replicaId'>;
 
 /**
- * Every replica that this store has or had, and how they come and go:
+ * Manages the lifecycle of every replica that this store has or had:
  *
  *   placement creates a shard ─┐
  *   a split's right-hand side ─┼─▶ running ──removed, destroyed──▶ tombstone
  *   a leader's first message ──┘      │   or merged into a neighbour  ▲
- *                                     └─data is damaged────▶ quarantined ──replaced by placement
+ *                                     └─data is corrupt────▶ quarantined ──replaced by placement
  *          an installation that cannot be finished ──────────────▲
  *
- * Quarantined replicas have no peer. Every start finds again what is wrong with them: a log's damage mark
- * is durable, and missing entries and staged files stay missing. So they cannot come back, and only a
- * tombstone lets the log forget them. Damaged rows alone are found when they are read again. Until then the
- * replica may vote, because votes rest on its log.
+ * A quarantined replica has no Raft peer. Every restart detects its problem again, because the log's
+ * corruption marker is durable and missing entries and staged files stay missing. It therefore cannot return,
+ * and its log is dropped only when it becomes a tombstone. Corrupt rows are the exception, since they are
+ * detected only when they are read again. Until then the replica may vote, because votes depend only on its
+ * log.
  *
- * A replica's record is in the engine before its peer runs, and synced before the peer answers
- * anything. (The child of a split is an exception: applying the split again makes it again.) A tombstone
- * keeps the replica's id, so that late messages do not bring it back (INV-43).
+ * A replica's record is written to the engine before its peer runs, and synced before the peer responds to
+ * anything. (The child of a split is an exception, because replaying the split recreates it.) A tombstone
+ * keeps the replica's id, so that delayed messages cannot recreate it (INV-43).
  */
 export class Replicas implements ShardHost {
   readonly storeId: number;
@@ -115,14 +116,14 @@ export class Replicas implements ShardHost {
   private readonly multi: MultiRaft;
   private readonly options: ReplicasOptions;
   private readonly entries = new ReplicaEntries();
-  /** Destroyed replicas to which a leader still wrote, and when. */
+  /** Destroyed replicas to which a leader still sends messages, with the time of the last one. */
   private readonly addressed = new Map<number, { readonly replicaId: number; readonly atMs: number }>();
   /**
-   * Ranges that incoming snapshots will take (INV-41), by shard. A claim holds from the offer until the
-   * installation begins; from then on `ranges` has the range. It expires if the transfer never ends.
+   * Ranges reserved for incoming snapshots (INV-41), by shard. A claim lasts from the offer until the
+   * installation begins and the range moves to `ranges`. It expires if the transfer never completes.
    */
   private readonly claims = new Map<number, { readonly range: Shard; readonly untilMs: number }>();
-  /** Replicas that leaders' first messages asked for, until their records are synced. */
+  /** Replicas that are being created for a leader's first message, until their records are synced. */
   private arrivals: Arrival[] = [];
 
   constructor(options: ReplicasOptions) {
@@ -152,7 +153,7 @@ export class Replicas implements ShardHost {
     return this.multi.group(shardId);
   }
 
-  /** Replicas without a leader for so long, those that cannot run, and those that know of their removal. */
+  /** Yields replicas that have had no leader for `forMs`, are quarantined, or know that they were removed. */
   *leaderless(forMs: number): IterableIterator<ReplicaIds> {
     const before = this.options.runtime.nowMs() - forMs;
     const isLost = (entry: ReplicaEntry): boolean => {
@@ -170,7 +171,7 @@ export class Replicas implements ShardHost {
     return held?.replicaId === replicaId ? held.machine : undefined;
   }
 
-  /** Replicas that lost data to damage. */
+  /** Replicas that lost data to corruption. */
   *quarantined(): IterableIterator<ShardStateMachine> {
     for (const entry of this.entries.present.values()) if (entry.kind === 'quarantined') yield entry.machine;
   }
@@ -179,7 +180,7 @@ export class Replicas implements ShardHost {
     return [...this.quarantined()].length;
   }
 
-  /** Replicas to which a leader still writes though they were destroyed. They can only be replaced. */
+  /** Destroyed replicas to which a leader still sends messages. Placement must replace them. */
   *destroyedTooEarly(): IterableIterator<ReplicaIds> {
     const since = this.options.runtime.nowMs() - destroyedTooEarlyMs;
     for (const [shardId, { replicaId, atMs }] of this.addressed) {
@@ -210,13 +211,13 @@ export class Replicas implements ShardHost {
     this.options.changed(shardId);
   }
 
-  /** Rows of a replica turned out to be lost. It is quarantined, like one whose log is damaged. */
+  /** Quarantines a replica whose rows are corrupt, in the same way as one whose log is corrupt. */
   damaged(shardId: number, replicaId: number): void {
     const group = this.group(shardId);
     if (group?.replicaId === replicaId) group.damaged();
   }
 
-  /** Quarantines a replica that lost data, until placement has replaced it. It has no peer any more. */
+  /** Quarantines a replica that lost data until placement replaces it. Its peer has already stopped. */
   quarantine(shardId: number, replicaId: number, reason: string): void {
     const entry = this.entries.get(shardId);
     // A replica that was removed from its group is about to be dropped with its log.
@@ -238,7 +239,7 @@ export class Replicas implements ShardHost {
     this.options.changed(shardId);
   }
 
-  /** Makes the first replicas of new shards, unless they exist. Returns the first failure once they run. */
+  /** Creates and starts the initial replicas of new shards, unless they exist. Returns the first failure. */
   async create(shards: readonly Shard[], firstLeaders: readonly number[]): Promise<TypedError | null> {
     let failure: TypedError | null = null;
     const starts: (() => Promise<void>)[] = [];
@@ -252,7 +253,7 @@ export class Replicas implements ShardHost {
         continue;
       }
       this.reserve(shard.shardId, replicaId);
-      // Takes the range now, so that two shards of one command cannot overlap either.
+      // Reserve the range now, so that two shards of one command cannot overlap either.
       this.ranges.set(shard);
       const state = { replicaId, shard, applied: initialPosition, sessions: new SessionTable() };
       const machine = new ShardStateMachine(this, { ...state, phase: 'normal' });
@@ -273,7 +274,7 @@ export class Replicas implements ShardHost {
     return this.occupant(shard.shardId, replicaId) ?? (taken.length > 0 ? 'RANGE_OVERLAP' : null);
   }
 
-  /** What keeps a new replica from its shard's place here. One that waits for a first snapshot gives way. */
+  /** Returns what prevents creating this replica, or null. An uninitialized replica can be replaced. */
   private occupant(shardId: number, replicaId: number): 'REPLICA_GONE' | 'OTHER_REPLICA' | 'PRESENT' | null {
     const entry = this.entries.get(shardId);
     if (entry === undefined) return null;
@@ -282,7 +283,7 @@ export class Replicas implements ShardHost {
     return isUninitialized(entry) ? null : 'PRESENT';
   }
 
-  /** Reserves a shard's place here. An uninitialized replica in it ends when the new one starts. */
+  /** Reserves a shard for a new replica, which replaces any uninitialized one when it starts. */
   reserve(shardId: number, replicaId: number): void {
     const entry = this.entries.get(shardId);
     if (entry?.kind === 'running') entry.machine.markRemoved();
@@ -290,10 +291,12 @@ export class Replicas implements ShardHost {
     this.entries.set(shardId, { kind: 'reserved', replicaId });
   }
 
-  /** Destroys a replica that is no longer a member. False: it is not here, or cannot go now. */
+  /**
+   * Destroys a replica that is no longer a member. Returns false if it is absent or cannot be destroyed now.
+   */
   async destroy(shardId: number, replicaId: number): Promise<boolean> {
     const machine = this.machineHeld(shardId, replicaId);
-    // The installation would go on writing. Whoever wants the replica destroyed asks again.
+    // A snapshot installation would keep writing. The caller retries later.
     if (machine === undefined || machine.phase === 'removed' || machine.phase === 'installing') return false;
     this.options.logger.info({ shardId, replicaId }, 'destroying a replica that is no longer a member');
     await this.end([machine]);
@@ -301,8 +304,9 @@ export class Replicas implements ShardHost {
   }
 
   /**
-   * Ends replicas, at a cost that does not grow with their rows. Their tombstones are on disk before the log
-   * forgets them: a crash must not leave a record without a log. None of them may be installing a snapshot.
+   * Destroys replicas, at a cost that is independent of their size. The tombstones are synced before the logs
+   * are dropped, because a crash must not leave a record without a log. None of the replicas may be
+   * installing a snapshot.
    */
   async end(machines: readonly ShardStateMachine[]): Promise<void> {
     for (const machine of machines) this.retire(machine);
@@ -317,14 +321,14 @@ export class Replicas implements ShardHost {
     await Promise.all(machines.map((machine) => this.forget(machine)));
   }
 
-  /** From now on this replica applies and serves nothing. */
+  /** Stops the replica from applying entries and serving requests. */
   retire(machine: ShardStateMachine): void {
     machine.markRemoved();
     this.ranges.delete(machine.shardId);
     this.merges.replicaChanged(machine);
   }
 
-  /** The replica's tombstone is on disk. Its log can go. */
+  /** Drops the log of a replica whose tombstone is durable. */
   async forget({ shardId, replicaId }: ShardStateMachine): Promise<void> {
     await this.multi.removeGroup(shardId);
     this.entries.set(shardId, { kind: 'tombstone', replicaId });
@@ -339,16 +343,16 @@ export class Replicas implements ShardHost {
   // Calls from the shards' state machines.
 
   reserveChild(shardId: number, replicaId: number): boolean {
-    // Messages from other replicas of the new shard may have come before the split. Then a replica is waiting
-    // for it.
+    // Messages from other replicas of the new shard may have arrived before the split was applied. In that
+    // case an uninitialized replica exists already.
     if (this.occupant(shardId, replicaId) !== null) return false;
     this.reserve(shardId, replicaId);
     return true;
   }
 
   /**
-   * Starts the new shard's replica once the split is on disk. Its log must not begin before: a power cut
-   * could leave a log with votes and acknowledged entries of a shard that the engine does not know.
+   * Starts the new shard's replica once the split is durable. If its log were created earlier, a power
+   * failure could leave votes and acknowledged entries for a shard that the engine does not know.
    */
   splitDone(child: SplitChild): void {
     this.ranges.set(child.shard);
@@ -390,8 +394,8 @@ export class Replicas implements ShardHost {
   // Calls from the host.
 
   /**
-   * A leader's message for an unknown shard makes an uninitialized replica, once its record is synced. The
-   * message itself is dropped, because leaders repeat themselves.
+   * Creates an uninitialized replica when a leader sends a message to an unknown shard. The replica starts
+   * once its record is synced. The message itself is dropped, because the leader will retransmit.
    */
   unknownGroup(fromHost: number, groupId: number, message: Message): void {
     const fromLeader =
@@ -405,7 +409,7 @@ export class Replicas implements ShardHost {
       return;
     }
     if (present !== undefined && present.kind !== 'tombstone') {
-      // A store has one replica of a shard at a time. A later one in use: ours was removed (INV-43).
+      // A store has at most one replica per shard. A higher replica id means that ours was removed (INV-43).
       void this.destroy(groupId, present.replicaId).catch(this.fail);
       return;
     }
@@ -418,7 +422,7 @@ export class Replicas implements ShardHost {
     this.arrivals.push({ machine, fromHost, entry });
   }
 
-  /** One batch and one sync for all replicas that the messages of one turn asked for. */
+  /** Creates all replicas that were requested in one turn, with one batch and one sync. */
   private async admitArrivals(): Promise<void> {
     const { arrivals } = this;
     this.arrivals = [];
@@ -435,12 +439,13 @@ export class Replicas implements ShardHost {
     await this.engine.write(batch);
     await this.engine.sync();
     for (const { machine, entry } of arrivals) {
-      // Otherwise a split has taken the place in the meantime. Its record was written after this one.
+      // If the entry has changed, a split has created the replica meanwhile, and its record overwrote this
+      // one.
       if (this.entries.get(machine.shardId) === entry) await this.start(machine);
     }
   }
 
-  /** Refuses a snapshot whose range another replica here has. That must be split or removed first. */
+  /** Rejects a snapshot that overlaps another local replica, which must first be split or removed. */
   acceptSnapshot(groupId: number, head: SnapshotHeadInfo): boolean {
     if (this.machine(groupId) === undefined || this.merges.awaitsTarget(groupId)) return false;
     const shard = Shard.decode(head.descriptor);
@@ -454,7 +459,7 @@ export class Replicas implements ShardHost {
     return false;
   }
 
-  /** False: another shard has claimed a part of the range. */
+  /** Reserves a range for a snapshot. Returns false if another shard has reserved part of it. */
   private claim(shardId: number, range: Shard): boolean {
     const nowMs = this.options.runtime.nowMs();
     for (const [other, { range: taken, untilMs }] of this.claims) {
@@ -466,7 +471,7 @@ export class Replicas implements ShardHost {
     return true;
   }
 
-  /** A vote request from a replica that is not a member. It was probably removed and has not heard of it. */
+  /** Returns the epoch if a vote request comes from a non-member, which probably missed its own removal. */
   stranger(groupId: number, message: Message): { confVer: number; version: number } | null {
     const machine = this.machine(groupId);
     if (machine?.phase !== 'normal' || machine.hostOf(message.from) !== 0) return null;

@@ -11,30 +11,31 @@ interface UnwantedReplicasOptions extends Pick<StoreParts, 'clusterId' | 'member
 }
 
 /**
- * Ends replicas that are not wanted any more.
+ * Garbage-collects stale replicas.
  *
- * Some were removed from their group and did not hear of it. Nobody leads them. After a while without a
- * leader, or at once when a peer says so, the store asks placement. It destroys the replica in three cases:
+ * A replica can be removed from its group without learning of it, and is then leaderless. The store queries
+ * placement after a period without a leader, or immediately if a peer reports the removal. It destroys the
+ * replica in three cases:
  *
- * - it is not a member any more, at a later epoch than its own;
+ * - the replica is not a member at a later epoch than its own;
  * - its shard was merged into another one;
  * - its keyspace was dropped.
  *
- * No answer, or an unknown shard, changes nothing.
+ * If placement does not respond or does not know the shard, the replica is kept.
  *
- * Replicas of a dropped keyspace end when placement says so. They are looked for again and again, because
- * some cannot end at once and some come late:
+ * Replicas of a dropped keyspace are destroyed on placement's command. The store keeps checking for them,
+ * because some cannot be destroyed immediately and others appear late:
  *
  * - a replica that is installing a snapshot;
  * - the new half of a split;
- * - a replica that is wanted by a leader which has not heard of the drop.
+ * - a replica created for a leader that has not learned of the drop.
  *
- * After a restart the store does not know the dropped keyspaces any more. Placement names them again when it
- * hears of such a replica.
+ * The list of dropped keyspaces does not survive a restart. Placement repeats the command when such a replica
+ * is reported.
  */
 export class UnwantedReplicas {
   private readonly options: UnwantedReplicasOptions;
-  /** Shards about which placement is being asked. */
+  /** Shards with a query to placement in flight. */
   private readonly asking = new Set<number>();
   /** The ids of the shards of each dropped keyspace. */
   private readonly dropped = new Map<number, ReadonlySet<number>>();
@@ -44,17 +45,17 @@ export class UnwantedReplicas {
     this.options = options;
   }
 
-  /** Called again and again. */
+  /** Queries placement about leaderless replicas. Called periodically. */
   look(): void {
     for (const { shardId, replicaId } of this.options.replicas.leaderless(staleReplicaMs)) this.ask(shardId, replicaId);
   }
 
-  /** Called again and again, too. */
+  /** Destroys any remaining replicas of dropped keyspaces. Called periodically. */
   checkDroppedKeyspaces(): void {
     if (this.dropped.size > 0) this.endDropped().catch(this.options.fatal);
   }
 
-  /** Asks whether a replica is still a member. With too many open questions it waits for the next look. */
+  /** Asks placement whether a replica is still a member. With too many queries in flight, it does nothing. */
   ask(shardId: number, replicaId: number): void {
     if (this.asking.has(shardId) || this.asking.size >= staleQuestionsMax) return;
     this.asking.add(shardId);
@@ -91,21 +92,21 @@ export class UnwantedReplicas {
     }
   }
 
-  /** Whether a replica has no place any more in the shard that placement has at its keys. */
+  /** Whether a replica is obsolete, given the shard that placement has on record for its keys. */
   private isGone(own: Shard, replicaId: number, known: Shard): boolean {
     const isMemberOf = ({ replicas }: Shard): boolean => replicas.some((r) => r.replicaId === replicaId);
     if (isMemberOf(known)) return false;
     if (known.shardId !== own.shardId) return this.wasMerged(own, known);
-    // Placement hears of a configuration only when a majority of its voters have it for good. So nobody needs
-    // this vote any more.
+    // Placement learns of a configuration only when it is durable on a majority of its voters, so this
+    // replica's vote is no longer needed.
     const knowsItself = own.replicas.length > 0 && !isMemberOf(own);
     const { confVer } = epochOf(known);
     return confVer > epochOf(own).confVer || (confVer === epochOf(own).confVer && knowsItself);
   }
 
   /**
-   * True when the shard was merged into another one: another shard has its keys at a later version, and
-   * placement does not know its id. While a replica here may still take it in, it must stay.
+   * True if the shard was merged into another one, that is, another shard has its keys at a later version and
+   * placement does not know its id. The replica must stay while a local target may still absorb it.
    */
   private wasMerged(own: Shard, holder: Shard): boolean {
     const { replicas } = this.options;

@@ -23,22 +23,22 @@ export interface ChecksumRequest {
   readonly index: number;
   /** The shard's clock as of the command. */
   readonly timeUs: number;
-  /** What the batch in progress did before the command; null: not known. */
+  /** The changes that the current batch made before the command, or null if they are unknown. */
   readonly changes: RowChanges | null;
 }
 
 interface ChecksumsOptions extends Pick<StoreParts, 'engine' | 'runtime' | 'logger'> {
   readonly report: (report: ReplicaChecksum) => void;
-  /** Rows of a replica turned out to be lost. */
+  /** Called when a replica's rows turn out to be corrupt. */
   readonly damaged: (shardId: number, replicaId: number) => void;
 }
 
 /**
- * Computes the checksums that applied ChecksumCommands ask for, beside all other work.
+ * Computes the checksums for applied ChecksumCommands in the background.
  *
- * - Rows are read on the storage thread, in pages.
- * - All checksums of a store together stay below the bytes per second that the command allows.
- * - Past checksumsInFlightMax a command is answered with a failure: its state cannot be read later.
+ * - Rows are read in pages on the storage thread.
+ * - All checksums of a store share the rate limit that the command specifies.
+ * - Above checksumsInFlightMax, a command fails instead of waiting, because its state cannot be read later.
  */
 export class Checksums {
   private readonly options: ChecksumsOptions;
@@ -139,10 +139,10 @@ interface RowChange {
 }
 
 /**
- * What the entries of one engine batch did to a shard's rows and sessions, up to some entry. A checksum is of
- * the state right after its entry, and no engine view shows that state. Before the batch the earlier entries
- * are missing; after it the later ones are in. The view from before the batch and these changes together are
- * that state.
+ * The changes that one engine batch has made to a shard's rows and sessions up to a given entry. A checksum
+ * covers the state right after its entry, which no engine view shows. A view from before the batch lacks the
+ * earlier entries, and one from after it includes the later ones. The checksum therefore overlays these
+ * changes on the view from before the batch.
  */
 export class RowChanges {
   /** The shard's applied index before the batch. */
@@ -158,7 +158,7 @@ export class RowChanges {
   }
 
   note(key: Buffer, value: Buffer | null): void {
-    // latin1 maps each byte string to a JavaScript string of its own.
+    // latin1 maps distinct byte strings to distinct JavaScript strings.
     this.byKey.set(key.toString('latin1'), { key, value });
   }
 
@@ -186,10 +186,10 @@ export class RowChanges {
 }
 
 /**
- * The checksum of a shard's state: a CRC-32 over its bounds and epoch, then over each session, each row and
- * each row of locks in key order, with their lengths. Equal state gives equal sums on every replica, whatever
- * its engine's files look like. What has expired does not count: each replica removes it when it suits it.
- * `rows` and `bytes`: those of sessions, rows and locks, with their keys.
+ * Computes a CRC-32 over a shard's bounds and epoch, and then over its sessions, rows and locks in key order,
+ * with their lengths. Equal state gives equal checksums on every replica, regardless of the engine's file
+ * layout. Expired entries are skipped, because each replica removes them at its own pace. `rows` and `bytes`
+ * count sessions, rows and locks, including their keys.
  */
 async function sumShard(
   view: EngineView,
@@ -230,7 +230,7 @@ async function sumRange(
   const limits = { limit: checksumPageRowsMax, maxBytes: checksumPageBytesMax };
   const changed = changes.within(start, end);
   let at = 0;
-  /** Adds the changes up to a key; null: all. True: the key itself was changed. */
+  /** Adds the changes up to a key, or all of them for null. Returns true if the key itself was changed. */
   const addChanges = (upTo: Buffer | null): boolean => {
     let isChanged = false;
     for (let change = changed[at]; change !== undefined; change = changed[++at]) {

@@ -3,9 +3,9 @@ import { type ConfChange, ConfChangeTransition, ConfChangeType } from '../../src
 import type { ConfState } from '../../src/raft/message.js';
 
 /**
- * A shard's members are described twice: the descriptor gives each replica a role, the Raft configuration
- * lists ids. Only the descriptor is on disk. So every configuration that a shard may have must be expressible
- * in roles; acceptableChange() ensures that.
+ * A shard's membership has two representations: the descriptor gives each replica a role, and the Raft
+ * configuration lists ids. Only the descriptor is persisted, so every configuration must be expressible as
+ * roles. acceptableChange() ensures that.
  */
 
 export function epochOf(shard: Shard): Epoch {
@@ -27,7 +27,7 @@ const noIds: readonly number[] = [];
 export function confStateOf(shard: Shard): ConfState {
   const ids = (...roles: readonly Replica['role'][]): readonly number[] => {
     const found = shard.replicas.filter((r) => roles.includes(r.role));
-    // One shared list: most are empty, and there are four for each of ten thousand shards.
+    // Share one empty list, because each of many thousands of shards has four lists and most are empty.
     return found.length === 0 ? noIds : found.map((r) => r.replicaId).sort((a, b) => a - b);
   };
   const { VOTER, LEARNER, INCOMING_VOTER, OUTGOING_VOTER, DEMOTING_VOTER } = ReplicaRole;
@@ -60,14 +60,14 @@ export function replicasOf(confState: ConfState, storeOf: (replicaId: number) =>
 }
 
 /**
- * Whether a change leads to a configuration that roles can express. These do:
+ * Whether a change leads to a configuration that roles can express. These changes do:
  *
- * - one change by the simple way;
- * - several by way of a joint configuration that differs in its voters and is left by a change of its own;
+ * - a single change without joint consensus;
+ * - entering a joint configuration that changes the voters and is left explicitly;
  * - leaving that joint configuration.
  *
- * A new replica must have a higher id than all present ones (INV-43). So a store can tell its messages from
- * late ones to an earlier replica.
+ * A new replica must have a higher id than all current ones (INV-43), so that a store can distinguish
+ * messages to it from delayed messages to an earlier replica.
  */
 export function acceptableChange(shard: Shard, change: ConfChange): boolean {
   if (change.changes.length === 0) return isJointShard(shard);

@@ -4,56 +4,56 @@ import { epochOf, sameEpoch } from './descriptor.js';
 import { mergedShardsMax } from '../limits.js';
 
 /**
- * Merges: a shard (the source) becomes a part of its neighbour (the target). Rows are keyed by keyspace, so
- * no row moves. Sessions do.
+ * The merge protocol: a shard (the source) is absorbed by its neighbour (the target). Rows are keyed by
+ * keyspace, so they do not move. Only the sessions are moved.
  *
- *   source:  serving ──PrepareMerge, at index P──▶ merging ──┬─ the target took it in ──▶ tombstone
+ *   source:  serving ──PrepareMerge, at index P──▶ merging ──┬─ the target absorbed it ──▶ tombstone
  *               ▲                                            │
- *               └──────────────── RollbackMerge ─────────────┘ the target cannot take it in any more
+ *               └──────────────── RollbackMerge ─────────────┘ the target can no longer absorb it
  *
  *   target:  at epoch E ──┬─ CommitMerge for E ──────────────▶ the union, with a version above both
  *                         └─ any other change of the epoch ──▶ never at E again
  *                            (a split, a membership change, ForbidMerge)
  *
- * The target's log decides. PrepareMerge names the target's epoch E, and CommitMerge takes effect at E only.
- * Epochs never come back. So the first change of the target after E either is the merge or rules it out.
+ * The target's log decides the outcome. PrepareMerge records the target's epoch E, and CommitMerge applies
+ * only at E. Epochs never repeat, so the first epoch change of the target after E either commits the merge or
+ * aborts it.
  *
- * What must hold (INV-46), and why:
+ * The safety properties (INV-46), and why they hold:
  *
  * 1. The source serves nothing once the target may serve its keys.
- *    - From P on, the source answers neither writes nor linearizable reads. Each read checks the descriptor
- *      again when it has its read point.
- *    - CommitMerge is proposed by a store whose replica of the source leads and has applied P. So every later
- *      read point of the source is at or above P, and the lease of any older leader ended before this leader
+ *    - From P on, the source serves neither writes nor linearizable reads. Each read checks the descriptor
+ *      again when it has its read index.
+ *    - CommitMerge is proposed by a store that leads the source and has applied P. Every later read index of
+ *      the source is therefore at or above P, and the lease of any older leader expired before this leader
  *      was elected (INV-15).
- * 2. A replica of the target applies CommitMerge only where its store's replica of the source has applied P.
- *    - CommitMerge is proposed only once every replica of the source has P in its durable log (match).
- *      Membership does not change after P, so "every" stays every.
- *    - A replica of the source may have P and not know that it is committed. CommitMerge tells it
- *      (learnCommit). The target waits for it and applies nothing else until then (readiness 'later').
- *    - A store whose replica of the source is gone or lost its log cannot apply CommitMerge. Its replica of
- *      the target is quarantined, and placement replaces it (readiness 'never').
- * 3. On each store one engine batch has the target's new descriptor, its applied position, the merged
- *    sessions and the source's tombstone. The source's log is dropped only after that batch is synced. So a
- *    crash leaves either both shards as they were, to be merged again from the log, or the merged one.
- * 4. RollbackMerge is proposed only by a store that knows a state of the target beyond E in which the source
- *    is not among the merged shards (MergeState.merged, which splits and merges hand on). So a source that
- *    was taken in never serves again.
- * 5. A snapshot of the target taken after the merge names the source as merged. The store that installs it
- *    drops its replica of the source in the batch that begins the installation.
+ * 2. A replica of the target applies CommitMerge only after the local replica of the source has applied P.
+ *    - CommitMerge is proposed only when every replica of the source has P in its durable log (match). The
+ *      membership cannot change after P, so this remains true.
+ *    - A replica of the source may have P without knowing that it is committed. CommitMerge notifies it
+ *      (learnCommit). Until it has applied P, the target applies nothing else (readiness 'later').
+ *    - A store whose replica of the source was destroyed or lost its log cannot apply CommitMerge. Its
+ *      replica of the target is quarantined, and placement replaces it (readiness 'never').
+ * 3. On each store, one engine batch contains the target's new descriptor, its applied position, the merged
+ *    sessions and the source's tombstone. The source's log is dropped only after that batch is synced. A
+ *    crash thus leaves either the merged shard, or both original shards, which are merged again from the log.
+ * 4. RollbackMerge is proposed only by a store that has seen a state of the target after E that does not list
+ *    the source as merged (MergeState.merged, which splits and merges inherit). An absorbed source therefore
+ *    never serves again.
+ * 5. A snapshot of the target taken after the merge lists the source as merged. A store that installs it
+ *    drops its replica of the source in the first batch of the installation.
  *
- * How a merge is given up:
+ * A merge is aborted in one of two ways:
  *
- * - Once it has begun: with ForbidMerge for E in the target's log. Either ForbidMerge comes first, and
- *   CommitMerge is refused, or the other way round. The source's log could not decide this: a CommitMerge for
- *   E may already be in the target's log, uncommitted at a leader that nobody reaches. So the source waits
- *   while the target has no majority.
- * - Before it has begun: with ForbidMerge in the source's own log, since PrepareMerge names the source's
- *   epoch, too.
+ * - After PrepareMerge, by ForbidMerge for E in the target's log. Whichever of ForbidMerge and CommitMerge
+ *   comes first wins, and the other is rejected. The source's log cannot decide this, because an unreachable
+ *   leader of the target may already hold an uncommitted CommitMerge for E. The source therefore waits while
+ *   the target has no quorum.
+ * - Before PrepareMerge, by ForbidMerge in the source's own log, because PrepareMerge also specifies the
+ *   source's epoch.
  *
- * Who drives it: placement asks for the beginning. From then on the store on which the source leads carries
- * it through (merge_driver.ts), so a merge that has begun ends without placement. Placement's CancelMerge
- * tells that store to give the merge up.
+ * Placement only starts a merge. The store that leads the source then drives it (merge_driver.ts), so a
+ * prepared merge finishes without placement. Placement's CancelMerge tells that store to abort it.
  */
 export type MergeRefusal = 'epoch' | 'notAligned' | 'notNeighbours' | 'merging';
 
@@ -72,14 +72,14 @@ export function prepareMerge(
   return { ...nextVersion(shard), merge: { into, merged: [...mergedOf(shard)] } };
 }
 
-/** Why two shards cannot become one; null: they can. */
+/** Returns the reason why two shards cannot be merged, or null. */
 export function mergeRefusal(source: Shard, target: Shard): MergeRefusal | null {
   if (source.merge?.into !== undefined || target.merge?.into !== undefined) return 'merging';
   if (!areNeighbours(source, target)) return 'notNeighbours';
   return areAligned(source, target) ? null : 'notAligned';
 }
 
-/** The descriptor of a target that takes in a prepared source. */
+/** Returns the descriptor of a target after it absorbs a prepared source. */
 export function commitMerge(
   target: Shard,
   { source }: CommitMergeCommand,
@@ -102,18 +102,18 @@ export function commitMerge(
   return { shard, source, into };
 }
 
-/** The source serves again, if it waits for a merge at this epoch. */
+/** Returns the source to service if it is waiting for a merge at this epoch. */
 export function rollbackMerge(shard: Shard, epoch: Shard['epoch']): Shard | MergeRefusal {
   if (shard.merge?.into === undefined || !sameEpoch(shard.epoch, epoch)) return 'epoch';
   return { ...nextVersion(shard), merge: { into: undefined, merged: [...mergedOf(shard)] } };
 }
 
-/** The target rules out any merge that was prepared for its epoch, unless that epoch is over already. */
+/** Aborts any merge that was prepared for this epoch of the shard, unless the epoch has already changed. */
 export function forbidMerge(shard: Shard, epoch: Shard['epoch']): Shard | MergeRefusal {
   return sameEpoch(shard.epoch, epoch) ? nextVersion(shard) : 'epoch';
 }
 
-/** What a state of the target says about a merge that was prepared for it. */
+/** Determines the outcome of a prepared merge from a descriptor of its target. */
 export function findMergeOutcome(
   sourceId: number,
   into: MergingInto,

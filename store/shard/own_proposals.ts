@@ -3,14 +3,14 @@ import type { Group, ProposalOutcome } from '../../src/multiraft/host.js';
 import { encodeWriteCommand, type Mutation } from '../../src/wire/kv_codec.js';
 import { UnknownCommandError } from './unknown_command.js';
 
-/** What a store proposes by itself. `done` is called as Group.propose() says. */
+/** The callback of a proposal that the store makes itself. See Group.propose(). */
 type Done = (outcome: ProposalOutcome) => void;
 
 export function proposeAdmin(group: Group, command: NonNullable<AdminCommand['command']>, done: Done): void {
   group.propose({ kind: 'admin', bytes: Buffer.from(AdminCommand.encode({ command }).finish()) }, done);
 }
 
-/** Without a session: it may take effect twice. Like every write it moves the shard's clock, even empty. */
+/** Proposes a write without a session, so it is not deduplicated. Even an empty write advances the clock. */
 export function proposeWrite(group: Group, mutations: readonly Mutation[], done: Done): void {
   const command = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations };
   group.propose({ kind: 'write', bytes: encodeWriteCommand(command) }, done);
@@ -23,7 +23,7 @@ export function decodeAdmin(bytes: Buffer): NonNullable<AdminCommand['command']>
   return command;
 }
 
-/** undefined: malformed bytes. Every replica answers them alike, or refuses their change. */
+/** Returns undefined for malformed bytes, which every replica then handles in the same way. */
 export function decoded<T>(message: { decode(bytes: Buffer): T }, bytes: Buffer): T | undefined {
   try {
     return message.decode(bytes);

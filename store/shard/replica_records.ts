@@ -5,15 +5,15 @@ import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { numberFieldSize, numbersFieldSize, Writer } from '../../src/wire/writer.js';
 
 /**
- * The engine rows that belong to the store itself: one record per replica and one per session. Both are
- * written with each batch, so they are encoded by hand.
+ * The store's own engine rows: one record per replica and one per session. Both are written with every batch,
+ * so they have hand-written encoders.
  */
 const recordFormatVersion = 1;
 
-/** Log position at which every initial replica of a shard starts. Lower positions are free for marks. */
+/** The log position at which every initial replica of a shard starts. Lower positions are reserved. */
 export const initialPosition = Object.freeze({ index: 5, term: 5 });
 
-/** A running replica's record: what stays the same (`head`, without a position), then its position. */
+/** Encodes a running replica's record by appending the applied position to its cached prefix, `head`. */
 export function recordAt(head: Buffer, appliedIndex: number, appliedTerm: number): Buffer {
   const writer = new Writer(head.length + numberFieldSize(appliedIndex) + numberFieldSize(appliedTerm));
   writer.raw(head);
@@ -37,7 +37,7 @@ export function decodeReplicaRecord(bytes: Buffer): ReplicaRecord {
   throw new Error(`a replica record has format version ${formatVersion}; this version reads ${recordFormatVersion}`);
 }
 
-/** Writes what an initial replica begins with. */
+/** Writes the record and sessions of an initial replica. */
 export function addReplica(
   batch: EngineBatch,
   shard: Shard,

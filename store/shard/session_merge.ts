@@ -5,17 +5,16 @@ import { initialClock, mergeClocks } from './shard_clock.js';
 type Rows = Iterable<readonly [sessionId: number, record: SessionRecord]>;
 
 /**
- * Merges the sessions of a source into those of its target: rows for SessionTable.load(), as of a log index
- * of the target. They may be more than the limit of sessions: the table drops some when it is next written
- * to.
+ * Merges the sessions of a source into those of its target, at a log index of the target. Returns rows for
+ * SessionTable.load(). They may exceed the session limit, in which case later writes evict some.
  *
- * A sequence that either shard has on record stays on record (INV-44). The higher floor counts: below it one
- * of the shards may have forgotten something. So a write that waited for the other shard can find its
- * sequence expired. If no attempt can have taken effect, the client gives it a new one. Otherwise the client
- * says that its outcome is not known.
+ * A sequence that either shard has recorded stays recorded (INV-44). The higher low watermark wins, because
+ * one of the shards may have forgotten sequences below it. A write that was waiting for the other shard can
+ * therefore find its sequence expired. If no attempt can have been applied, the client retries with a new
+ * sequence. Otherwise it reports an unknown outcome.
  *
- * A session that only one shard knows has no record in the other. If the other may have dropped it, which its
- * id tells (session_table.ts), it counts as dropped in both.
+ * A session may be known to only one shard. If its id shows that the other may have evicted it
+ * (session_table.ts), it counts as evicted in the merged shard.
  */
 export function mergeSessions(target: Rows, source: Rows, index: number): Map<number, SessionRecord> {
   const ours = new Map(target);

@@ -7,52 +7,52 @@ import { sessionResultsMax, sessionSequencesMax, shardSessionsMax } from '../lim
 import { type ClockRecord, ShardClock } from './shard_clock.js';
 
 /**
- * The client sessions of one shard: which writes took effect, so that a retried one takes effect once
- * (INV-44; Raft thesis §6.3). The table is a part of the replicated state. Every replica has the same table
- * at the same log index, whether it applied the entries, restarted, or began with a snapshot or a split's
- * copy. So there is no clock here: the age of a session is the log index of its last use.
+ * Request deduplication for one shard. The table records which writes of each client session were applied, so
+ * that a retried write is applied only once (INV-44; Raft thesis §6.3). It is part of the replicated state:
+ * every replica has the same table at the same log index, whether it applied the entries, restarted, or
+ * started from a snapshot or a split. Eviction therefore uses no clock, and the age of a session is the log
+ * index of its last use.
  *
- *   ackedBelow   the floor: every sequence below it has been answered or forgotten
- *   applied      sequences at or above the floor that took effect
- *   refused      sequences at or above the floor that had no effect and must not have one any more
+ *   ackedBelow   the low watermark (floor): every sequence below it has been acknowledged or forgotten
+ *   applied      sequences at or above the watermark that were applied
+ *   refused      sequences at or above the watermark that were not applied and must never be
  *
- * - A write below the floor is `expired`. Its client has an answer or has given up, so this is a late
- *   attempt, and it must not undo what came after.
- * - A failed compare-and-swap is refused from then on. Its client may know that it failed, so a late attempt
- *   must not swap.
+ * - A write below the watermark is `expired`. Its client has received a response or given up, so this is a
+ *   delayed attempt, which must not overwrite later writes.
+ * - A compare-and-swap that failed once is always refused. Its client may have seen the failure, so a delayed
+ *   attempt must not succeed.
  *
- * One sequence stands for one set of mutations, which takes effect as a whole. If a split separates the keys
- * of a write whose outcome is not known, each part gets a sequence of its own and names that of the whole
- * (`partOf`). The part is a duplicate if the whole took effect before the split. Otherwise the whole never
- * will: once one part has taken effect it is refused. So merged shards need not know whose sequence was whose
+ * A sequence identifies one set of mutations, which is applied atomically. If a split separates the keys of a
+ * write with an unknown outcome, each part gets its own sequence and lists the original one in `partOf`. A
+ * part is a duplicate if the original was applied before the split. Otherwise, applying the part marks the
+ * original as refused. A merge thus does not need to know which shard a sequence came from
  * (session_merge.ts).
  *
- * The table is bounded. Of the user who has most sessions it drops the one that was used longest ago, and
- * keeps the highest id that it dropped of each user (SessionOwners). An unknown session whose id is not above
- * that one may have been dropped:
+ * The table is bounded. It evicts the least recently used session of the user who has the most sessions, and
+ * remembers the highest evicted id of each user (SessionOwners). An unknown session whose id is not above
+ * that id may have been evicted:
  *
- * - A retry of it is `expired`, since the first attempt may have taken effect.
- * - A first attempt takes effect and begins the session again. What the session had applied before is not
- *   known any more. So from then on each of its retries that is not on record is `expired`, too
- *   (`droppedBefore`).
+ * - A retry in such a session is `expired`, because the first attempt may have been applied.
+ * - A first attempt is applied and recreates the session. The earlier history is lost, so any later retry
+ *   that is not recorded is also `expired` (`droppedBefore`).
  *
- * Ids come from placement and grow, so a session that has just begun is not in doubt. Whoever invents an id
- * casts doubt only on its own sessions.
+ * Placement assigns increasing ids, so a new session is never mistaken for an evicted one. A client that
+ * invents ids affects only the sessions of its own user.
  *
- * The answer to a retry is that of the first attempt. So the table keeps the revision of each applied write,
- * and what it found if its client asked. The table's own row also stores the shard's clock (shard_clock.ts),
- * so the clock follows the table into snapshots, splits and merges.
+ * A retry gets the response of the first attempt. The table therefore keeps the revision of each applied
+ * write, and its mutation results if the client requested them. The table's own row also stores the shard's
+ * clock (shard_clock.ts), so the clock follows the table into snapshots, splits and merges.
  *
- * Assumption: an attempt without `retry` is the first to arrive. The network could break it: it would have to
- * hold a first attempt back while a retry is answered and more sessions come by than the table holds. Then
- * the write would take effect twice.
+ * The table assumes that an attempt without `retry` is the first to arrive. To violate this, the network
+ * would have to delay a first attempt until its retry has been applied and the session has been evicted. The
+ * write would then be applied twice.
  */
 type WriteVerdict = 'apply' | 'duplicate' | 'refused' | 'expired';
 
 /** Row id of the table's own record (tableRecord()). No client session has id 0. */
 export const tableRecordId = 0;
 
-/** A session's row without the fields of the table's own record: there may be 100,000s of sessions. */
+/** A session's row without the fields of the table's own record, to save memory across many sessions. */
 interface Session extends Omit<SessionRecord, keyof ClockRecord | 'mayExpire' | 'droppedUpTo'> {
   reports: { readonly sequence: number; readonly findings: Finding[] }[];
 }
@@ -60,13 +60,13 @@ interface Session extends Omit<SessionRecord, keyof ClockRecord | 'mayExpire' | 
 /** What the table needs to know of a write. */
 export type SessionWrite = Omit<WriteCommand, 'mutations' | 'checks'>;
 
-/** A row to be written; null: to be deleted. */
+/** A row to write, or to delete if the record is null. */
 export type SessionChange = readonly [sessionId: number, record: SessionRecord | null];
 
-/** What a write that took effect is answered with. */
+/** The result of an applied write. */
 export interface AppliedWrite {
   readonly revision: number;
-  /** One for each mutation, if its client asked. */
+  /** One result per mutation, if the client requested them. */
   readonly findings: readonly Finding[];
 }
 
@@ -74,18 +74,18 @@ const defaultLimits = { sessions: shardSessionsMax, sequences: sessionSequencesM
 /** Shared by all shards without sessions: ten thousand empty maps would waste heap. Never written to. */
 const noSessions = new Map<number, Session>();
 const noFindings: readonly Finding[] = [];
-/** Its lists are shared, too. */
+/** The default record. Its empty lists are shared too. */
 const blank = { ...SessionRecord.create(), reports: [] } satisfies SessionRecord;
 
 export class SessionTable {
   /** In the order of lastIndex: the least recently used first. */
   private sessions = noSessions;
-  /** The last one in that order; 0: not known. */
+  /** The id of the most recently used session, or 0 if it is unknown. */
   private newest = 0;
-  /** Sessions whose rows must be written; null: none. */
+  /** Sessions whose rows must be written, or null if there are none. */
   private dirty: Set<number> | null = null;
   private readonly limits: Readonly<typeof defaultLimits>;
-  /** null: there are no sessions, and there were none. */
+  /** Null until the table has had a session. */
   private owners: SessionOwners | null = null;
   private shardClock = new ShardClock();
   private hasExpiry = false;
@@ -111,7 +111,7 @@ export class SessionTable {
     return table;
   }
 
-  /** For the new shard of a split: every session counts as last used where its log begins. Ties go by id. */
+  /** Copies the table for the new shard of a split. All sessions get `firstIndex` as their last use. */
   copyFor(firstIndex: number): SessionTable {
     const rows = [...this.rows()].map(([id, row]) => [id, { ...row, lastIndex: firstIndex }] as const);
     return SessionTable.load(rows, this.limits);
@@ -126,7 +126,7 @@ export class SessionTable {
     this.changed(tableRecordId);
   }
 
-  /** Whether the shard may have an entry with an expiry: it has had one. */
+  /** Whether the shard has ever had an entry with an expiry. */
   get mayExpire(): boolean {
     return this.hasExpiry;
   }
@@ -137,7 +137,7 @@ export class SessionTable {
     this.changed(tableRecordId);
   }
 
-  /** Whether a write should take effect. Writes of session 0, which is no session, always do. */
+  /** Decides whether to apply a write. Session id 0 means no session, and such writes are always applied. */
   judge({ sessionId, sequence, retry, partOf }: SessionWrite): WriteVerdict {
     if (sessionId === 0) return 'apply';
     const session = this.sessions.get(sessionId);
@@ -149,7 +149,7 @@ export class SessionTable {
     return judgeIn(session, sequence, retry);
   }
 
-  /** The answer of the first attempt, for one that judge() calls a duplicate. */
+  /** Returns the result of the first attempt of a write that judge() found to be a duplicate. */
   answerOf({ sessionId, sequence, partOf }: SessionWrite): AppliedWrite {
     const session = must(this.sessions.get(sessionId), 'the session of a duplicate');
     for (const one of [sequence, ...partOf]) {
@@ -161,7 +161,7 @@ export class SessionTable {
     throw new Error('a duplicate is on record');
   }
 
-  /** Notes the result of a write at a log index; null: a condition of it did not hold. */
+  /** Records the result of a write at a log index. `outcome` is null if one of its conditions failed. */
   record(write: SessionWrite, index: number, outcome: AppliedWrite | null): void {
     const { sessionId } = write;
     if (sessionId === 0) return;
@@ -201,7 +201,7 @@ export class SessionTable {
     if (surplus > 0) raiseFloor(session, (list[surplus - 1] ?? 0) + 1);
   }
 
-  /** Copies the lists of the record. Those that were decoded have spare capacity. */
+  /** Adds a session. It copies the lists of the record, because decoded arrays have spare capacity. */
   private begin(sessionId: number, record: SessionRecord): Session {
     const { ackedBelow, lastIndex, droppedBefore, reports } = record;
     const session: Session = {
@@ -255,7 +255,7 @@ export class SessionTable {
     return this.owners?.mayHaveDropped(sessionId) ?? false;
   }
 
-  /** Drops the least recently used session of whoever has most. Ties are broken by the lowest id. */
+  /** Evicts the least recently used session of the user with the most sessions. The lowest id breaks ties. */
   private evict(): void {
     const owners = must(this.owners, 'the owner of a session');
     const mayGo = owners.mayGo();
@@ -276,16 +276,15 @@ export class SessionTable {
 }
 
 /**
- * The users whose sessions a shard remembers. Whoever has most of them is the first to lose one. So a user
- * who begins very many sessions, or invents ids for them, makes the shard forget its own, not those of
- * others.
+ * Counts a shard's sessions per user. The user with the most sessions loses one first, so a user who opens
+ * many sessions or invents ids cannot evict the sessions of others.
  */
 export class SessionOwners {
   private readonly sessions = new Map<number, number>();
   /** The highest id of the dropped sessions of each user. */
   private readonly droppedUpTo = new Map<number, number>();
 
-  /** `dropped`: ids of sessions that are not here any more. */
+  /** `dropped` lists the ids of evicted sessions. */
   constructor(dropped: readonly number[] = []) {
     for (const sessionId of dropped) this.noteDropped(sessionId);
   }
@@ -307,24 +306,24 @@ export class SessionOwners {
     if (!this.mayHaveDropped(sessionId)) this.droppedUpTo.set(ownerOf(sessionId), sessionId);
   }
 
-  /** Ids of one user grow, so the highest one tells of all. */
+  /** A user's session ids increase, so the highest evicted id is an upper bound for all evicted ones. */
   mayHaveDropped(sessionId: number): boolean {
     return sessionId <= (this.droppedUpTo.get(ownerOf(sessionId)) ?? 0);
   }
 
-  /** For a copy: one id for each user who lost a session, ascending. */
+  /** Returns the highest evicted id of each user, in ascending order. */
   droppedIds(): number[] {
     return [...this.droppedUpTo.values()].sort((a, b) => a - b);
   }
 
-  /** Tells of which sessions one may go: those of the users who have most. */
+  /** Returns a predicate for the sessions that may be evicted: those of the users with the most sessions. */
   mayGo(): (sessionId: number) => boolean {
     const most = Math.max(...this.sessions.values());
     return (sessionId) => this.sessions.get(ownerOf(sessionId)) === most;
   }
 }
 
-/** Its lists change with the session. With `...session` each write would take microseconds more. */
+/** The record shares the session's lists. Fields are listed because a spread costs microseconds per write. */
 function recordOf(session: Session): SessionRecord {
   const { ackedBelow, applied, revisions, refused, reports, lastIndex, droppedBefore } = session;
   const { clock, timeMs, timeEpoch, mayExpire, droppedUpTo } = blank;
@@ -352,7 +351,7 @@ function copiesOf(findings: readonly StoredFinding[]): Finding[] {
   });
 }
 
-/** The table's own row: which sessions may have been dropped, the clock, and whether entries may expire. */
+/** Builds the table's own row, with the evicted session ids, the clock and whether entries may expire. */
 export function tableRecord(
   droppedUpTo: number[],
   { clock, timeMs, timeEpoch }: ClockRecord,
@@ -380,7 +379,7 @@ function raiseFloor(session: Session, floor: number): void {
   dropFirst(session.refused, placeOf(session.refused, floor));
 }
 
-/** Forgets the oldest reports past the limit, with their sequences. */
+/** Enforces the limit on stored results by raising the low watermark past the oldest ones. */
 function boundReports(session: Session): void {
   const { reports } = session;
   let left = sessionResultsMax;
@@ -390,12 +389,12 @@ function boundReports(session: Session): void {
     left -= findings.length;
     if (left < 0) floor = Math.max(floor, sequence + 1);
   }
-  // A client chooses its sequences. Past the highest one the floor would fit no row.
+  // Clients choose their sequences, and a watermark above the largest safe integer could not be encoded.
   floor = Math.min(floor, Number.MAX_SAFE_INTEGER);
   raiseFloor(session, floor);
 }
 
-/** splice() makes a list of what it removes, even if that is nothing. */
+/** Avoids splice() where possible, because it always allocates an array of the removed items. */
 function dropFirst(list: number[], count: number): void {
   if (count === 1) list.shift();
   else if (count > 1) list.splice(0, count);
@@ -410,7 +409,9 @@ function has(list: readonly number[], wanted: number): boolean {
   return list[placeOf(list, wanted)] === wanted;
 }
 
-/** Where a number is or belongs in an ascending list. Most are the largest, so the end is tried first. */
+/**
+ * Returns the insertion index of a number in a sorted list. Appends are common, so the end is tried first.
+ */
 function placeOf(list: readonly number[], wanted: number): number {
   const last = list.at(-1);
   if (last === undefined || last < wanted) return list.length;

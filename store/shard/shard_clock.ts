@@ -31,7 +31,7 @@ export class ShardClock implements ShardInstant {
   revision: number;
   /** The number of repairs. A stamp that a leader computed before a repair must not undo it. */
   epoch: number;
-  /** 0: the revision is the time. */
+  /** Zero while the revision is also the time. */
   private ownTimeMs: number;
 
   constructor({ clock, timeMs, timeEpoch }: ClockRecord = initialClock) {

@@ -10,7 +10,7 @@ const noKey: Buffer = Buffer.alloc(0);
 export class ShardKeys {
   readonly start: Buffer;
   readonly end: Buffer;
-  /** With which all engine keys of the keyspace begin. */
+  /** The prefix of all engine keys of the keyspace. */
   readonly prefix: Buffer;
   readonly hashed: boolean;
   private readonly shard: Shard;
@@ -29,7 +29,7 @@ export class ShardKeys {
     return this.prefix.length + (this.hashed ? tokenBytes : 0);
   }
 
-  /** The engine key of a user key, inside the shard or not. One allocation. */
+  /** Returns the engine key of a user key with one allocation. The key may be outside the shard. */
   engineKey(userKey: Buffer): Buffer {
     const prefixLength = this.prefix.length;
     const keyAt = this.userKeyAt;
@@ -45,7 +45,7 @@ export class ShardKeys {
     return !isBelow(engineKey, this.start) && isBelow(engineKey, this.end);
   }
 
-  /** The engine range between two encoded bounds. null: a part of it lies outside the shard. */
+  /** Returns the engine range for two encoded bounds, or null if part of it is outside the shard. */
   rangeWithin(startKey: Buffer, endKey: Buffer): RowRange | null {
     const { start, end } = dataRange(this.shard.keyspaceId, startKey, endKey);
     const isWithin = Buffer.compare(start, this.start) >= 0 && Buffer.compare(end, this.end) <= 0;
@@ -53,8 +53,8 @@ export class ShardKeys {
   }
 
   /**
-   * Where the rows of a scan lie in the shard. With start at or past end there are none. In a hash keyspace
-   * the keys with one prefix lie anywhere.
+   * Returns the part of a scan's range that is in the shard. It is empty if start is not below end. In a hash
+   * keyspace, a prefix does not narrow the range.
    */
   rangeOfScan({ startKey, endKey, prefix = noKey }: KeySpan & { readonly prefix?: Buffer }): RowRange {
     const spans = [{ startKey, endKey }];

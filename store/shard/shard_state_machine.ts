@@ -64,7 +64,7 @@ export type ReplicaPhase =
   | 'uninitialized'
   | 'normal'
   | 'installing'
-  /** No longer a member, as far as it knows. It serves nothing, but votes until it is destroyed. */
+  /** It has applied its own removal. It serves no requests, but votes until it is destroyed. */
   | 'leaving'
   | 'removed';
 
@@ -74,7 +74,7 @@ export interface ShardState {
   readonly phase: 'uninitialized' | 'normal';
   readonly applied: GroupSpec['applied'];
   readonly sessions: SessionTable;
-  /** Absent: none. */
+  /** Defaults to an empty table. */
   readonly locks?: LockTable;
 }
 
@@ -82,8 +82,8 @@ export interface ShardState {
 export interface ShardHost extends SnapshotHost {
   readonly storeId: number;
   /**
-   * Reserves the place of a split's right-hand replica, until splitDone(). False: this store has or had a
-   * later replica of that shard, so the rows are dropped instead.
+   * Reserves the right-hand replica of a split until splitDone(). Returns false if this store has or had a
+   * later replica of that shard, in which case the caller drops the rows.
    */
   reserveChild(shardId: number, replicaId: number): boolean;
   /** The batch with the child's record was handed to the engine. Starts the child's peer. */
@@ -96,19 +96,21 @@ export interface ShardHost extends SnapshotHost {
   leaderChanged(replica: ShardStateMachine, leaderId: number): void;
   /** The shard's lock table has changed. */
   locksChanged(shardId: number): void;
-  /** A checksum as of this entry is wanted. Called before the batch in progress is handed to the engine. */
+  /** Requests a checksum as of this entry. Called before the current batch is handed to the engine. */
   takeChecksum(request: ChecksumRequest): void;
 }
 
 /** What a shard needs from its store to merge (merge_rules.ts). */
 export interface MergeHost {
-  /** Whether the source's replica on this store has come as far as the merge needs. */
+  /** Whether the local replica of the source has applied enough of its log for the merge. */
   readiness(source: Shard, into: MergingInto): Readiness;
-  /** Takes the replica of a source that is ready. It ends as a replica, and its keys belong to the caller. */
+  /** Retires the replica of a source that is ready, and transfers its keys to the caller. */
   takeSource(source: Shard, into: MergingInto): ShardStateMachine;
-  /** The batch with the merged shard and the source's tombstone is in the engine. Forgets the source. */
+  /** Called when the batch with the merged shard and the source's tombstone is in the engine. */
   done(targetShardId: number, source: ShardStateMachine): void;
-  /** This store's replicas of shards that were merged into this one, whose snapshot has their rows. */
+  /**
+   * Retires and returns the local replicas that were merged into `shard`, whose snapshot contains their rows.
+   */
   takeMerged(shard: Shard): readonly ShardStateMachine[];
   /** The snapshot is installed, and with it the tombstones of these replicas. */
   installed(taken: readonly ShardStateMachine[]): void;
@@ -129,11 +131,11 @@ export interface SplitChild extends Required<Omit<ShardState, 'phase' | 'applied
 }
 
 /**
- * One shard's replicated state: its rows, its sessions, its descriptor.
+ * The replicated state machine of one shard, with its rows, sessions, locks and descriptor.
  *
- * All effects of one batch of entries go into one engine batch, together with the applied position (INV-21).
- * So a crash never leaves a row without its position or the other way round. In memory, `shard`, `sessions`
- * and the position are ahead of the engine by the batch that is being built, never behind.
+ * All effects of a batch of entries go into one engine batch together with the applied position (INV-21), so
+ * the two are always consistent after a crash. The in-memory state (`shard`, `sessions` and the position) may
+ * be ahead of the engine by the batch that is being built, but is never behind it.
  */
 export class ShardStateMachine implements StateMachine {
   readonly replicaId: number;
@@ -141,30 +143,30 @@ export class ShardStateMachine implements StateMachine {
   /** Reads served and writes applied since the start. */
   readsTaken = 0;
   writesTaken = 0;
-  /** null: nobody watches the shard's entries. */
+  /** Null if the shard has no watches. */
   watcher: RowWatcher | null = null;
   /**
-   * Engine keys, as strings, whose rows somebody reads outside of the log's order. A key that is written is
-   * taken out; null: there are none, or the shard has other rows now.
+   * The engine keys, as strings, that the expiry sweeper is reading outside the log order. A write removes
+   * its key from the set. It is null if no such read is running or the descriptor has changed since.
    */
   unwritten: Set<string> | null = null;
   /** True while the leader keeps new transactions out, so that it can repair the shard's time. */
   isAwaitingRepair = false;
   private readonly host: ShardHost;
-  /** null: this replica does not lead. */
+  /** Null unless this replica is the leader. */
   private leaderClock: LeaderClock | null = null;
   private current: Shard;
   private currentPhase: Exclude<ReplicaPhase, 'leaving'>;
   private isMember: boolean;
-  /** null: made at its next use. */
+  /** Created lazily. */
   private keysMade: ShardKeys | null = null;
   private sessions: SessionTable;
   private lockTable: LockTable;
-  /** The replica's record without its position; null: made at its next use. */
+  /** The encoded replica record without its position. Created lazily. */
   private recordHead: Buffer | null = null;
   private appliedIndex = 0;
   private appliedTerm = 0;
-  /** What the batch in progress did to rows and sessions. Kept only when it holds a checksum command. */
+  /** The current batch's changes to rows and sessions. Tracked only if the batch has a checksum command. */
   private changes: RowChanges | null = null;
 
   constructor(host: ShardHost, state: ShardState) {
@@ -253,7 +255,7 @@ export class ShardStateMachine implements StateMachine {
     return (this.leaderClock ?? new LeaderClock(this.host.time, clock)).stamp(clock);
   }
 
-  /** What transactions over several shards have in this one, as of the last applied entry. */
+  /** The shard's transaction locks and commit records, as of the last applied entry. */
   get locks(): LockTable {
     return this.lockTable;
   }
@@ -370,9 +372,9 @@ export class ShardStateMachine implements StateMachine {
     this.host.leaderChanged(this, leaderId);
   }
 
-  /** Applies and serves nothing from now on: the store drops the replica, outside the log's order. */
+  /** Stops applying and serving, because the store is destroying the replica outside the log order. */
   markRemoved(): void {
-    // What was applied must reach the engine, with its position, while this still is a replica.
+    // Flush the applied changes and their position while this is still a live replica.
     this.host.engine.writeHeld();
     this.currentPhase = 'removed';
   }
@@ -395,11 +397,11 @@ export class ShardStateMachine implements StateMachine {
     this.trim();
   }
 
-  /** A write takes effect only on keys in the range (INV-45), and only once (INV-44). */
+  /** Applies a write only if its keys are in the range (INV-45), and only once (INV-44). */
   private applyWrite(index: number, write: ShardWrite, ctx: ApplyContext): WriteOutcome {
     const { command, step } = write;
     this.writesTaken++;
-    // Its clock stands still, too: stores take the shard in at different points of its log (INV-46).
+    // The clock must not advance either, because stores absorb the shard at different log positions (INV-46).
     if (this.isMerging) return { kind: 'keyNotInShard', key: noKey };
     const { clock } = this.sessions;
     clock.tick(ctx.stamp);
@@ -422,7 +424,7 @@ export class ShardStateMachine implements StateMachine {
       this.sessions.record(command, index, null);
       return refusal;
     }
-    // Its client may know that it had no effect.
+    // The client may already have been told that this write failed.
     if (verdict === 'refused') return { kind: 'sessionExpired', sessionId: command.sessionId };
     const written = {
       kind: 'written',
@@ -461,7 +463,8 @@ export class ShardStateMachine implements StateMachine {
         this.writeRow(key, value, ctx, head);
         if (mayExpire(head)) this.hint(key, expiresAtMsOf(head), earlierMs, ctx);
         if (this.watcher === null) return;
-        // The clock may stand still until the row is removed. Then watchers would take that for old news.
+        // Report the expiry now. The clock may not advance before the sweep, and watchers would then ignore
+        // it.
         if (isExpired(head, this.sessions.clock.hasOwnTime ? this.timeUs : revision))
           this.watcher.gone(key, 'expire', revision);
         else this.watcher.set(key, head, value, revision);
@@ -473,7 +476,7 @@ export class ShardStateMachine implements StateMachine {
     };
   }
 
-  /** An entry that expires later than before is found by the hint that it has (INV-50). */
+  /** Adds a TTL index hint, unless the entry already has an earlier one (INV-50). */
   private hint(key: Buffer, expiresAtMs: number, earlierMs: number, ctx: ApplyContext): void {
     if (earlierMs > 0 && earlierMs <= expiresAtMs) return;
     this.sessions.noteExpiry();
@@ -575,7 +578,7 @@ export class ShardStateMachine implements StateMachine {
     return { kind: 'changed', shard };
   }
 
-  /** Takes in a neighbour (merge_rules.ts, INV-46). Only sessions move, no rows. */
+  /** Absorbs a neighbour (merge_rules.ts, INV-46). Sessions are rewritten, but data rows do not move. */
   private applyCommitMerge(command: CommitMergeCommand, ctx: ApplyContext): WriteOutcome {
     const merge = commitMerge(this.current, command);
     if (typeof merge === 'string') return { kind: 'refused', reason: merge };

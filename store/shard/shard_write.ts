@@ -19,19 +19,19 @@ const noKeys: readonly Buffer[] = [];
 const noRanges: readonly RowRange[] = [];
 
 /**
- * A client's write as its shard sees it, with the engine key of each mutation. It is kept with the command:
- * a replica decodes it once, to propose or to apply it.
+ * A decoded client write with the engine key of each mutation. It is cached on the command, so a replica
+ * decodes it only once for proposing and applying.
  */
 export class ShardWrite {
   readonly command: WriteCommand;
-  /** One for each mutation. Of a deleted range it is the start. */
+  /** The engine key of each mutation. For a range delete, this is the start of the range. */
   readonly keys: readonly Buffer[];
-  /** One for each check. */
+  /** The engine key of each check. */
   readonly checkKeys: readonly Buffer[];
-  /** null: the write is for this shard alone. */
+  /** The transaction step, or null for a single-shard write. */
   readonly step: KeyedStep | null;
 
-  /** Any keys of the shard will do: only its range may change later. @throws WireError */
+  /** `keys` may be from any epoch of the shard, because the key encoding never changes. @throws WireError */
   constructor(command: WriteCommand, keys: ShardKeys) {
     this.command = command;
     this.keys = command.mutations.map((mutation) =>
@@ -57,7 +57,7 @@ export class ShardWrite {
     return must(this.keys[at], 'every mutation has its key');
   }
 
-  /** The ranges that it deletes, or its outcome if it is not, or no longer, for the shard with these keys. */
+  /** Returns the ranges that the write deletes, or a keyNotInShard outcome if a key is outside the shard. */
   rangesIn(shard: ShardKeys): readonly RowRange[] | WriteOutcome {
     let ranges: RowRange[] | null = null;
     for (let at = 0; at < this.mutations.length; at++) {
@@ -87,7 +87,7 @@ function decode(bytes: Buffer, keys: ShardKeys): ShardWrite {
 /** A step of a transaction, with the engine keys that it names in its shard. */
 export interface KeyedStep {
   readonly content: NonNullable<TransactionStep['step']>;
-  /** Those of a settle step in the order of its settlements, otherwise the primary key if it is here. */
+  /** For a settle step, the key of each settlement. Otherwise the primary key, if it is in this shard. */
   readonly keys: readonly Buffer[];
 }
 
@@ -101,12 +101,12 @@ function decodeStep(bytes: Buffer, keys: ShardKeys): KeyedStep {
     throw new WireError('a transaction without a key');
   if (names.some(({ id }) => id === undefined || id.sessionId === 0))
     throw new WireError('a transaction without an id');
-  // What is prepared has its primary key in another shard.
+  // The primary key of a prepare step is in another shard.
   const named = $case === 'prepare' ? [] : names;
   return { content, keys: named.map(({ key }) => keys.engineKey(Buffer.from(key))) };
 }
 
-/** The revision that the shard's clock has to pass. */
+/** Returns the revision above which the step raises the shard's clock. */
 export function highestStepRevision({ content }: KeyedStep): number {
   switch (content.$case) {
     case 'prepare':
@@ -120,7 +120,7 @@ export function highestStepRevision({ content }: KeyedStep): number {
   }
 }
 
-/** True for steps that can be repeated: they do not need a session. */
+/** True for the idempotent steps, which need no session. */
 export function endsOrAsks({ content }: KeyedStep): boolean {
   return content.$case === 'settle' || content.$case === 'ask';
 }
@@ -130,29 +130,32 @@ export function endsOrAsks({ content }: KeyedStep): boolean {
  * clock, so every replica computes the same result.
  */
 
-/** How the value of a counter is tagged (Mutation.tag in kv.proto). */
+/** The tag of a counter value (Mutation.tag in kv.proto). */
 export const counterTag = 4;
 const none: Buffer = Buffer.alloc(0);
 const noPlaces: readonly number[] = [];
 const nothingFound: Finding = Object.freeze({ found: false, counter: none });
 
-/** Where the effects go. */
+/** Receives the row changes of a write. */
 export interface RowWriter {
-  /** `earlierMs`: when the entry that is written anew would have expired; absent: not known, or never. */
+  /** `earlierMs` is the previous expiry of the entry. It is omitted if that is unknown or there was none. */
   put(key: Buffer, value: Buffer, head: Buffer, earlierMs?: number): void;
   delete(key: Buffer): void;
 }
 
-/** Hears of the changes of entries as they are applied. Buffers are valid during the call only. */
+/** Is notified of changes to entries as they are applied. Buffers are valid only during the call. */
 export interface RowWatcher {
-  /** `revision` is that of the write. An entry that only got another expiry has an older one in its head. */
+  /** `revision` is that of the write. If only the expiry changed, the header has an older revision. */
   set(key: Buffer, head: Buffer, value: Buffer, revision: number): void;
-  /** There may have been no entry. */
+  /** Also called if the entry did not exist. */
   gone(key: Buffer, cause: Cause, revision: number): void;
   rangeGone(start: Buffer, end: Buffer): void;
 }
 
-/** The rows that must be read before the write can be applied. `isWhole`: only those whose value counts. */
+/**
+ * Collects the keys that must be read before the write is applied. With `isWhole`, it collects only those
+ * whose value is needed.
+ */
 export function addKeysToRead(write: ShardWrite, into: Buffer[], isWhole: boolean): void {
   const { report = false } = write.command;
   if (!isWhole) for (const key of write.checkKeys) into.push(key);
@@ -164,8 +167,8 @@ export function addKeysToRead(write: ShardWrite, into: Buffer[], isWhole: boolea
 }
 
 /**
- * The part of an entry of the log that the write takes at least, in bytes. So an entry cannot make replicas
- * copy more rows than they have memory for.
+ * Returns the minimum number of bytes that the write counts toward the size of a Raft entry. This limits how
+ * many rows one entry can make a replica load into memory.
  */
 export function weightOf({ mutations }: ShardWrite): number {
   let rows = 0;
@@ -173,7 +176,7 @@ export function weightOf({ mutations }: ShardWrite): number {
   return (rows * hostLimits.entryBytes) / wholeEntriesMax;
 }
 
-/** Why the write must not take effect; null: nothing stands against it. */
+/** Returns the outcome of a write whose conditions fail, or null if it may be applied. */
 export function checkConditions(write: ShardWrite, timeUs: number, ctx: ApplyContext): WriteOutcome | null {
   const failedChecks = write.checkKeys.length === 0 ? noPlaces : failedChecksOf(write, timeUs, ctx);
   if (failedChecks.length > 0) return { kind: 'conflict', failedChecks, current: null };
@@ -193,7 +196,7 @@ export function checkConditions(write: ShardWrite, timeUs: number, ctx: ApplyCon
   return null;
 }
 
-/** Places of the checks that do not hold. */
+/** Returns the indexes of the checks that fail. */
 function failedChecksOf({ checkKeys, command }: ShardWrite, timeUs: number, ctx: ApplyContext): readonly number[] {
   return checkKeys.flatMap((key, at) => {
     const wanted = command.checks?.[at]?.revision;
@@ -202,10 +205,7 @@ function failedChecksOf({ checkKeys, command }: ShardWrite, timeUs: number, ctx:
   });
 }
 
-/**
- * Writes the effect of a mutation on its row. checkConditions() had nothing against it. Returns what it
- * found.
- */
+/** Applies a mutation to its row and returns its result. checkConditions() must have accepted the write. */
 export function applyToRow(
   mutation: Exclude<Mutation, { kind: 'deleteRange' }>,
   key: Buffer,
@@ -245,7 +245,7 @@ export function applyToRow(
       const row = liveRow(key, timeUs, ctx);
       const counter = fold(mutation, row);
       if (typeof counter === 'string') throw new Error(`an invalid write passed validation: ${counter}`);
-      // Like a set, it replaces the expiry if it names one. Otherwise a counter keeps its own.
+      // An expiry in the mutation replaces the old one. Without one, the counter keeps its expiry.
       const earlierMs = row === null ? 0 : expiresAtMsOf(row);
       const expiresAtMs = computeExpiry(mutation, timeUs) || earlierMs;
       rows.put(key, counter, rowHead(counterTag, revision, expiresAtMs), earlierMs);
@@ -259,7 +259,7 @@ export function liveRow(key: Buffer, timeUs: number, ctx: ApplyContext): Buffer 
   return row === null || isExpired(row, timeUs) ? null : row;
 }
 
-/** Milliseconds since the Unix epoch; 0: never. */
+/** Returns the expiry in milliseconds since the Unix epoch, or 0 for none. */
 export function computeExpiry(
   { expireInMs = 0, expiresAtMs = 0 }: { readonly expireInMs?: number; readonly expiresAtMs?: number },
   timeUs: number,
@@ -267,7 +267,7 @@ export function computeExpiry(
   return expireInMs === 0 ? expiresAtMs : Math.floor(timeUs / 1000) + expireInMs;
 }
 
-/** The new counter, or why there is none. */
+/** Returns the new counter value, or the reason for the failure. */
 function fold({ by, operand }: FoldMutation, row: Buffer | null): Buffer | 'NOT_A_COUNTER' | 'COUNTER_OVERFLOW' {
   if (row === null) return operand;
   const { tag, value } = decodeRow(row);

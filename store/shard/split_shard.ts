@@ -10,14 +10,14 @@ import { epochOf, isJointShard, sameEpoch } from './descriptor.js';
 import type { WriteOutcome } from './write_outcome.js';
 
 /**
- * The two shards that a split makes (INV-40).
+ * Computes the two shards that result from a split (INV-40).
  *
- * - The left one keeps the id and the group.
- * - The right one is new, with a replica on every store that has one of the left.
+ * - The left one keeps the id and the Raft group.
+ * - The right one is new, and has a replica on every store that has one of the left.
  * - Both have the next version (INV-42).
  *
- * Only the ids come from the command. Range, keyspace, roles and epoch come from the shard that is split, so
- * that a wrong command cannot tear a hole.
+ * Only the split key and the ids come from the command. The bounds, keyspace, roles and epoch come from the
+ * shard itself, so that a faulty command cannot leave a gap in the keyspace.
  */
 export function splitShard(shard: Shard, command: SplitCommand): Extract<WriteOutcome, { kind: 'split' | 'refused' }> {
   if (!sameEpoch(shard.epoch, command.epoch)) return { kind: 'refused', reason: 'epoch' };
@@ -49,9 +49,9 @@ export function splitShard(shard: Shard, command: SplitCommand): Extract<WriteOu
 const slotTokens = 4;
 
 /**
- * An encoded key near the middle of a shard, by number of keys; null: the shard has too few keys to be split.
- * Walks the keys in pages and keeps every n-th one as a sample. When the samples are full, n doubles, so that
- * memory is bounded.
+ * Returns an encoded key near the median key of a shard, or null if the shard has too few keys to be split.
+ * It scans the keys in pages and samples every n-th one. To bound memory, n doubles whenever the sample is
+ * full.
  */
 export async function middleKey(engine: Engine, shard: Shard): Promise<Buffer | null> {
   const { start, end } = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
@@ -75,7 +75,7 @@ export async function middleKey(engine: Engine, shard: Shard): Promise<Buffer | 
   return middle === undefined ? null : splitKeyAt(shard, encodedKeyOf(middle));
 }
 
-/** The split key at or near an encoded key: in a hash keyspace a slot boundary. null: none is inside. */
+/** Returns a split key at or near an encoded key, or null. In a hash keyspace it is a slot boundary. */
 function splitKeyAt(shard: Shard, encodedKey: Buffer): Buffer | null {
   if (shard.partitioning !== partitioningHash) return isInside(shard, encodedKey) ? Buffer.from(encodedKey) : null;
   const token = Buffer.concat([encodedKey, Buffer.alloc(tokenBytes)]).readUInt16BE(0);

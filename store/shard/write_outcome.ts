@@ -3,27 +3,29 @@ import type { LockConflict } from '../transactions/lock_table.js';
 import type { MergeRefusal } from './merge_rules.js';
 import type { AppliedWrite } from './session_table.js';
 
-/** The `result` of an applied ProposalOutcome. Unless a kind says so, nothing took effect. */
+/** The `result` of an applied ProposalOutcome. The command had no effect unless its kind says otherwise. */
 export type WriteOutcome =
-  /** Took effect, now or at an earlier attempt. */
+  /** The write was applied, now or by an earlier attempt. */
   | ({ readonly kind: 'written' } & AppliedWrite)
-  /** These checks failed, or a compare-and-swap found another value. null: there is none. */
+  /** Checks failed, or a compare-and-swap found the value `current` (null if the entry does not exist). */
   | { readonly kind: 'conflict'; readonly failedChecks: readonly number[]; readonly current: Buffer | null }
-  /** A fold found an entry that is no counter, or its sum does not fit one. */
+  /** A counter operation found a value that is not a counter, or overflowed. */
   | { readonly kind: 'notFoldable'; readonly key: Buffer; readonly reason: 'NOT_A_COUNTER' | 'COUNTER_OVERFLOW' }
   /** The shard's range no longer holds the key: a split came first. */
   | { readonly kind: 'keyNotInShard'; readonly key: Buffer }
   | { readonly kind: 'sessionExpired'; readonly sessionId: number }
-  /** An unfinished transaction has the key. */
+  /** The key is locked by an unfinished transaction. */
   | ({ readonly kind: 'locked' } & LockConflict)
-  /** A transaction's commit came too late. */
+  /** A transaction missed its commit deadline. */
   | { readonly kind: 'late'; readonly clock: number }
-  /** What became of a transaction, and what it has locked in other shards. */
+  /** The status of a transaction, and the keys that it has locked in other shards. */
   | {
       readonly kind: 'fate';
       readonly fate: 'committed' | 'undone' | 'open';
       readonly revision: number;
-      /** Those of the record: they may have megabytes, and many may ask at a time. */
+      /**
+       * Shared with the commit record, because they can be megabytes and many queries can run concurrently.
+       */
       readonly keys: readonly Uint8Array[];
     }
   /** The shard was split. */
@@ -34,7 +36,7 @@ export type WriteOutcome =
   | { readonly kind: 'repairTime' }
   /** An administrative command was meant for another epoch, or does not fit the shard. */
   | { readonly kind: 'refused'; readonly reason: 'epoch' | 'joint' | 'splitKey' | 'replicas' | MergeRefusal }
-  /** The membership changed, or the shard's part in a merge. */
+  /** The shard's membership or merge state changed. */
   | { readonly kind: 'changed'; readonly shard: Shard }
   /** This replica was removed by an earlier entry. */
   | { readonly kind: 'removed' };

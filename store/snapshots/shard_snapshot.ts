@@ -36,12 +36,12 @@ export const snapshotFormatVersion = 2;
 
 export const RowTag = Object.freeze({ session: 1, data: 2, locks: 4 } as const);
 
-/** The bytes are damaged, or of an unknown format version. */
+/** The snapshot is corrupt or has an unknown format version. */
 export class SnapshotFormatError extends Error {
   override readonly name = 'SnapshotFormatError';
 }
 
-/** Where the rows of a snapshot belong in an engine, or come from when it is made. */
+/** The engine ranges that a snapshot is read from and loaded into. */
 export function snapshotTargets(shard: Shard): readonly LoadTarget[] {
   const sessions = sessionRange(shard.shardId);
   const prefix = dataKey(shard.keyspaceId, Buffer.alloc(0));
@@ -54,9 +54,8 @@ export function snapshotTargets(shard: Shard): readonly LoadTarget[] {
 }
 
 /**
- * A snapshot of a shard as of one applied index, read from a consistent view of the engine. The view holds
- * the replica's record, too, so position, descriptor and rows belong together whatever is applied in the
- * meantime.
+ * Opens a snapshot of a shard at one applied index, from a consistent view of the engine. The view includes
+ * the replica's record, so the position, descriptor and rows match even while more entries are applied.
  */
 export async function openShardSnapshot(engine: Engine, shardId: number): Promise<StateSnapshot> {
   const view = await engine.openView();
@@ -97,13 +96,13 @@ async function* chunksOf(view: EngineView, shard: Shard): AsyncGenerator<Buffer,
   return null;
 }
 
-/** The page of a range from a key on, or from its beginning; null: no range is left. */
+/** Reads a page of a range, starting at `from` or at its beginning. Returns null if no range is left. */
 function readPage(view: EngineView, range: LoadTarget | undefined, from: Buffer | null): Promise<PackedPage> | null {
   if (range === undefined) return null;
   const { start, end, tag, prefix } = range;
   const limits = { limit: pageRowsMax, maxBytes: snapshotPageBytesMax, chunkBytes: snapshotChunkBytesMax };
   const page = view.pack({ start: from ?? start, end, tag, skip: prefix.length, ...limits });
-  // The failure is reported to whoever takes the page. When the snapshot is closed first, nobody does.
+  // The consumer of the page sees the failure. If the snapshot is closed first, there is no consumer.
   page.catch(() => undefined);
   return page;
 }
@@ -114,33 +113,34 @@ export interface ShardTables {
   readonly locks: readonly Row[];
 }
 
-/** What a store has for the snapshots of its shards. */
+/** What the snapshot code needs from the store. */
 export interface SnapshotHost {
   readonly engine: Engine;
   readonly hints: TtlIndex;
-  /** Loads a few snapshots at a time. After a store was away there may be one for each of its shards. */
+  /** Limits concurrent loads. After an outage, a store may receive a snapshot for each of its shards. */
   readonly loading: LimitFunction;
 }
 
 interface Installation extends Pick<ReplicaRecord, 'replicaId' | 'appliedIndex' | 'appliedTerm'> {
   /** The shard in the snapshot. */
   readonly shard: Shard;
-  /** What the replica held until now; null: nothing. */
+  /** The replica's previous descriptor, or null if it was uninitialized. */
   readonly previous: Shard | null;
-  /** Replicas of shards that were merged into the snapshot's shard: they end with step 1. */
+  /** Replicas of shards that were merged into the snapshot's shard. Step 1 destroys them. */
   readonly taken: readonly { readonly shard: Shard; readonly replicaId: number }[];
 }
 
 /**
- * Installs a staged snapshot (INV-26) and returns its tables. Each step is durable before the next one:
+ * Installs a staged snapshot (INV-26) and returns its tables. Each step is durable before the next begins:
  *
- * 1. One batch: an INSTALLING record with the staged file's name, and the old rows are dropped.
- * 2. The engine unpacks the new rows, in bounded batches. Those that expire get their hints.
- * 3. A NORMAL record with the snapshot's position.
+ * 1. One batch writes an INSTALLING record with the staged file's name and drops the old rows.
+ * 2. The engine loads the new rows in bounded batches, and their TTL index is rebuilt.
+ * 3. A NORMAL record with the snapshot's position is written.
  *
- * A crash before step 1 leaves the old state, after step 3 the new one. In between, the record makes the next
- * start run this again from the same file. That is why step 1 drops the new range as well.
- * @throws SnapshotFormatError on a damaged snapshot
+ * A crash before step 1 leaves the old state, and a crash after step 3 leaves the new one. In between, the
+ * record makes the next start repeat the installation from the same file. Step 1 therefore also clears the
+ * new range.
+ * @throws SnapshotFormatError if the snapshot is corrupt
  */
 export async function installShardSnapshot(
   { engine, hints, loading }: SnapshotHost,
@@ -170,8 +170,8 @@ export async function installShardSnapshot(
 }
 
 /**
- * Loads the rows of a snapshot into the engine, whose range for the shard is empty. The event loop only
- * passes chunks on. It sees no rows but the sessions and locks, which it reads back.
+ * Loads the rows of a snapshot into the shard's empty range of the engine. The event loop only forwards
+ * chunks without decoding them. It then reads back the sessions and locks.
  */
 async function loadSnapshotRows(engine: Engine, shard: Shard, chunks: AsyncIterable<Buffer>): Promise<ShardTables> {
   const { shardId } = shard;

@@ -26,20 +26,22 @@ import type { WriteOutcome } from '../shard/write_outcome.js';
 import { type LockConflict, type LockTable, prepareTimeUs } from './lock_table.js';
 
 /**
- * What the steps of a transaction do to a shard, and what keeps writes from taking effect meanwhile. Like the
- * effects of writes, all of it depends only on the replicated state.
+ * Applies the steps of two-phase commit to a shard, and detects conflicts between writes and locks. Like all
+ * of the state machine, it depends only on the replicated state.
  */
 
-/** Where the effects go. */
+/** Receives the changes of a step. */
 export interface StepTarget {
   readonly locks: LockTable;
-  /** Writes rows of a revision. */
+  /** Returns a writer for rows with this revision. */
   rowsAt(revision: number): RowWriter;
   /** Writes the row of a key's locks; null deletes it. */
   writeLocks(key: Buffer, row: Buffer | null): void;
 }
 
-/** Why a write or a step must not take effect now; null: it may. `ranges`: those that it deletes. */
+/**
+ * Returns the outcome of a write or step that is blocked, or null. `ranges` are the ranges that it deletes.
+ */
 export function findWriteBlocker(
   write: ShardWrite,
   ranges: readonly RowRange[],
@@ -56,7 +58,7 @@ export function findWriteBlocker(
   return met === null ? null : { kind: 'locked', ...met };
 }
 
-/** A commit has so long after the first prepare step. After that it can never take effect any more. */
+/** Whether the commit deadline, counted from the first prepare step, has passed. No commit succeeds later. */
 function isPast(prepareRevision: number, revision: number): boolean {
   return revision > prepareRevision + transactionMsMax * 1000;
 }
@@ -72,7 +74,7 @@ function lockConflict(
   const content = write.step?.content;
   const own = content === undefined || content.$case === 'settle' ? null : (content.value.id ?? null);
   for (let at = 0; at < write.mutations.length; at++) {
-    // Ranges come below.
+    // Range deletes are checked below.
     if (write.mutations[at]?.kind === 'deleteRange') continue;
     const met = locks.inWayOfWriter(write.keyAt(at), own);
     if (met !== null) return met;
@@ -91,9 +93,10 @@ function lockConflict(
 }
 
 /**
- * An entry that others have checked is there until they have decided, even if it expires meanwhile. So nobody
- * may see it gone. null: it has not expired, nobody has a lock on it, or it had expired before it was locked:
- * then some replicas may still have its row, and others not.
+ * Returns the lock on an entry that expired while it was locked. A transaction that checked the entry relies
+ * on it until it commits or aborts, so no other request may see it as expired. Returns null if the entry is
+ * live, is unlocked, or had expired before it was locked. In the last case, only some replicas may still have
+ * its row.
  */
 export function expiredMeanwhile(
   key: Buffer,
@@ -127,7 +130,7 @@ function bytesOf(parts: readonly Uint8Array[]): number {
   return parts.reduce((sum, part) => sum + part.length + lockOverheadBytes, 0);
 }
 
-/** Keeps the mutations of a prepare step and locks its keys. Returns what the mutations find. */
+/** Stores the mutations of a prepare step and locks its keys. Returns the results of the mutations. */
 export function prepare(
   write: ShardWrite,
   { id, primaryKey }: PrepareStep,
@@ -145,7 +148,7 @@ export function prepare(
     if (mutation.kind === 'deleteRange') throw new Error('a range is never prepared: see checkWrite()');
     const key = write.keyAt(at);
     const expireInMs = 'expireInMs' in mutation ? (mutation.expireInMs ?? 0) : 0;
-    /** What a commit will do to the entry; undefined: nothing. */
+    /** The change that a commit will make to the entry, if any. */
     let prepared: PreparedWrite | undefined;
     const finding = applyToRow(mutation, key, now, report, ctx, {
       put: (_key, value, head) => {
@@ -174,14 +177,14 @@ export function prepare(
   return findings;
 }
 
-/** Keeps the record of a transaction that this write commits. Nobody needs it if nothing is locked. */
+/** Stores the commit record of a transaction. It is not needed if no other keys are locked. */
 export function recordCommit({ id, keys }: CommitStep, key: Buffer, revision: number, target: StepTarget): void {
   if (keys.length === 0) return;
   const record = { id, revision, keys: keys.map((one) => Buffer.from(one)) };
   target.writeLocks(key, target.locks.record(key, record));
 }
 
-/** Carries out a step that ends something or asks for it. It can be repeated, so it needs no session. */
+/** Applies a settle or ask step. Both are idempotent, so they need no session. */
 export function conclude(
   { content, keys }: KeyedStep,
   now: ShardInstant,

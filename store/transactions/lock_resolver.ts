@@ -40,14 +40,14 @@ interface LockResolverOptions extends Pick<
 export class LockResolver {
   private readonly options: LockResolverOptions;
   private readonly underWay = new Set<string>();
-  /** When locks from the future were met first, by the monotonic clock; the oldest first. */
+  /** When each lock with a future revision was first seen, by the monotonic clock, oldest first. */
   private readonly sightings = new Map<string, number>();
 
   constructor(options: LockResolverOptions) {
     this.options = options;
   }
 
-  /** A request has met a lock. Resolves it if it is older than a transaction may take. */
+  /** Called when a request hits a lock. Resolves the lock if it is older than the commit deadline. */
   met(machine: ShardStateMachine, met: LockConflict): void {
     const { id, revision } = met.lock;
     if (id === undefined) return;
@@ -76,12 +76,12 @@ export class LockResolver {
     }
   }
 
-  /** False: its client may be at work. */
+  /** Returns false if the coordinator may still be running the transaction. */
   private isLeftBehind(name: string, revision: number): boolean {
     const { runtime } = this.options;
     const ageMs = runtime.wallMs() - revision / 1000;
     if (ageMs > transactionMsMax) return true;
-    // A clock was set back since, so no clock tells the lock's age.
+    // If a clock was set back, the lock's age is unknown, so it is measured from the first sighting.
     const sinceMs = this.sightings.get(name);
     if (sinceMs !== undefined) return runtime.nowMs() - sinceMs > transactionMsMax;
     if (ageMs >= 0) return false;
@@ -91,14 +91,14 @@ export class LockResolver {
     return false;
   }
 
-  /** `held` has user keys. */
+  /** Resolves the locks of one transaction. The keys in `held` are user keys. */
   private async end(
     held: readonly LockConflict[],
     take: (key: Buffer, step: Step) => Promise<WriteResult>,
   ): Promise<void> {
     const first = must(held[0], 'a lock');
     const { id, revision } = first.lock;
-    // A record is at the primary key itself.
+    // A commit record is stored at the primary key itself.
     const primaryKey = isRecord(first) ? first.key : Buffer.from(first.lock.primaryKey);
     // After this revision the transaction can no longer commit.
     const clock = revision + transactionMsMax * 1000;
@@ -122,7 +122,7 @@ export class LockResolver {
     if (isCommitted) await settle([{ id, key: primaryKey, revision: fate.revision }]);
   }
 
-  /** Takes a step in whichever shard of the keyspace has the key. */
+  /** Executes a step in the shard of the keyspace that holds the key. */
   private async take(shard: Shard, key: Buffer, step: Step, unavailable: Set<number>): Promise<WriteResult> {
     const { shardId, leaderStoreId } = await this.buildRoute(shard.keyspaceId, encodeKey(shard.partitioning, key));
     if (unavailable.has(shardId)) throw new Error(`shard ${shardId} is unavailable`);
@@ -157,7 +157,9 @@ export class LockResolver {
     return decodeWriteResult(body);
   }
 
-  /** A replica here knows its leader, also while placement is down. */
+  /**
+   * Finds the shard and leader for a key. It prefers a local replica, which works while placement is down.
+   */
   private async buildRoute(keyspaceId: number, key: Buffer): Promise<{ shardId: number; leaderStoreId: number }> {
     const { clusterId, replicas, members, connector } = this.options;
     const { shardId = 0 } = replicas.ranges.find(keyspaceId, key) ?? {};

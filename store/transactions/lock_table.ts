@@ -6,12 +6,12 @@ import { encodeKeyLocks } from '../../src/wire/lock_codec.js';
 import { keyLocksMax, shardLockedBytesMax, shardLocksMax } from '../limits.js';
 
 /**
- * What unfinished transactions over several shards have in this one: locks, and the records of those that
- * this shard decided. The order of the steps is in docs/protocol.md, "Writes over several shards".
+ * The two-phase commit state of one shard: the locks of unfinished transactions, and the commit records of
+ * those for which it is the primary shard. docs/protocol.md describes the order of the steps.
  *
- * The table is a part of the replicated state. Each key with something on it has a row of its own in the
- * engine (KeyLocks, src/engine/keys.ts), beside the entry's row. So a split moves no rows, and the table only
- * mirrors them in memory: it is small, and most shards have none.
+ * The table is part of the replicated state. Each key with locks or records has a separate row in the engine
+ * (KeyLocks, src/engine/keys.ts), so a split moves no rows. The table mirrors these rows in memory. It is
+ * small, and empty in most shards.
  */
 interface Held {
   /** Engine key of the entry. */
@@ -22,7 +22,7 @@ interface Held {
   readonly bytes: number;
 }
 
-/** A lock in somebody's way. */
+/** A lock that blocks a request. */
 export interface LockConflict {
   /** Engine key of the entry. */
   readonly key: Buffer;
@@ -38,21 +38,21 @@ export class LockTable {
   private held = nothingHeld;
   private count = 0;
   private bytes = 0;
-  /** Not replicated: who waits here for a lock to go. null: nobody. */
+  /** Callbacks of local requests that wait for a lock, or null if there are none. They are not replicated. */
   private waiters: Set<() => void> | null = null;
 
   /** A table from its rows in the engine. */
   static load(rows: Iterable<Row>): LockTable {
     const table = new LockTable();
     for (const { key, value } of rows) {
-      // A copy, because the engine's memory does not last, and what is decoded are views.
+      // Copy the value, because the decoder returns views and the engine reuses its memory.
       const { locks, records } = KeyLocks.decode(Buffer.from(value));
       table.put({ key: dataKeyOfLock(key), locks, records, bytes: value.length });
     }
     return table;
   }
 
-  /** True for most shards: then nothing else has to be looked at. */
+  /** True for most shards, which can then skip all lock checks. */
   get isEmpty(): boolean {
     return this.held.size === 0;
   }
@@ -66,22 +66,22 @@ export class LockTable {
     return this.count;
   }
 
-  /** Whether so many more locks with so many bytes are allowed. An empty table always takes one step. */
+  /** Whether the table has capacity for these locks. An empty table accepts any single step. */
   hasRoomFor(count: number, bytes: number): boolean {
     return this.isEmpty || (this.count + count <= shardLocksMax && this.bytes + bytes <= shardLockedBytesMax);
   }
 
-  /** A lock that keeps others from writing a key; null: none. `except` may do so. */
+  /** Returns a lock that blocks writing a key, or null. Locks of the transaction `except` are ignored. */
   inWayOfWriter(key: Buffer, except: TransactionId | null): LockConflict | null {
     return this.find(key, (lock) => !isSame(lock.id, except));
   }
 
-  /** A lock that keeps others from reading a key, because its value may be about to change; null: none. */
+  /** Returns a write lock that blocks reading a key, or null. */
   inWayOfReader(key: Buffer): LockConflict | null {
     return this.find(key, (lock) => lock.write !== undefined);
   }
 
-  /** The oldest lock on a key that has as many as it may have; null: there is room for another one. */
+  /** Returns the oldest lock on a key that has reached its lock limit, or null if it can take another. */
   crowdAt(key: Buffer): LockConflict | null {
     const locks = this.at(key)?.locks ?? [];
     const [lock] = locks;
@@ -93,7 +93,7 @@ export class LockTable {
     return this.find(key, ({ id }) => isSame(id, lock.id)) !== null;
   }
 
-  /** The locks between two engine keys: one for each key, one for writing if there is one. */
+  /** Returns one lock for each locked key in an engine key range, and prefers write locks. */
   within(start: Buffer, end: Buffer): LockConflict[] {
     const met: LockConflict[] = [];
     for (const { key, locks } of this.held.values()) {
@@ -104,22 +104,22 @@ export class LockTable {
     return met;
   }
 
-  /** Calls `goOn` once, after the next step that ends something here. */
+  /** Calls `goOn` once, after the next settle step in this shard. */
   whenSettled(goOn: () => void): void {
     (this.waiters ??= new Set()).add(goOn);
   }
 
-  /** It waits no more. A lock may stay for seconds, while many come and give up. */
+  /** Removes a waiter. A lock may last for seconds, during which many waiters time out. */
   waitsNoMore(goOn: () => void): void {
     this.waiters?.delete(goOn);
   }
 
-  /** Who waits for something here to end. */
+  /** The number of waiters. */
   get waiting(): number {
     return this.waiters?.size ?? 0;
   }
 
-  /** Something has ended, and the engine has its effects. */
+  /** Wakes the waiters. Called when the effects of a settle step are in the engine. */
   settled(): void {
     const { waiters } = this;
     this.waiters = null;
@@ -158,7 +158,10 @@ export class LockTable {
     return this.change(key, held?.locks ?? [], [...(held?.records ?? []), record]);
   }
 
-  /** Removes what a transaction has at a key. Returns its lock and what is left of the row; null: nothing. */
+  /**
+   * Removes a transaction's lock or record from a key. Returns the lock and the remaining row, or null if the
+   * transaction had nothing there.
+   */
   remove(key: Buffer, id: TransactionId): { readonly lock: Lock | null; readonly row: Buffer | null } | null {
     const held = this.at(key);
     if (held === undefined) return null;
@@ -171,7 +174,7 @@ export class LockTable {
     return { lock, row: null };
   }
 
-  /** The part of the table from an engine key on, which it no longer has itself. For a split. */
+  /** Removes and returns the part of the table from an engine key onward, for a split. */
   splitAt(key: Buffer): LockTable {
     const right = new LockTable();
     for (const held of [...this.held.values()]) {
@@ -182,7 +185,7 @@ export class LockTable {
     return right;
   }
 
-  /** Takes over what another shard has. For a merge: no key is in both. */
+  /** Adds the contents of another shard's table, for a merge. No key may be in both. */
   take(other: LockTable): void {
     for (const held of other.held.values()) this.put(held);
   }
@@ -193,7 +196,7 @@ export class LockTable {
   }
 
   private at(key: Buffer): Held | undefined {
-    // latin1 maps each byte string to a JavaScript string of its own.
+    // latin1 maps distinct byte strings to distinct JavaScript strings.
     return this.held.size === 0 ? undefined : this.held.get(key.toString('latin1'));
   }
 

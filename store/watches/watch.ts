@@ -8,35 +8,35 @@ import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { RowWatcher } from '../shard/shard_write.js';
 
-/** One applied change. All watches that it concerns share it. */
+/** One applied change, shared by all watches that match it. */
 interface Change {
   /** The user key. */
   readonly key: Buffer;
-  /** The new row, or a mark in its place (row_codec.ts). */
+  /** The new row, or a tombstone (row_codec.ts). */
   readonly row: Buffer;
-  /** The result that tells only of this change, once a watch has needed it. */
+  /** The encoded result that contains only this change. Created lazily and shared between watches. */
   alone: Buffer | null;
 }
 
-/** Which keys a watch is about. */
+/** The keys that a watch covers. */
 interface Target {
   /** Engine keys. */
   readonly start: Buffer;
   readonly end: Buffer;
-  /** With which all of these engine keys begin. The whole key, if there is only one. */
+  /** The common prefix of these engine keys, or the whole key for a single-key watch. */
   readonly common: string;
   readonly isKey: boolean;
-  /** In a hash keyspace: with which the user keys begin. Empty: any. */
+  /** In a hash keyspace, the prefix that user keys must have. An empty filter matches all keys. */
   readonly filter: string;
 }
 
-/** The keys of a scan, as far as they lie in the shard. null: none does. */
+/** Returns the part of a scan's range that is in the shard, or null if it is empty. */
 export function targetOf(keys: ShardKeys, scan: ScanOp): Target | null {
   const { prefix } = scan;
   const { start, end } = keys.rangeOfScan(scan);
   if (start.compare(end) >= 0) return null;
   const filter = keys.hashed ? prefix.toString('latin1') : '';
-  // Who watches a single key is told of it without a look at the filter.
+  // Single-key watches are notified without checking the filter, so they must not have one.
   const isKey = filter === '' && end.equals(keyAfter(start));
   return {
     start,
@@ -47,23 +47,26 @@ export function targetOf(keys: ShardKeys, scan: ScanOp): Target | null {
   };
 }
 
-/** What one client is still to be told: of each key the last change, or to read all of its keys again. */
+/**
+ * One client's watch. Its pending events are either the latest change of each key, or a request to reread the
+ * whole range.
+ */
 export class StoreWatch {
   readonly id: number;
   readonly shardId: number;
   readonly caller: Caller;
-  /** By which it was allowed; null: the caller may do everything. */
+  /** The permissions that authorized the watch, or null if the caller is unrestricted. */
   readonly rights: Rights | null;
   readonly target: Target;
-  /** Results that may still be sent. */
+  /** The flow control credit: how many more results may be sent. */
   allowed = 0;
-  /** True: the store will look at it at the end of this pass. */
+  /** True if the watch is queued to be flushed at the end of this turn. */
   isDue = false;
-  /** Bytes that the store counts for it, because its client does not take them. */
+  /** The undelivered bytes that are charged to the store's limit for this watch. */
   countedBytes = 0;
   bytes = 0;
   private mustRead = false;
-  /** By engine key. null: none; thousands of watches are idle. */
+  /** Pending changes by engine key. Null when there are none, because most watches are idle. */
   private changes: Map<string, Change> | null = null;
 
   constructor(id: number, shardId: number, caller: Caller, rights: Rights | null, target: Target) {
@@ -79,13 +82,13 @@ export class StoreWatch {
   }
 
   note(name: string, change: Change): void {
-    // What changes now is in the rows that the client has yet to read.
+    // The client will see this change when it rereads the range.
     if (this.mustRead) return;
     this.changes ??= new Map();
     const before = this.changes.get(name);
     if (before !== undefined) {
       this.bytes -= sizeOf(before);
-      // It goes to the end, so that changes are told in the order of their revisions.
+      // Move the key to the end, so that changes are delivered in revision order.
       this.changes.delete(name);
     }
     this.changes.set(name, change);
@@ -100,7 +103,7 @@ export class StoreWatch {
     this.bytes = 0;
   }
 
-  /** The next result. `clock` is the shard's. */
+  /** Returns the next result. `clock` is the shard's current revision. */
   take(clock: number): Buffer {
     if (this.mustRead || this.changes === null) {
       this.mustRead = false;
@@ -130,13 +133,13 @@ function sizeOf({ key, row }: Change): number {
 type Index = Map<string, Set<StoreWatch>>;
 
 /**
- * The watches of one shard, found by the key that changes: those of this very key, and for each length that a
- * watched prefix has, those of the prefix. A range without a prefix has the keyspace's, so that all such
- * ranges are looked at.
+ * The watches of one shard, indexed by key and by prefix. A change is looked up under its key and under each
+ * watched prefix length. Ranges without a prefix are filed under the keyspace's prefix, so every change is
+ * compared with all of them.
  */
 export class ShardWatches implements RowWatcher {
   readonly machine: ShardStateMachine;
-  /** Of the shard's epoch. While it lasts, the shard has the same keys. */
+  /** The version of the shard's epoch. The shard's range does not change while it is current. */
   readonly version: number;
   private readonly byKey: Index = new Map();
   /** By the length of the prefix, then by the prefix. */
@@ -178,7 +181,7 @@ export class ShardWatches implements RowWatcher {
   }
 
   set(key: Buffer, head: Buffer, value: Buffer, revision: number): void {
-    // A new expiry for the same value.
+    // Only the expiry has changed, which watchers are not told about.
     if (revisionOf(head) !== revision) return;
     this.tell(key, () => Buffer.concat([head, value]));
   }

@@ -15,25 +15,25 @@ import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { ShardWatches, targetOf, StoreWatch } from './watch.js';
 
 /**
- * Watches: clients that are told of changes to a range of keys.
+ * Watches notify clients of changes to a range of keys.
  *
  *   client                         leader of the shard
- *     │ ── watch, range ─────────────▶ │  read point, then: from now on changes are noted
+ *     │ ── watch, range ─────────────▶ │  gets a read index, then starts recording changes
  *     │ ◀──────── since revision R ─── │
- *     │ ── reads of the range ───────▶ │  as always
- *     │ ── so many results, please ──▶ │
- *     │ ◀──── changes, merged by key ─ │
+ *     │ ── reads of the range ───────▶ │  ordinary reads
+ *     │ ── credit for N results ─────▶ │
+ *     │ ◀─ changes, coalesced by key ─ │
  *
- * The client reads the rows itself, with the operations that there are, so the store only has to tell what
- * comes after. Nothing can fall between the two (INV-55): a write up to R was applied before, so that every
- * linearizable read after the answer sees it; what is applied later is noted. (Of a transaction that may have
- * a revision below R, but above the key's last one: its keys were locked.) What another store told the client
- * before is not told again as news, because R comes behind a read point.
+ * The client loads the initial state with ordinary reads, so the store only delivers later changes. No change
+ * is missed between the two (INV-55). A write up to R has already been applied, so every linearizable read
+ * after the response sees it, and every write that is applied later is recorded. (A transaction's write may
+ * have a revision below R, but it is above the key's previous revision because the key was locked.) Changes
+ * that another store has already delivered are not repeated, because R follows a read index.
  *
- * - A client that takes nothing gets nothing: what changes meanwhile is merged, one row for each key. Past a
- *   limit all of it is dropped, and the client is given a new R from which to read again.
- * - A watch ends with an error when its shard gets other keys or another leader. The client asks the new one.
- * - An idle watch costs memory only: there are no timers. The news of one pass leave together.
+ * - A client without credit is sent nothing, and its changes are coalesced to one row per key. Above a limit
+ *   they are all dropped, and the client gets a new R from which to reread.
+ * - A watch ends with an error when its shard's range or leader changes. The client then opens a new one.
+ * - An idle watch costs only memory and has no timers. The changes of one turn are sent together.
  */
 export class Watches {
   private readonly replicas: Replicas;
@@ -41,12 +41,12 @@ export class Watches {
   private readonly admission: StoreAdmission;
   private readonly shards = new Map<number, ShardWatches>();
   private due: StoreWatch[] = [];
-  /** With news for clients that have yet to take other answers. */
+  /** Watches with pending changes whose clients have too many unread responses. */
   private readonly parked = new Set<StoreWatch>();
   private countedBytes = 0;
   /** Open watches. */
   count = 0;
-  /** Tests lower them. */
+  /** Tests lower these limits. */
   readonly limits = { watches: watchesMax, bytes: watchedBytesTotalMax };
 
   constructor(replicas: Replicas, access: StoreAccess, admission: StoreAdmission) {
@@ -55,7 +55,7 @@ export class Watches {
     this.admission = admission;
   }
 
-  /** Opens a watch that has its read point. `version` and `rights`: those that allowed the call. */
+  /** Opens a watch that has its read index. `version` and `rights` are those with which it was admitted. */
   begin(call: KvCall, version: number, rights: Rights | null, scan: ScanOp): void {
     const { op, caller, machine } = call;
     const target = targetOf(machine.shardKeys, scan);
@@ -63,7 +63,7 @@ export class Watches {
     const judged = this.access.admit(caller).rights === rights ? null : rightsChanged();
     const twice = caller.watches?.has(op.id) === true ? invalidArgument('id', 'IN_USE') : null;
     const refusal = this.refusalOf(machine, version) ?? busy ?? judged ?? twice;
-    // A client without a list of watches is about to leave.
+    // If the caller has no watch list, its stream is closing.
     if (refusal !== null || target === null || !caller.watches) {
       call.fail(refusal ?? epochNotMatch([machine.shard]));
       return;
@@ -81,7 +81,7 @@ export class Watches {
     call.settle(ResultKind.watch, encodeWatchResult({ changes: [], sinceRevision: machine.revision }));
   }
 
-  /** Clients took answers. */
+  /** Resumes the parked watches after clients have read responses. */
   resume(): void {
     if (this.parked.size === 0) return;
     const parked = [...this.parked];
@@ -89,7 +89,7 @@ export class Watches {
     for (const watch of parked) this.send(watch);
   }
 
-  /** A shard has another descriptor or leader, or is gone: ends the watches that it cannot serve. */
+  /** Closes the watches that a shard can no longer serve after its descriptor, leader or replica changed. */
   shardChanged(shardId: number): void {
     const watches = this.shards.get(shardId);
     if (watches === undefined) return;
@@ -99,7 +99,9 @@ export class Watches {
     for (const watch of [...watches.all()]) this.endWith(watch, body);
   }
 
-  /** Somebody may do more or less than before: the watches concerned begin anew, and are judged then. */
+  /**
+   * Closes the watches whose permissions have changed. Their clients reopen them and are authorized again.
+   */
   accessChanged(): void {
     const body = encodeErrorResult(rightsChanged());
     for (const watch of [...this.shards.values()].flatMap((watches) => [...watches.all()])) {
@@ -113,7 +115,7 @@ export class Watches {
     watch.caller.answer(watch, ResultKind.error, error);
   }
 
-  /** Why a shard's watches cannot go on; null: they can. */
+  /** Returns the error if a shard can no longer serve its watches, or null. */
   private refusalOf(machine: ShardStateMachine, version: number): TypedError | null {
     const { shardId, shard, phase } = machine;
     if (this.replicas.machine(shardId) !== machine || phase !== 'normal') return shardNotFound(shardId);
@@ -126,7 +128,7 @@ export class Watches {
     const { shardId } = machine;
     const known = this.shards.get(shardId);
     if (known?.machine === machine) return known;
-    // Those of a replica that was replaced.
+    // Close the watches of a replica that has been replaced.
     this.shardChanged(shardId);
     const watches = new ShardWatches(machine, version, (watch) => this.hasPendingUpdates(watch));
     this.shards.set(shardId, watches);
@@ -142,7 +144,7 @@ export class Watches {
     this.countedBytes -= watch.countedBytes;
     watch.countedBytes = 0;
     watch.allowed = 0;
-    // Drops what it was still to be told.
+    // Drop the pending changes.
     watch.readAgain();
     if (!watches.isEmpty) return;
     this.shards.delete(watch.shardId);
@@ -152,7 +154,7 @@ export class Watches {
   private hasPendingUpdates(watch: StoreWatch): void {
     if (watch.isDue) return;
     watch.isDue = true;
-    // Runs when the pass that applies changes is through. Its answers leave in the same frames.
+    // Flush after the current apply batch, so that events share frames with its responses.
     if (this.due.length === 0) inMicrotask(() => this.sendAll());
     this.due.push(watch);
   }
@@ -166,7 +168,7 @@ export class Watches {
     }
   }
 
-  /** Sends what the client allows, and counts the rest. */
+  /** Sends as many results as the client has credit for, and accounts for the rest. */
   private send(watch: StoreWatch): void {
     const machine = this.shards.get(watch.shardId)?.machine;
     if (machine === undefined) return;
@@ -184,7 +186,7 @@ export class Watches {
   }
 }
 
-/** The client asks again, and is judged anew. */
+/** A retryable error, which makes the client reopen the watch and be authorized again. */
 function rightsChanged(): TypedError {
   return serverIsBusy('access_changed', busyRetryAfterMs);
 }
