@@ -10,7 +10,7 @@ import { nameOfValue, printable } from './output.js';
  */
 const everyKeyspace = '*';
 
-export function parseGrants(text: string, keyspaces: readonly Keyspace[]): Grant[] {
+export function grantsOf(text: string, keyspaces: readonly Keyspace[]): Grant[] {
   const [, name = '', keyspace, prefix] = /^([^:]*)(?::([^:]*)(?::(.*))?)?$/s.exec(text) ?? [];
   const permission = Object.entries(Permission).find(([, value]) => value > 0 && nameOf(value) === name)?.[1];
   if (permission === undefined) {

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { parseGrants, textOfGrant } from '../../src/cli/grant_text.js';
+import { grantsOf, textOfGrant } from '../../src/cli/grant_text.js';
 import { Keyspace } from '../../src/gen/skerry/v1/meta.js';
 
 const keyspaces = [{ ...Keyspace.create(), keyspaceId: 4, name: 'orders' }];
@@ -7,13 +7,13 @@ const keyspaces = [{ ...Keyspace.create(), keyspaceId: 4, name: 'orders' }];
 t.test('a grant reads back as it was written, with the locks of its prefix', async (t) => {
   const texts = ['cluster', 'metadata-read', 'read:*', 'write:orders', 'admin:orders:web/', 'read:orders:["web",7]'];
   for (const text of texts) {
-    const grants = parseGrants(text, keyspaces);
+    const grants = grantsOf(text, keyspaces);
     t.same(
       grants.flatMap((grant) => textOfGrant(grant, keyspaces) ?? []),
       [text],
     );
   }
-  const [grant] = parseGrants('read:orders:a:b', keyspaces);
+  const [grant] = grantsOf('read:orders:a:b', keyspaces);
   t.equal(Buffer.from(grant?.prefix ?? []).toString(), 'a:b');
 });
 
@@ -25,5 +25,5 @@ t.test('what is no grant is refused with what was meant, perhaps', async (t) => 
     'read:shop': /there is no such keyspace; create it with skerry keyspace create shop$/,
     'read:orders:[1': /a tuple prefix must be a JSON array$/,
   };
-  for (const [text, message] of Object.entries(refusals)) t.throws(() => parseGrants(text, keyspaces), { message });
+  for (const [text, message] of Object.entries(refusals)) t.throws(() => grantsOf(text, keyspaces), { message });
 });

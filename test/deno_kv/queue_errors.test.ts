@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import t from 'tap';
 import { openKv } from '../../src/adapters/deno_kv.js';
-import { parseGrants } from '../../src/cli/grant_text.js';
+import { grantsOf } from '../../src/cli/grant_text.js';
 import { startLocalCluster } from '../../src/cli/playground/local_cluster.js';
 import { AdminClient } from '../../src/client/index.js';
 import { startCluster } from '../../src/testing/index.js';
@@ -19,7 +19,7 @@ await t.test('listenQueue() rejects when its user lacks a grant or its token is 
   });
   const admin = await AdminClient.connect({ placement, token });
   t.teardown(() => admin.close());
-  const grants = parseGrants('read:deno', await admin.listKeyspaces());
+  const grants = grantsOf('read:deno', await admin.listKeyspaces());
   await admin.changeAccess({ $case: 'putRole', value: { name: 'look', grants } });
   await admin.setUser('reader', ['look']);
   await admin.changeAccess({ $case: 'require', value: true });

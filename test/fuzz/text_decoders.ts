@@ -2,7 +2,7 @@ import { parse } from 'yaml';
 import { parseBearerToken } from '../../src/access/token.js';
 import { ConfigError, configKeys, type ConfigObject, fileValues, resolveConfig } from '../../src/base/config_schema.js';
 import { identityOfNames } from '../../src/base/identity.js';
-import { parseGrants } from '../../src/cli/grant_text.js';
+import { grantsOf } from '../../src/cli/grant_text.js';
 import { type Codec, codecs } from '../../src/client/kv/codecs.js';
 import { KeyCodec } from '../../src/client/kv/key_codec.js';
 import { ValueCodec } from '../../src/client/kv/value_codec.js';
@@ -79,7 +79,7 @@ export const textDecoders: readonly Decoder[] = [
   textDecoder('token', ['Bearer skerry_abcdef'], parseBearerToken),
   textDecoder('address', ['127.0.0.1:4000', '[::1]:4000'], (text) => [parseHostPort(text), isWildcard(text)]),
   textDecoder('revision', ['00000000000000000fff'], revisionOfText),
-  textDecoder('grant', ['read:*:["user",7]', 'write:*:a/', 'cluster'], (text) => parseGrants(text, []), [
+  textDecoder('grant', ['read:*:["user",7]', 'write:*:a/', 'cluster'], (text) => grantsOf(text, []), [
     'CommandError',
     'SkerryError',
   ]),

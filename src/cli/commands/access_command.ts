@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
-import { parseGrants, textOfGrant } from '../grant_text.js';
+import { grantsOf, textOfGrant } from '../grant_text.js';
 import { message, print, printRows } from '../output.js';
 
 /** Says what was changed. It counts at a store as soon as placement reaches that. */
@@ -63,7 +63,7 @@ export function roleCommand(): Command {
     .argument('[grants...]', 'cluster, read:orders, write:orders:user/, write:orders:["user"], admin:*, ...')
     .run(async (admin, name: string, texts: string[]) => {
       const keyspaces = await admin.listKeyspaces();
-      const grants = texts.flatMap((text) => parseGrants(text, keyspaces));
+      const grants = texts.flatMap((text) => grantsOf(text, keyspaces));
       const change = admin.changeAccess({ $case: 'putRole', value: { name, grants } });
       await tellOfChange(change, `role ${name} has ${texts.length} grants`);
     });
