@@ -1,4 +1,4 @@
-// Configuration that changes in all processes at once, without a restart.
+// Live configuration: every process picks up a change without a restart.
 //
 //     node examples/live_config.js
 //     npm exec -- skerry kv set config/greeting Hello
@@ -8,11 +8,12 @@ const kv = await connect({ placement: process.env.SKERRY_PLACEMENT ?? '127.0.0.1
 const prefix = 'config/';
 const defaults = { greeting: 'Hi', color: 'green' };
 
-/** What the rest of the program reads. It is never half changed. */
+/** The current configuration. It is replaced on every change and never modified in place. */
 export let config = defaults;
 
 async function follow(onChange) {
-  // First comes what is there, then every change, also after lost connections. An empty list ends the start.
+  // The watch delivers the current state and then the changes, and resumes after a lost connection. An empty
+  // batch marks the end of the initial state.
   const set = {};
   let isWhole = false;
   for await (const changes of kv.watch({ prefix })) {

@@ -1,5 +1,5 @@
-// A job that runs in one of several processes: it adds what lies in the inbox to a total. Start it three
-// times, then stop the one that leads.
+// Leader election: a job that runs in only one of several processes. It adds the numbers in an inbox to a
+// total. Start it three times, then stop the leader to see another process take over.
 //
 //     node examples/one_job.js
 //     npm exec -- skerry kv set inbox/1 30
@@ -21,8 +21,8 @@ async function addUp(term) {
     write.delete(key);
   }
   if (found === 0) return;
-  // The store itself judges whether this process still leads when it writes. If it stood still for a minute,
-  // and another one leads now, nothing happens: no number counts twice.
+  // holding(term) makes the store check a fencing token. If this process was paused and another one has become
+  // the leader, the write is rejected, so no number is counted twice.
   const { ok } = await write.set('total', sum).commit();
   if (ok) console.log(`${name}: the total is ${sum}`);
 }

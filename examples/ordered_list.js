@@ -1,4 +1,4 @@
-// A page of notes, the newest first, with a link to older ones. Each page costs what it shows, not more.
+// Pagination: lists notes, newest first, with a link to older ones. Each page reads only the notes it shows.
 //
 //     node examples/ordered_list.js
 //     curl -d 'first note' http://127.0.0.1:3000
@@ -9,7 +9,7 @@ import { text } from 'node:stream/consumers';
 import { connect } from 'skerry';
 
 const kv = await connect({ placement: process.env.SKERRY_PLACEMENT ?? '127.0.0.1:4000' });
-// Keys are tuples that sort as their parts do: here by time, then by an id that two notes never share.
+// Tuple keys sort part by part: here by time, then by a unique id.
 const notes = kv.at('note');
 const perPage = 10;
 
@@ -17,7 +17,7 @@ async function page(after) {
   const list = notes.list({}, { reverse: true, limit: perPage, after });
   const lines = [];
   for await (const { key, value } of list) lines.push(`${new Date(key[0]).toISOString()}  ${value}`);
-  // The cursor is text that fits into a URL. Notes that are added meanwhile do not move the pages.
+  // The cursor is a URL-safe string. New notes do not shift the following pages.
   if (lines.length === perPage) lines.push(`older: /?after=${list.cursor}`);
   return lines.join('\n');
 }

@@ -1,4 +1,4 @@
-// An HTTP server that answers ten requests a minute to each address, however many processes it has.
+// An HTTP server that allows ten requests per minute from each address, counted across all of its processes.
 //
 //     npm install rate-limiter-flexible
 //     node examples/rate_limiter.js
@@ -6,13 +6,13 @@ import { createServer } from 'node:http';
 import { connect } from 'skerry';
 import { RateLimiterSkerry } from 'skerry/adapters/rate-limiter-flexible';
 
-// A limiter must not hold up the service: what takes longer is let through.
+// The limiter fails open: if the cluster does not respond within 500 ms, the request is allowed.
 const kv = await connect({ placement: process.env.SKERRY_PLACEMENT ?? '127.0.0.1:4000', timeoutMs: 500 });
 const limiter = new RateLimiterSkerry({
   storeClient: kv.at('limits'),
   points: 10,
   duration: 60,
-  // Who goes on is refused in this process, without asking the cluster each time.
+  // An address that has exceeded the limit is rejected locally, without further requests to the cluster.
   inMemoryBlockOnConsumed: 11,
 });
 

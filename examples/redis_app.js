@@ -1,5 +1,5 @@
-// An application written for Redis: sessions, a cache and a rate limiter. On a cluster only its URL changes: to
-// one store's, or to that of a load balancer in front of them all.
+// An application written for Redis, with sessions, a cache and a rate limiter. To run it on Skerry, set its URL
+// to that of a store, or of a load balancer in front of all stores.
 //
 //     npm install express express-session redis connect-redis rate-limiter-flexible
 //     REDIS_URL=redis://127.0.0.1:6379 node examples/redis_app.js
@@ -26,7 +26,7 @@ async function limit(request, response, next) {
   }
 }
 
-/** Stays for a minute; all processes have it. */
+/** Caches the result of `make` for one minute. All processes share the cache. */
 async function cached(key, make) {
   const found = await client.get(key);
   if (found !== null) return found;

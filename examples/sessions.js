@@ -1,4 +1,4 @@
-// Sessions of an HTTP server. Any number of these servers can run, and each can be restarted.
+// An HTTP server that keeps its sessions in Skerry. You can run any number of instances and restart them.
 //
 //     node examples/sessions.js
 //     curl --cookie-jar jar --cookie jar http://127.0.0.1:3000/add/apple
@@ -10,14 +10,14 @@ const kv = await connect({ placement: process.env.SKERRY_PLACEMENT ?? '127.0.0.1
 const sessions = kv.at('session');
 const idleMs = 30 * 60_000;
 
-/** Of two requests at the same time, neither undoes what the other has changed. */
+/** Changes a session. update() retries on a conflict, so concurrent requests do not lose updates. */
 function change(id, apply) {
   return sessions.update(id, (session) => apply(session ?? { cart: [] }), { expireIn: idleMs });
 }
 
 async function answer(request, response) {
   const sent = /session=([\w-]{43})/.exec(request.headers.cookie ?? '')?.[1];
-  // An id that no server made is never taken over.
+  // Accept only ids that a server has issued, to prevent session fixation.
   const isKnown = sent !== undefined && (await sessions.touch(sent, idleMs));
   const id = isKnown ? sent : randomBytes(32).toString('base64url');
   const [, action, item] = request.url.split('/');
