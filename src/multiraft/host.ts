@@ -10,12 +10,12 @@ export interface GroupSpec {
   readonly groupId: number;
   readonly replicaId: number;
   readonly stateMachine: StateMachine;
-  /** What the engine holds: state machine position and the membership at it. */
+  /** The state machine's applied position in the engine. `confState` is the membership at that position. */
   readonly applied: { readonly index: number; readonly term: number };
   readonly confState: ConfState;
-  /** Given for a new group: its log begins after this index and term, as on all its other first members. */
+  /** Set for a new group. The logs of all its initial members start after this index and term. */
   readonly bootstrap?: { readonly index: number; readonly term: number };
-  /** Campaign at once: placement chose this replica as the first leader. */
+  /** Whether to campaign immediately, because the placement service chose this replica as first leader. */
   readonly campaign?: boolean;
 }
 
@@ -25,56 +25,56 @@ export interface Group {
   readonly replicaId: number;
   readonly stateMachine: StateMachine;
   isLeader(): boolean;
-  /** Replica id of the leader, 0 if none is known. */
+  /** Returns the leader's replica id, or 0 if it is unknown. */
   leaderId(): number;
   term(): number;
   /**
-   * Proposes a command. All commands of one turn share one entry. `done` is called exactly once, never
-   * from within this call. The bytes must stay as they are.
+   * Proposes a command. The commands of one turn are batched into one entry. `done` is called exactly once,
+   * and never synchronously. The caller must not modify the command's bytes.
    */
   propose(command: Command, done: (outcome: ProposalOutcome) => void): void;
   /**
-   * Proposes commands that are adjacent in one entry, so that all of them are applied or none. The `result`
-   * of an applied outcome is the array of their results.
+   * Proposes commands atomically, as adjacent commands of one entry. The `result` of an applied outcome is
+   * the array of their results.
    */
   proposeTogether(commands: readonly Command[], done: (outcome: ProposalOutcome) => void): void;
   proposeConfChange(change: ConfChange, done: (outcome: ProposalOutcome) => void): void;
   /**
-   * Asks for a linearizable read point. After `done(null)`, every engine read from within the callback on
-   * sees all writes that were acknowledged before readIndex was called. All reads of a turn share one round.
-   * Works on followers, too: they ask the leader.
+   * Waits until a linearizable read is safe. Once `done(null)` is called, engine reads see every write that
+   * was acknowledged before the call to readIndex(). All reads of a turn share one ReadIndex round. A
+   * follower forwards the request to its leader.
    */
   readIndex(done: (failure: ReadFailure | null) => void): void;
   /**
-   * True: the engine, read before anything else happens, answers linearizable reads that came before this
-   * call. Nothing has to be waited for: this replica leads under a lease and has applied all that is
-   * committed. False: call readIndex().
+   * The fast path for linearizable reads. Returns true if this replica is the leader, holds a lease and has
+   * applied all committed entries. The caller may then read the engine immediately, for reads that arrived
+   * before this call. Otherwise it must call readIndex().
    */
   readsNow(): boolean;
-  /** Hands over leadership. False: this leader does not hear that replica's host, and goes on leading. */
+  /** Starts a leadership transfer. Returns false if the target's host is down or this replica is stopped. */
   transferLeader(toReplicaId: number): boolean;
   /**
-   * On the leader: true when an entry is committed that was appended after the last membership change was
-   * applied. Then a majority of the new configuration knows on disk that the change is committed, so no crash
-   * can make the members need the votes of those who left. False also proposes such an entry, unless one is
-   * in flight.
+   * On the leader, returns true once an entry appended after the last applied membership change is committed.
+   * A majority of the new configuration has then persisted that the change is committed, so no crash can make
+   * the group depend on the votes of removed members. Before returning false, it proposes such an entry
+   * unless one is in flight.
    */
   membershipSettled(): boolean;
   campaign(): void;
-  /** Rows of the state machine are lost: the replica is stopped, as for damage in its log (dataLost). */
+  /** Reports that state machine data is corrupt. Stops the replica, as for log corruption (see dataLost). */
   damaged(): void;
-  /** What the group serves has changed: earlier leases are void. */
+  /** Invalidates the current lease. Call it when the data that the group serves changes. */
   voidLease(): void;
-  /** The log of another group says that this entry is committed. No effect while it is not here. */
+  /** Commits an entry that another group's log proves to be committed. Ignored if this replica lacks it. */
   learnCommit(index: number, term: number): void;
   status(): GroupStatus;
 }
 
 export type ProposalOutcome =
   | { readonly status: 'applied'; readonly index: number; readonly result: unknown }
-  /** Certainly not proposed, or certainly not committed. */
+  /** The command was not proposed, or will definitely never take effect. */
   | { readonly status: 'dropped'; readonly reason: DropReason; readonly leaderId: number }
-  /** Proposed, but it is unknown whether it commits: leadership was lost or the group was stopped. */
+  /** The command was proposed and may or may not commit: leadership was lost or the group was stopped. */
   | { readonly status: 'undetermined'; readonly leaderId: number };
 
 export type DropReason = 'notLeader' | 'busy' | 'transferring' | 'confChangePending' | 'rejected' | 'stopped';
@@ -83,14 +83,14 @@ export type ReadFailure = { readonly reason: 'notLeader' | 'busy' | 'stopped' | 
 export interface GroupStatus extends Omit<RaftStatus, 'progress'> {
   readonly groupId: number;
   readonly replicaId: number;
-  /** The group is idle: this replica does not tick. */
+  /** True if the group is idle and this replica does not tick. */
   readonly hibernates: boolean;
   readonly confState: ConfState;
-  /** Leader only. `recentActive`: the member was heard lately, and its host is alive. */
+  /** Only on a leader. `recentActive` means that the member responded recently and its host is alive. */
   readonly progress: readonly Pick<PeerStatus, 'replicaId' | 'match' | 'state' | 'recentActive' | 'learner'>[];
 }
 
-/** The voter that can take the leadership over soonest, among those that were heard lately; null: none. */
+/** Returns the most up-to-date of the recently active voters, or null if there is no eligible one. */
 export function chooseTransferTarget(
   status: GroupStatus,
   isUnfit: (replicaId: number) => boolean = () => false,
@@ -107,37 +107,38 @@ export function chooseTransferTarget(
 /**
  * When the next entry of a group may be applied:
  *
- * - any: in one batch with others;
- * - alone: in a batch of its own;
- * - later: not before MultiRaft.retryHeld(); until then nothing of the group is applied;
- * - never: the replica can only be replaced.
+ * - `any`: now, in a batch with other entries;
+ * - `alone`: now, in its own batch;
+ * - `later`: not before MultiRaft.retryHeld(), and the group applies nothing until then;
+ * - `never`: the replica must be replaced.
  */
 export type Readiness = 'any' | 'alone' | 'later' | 'never';
 
 /**
- * What a group's log is applied to. Deterministic: the same entries give the same results on every replica.
- * All calls for one group come one after the other, in log order.
+ * The replicated state machine of a group. It must be deterministic: the same entries produce the same
+ * results on every replica. Calls for one group are made sequentially, in log order.
  */
 export interface StateMachine {
   /**
-   * Asked for entries with administrative commands, once everything before the entry is applied. Entries of
-   * other groups may have to come first. Absent: 'any'.
+   * Called for an entry with admin commands, after all earlier entries are applied. It lets the entry wait
+   * for entries of other groups. The default is `any`.
    */
   readiness?(commands: readonly Command[]): Readiness;
   /**
-   * The engine keys that apply() will read for these commands (compare-and-swap); null: none. `isWhole`: only
-   * those of whose values it needs more than the first valueHeadBytes.
+   * Declares the engine keys that apply() will read for these commands (for example, for compare-and-swap),
+   * or returns null if there are none. With `isWhole`, returns only the keys for which it needs more than the
+   * first valueHeadBytes of the value.
    */
   keysToRead(commands: readonly Command[], isWhole?: boolean): readonly Buffer[] | null;
   /**
-   * Applies one entry's commands: adds engine operations (data, sessions, and the replica record with
-   * index and term as the new applied position) to ctx.batch and returns one result per command.
-   * Called with no commands for empty entries, which still move the applied position.
+   * Applies one entry's commands and returns one result per command. It adds the engine operations to
+   * ctx.batch: data, sessions, and the replica record with the new applied position. An empty entry has no
+   * commands but still advances the applied position.
    */
   apply(index: number, term: number, commands: readonly Command[], ctx: ApplyContext): readonly unknown[];
-  /** False refuses a committed membership change, perhaps for its epoch. Every replica skips it alike. */
+  /** Returns false to reject a committed change, for example for a stale epoch. All replicas must agree. */
   acceptConfChange(change: ConfChange): boolean;
-  /** The change took effect: record `confState`, the new configuration, with the applied position. */
+  /** Records `confState` with the new applied position. `change` is null if the change was rejected. */
   applyConfChange(
     index: number,
     term: number,
@@ -146,37 +147,42 @@ export interface StateMachine {
     ctx: ApplyContext,
   ): unknown;
   /**
-   * Called once per batch, when the host closes it, after the last entry of this group in it. For records
-   * that need one write per batch and not one per entry: sessions and the applied position.
+   * Called once per batch, after the group's last entry in it, when the host closes the batch. It writes the
+   * records that are needed only once per batch: sessions and the applied position.
    */
   finishBatch(ctx: ApplyContext): void;
-  /** Returns the stamp for an entry that this replica proposes now. Absent: the host's wall clock. */
+  /**
+   * Returns the stamp for an entry that this replica is proposing. The default uses the host's wall clock.
+   */
   stamp?(): EntryStamp;
-  /** Host id of a replica; 0 if not known. */
+  /** Returns the host id of a replica, or 0 if it is unknown. */
   hostOf(replicaId: number): number;
-  /** The group hibernates: frees memory that is quickly filled again. Ten thousand groups do this. */
+  /** Called when the group hibernates, to release caches. A host may have ten thousand idle groups. */
   trim?(): void;
-  /** The version of snapshots that installSnapshot() reads. The host accepts no others. */
+  /** The snapshot format version that installSnapshot() reads. The host rejects other versions. */
   readonly snapshotFormatVersion: number;
-  /** Opens a consistent copy of everything that is applied. Its memory is bounded, whatever its size. */
+  /** Opens a consistent snapshot of the applied state. Its memory use is bounded regardless of its size. */
   openSnapshot(): Promise<StateSnapshot>;
   /**
-   * Replaces everything by a snapshot that is completely staged on disk. A crash at any point leaves one of
-   * three: the old state, the new state, or a record that makes the store install the same staged file again
-   * at its next start. Resolves when it is synced.
+   * Replaces the state with a snapshot that is fully staged on disk, and resolves when that is durable. A
+   * crash must leave either the old state, the new state, or a record that makes the store reinstall the same
+   * staged file at its next start.
    */
   installSnapshot(meta: SnapshotMeta, descriptor: Buffer, staged: StagedSnapshot): Promise<void>;
-  /** Leadership changed; leaderId 0: none. For reports. */
+  /** Reports a leadership change. `leaderId` is 0 if the leader is unknown. */
   leaderChanged(leaderId: number, term: number, isLeader: boolean): void;
 }
 
 export interface ApplyContext {
   readonly batch: EngineBatch;
-  /** What the leader stamped on the entry. */
+  /** The stamp that the leader put on the entry. */
   readonly stamp: EntryStamp;
-  /** The value of a key from keysToRead, with all that is in `batch` so far. Null: there is none. */
+  /** Returns the value of a key from keysToRead(), including the writes in `batch`, or null if absent. */
   read(key: Buffer): Buffer | null;
-  /** Runs effects in order, once the engine was given the batch. For instance: make the peer of a split. */
+  /**
+   * Queues a side effect, such as creating a split's new peer. Effects run in order, after the batch is
+   * submitted to the engine.
+   */
   after(effect: () => void): void;
 }
 
@@ -189,16 +195,16 @@ export interface StateSnapshot {
 }
 
 /**
- * A staged file. After a crash during the installation the store opens it again with openStagedSnapshot() of
- * staging.ts. The host unlinks the file once installSnapshot() has resolved. At its start the store clears
- * the directory.
+ * A snapshot file staged on disk. The host deletes it once installSnapshot() resolves. After a crash during
+ * installation, the store reopens it with openStagedSnapshot() (staging.ts). The store clears the staging
+ * directory at startup.
  */
 export interface StagedSnapshot {
   readonly path: string;
   read(): AsyncIterable<Buffer>;
 }
 
-/** A completely staged snapshot, with the message by which the core decides whether it wants it. */
+/** A fully staged snapshot, with the MsgSnap that lets the core decide whether to install it. */
 export interface StagedForInstall {
   readonly head: SnapshotHeadInfo;
   readonly staged: StagedSnapshot;
@@ -211,51 +217,56 @@ export interface ClockExchange {
   receive(fromHost: number, sample: ClockSample | undefined): void;
 }
 
-/** What the host asks of the server around it. */
+/** The callbacks that the enclosing server provides to the host. */
 export interface HostCallbacks {
   readonly clock?: ClockExchange;
   /**
-   * A MsgApp, MsgHeartbeat or MsgSnap came for a group that is not here, or for a newer replica than the one
-   * here, which then was removed from the group while this host was away. The store may remove that one and
-   * add an uninitialized group. One that is added in this call gets the message; otherwise it comes again.
+   * Called when a MsgApp, MsgHeartbeat or MsgSnap arrives for a group that has no replica here, or for a
+   * newer replica id than the local one. The latter means that the local replica was removed while this host
+   * was disconnected. The store may remove it and add an uninitialized group. A group added during this call
+   * receives the message; otherwise the sender retries.
    */
   unknownGroup(fromHost: number, groupId: number, message: Message): void;
   /**
-   * Asked when a snapshot is offered, with each of its chunks, and again right before the group gets it.
-   * `stagedBytes`: what has come of it, and of earlier ones that are not installed yet; 0: an offer. False
-   * refuses it, because its range overlaps another replica here or the disk has no room. It must come again
-   * later. Absent: accepted.
+   * Called when a snapshot is offered, for each of its chunks, and again just before the group receives it.
+   * `stagedBytes` is the size received so far, plus that of earlier snapshots that are not yet installed. It
+   * is 0 for an offer. Return false to reject the snapshot if its range overlaps another local replica or the
+   * disk lacks space; the sender retries later. By default, all snapshots are accepted.
    */
   acceptSnapshot?(groupId: number, head: SnapshotHeadInfo, stagedBytes: number): boolean;
   /**
-   * A message asks for a vote for a replica that is not in the group's configuration here, or whose group is
-   * not here. The returned epoch goes back to its host in a gone notice. Null: no notice is sent.
+   * Called for a vote request from a replica that is not in the local configuration, or whose group has no
+   * replica here. The returned epoch is sent to the candidate's host in a GoneNotice, which tells it that it
+   * was removed. Return null to send nothing.
    */
   stranger?(groupId: number, message: Message): { readonly confVer: number; readonly version: number } | null;
-  /** Another host says that our replica is no longer a member. */
+  /** Called when another host reports that a local replica is no longer a member. */
   gone(groupId: number, replicaId: number, confVer: number, version: number): void;
-  /** A replica lost data and was stopped: replace it, never start it again. Its log stays until dropped. */
+  /**
+   * Called when a replica lost data and was stopped. It must be replaced, never restarted. Its log remains
+   * until it is dropped.
+   */
   dataLost?(groupId: number, replicaId: number): void;
-  /** A request that another host passed on. */
+  /** Serves a request that another host forwarded. */
   forwarded(fromHost: number, payload: Buffer): Promise<Buffer>;
-  /** The disk or the engine failed: acknowledge nothing more, and end the process. */
+  /** Called when the disk or the engine fails. The process must acknowledge nothing more and exit. */
   fatal(error: Error): void;
 }
 
-/** The counters that stats() reports. They start when the host is made. */
+/** The initial values of the counters that stats() reports. */
 export const noCounts = {
   turns: 0,
   proposals: 0,
   entriesProposed: 0,
-  /** Committed entries that were handed over to be applied here. */
+  /** Committed entries that were passed to the apply loop. */
   entriesCommitted: 0,
   entriesApplied: 0,
   applyBatches: 0,
   readRounds: 0,
   reads: 0,
-  /** Reads whose index a lease confirmed, without a message. */
+  /** Reads served under a lease, without any message. */
   readsByLease: 0,
-  /** Reads whose index a round of heartbeats confirmed, also those of followers, which ask their leader. */
+  /** Reads that needed a round of heartbeats, including those that followers forwarded to their leader. */
   readsByRound: 0,
   electionsStarted: 0,
   snapshotsSent: 0,
@@ -263,13 +274,13 @@ export const noCounts = {
   beatsSent: 0,
   /** Compact records written. */
   compactions: 0,
-  /** Messages dropped because there was no host, no connection, or no room on the disk. */
+  /** Messages dropped because of an unknown host, a missing connection, or a lack of disk space. */
   messagesDropped: 0,
   /** How often the disk stalled. */
   diskStalls: 0,
-  /** Leaderships offered to other hosts because the disk stalled or was full. */
+  /** Leadership transfers started because the disk stalled or was full. */
   handovers: 0,
-  /** How often a replica here went to sleep, and how often one woke. */
+  /** How often a local replica entered and left hibernation. */
   hibernations: 0,
   wakes: 0,
 };
@@ -278,12 +289,12 @@ export type Counters = typeof noCounts;
 
 export interface MultiRaftStats extends Counters {
   readonly groups: number;
-  /** Groups whose replica here does not tick. */
+  /** The number of hibernating local replicas. */
   readonly hibernating: number;
-  /** How often a stall of the event loop or a step of a clock ended the leases of this host. */
+  /** How often an event loop stall or a clock jump invalidated this host's leases. */
   readonly leaseStalls: number;
-  /** The age of the oldest write that is not on disk yet, milliseconds; 0: there is none. */
+  /** The age of the oldest unsynced write in milliseconds, or 0 if there is none. */
   readonly syncAgeMs: number;
-  /** The disk has not synced for so long that this host gives its leaderships away and accepts none. */
+  /** True while the disk is stalled. The host then transfers its leaderships and accepts no new ones. */
   readonly diskStalled: boolean;
 }

@@ -12,19 +12,19 @@ export interface MultiRaftConfig {
   readonly hostId: number;
   readonly runtime: Runtime;
   readonly logger: Logger;
-  /** Owned by the host from now on: close() closes it. */
+  /** The host takes ownership of the log and closes it in close(). */
   readonly log: RaftLog;
   readonly engine: Engine;
-  /** Owned by the host from now on: close() closes it. */
+  /** The host takes ownership of the transport and closes it in close(). */
   readonly transport: StreamTransport;
   readonly disk: Disk;
-  /** Where incoming snapshots are staged. While the host runs, nobody else writes there. */
+  /** The directory for staging incoming snapshots. Only the host may write there while it runs. */
   readonly stagingDirectory: string;
   readonly callbacks: HostCallbacks;
   readonly options?: MultiRaftOptionsInput;
 }
 
-/** Limits the commands, of one group or of all, that were accepted and are not settled: number and bytes. */
+/** Limits the count and bytes of pending commands, either for one group or for the whole host. */
 export class Budget {
   readonly countMax: number;
   readonly bytesMax: number;
@@ -51,31 +51,31 @@ export class Budget {
   }
 }
 
-/** What the parts of one host share. multiraft.ts wires the parts together. */
+/** The state that all components of a host share. multiraft.ts connects the components. */
 export interface HostContext extends MultiRaftConfig {
   readonly options: MultiRaftOptions;
   readonly budget: Budget;
   readonly counters: Counters;
   readonly leaseClock: HostLeaseClock;
-  /** The number of ticks so far. All deadlines of the host count in ticks. */
+  /** The number of ticks so far. All of the host's deadlines are measured in ticks. */
   tick: number;
-  /** The age of the oldest write that is not on disk yet, as of this tick, milliseconds; 0: there is none. */
+  /** The age in milliseconds of the oldest unsynced write as of this tick, or 0 if there is none. */
   syncAgeMs: number;
-  /** The disk has not synced for so long that nothing here should lead (unfit_disk.ts). */
+  /** True while the disk is stalled and no local replica should lead (unfit_disk.ts). */
   diskStalled: boolean;
   diskSpaceLevel: DiskSpaceLevel;
-  /** The disk, the engine or an invariant failed: nothing is stepped, sent or reported any more (INV-24). */
+  /** True after a disk, engine or assertion failure. Nothing is stepped, sent or reported then (INV-24). */
   failed: boolean;
   closed: boolean;
   /** Schedules a turn of the host, unless one is scheduled. */
   wake(): void;
-  /** Stops a group whose part of the log turned out to be damaged. */
+  /** Stops a group whose log is corrupt. */
   quarantine(groupId: number): void;
   /** Latches the failure and reports it once. */
   fail(error: unknown): void;
 }
 
-/** True while outcomes may be delivered and disks written. */
+/** Returns true while the host may deliver outcomes and write to disk. */
 export function isRunning(host: HostContext): boolean {
   return !host.failed && !host.closed;
 }

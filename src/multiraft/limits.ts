@@ -3,80 +3,85 @@ import { assert } from '../base/assert.js';
 import { engineValueBytesMax } from '../engine/limits.js';
 import { logBytesHardMaxDefault, nearlyFullShare } from '../raftlog/limits.js';
 
-/** Limits of the host (INV-63). Each says what happens past it; test/multiraft/limits.test.ts holds that. */
+/** The host's limits (INV-63) and what happens at each. test/multiraft/limits.test.ts tests this. */
 
-/** The limits that tests make small. */
+/** The limits that tests can override. */
 export const hostLimits = Object.freeze({
-  /** Bytes of commands that one group has accepted and not settled. Past it proposals are dropped as busy. */
+  /** Bytes of pending commands per group. Further proposals are rejected as `busy`. */
   groupProposalBytes: 64 * 1024 * 1024,
-  /** The same as a number of commands, which bounds memory when they are tiny. Past it: busy. */
+  /** Pending commands per group, which bounds memory for tiny commands. Further proposals are `busy`. */
   groupProposals: 32_768,
-  /** Bytes of commands of all groups that are not settled. Past it: busy. */
+  /** Bytes of pending commands across all groups. Further proposals are `busy`. */
   hostProposalBytes: 256 * 1024 * 1024,
-  /** Commands of all groups that are not settled. Past it: busy. */
+  /** Pending commands across all groups. Further proposals are `busy`. */
   hostProposals: 262_144,
-  /** Commands of one turn share entries of up to this size. A single command may be larger. */
+  /** The commands of one turn are batched into entries of up to this size. A single command may be larger. */
   entryBytes: 1024 * 1024,
-  /** Reads of one group that are not answered. Past it reads fail as busy. */
+  /** Pending reads per group. Further reads fail as `busy`. */
   groupReads: 65_536,
-  /** Read rounds of one group in flight. Past it reads gather until a round has come back. */
+  /** Read rounds in flight per group. Further reads wait until a round completes. */
   groupReadRounds: 4,
-  /** Bytes of entries in one engine batch, whose evaluation blocks the event loop. The rest follows. */
+  /** Bytes of entries per apply pass, which blocks the event loop. The rest waits for the next pass. */
   applyBatchBytes: 8 * 1024 * 1024,
-  /** Entries in one engine batch, for the same reason. */
+  /** Entries per apply pass, for the same reason. */
   applyBatchEntries: 8_192,
-  /** Bytes of values that evaluating a batch reads. Past it fewer entries are evaluated at once. */
+  /** Bytes of values that one apply pass reads. Above it, the pass evaluates fewer entries. */
   applyReadBytes: 64 * 1024 * 1024,
   /**
-   * Ticks of the host for which the engine may hold a batch that passes over clients' commands share. After a
-   * crash the log applies again what was held.
+   * The number of ticks for which the engine may hold an unwritten batch of client commands. After a crash,
+   * the held entries are applied again from the log.
    */
   heldTicks: 10,
-  /** Engine batches in flight: one is written while the next gathers. Past it committed entries wait. */
+  /** Engine batches in flight. At the limit, committed entries wait. */
   applyBatchesInFlight: 2,
-  /** Bytes written and not synced. Past it appends of leaders on other hosts are dropped: they slow down. */
+  /** Unsynced bytes in the log. Above it, appends from other hosts are dropped, which slows their leaders. */
   unsyncedBytes: 256 * 1024 * 1024,
-  /** Snapshots being sent: each holds an engine view and takes disk and network. Past it they queue. */
+  /** Concurrent outgoing snapshots, each of which holds an engine view and uses I/O. Others are queued. */
   snapshotsSending: 4,
-  /** Snapshots that wait to be sent. Past it the core learns that the snapshot failed and asks later. */
+  /** Queued outgoing snapshots. Further ones are reported as failed, and the core retries later. */
   snapshotSendQueue: 64,
-  /** Snapshots that the host stages at a time. Past it an offer is refused and comes again later. */
+  /** Concurrent incoming snapshots. Further offers are rejected, and their senders retry later. */
   snapshotsReceiving: 8,
-  /** Requests passed to other hosts and not answered. Past it forward() rejects. */
+  /** Forwarded requests that await a response. At the limit, forward() rejects. */
   forwardsOutstanding: 16_384,
-  /** Requests of other hosts that are being served. Past it they are dropped; their senders time out. */
+  /** Forwarded requests being served. Further ones are dropped, and their senders time out. */
   forwardsServing: 16_384,
-  /** Early campaigns per tick after a host was lost, so that not all groups elect in one turn (INV-65). */
+  /** Early campaigns per tick after a host failure, to avoid an election storm (INV-65). */
   earlyCampaignsPerTick: 512,
-  /** Groups woken per tick after a host was lost, for the same reason (INV-65). The rest follows. */
+  /** Groups woken per tick after a host failure, for the same reason (INV-65). */
   wakesPerTick: 512,
 });
 
 export type HostLimits = Readonly<Record<keyof typeof hostLimits, number>>;
 
-/** Bytes of entries in flight to one follower. Past it the leader waits for its answers. */
+/** Bytes of entries in flight to one follower. At the limit, the leader waits for acknowledgements. */
 export const inflightBytesMax = 32 * 1024 * 1024;
-/** Bytes of committed entries that a core hands out before they are applied. The rest follows. */
+/** Bytes of committed entries that a core delivers before it waits for them to be applied. */
 export const applyingBytesMax = 4 * 1024 * 1024;
-/** Hosts learned for replicas that the state machine does not know. Past it they are learned anew. */
+/**
+ * The size of a peer's cache of hosts for replicas that its state machine does not know. The cache is cleared
+ * when it is full.
+ */
 export const learnedHostsMax = 32;
-/** What is kept of values that are read while they are too many, but for those that are needed whole. */
+/** If one entry reads too many bytes, only this prefix of each value is kept, unless it is needed whole. */
 export const valueHeadBytes = 64;
-/** Keys of one read of an apply pass. More take several reads. The engine accepts four times as many. */
+/**
+ * Keys per engine read in an apply pass. More keys take several reads. The engine's limit is 4 times this.
+ */
 export const prefetchKeysMax = 4_096;
-/** Wait before a read is asked again for which the engine had no room. By then it has answered many. */
+/** The backoff before retrying a read that the engine rejected as busy. */
 export const prefetchRetryMs = 5;
-/** Ranges of one group that are being read from disk for slow followers. Past it they wait. */
+/** Ranges of one group's log being loaded from disk for slow followers. Further loads wait. */
 export const groupLogLoadsMax = 4;
-/** Bytes of one chunk of a staged file. A file with a larger one is refused. */
+/** The maximum size of a chunk in a staged file. A file with a larger chunk is rejected. */
 export const stagedChunkBytesMax = 32 * 1024 * 1024;
-/** Bytes of a staged file that were received and not yet written. Past it the sender waits for the disk. */
+/** Bytes of a staged file that are received but not yet written. Above it, the sender waits. */
 export const stagedBehindBytesMax = 2 * 1024 * 1024;
-/** Bytes per read of a staged file while it is installed: four chunks of the usual size with their heads. */
+/** Bytes per read when installing a staged file: four chunks of the usual size with their headers. */
 export const stagedReadBytes = 1024 * 1024 + 4 * 1024;
-/** Leaderships offered per tick for an unfit disk: each costs a look at the members. The rest waits. */
+/** Leadership transfers attempted per tick for a stalled or full disk. Each one scans a group's members. */
 export const handoversPerTickMax = 256;
-/** Groups that one compaction slice looks at before it yields to the event loop. */
+/** The number of groups that compaction checks before it yields to the event loop. */
 export const compactionSliceGroupsMax = 256;
 
 assert(commandBytesMax <= hostLimits.groupProposalBytes, 'the largest command fits an idle group');

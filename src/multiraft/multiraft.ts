@@ -24,7 +24,7 @@ import { Outbox } from './turn/outbox.js';
 import { Turn } from './turn/turn.js';
 import { TurnWriter } from './turn/turn_writer.js';
 
-/** Many Raft groups on one event loop: wires the parts of the host together and keeps its groups. */
+/** A Multi-Raft host. It connects the host's components and owns its groups. See index.ts for an overview. */
 export class MultiRaft {
   readonly hostId: number;
   private readonly host: HostContext;
@@ -34,7 +34,7 @@ export class MultiRaft {
   private readonly forwarding: Forwarding;
   private readonly compactor: Compactor;
   private readonly inbound: Inbound;
-  /** The parts that have work on ticks. */
+  /** The components that run on every tick. */
   private readonly ticking: readonly { tick(): void }[];
   private timer: TimerHandle | null = null;
   /** Groups whose log is being dropped. */
@@ -70,7 +70,7 @@ export class MultiRaft {
     this.inbound = new Inbound({ ...this.parts, campaigns, forwarding, peers: this.peers, peerFor: this.peerFor });
   }
 
-  /** Begins to tick and to talk to other hosts. Add the groups that are on disk before. */
+  /** Starts the timer and the transport. Add the groups that exist on disk first. */
   start(): void {
     this.host.transport.start(this.inbound);
     if (!isRunning(this.host)) return;
@@ -79,8 +79,8 @@ export class MultiRaft {
   }
 
   /**
-   * One tick for every group that is awake, however late the timer fires. After a stall of the event loop the
-   * groups must first see the messages that waited, and not count the stall as a leader's silence.
+   * Ticks every awake group exactly once, however late the timer fires. After an event loop stall, the groups
+   * must first process their queued messages instead of mistaking the stall for a leader failure.
    */
   private tick(): void {
     if (!isRunning(this.host)) return;
@@ -95,22 +95,22 @@ export class MultiRaft {
   }
 
   /**
-   * Makes or restarts a group's running peer.
+   * Creates or restarts a group's peer.
    *
-   * Without `bootstrap`, the log should hold the group already. If it does not, the group's log is made
-   * empty: the peer is uninitialized.
+   * Without `bootstrap`, the log should already contain the group. If it does not, the peer starts
+   * uninitialized, with an empty log.
    *
-   * With `bootstrap`, the following may exist already, and is kept:
+   * With `bootstrap`, the following existing state is preserved:
    *
-   * - entries of the group in the log, because a crash came after them;
+   * - the group's entries in the log, left from before a crash;
    * - the term and vote of a log without entries;
-   * - a running uninitialized peer, because a split made the group meanwhile. The peer is replaced, its term
-   *   and vote are kept.
+   * - the term and vote of a running uninitialized peer, which is replaced because a split has now created
+   *   the group.
    */
   async addGroup(spec: GroupSpec): Promise<Group> {
     const { groupId, bootstrap } = spec;
-    // While the old log is being dropped, wait: writes for the new peer have to come after that. Otherwise do
-    // not: the peer must exist when this call returns, so that no message makes another one in between.
+    // If the old log is being dropped, wait so that the new peer's writes come after that. Otherwise create
+    // the peer synchronously, so that an incoming message cannot create another one first.
     const removing = this.removing.get(groupId);
     if (removing !== undefined) await removing;
     const running = this.peers.get(groupId);
@@ -142,7 +142,7 @@ export class MultiRaft {
     return this.peers.size;
   }
 
-  /** Stops the peer, if there is one, and drops its log. The engine already has the tombstone. */
+  /** Stops the peer, if any, and drops its log. The engine must already have the tombstone. */
   async removeGroup(groupId: number): Promise<void> {
     if (!this.peers.has(groupId)) {
       const removing = this.removing.get(groupId);
@@ -153,7 +153,7 @@ export class MultiRaft {
     return done;
   }
 
-  /** Stops the peer and keeps its log: the caller adds the group again, from another position. */
+  /** Stops the peer but keeps its log, so that the caller can add the group again at another position. */
   async stopGroup(groupId: number): Promise<void> {
     const peer = this.peers.get(groupId);
     if (peer === undefined) return;
@@ -162,26 +162,26 @@ export class MultiRaft {
     await peer.stop();
   }
 
-  /** Passes a request to another host, at most once; rejects with a reason when the connection is lost. */
+  /** Forwards a request to another host, at most once. Rejects with ForwardError if no response arrives. */
   forward(hostId: number, payload: Buffer, timeoutMs: number): Promise<Buffer> {
     return this.forwarding.send(hostId, payload, timeoutMs);
   }
 
-  /** Asks those state machines again whose next entry had to wait (StateMachine.readiness). */
+  /** Retries the groups whose next entry was not ready to apply (StateMachine.readiness). */
   retryHeld(): void {
     this.parts.apply.retryHeld();
   }
 
   /**
-   * While the disk is full, this host hands its leaderships to hosts with room and keeps its log short. While
-   * room is critical, it also refuses entries from leaders on other hosts; they send them again later. Votes,
-   * heartbeats and the groups that are led here go on.
+   * While the disk is full, the host transfers its leaderships to hosts with space and keeps its log short.
+   * At the critical level, it also drops entries from leaders on other hosts, which resend them later. Votes,
+   * heartbeats and locally led groups continue to work.
    */
   setDiskSpaceLevel(room: DiskSpaceLevel): void {
     this.host.diskSpaceLevel = room;
   }
 
-  /** It looks at every group. */
+  /** The number of local leaders. Computing it scans every group. */
   get leaderCount(): number {
     let leaders = 0;
     for (const peer of this.peers.values()) if (peer.isLeader()) leaders++;
@@ -196,14 +196,14 @@ export class MultiRaft {
     return { ...counters, groups, hibernating, leaseStalls, syncAgeMs, diskStalled };
   }
 
-  /** Stops everything in order: groups, transport, log. Settles waiting proposals as undetermined. */
+  /** Stops the groups, the transport and the log, in that order. Pending proposals become `undetermined`. */
   close(): Promise<void> {
     return (this.closing ??= this.closeAll());
   }
 
   /**
-   * Finds the peer for which a message is meant, or tells the store that there is none. Replica ids grow and
-   * are never used twice (INV-43): a higher one means that ours is outdated.
+   * Returns the peer that a message is addressed to, or notifies the store if there is none. Replica ids
+   * increase and are never reused (INV-43), so a higher id means that the local replica is stale.
    */
   private readonly peerFor = (fromHost: number, groupId: number, message: Message): Peer | null => {
     const { type, to } = message;
@@ -217,7 +217,7 @@ export class MultiRaft {
     return added?.replicaId === to ? added : null;
   };
 
-  /** The log or the engine lost data of the group: its peer is stopped. The mark in the log stays. */
+  /** Stops a group that lost data in the log or the engine. A damage mark in the log is preserved. */
   private quarantine(groupId: number): void {
     const peer = this.peers.get(groupId);
     if (peer === undefined) return;
@@ -243,7 +243,7 @@ export class MultiRaft {
     try {
       await this.host.log.close();
     } catch (error) {
-      // A failure of the log was reported as fatal when it happened.
+      // A log failure was already reported as fatal.
       if (!this.host.failed) throw error;
     }
   }
@@ -279,10 +279,10 @@ export class MultiRaft {
   }
 }
 
-/** V8's largest small integer: with one larger context all messages would get boxed numbers. */
+/** V8's largest small integer. A single larger context would make V8 box that field in all messages. */
 const readContextMax = 2 ** 31 - 1;
 
-/** From a random start, so that an answer to an earlier process of this host fits no present read. */
+/** Generates read contexts from a random start, so responses to a previous process do not match new reads. */
 function readContexts(runtime: Runtime): () => number {
   let next = Math.floor(runtime.random() * 2 ** 30) + 2;
   return () => (next = next === readContextMax ? 2 : next + 1);

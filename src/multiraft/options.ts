@@ -5,66 +5,65 @@ import { hostLimits, type HostLimits } from './limits.js';
 const defaultCompaction = {
   /** Milliseconds between checks. */
   checkMs: 5_000,
-  /** A group is compacted once it keeps this many applied entries beyond its tail, or ... */
+  /** A group is compacted once it has this many applied entries beyond its tail. */
   entriesMin: 4_096,
-  /** ... this many bytes, or ... */
+  /** A group is also compacted once its log has this many bytes. */
   bytesMin: 8 * 1024 * 1024,
-  /** ... has entries beyond the idle tail for this long. */
+  /** A group is also compacted after it has been idle this long with entries beyond the idle tail. */
   idleMs: 60_000,
-  /** Applied entries kept for followers that are a little behind. */
+  /** The tail: applied entries that are retained for slightly lagging followers. */
   tailEntries: 1_024,
-  /** The same for a group compacted because it is idle. */
+  /** The tail for a group that is compacted because it is idle. */
   idleTailEntries: 16,
-  /** The most applied entries that a leader keeps for a follower. Past it the follower gets a snapshot. */
+  /** The most applied entries that a leader retains for a follower. A slower follower gets a snapshot. */
   followerEntriesMax: 65_536,
-  /** Milliseconds for which it keeps them once the follower's host is lost: a restart costs no snapshot. */
+  /** How long entries are retained for a disconnected follower, so that a restart needs no snapshot. */
   followerGraceMs: 300_000,
-  /** Past this many log bytes of one group, followers and running snapshots are no reason to keep entries. */
+  /** Above this log size for one group, entries are not retained for followers or snapshots in flight. */
   groupBytesMax: 256 * 1024 * 1024,
-  /** The same for the log of all groups together. */
+  /** The same limit for the combined log of all groups. */
   logBytesMax: 4 * 1024 * 1024 * 1024,
-  /** The longest time, milliseconds, for which entries behind a snapshot are kept for its receiver. */
+  /** The maximum time for which the entries after a snapshot are retained for its receiver. */
   snapshotPinMs: 120_000,
 };
 type CompactionOptions = Readonly<typeof defaultCompaction>;
 
-/** Settings of a host. The RaftTiming of all hosts has to be equal: others are refused. */
+/** The host's default settings. Hosts with a different RaftTiming refuse to connect to each other. */
 export const defaultOptions = {
   tickMs: 100,
   /** Ticks between a leader's heartbeats; also the interval of the host's beats. */
   heartbeatTicks: 2,
-  /** The fewest ticks without a leader before a follower campaigns. The core draws up to twice as many. */
+  /** The minimum election timeout in ticks. The core randomizes it up to twice this value. */
   electionTicks: 10,
   /** Bytes of entries in one MsgApp. */
   appendBytesMax: 1024 * 1024,
   /** MsgApps in flight to one follower. */
   inflightMessagesMax: 256,
-  /** Ticks after which a read without an answer fails. */
+  /** Ticks after which a pending read times out. */
   readTimeoutTicks: 30,
   /**
-   * Ticks for which a proposal still waits for its outcome after leadership was lost. At least electionTicks,
-   * which is also the default when it is above 20.
+   * Ticks for which a proposal keeps waiting for its outcome after leadership is lost. It must be at least
+   * electionTicks, and defaults to the larger of 20 and electionTicks.
    */
   outcomeTimeoutTicks: 20,
   /**
-   * When the oldest unsynced write reaches this age, milliseconds, the host gives its leaderships away and
-   * accepts none. Default: the longest election timeout.
+   * The disk counts as stalled when the oldest unsynced write reaches this age. The host then transfers its
+   * leaderships and accepts no new ones. It defaults to the maximum election timeout.
    */
   diskStallMs: 2_000,
   /**
-   * True: leaders serve linearizable reads under a lease, without a message. The cost is the voters' promise
-   * behind it: after the loss of a leader's host, no other leader is elected before an election timeout has
-   * passed.
+   * Whether leaders serve linearizable reads locally under a lease. The cost is slower failover: after a
+   * leader's host fails, no new leader can be elected until an election timeout has passed.
    */
   leases: true,
-  /** Ticks without use after which a group hibernates, if all its replicas have caught up; 0: never. */
+  /** Idle ticks after which a group hibernates if all its replicas have caught up. 0 disables hibernation. */
   hibernateAfterTicks: 30,
   compaction: defaultCompaction as CompactionOptions,
   limits: hostLimits as HostLimits,
 };
 export type MultiRaftOptions = Readonly<typeof defaultOptions>;
 
-/** What the caller may give: any subset, at any depth. */
+/** The options as the caller passes them. All fields, including nested ones, are optional. */
 export type MultiRaftOptionsInput = Partial<Omit<MultiRaftOptions, 'compaction' | 'limits'>> & {
   readonly compaction?: Partial<CompactionOptions>;
   readonly limits?: Partial<HostLimits>;
@@ -76,7 +75,7 @@ export function raftTimingOf(input: Partial<RaftTiming>): RaftTiming {
   return { tickMs, electionTicks, leases };
 }
 
-/** Fills in defaults and checks that the options fit together. */
+/** Fills in defaults and checks that the options are consistent. */
 export function completeOptions(input: MultiRaftOptionsInput): MultiRaftOptions {
   const options: MultiRaftOptions = {
     ...defaultOptions,

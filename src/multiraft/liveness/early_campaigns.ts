@@ -5,62 +5,61 @@ import type { Peer } from '../replica/peer.js';
 
 interface Planned {
   dueTick: number;
-  /** The lost host that is the reason. 0: there is another reason, for instance that the group is new. */
+  /** The failed host that caused this campaign, or 0 if there is another cause, such as a new group. */
   readonly lostHost: number;
   attemptsLeft: number;
-  /** Ticks from one attempt to the next. The other replicas have their turns in between. */
+  /** Ticks between attempts. The other replicas campaign in between. */
   readonly everyTicks: number;
 }
 
 /**
- * How long this host needs after the loss of a host: `slices` ticks to wake its groups, or to make them
- * campaign. Other hosts are assumed to need as long.
+ * A host failure detected at `tick`. This host needs `slices` ticks to wake the affected groups or start
+ * their campaigns, and assumes that other hosts need as long.
  */
 interface HostLoss {
   readonly tick: number;
   readonly slices: number;
 }
 
-/** Groups that are still to be woken because a host was lost or came back. */
+/** The groups that are waiting to be woken because a host failed or recovered. */
 interface Waking {
-  /** Sorted by last use: the group that was used last is at the end, and woken first. */
+  /** Sorted by last use. The most recently used group is at the end and is woken first. */
   readonly peers: Peer[];
   readonly loss: HostLoss;
 }
 
-/** Ticks between the turns of two replicas of one group: the second must not split the vote of the first. */
+/** Ticks between the campaigns of two replicas of one group, so that they do not split the vote. */
 const rankTicks = 3;
-/** Attempts to campaign after a loss: other voters may notice it later, or be bound by a promise. */
+/** Campaign attempts after a failure. Other voters may detect it later or still be bound by a lease. */
 const campaignAttempts = 2;
-/** A new group's first leader asks again while the other replicas are still being made. */
+/** A new group's first leader retries while the other replicas are still being created. */
 const firstLeaderAttempts = 5;
 
 /**
- * What happens when a host is lost or comes back. It is done in slices per tick, and the groups that were
- * used last come first (INV-65). So the loss of a host with thousands of leaders is neither a storm nor a
- * long wait.
+ * Starts elections early when a host fails, without waiting for the election timeout. The work is rate
+ * limited per tick and starts with the most recently used groups (INV-65), so the failure of a host with
+ * thousands of leaders causes neither an election storm nor a long outage.
  *
- *     host lost         these groups are woken, at most wakesPerTick at a time:
- *                         groups that it led: the leader is forgotten, and a campaign is planned that does
- *                           not wait for the election timeout
- *                         hibernating groups led here, if too few hosts are left for a quorum
- *     host back         hibernating groups that are led here and have a replica there are woken likewise,
- *                       so that the replica hears its leader
- *     candidate heard   its group is woken at once, and this replica puts its own campaign off
+ * - When a host fails, the groups that it led are woken, forget their leader and schedule a campaign.
+ *   Hibernating groups led by this host are also woken if too few hosts remain for a quorum. At most
+ *   wakesPerTick groups are woken per tick.
+ * - When a host recovers, hibernating groups that this host leads and that have a replica there are woken in
+ *   the same way, so that the replica hears from its leader.
+ * - When a vote request arrives, its group is woken immediately and this replica postpones its own campaign.
  *
- * PreVote makes an unneeded campaign harmless, but not free. Two campaigns at a time split the vote, and then
- * both wait for an election timeout. So the replicas of a group take turns by rank, and ranks differ from
- * group to group. The first has its turn as soon as it is woken. Hosts wake their groups in different orders,
- * so the second has its turn only when all groups must have had their first.
+ * PreVote makes an unnecessary campaign harmless, but two concurrent campaigns can split the vote, and both
+ * then wait for an election timeout. The replicas of a group therefore campaign in order of rank, and the
+ * ranks vary between groups. The first replica campaigns as soon as it is woken. Hosts wake their groups in
+ * different orders, so the second waits until the first replicas of all groups have had time to campaign.
  *
- * New groups get their first campaigns from here, too.
+ * This class also schedules the first campaign of a new group.
  */
 export class EarlyCampaigns {
   private readonly host: HostContext;
   private readonly liveness: HostLiveness;
   private readonly peers: ReadonlyMap<number, Peer>;
   private readonly planned = new Map<Peer, Planned>();
-  /** Groups that wait to be woken because of a host. */
+  /** The groups waiting to be woken, by the host that failed or recovered. */
   private readonly waking = new Map<number, Waking>();
 
   constructor(host: HostContext, liveness: HostLiveness, peers: ReadonlyMap<number, Peer>) {
@@ -76,13 +75,13 @@ export class EarlyCampaigns {
     this.planned.set(peer, { dueTick, lostHost: 0, attemptsLeft: firstLeaderAttempts, everyTicks: rankTicks });
   }
 
-  /** A host is no longer alive, or has become suspect. */
+  /** Called when a host fails or becomes suspect. */
   hostLost(hostId: number): void {
     const affected = [...this.peers.values()].filter((peer) => peer.hibernation.isAffectedBy(hostId));
     this.wakeSoon(hostId, affected);
   }
 
-  /** A host is alive again. Groups that still wait to be woken because of its loss will be woken. */
+  /** Called when a host recovers. Groups that are still queued because of its failure stay queued. */
   hostBack(hostId: number): void {
     const affected = new Set(this.waking.get(hostId)?.peers);
     for (const peer of this.peers.values()) if (peer.hibernation.sleepsWithMemberOn(hostId)) affected.add(peer);
@@ -97,15 +96,15 @@ export class EarlyCampaigns {
     this.waking.set(hostId, { peers: affected, loss: this.lossOf(slices) });
   }
 
-  /** The leading replica of a group was stopped while its host lives on. */
+  /** Called when a group's leader was stopped although its host is still alive. */
   leaderStopped(peer: Peer): void {
     peer.hibernation.wake(false);
     this.succeed(peer, 0, this.lossOf(1));
   }
 
   /**
-   * A member asks for a vote. If the leader's host is lost, it gets the vote at once. If it can win, this
-   * replica gives it time to do so before it campaigns itself.
+   * Called when a member requests a vote. If the leader's host has failed, this replica forgets that leader
+   * immediately so that it can vote. If the candidate can win, this replica postpones its own campaign.
    */
   candidateHeard(peer: Peer, { index, logTerm }: Message): void {
     const leaderHost = peer.leaderId() === 0 ? 0 : peer.hostOf(peer.leaderId());
@@ -144,30 +143,31 @@ export class EarlyCampaigns {
     if (!peer.isLeader() && isLost) this.succeed(peer, hostId, loss);
   }
 
-  /** Forgets the leader and plans a campaign in turn with the other voters. */
+  /** Forgets the leader and schedules a campaign according to this replica's rank. */
   private succeed(peer: Peer, lostHost: number, loss: HostLoss): void {
     const { host } = this;
     const voters = this.votersLeft(peer);
     const rank = rankOf(peer, voters);
     peer.forgetLeader();
     if (rank < 0) return;
-    // The ticks until this replica may vote again, as the others may at about the same time.
+    // Compute the ticks until this replica's promise expires. The other promises expire at about the same
+    // time.
     const leftMs = peer.core.promiseLeft;
     const promised = leftMs === 0 ? 0 : Math.ceil(leftMs / host.options.tickMs) + 1;
     let dueTick = host.tick + promised;
-    // When will all replicas of the first rank have campaigned? In groups that slept, once all groups are
-    // woken. Promises that hold them back end all at once, and the slices take as long from then on.
+    // Estimate when all first-ranked replicas will have campaigned. For hibernating groups, that is once all
+    // are woken. If promises delay them, those expire together and the slices start from then.
     if (rank > 0) {
       const firstDone = Math.max(dueTick + (promised > 0 ? loss.slices : 0), loss.tick + loss.slices);
       dueTick = firstDone + rank * rankTicks;
     }
     if (!host.diskStalled) peer.core.postponeElection(dueTick - host.tick);
-    // Different intervals: if two replicas campaigned at once all the same, they do not do so again.
+    // Use a different interval per rank, so that two replicas that collided do not collide again.
     const everyTicks = (voters.length + rank) * rankTicks;
     this.planned.set(peer, { dueTick, lostHost, attemptsLeft: campaignAttempts, everyTicks });
   }
 
-  /** The voters that can take over: all but the lost leader and the replicas on other lost hosts. */
+  /** Returns the voters that can take over: all except the old leader and replicas on failed hosts. */
   private votersLeft(peer: Peer): number[] {
     const leaderId = peer.leaderId();
     const isThere = (id: number): boolean => {
@@ -178,7 +178,7 @@ export class EarlyCampaigns {
   }
 
   private lossOf(slices: number): HostLoss {
-    // No longer than that: by then the group's own election timer would have fired.
+    // Cap the delay, because the group's own election timer would have fired by then.
     return { tick: this.host.tick, slices: Math.min(slices, 2 * this.host.options.electionTicks) };
   }
 
@@ -189,8 +189,7 @@ export class EarlyCampaigns {
     for (const [peer, plan] of [...this.planned]) {
       if (!this.isNeeded(peer, plan)) {
         this.planned.delete(peer);
-        // The plan is dropped, and the election timer runs as usual again. If there is a new leader, it has
-        // restarted the timer already.
+        // Restore the normal election timer. If there is a new leader, it has already restarted the timer.
         if (!peer.stopped && peer.leaderId() === 0) peer.core.postponeElection(0);
         continue;
       }
@@ -200,7 +199,7 @@ export class EarlyCampaigns {
       plan.attemptsLeft--;
       plan.dueTick = tick + plan.everyTicks;
       this.planned.delete(peer);
-      // Back at the end of the map: first attempts of other groups come before the second one of this.
+      // Reinsert at the end of the map, so that other groups' first attempts precede this retry.
       if (plan.attemptsLeft > 0) this.planned.set(peer, plan);
     }
   }
@@ -215,7 +214,7 @@ export class EarlyCampaigns {
   }
 }
 
-/** This voter's place among the remaining ones; -1: none. Rotated by group, so that new leaders spread. */
+/** Returns this replica's rank among `voters`, or -1. Ranks rotate by group to spread the new leaders. */
 function rankOf(peer: Peer, voters: readonly number[]): number {
   const position = voters.indexOf(peer.replicaId);
   if (position < 0) return -1;

@@ -8,40 +8,37 @@ import type { PeerParts } from '../replica/peer_parts.js';
 /**
  * Decides whether one replica hibernates, that is, stops ticking (docs/design.md, "Many groups"; INV-64).
  *
- * Falling asleep:
+ * A group enters hibernation in three steps:
  *
- *     leader      unused for hibernateAfterTicks, and all reachable members have applied everything:
- *                 it asks for sleep in its heartbeats
- *     followers   have applied everything: they sleep, and say so in their answers
- *     leader      all others said so: it sleeps
+ * 1. The leader has been unused for hibernateAfterTicks and all reachable members have caught up, so it
+ *    requests hibernation in its heartbeats.
+ * 2. Each follower that has applied everything hibernates and confirms this in its response.
+ * 3. The leader hibernates once all other members have confirmed.
  *
- * Waking up:
+ * A leader wakes on a request, on a message, when too few hosts remain, or when a member's host recovers. It
+ * immediately sends a heartbeat, which wakes the followers. A follower wakes on a request, on a message from
+ * another member, or when its leader's host fails. It sends a heartbeat response, which wakes the leader.
  *
- *     leader      because of a request, a message, too few hosts left, or the return of a member's host:
- *                 it sends a heartbeat at once, which wakes the followers
- *     follower    because of a request, a message from another member, or the loss of its leader's host:
- *                 it sends an answer to the leader, which wakes it
+ * A hibernating follower assumes that its leader is alive as long as the leader's host is (host_liveness.ts).
+ * Safety does not depend on this: a hibernating leader has no lease, so its reads need a round of heartbeats
+ * and its proposals need a majority.
  *
- * A follower that sleeps believes in its leader as long as the leader's host is alive (host_liveness.ts). No
- * safety rests on that: a leader that sleeps has no lease, so its reads take a round and its proposals a
- * majority.
+ * The protocol tolerates lost messages. An awake leader sends a heartbeat every interval, and any heartbeat
+ * that does not request hibernation wakes a follower that hibernated by mistake. A follower that is awake by
+ * mistake starts a PreVote, which fails but wakes the leader.
  *
- * Messages may be lost. A leader that is awake sends a heartbeat with every interval, and one that does not
- * ask for sleep wakes its receiver. So a follower that sleeps by mistake is woken. A follower that is awake
- * by mistake campaigns in vain, by PreVote, and that wakes its leader.
- *
- * Members on lost hosts count as asleep, so that the loss of a host does not keep all its groups awake. But a
- * majority of the voters, the leader among them, must be on hosts that are alive: with fewer, the leader
- * wakes for CheckQuorum. When a lost host is back, sleeping leaders with a member there wake, in slices
- * (early_campaigns.ts), and stay awake until that member has caught up.
+ * Members on failed hosts count as hibernating, so that a host failure does not keep all of its groups awake.
+ * However, a majority of the voters, including the leader, must be on live hosts. Otherwise the leader wakes
+ * to run CheckQuorum. When a host recovers, hibernating leaders with a member there are woken gradually
+ * (early_campaigns.ts) and stay awake until that member has caught up.
  */
 export class Hibernation {
   asleep = false;
   private readonly peer: Replica;
   private readonly parts: PeerParts;
-  /** The latest heartbeat since the last turn, if it asks for sleep. */
+  /** The latest heartbeat since the last turn, if it requests hibernation. */
   private asked: Message | null = null;
-  /** On a leader: the members that said they sleep, since this replica asked; null: none. */
+  /** On a leader, the members that have confirmed its hibernation request, or null if none has. */
   private sleepers: number[] | null = null;
 
   constructor(peer: Replica, parts: PeerParts) {
@@ -50,14 +47,14 @@ export class Hibernation {
   }
 
   /**
-   * A heartbeat or an answer to one came. If its sender does not mention sleep, this replica wakes. False:
-   * the message has no other content.
+   * Handles a heartbeat or a heartbeat response. This replica wakes unless the message has the sleep flag.
+   * Returns false if the core does not need to see the message.
    */
   heard(message: Message, sleep: BeatSleep): boolean {
     const asks = sleep === BeatSleep.sleep;
     const { core } = this.peer;
     if (message.type === MsgType.MsgHeartbeatResp) {
-      // A leader that sleeps knows already.
+      // A hibernating leader already has this confirmation.
       if (asks && this.asleep) return false;
       if (message.term === core.term) this.answered(message.from, asks);
     } else {
@@ -67,12 +64,12 @@ export class Hibernation {
     return true;
   }
 
-  /** True while nobody sleeps or was asked to. */
+  /** True if this replica is awake and no hibernation request or confirmation is pending. */
   get isAwake(): boolean {
     return !this.asleep && this.asked === null && this.sleepers === null;
   }
 
-  /** A heartbeat asked for sleep. The turn will act on it. */
+  /** True if a heartbeat requested hibernation. The next turn handles the request. */
   get isAsked(): boolean {
     return this.asked !== null;
   }
@@ -84,14 +81,14 @@ export class Hibernation {
     this.sleepers = sleepers.length === 0 ? null : sleepers;
   }
 
-  /** The group is in use: all members that slept have been or will be woken. */
+  /** Wakes this replica and cancels any hibernation in progress, because the group is in use. */
   interrupt(tellLeader: boolean): void {
     this.wake(tellLeader);
     this.asked = null;
     this.sleepers = null;
   }
 
-  /** Ends hibernation, if any. `tellLeader`: if another replica leads, it has to wake as well. */
+  /** Wakes this replica if it is hibernating. With `tellLeader`, a follower also wakes its leader. */
   wake(tellLeader: boolean): void {
     const { peer, parts } = this;
     if (!this.asleep || peer.stopped) return;
@@ -113,12 +110,12 @@ export class Hibernation {
     this.parts.awake.delete(this.peer);
   }
 
-  /** Called with every tick of a leader. An unused leader sleeps once all others do. */
+  /** Called on every tick of a leader. An unused leader hibernates once all other members do. */
   tickLeader(): void {
     if (this.isUnused() && this.othersSleep() && this.mayLeadAsleep()) this.sleep();
   }
 
-  /** Called in the turn. A follower sleeps if its leader asked for it and nothing is left to do. */
+  /** Called during the turn. A follower hibernates if its leader requested it and it has no work left. */
   sleepIfAsked(): void {
     const { asked, peer } = this;
     if (asked === null) return;
@@ -126,25 +123,25 @@ export class Hibernation {
     const { role, leaderId, term, lastIndex } = peer.core;
     const isCurrent =
       role === 'follower' && leaderId === asked.from && term === asked.term && lastIndex === asked.commit;
-    // A follower's sleep does not depend on the other members, so none counts as away.
+    // A follower's decision does not depend on the other members, so none is treated as away.
     if (!isCurrent || !peer.isIdle(() => false)) this.wake(true);
     else if (!this.asleep) this.sleep();
   }
 
-  /** What a heartbeat or an answer that leaves now says about sleep. */
+  /** Returns the sleep flag for an outgoing heartbeat or heartbeat response. */
   markOf(message: Message): BeatSleep {
     const sleeps = message.type === MsgType.MsgHeartbeatResp ? this.asleep : this.isUnused() && this.mayLeadAsleep();
     return sleeps ? BeatSleep.sleep : BeatSleep.none;
   }
 
-  /** True if the host that is lost has its leader, or this leader sleeps and too few hosts are left. */
+  /** Returns true if the failed host had the leader, or if this leader hibernates without a live quorum. */
   isAffectedBy(lostHostId: number): boolean {
     const { leaderId } = this.peer.core;
     if (!this.peer.isLeader()) return leaderId !== 0 && this.peer.hostOf(leaderId) === lostHostId;
     return this.asleep && !this.quorumLives();
   }
 
-  /** True for a sleeping leader with a member there: if the host was away, that must hear its leader. */
+  /** Returns true for a hibernating leader with a member on that host. */
   sleepsWithMemberOn(hostId: number): boolean {
     if (!this.asleep || !this.peer.isLeader()) return false;
     return memberIds(this.peer.confState).some((id) => this.peer.hostOf(id) === hostId);
@@ -155,7 +152,7 @@ export class Hibernation {
     return options.hibernateAfterTicks > 0 && tick - this.peer.usedTick >= options.hibernateAfterTicks;
   }
 
-  /** True when every other member has said that it sleeps, or is on a lost host. */
+  /** Returns true if every other member has confirmed hibernation or is on a failed host. */
   private othersSleep(): boolean {
     const { sleepers, peer } = this;
     return memberIds(peer.confState).every(
@@ -163,12 +160,12 @@ export class Hibernation {
     );
   }
 
-  /** True when nothing is left to do and enough hosts are alive for a quorum (INV-64). */
+  /** Returns true if the leader is idle and a quorum is on live hosts (INV-64). */
   private mayLeadAsleep(): boolean {
     return this.peer.isIdle((id) => this.isAway(id)) && this.quorumLives();
   }
 
-  /** True when a majority of the voters is on hosts that are alive. */
+  /** Returns true if a majority of the voters is on live hosts. */
   private quorumLives(): boolean {
     const { voters, votersOutgoing } = this.peer.confState;
     return this.majorityLives(voters) && this.majorityLives(votersOutgoing);
@@ -180,7 +177,10 @@ export class Hibernation {
     return voters.length === 0 || living >= majoritySize(voters.length);
   }
 
-  /** True for a replica on a lost host. An unknown host is never away: nobody would notice its return. */
+  /**
+   * Returns true for a replica on a failed host. A replica with an unknown host is never away, because its
+   * recovery could not be detected.
+   */
   isAway(id: number): boolean {
     const hostId = this.peer.hostOf(id);
     return id !== this.peer.replicaId && hostId !== 0 && !this.parts.liveness.isAlive(hostId);

@@ -1,44 +1,43 @@
 import type { Beat } from '../../wire/beat_codec.js';
 import type { HostContext } from '../host_context.js';
 
-/** For how many election timeouts a suspect host's leaders are ignored: enough for a few split votes. */
+/** How many election timeouts a suspect host's leaders are ignored for. It allows for a few split votes. */
 const suspicionElections = 6;
 
 /**
- * Which hosts are alive: connected, and heard in beats within the shortest election timeout. Followers that
- * hibernate rely on this in place of their leaders' heartbeats, and leaders in place of their followers'
- * answers (INV-64).
+ * The failure detector for hosts. A host is alive while it is connected and has sent a beat within the
+ * minimum election timeout. Hibernating followers rely on this instead of their leaders' heartbeats, and
+ * hibernating leaders instead of their followers' responses (INV-64).
  *
- *     alive   after a connection and a beat
- *     lost    no beat for an election timeout, connection lost, or another incarnation;
- *             alive again after a connection and a beat
+ * A host is lost when it sends no beat for an election timeout, disconnects, or reconnects with a new
+ * incarnation. It is alive again when it reconnects or resumes sending beats.
  *
- * Time is counted in ticks: after a stall of its event loop this host must first see the beats that waited.
+ * Time is measured in ticks, so that after an event loop stall this host first processes the queued beats.
  *
- * Hosts say in their beats that their disk is full or does not sync. No leaderships are handed to them. A
- * host whose disk has not synced for so long that it had an election timeout to hand its leaderships over is
- * suspect: messages from its leaders are ignored, so that others are elected. That ends after a while: where
- * nobody else can lead, a slow leader is better than none.
+ * Beats also report whether the sender's disk is full or stalled. Leaderships are not transferred to such
+ * hosts. A host whose disk is still stalled after it has had an election timeout to transfer its leaderships
+ * becomes suspect: messages from its leaders are ignored so that other replicas get elected. The suspicion
+ * expires after a while, because a slow leader is better than none.
  */
 export class HostLiveness {
-  /** Hosts whose disks do not sync. */
+  /** Hosts whose disks are stalled. */
   readonly behind = new Set<number>();
-  /** Hosts whose disks have no room for clients' writes. */
+  /** Hosts whose disks are too full for client writes. */
   readonly full = new Set<number>();
   private readonly host: HostContext;
   private readonly lost: (hostId: number) => void;
   private readonly back: (hostId: number) => void;
-  /** Connected hosts, and the tick in which each was last heard. */
+  /** The connected hosts, with the tick of the last beat from each. */
   private readonly heardTick = new Map<number, number>();
-  /** Connected hosts that are silent. */
+  /** Connected hosts that have stopped sending beats. */
   private readonly silent = new Set<number>();
   private readonly incarnations = new Map<number, number>();
-  /** For hosts that are not connected: when they last were. */
+  /** When each disconnected host was last connected. */
   private readonly lostAtMs = new Map<number, number>();
-  /** The tick since which hosts have been suspect. */
+  /** The tick at which each suspect host became suspect. */
   private readonly suspectTick = new Map<number, number>();
 
-  /** `lost` is called once for each loss, `back` when a host is seen for the first time or again. */
+  /** `lost` is called once per failure, and `back` when a host first connects or recovers. */
   constructor(host: HostContext, lost: (hostId: number) => void, back: (hostId: number) => void) {
     this.host = host;
     this.lost = lost;
@@ -50,7 +49,7 @@ export class HostLiveness {
     this.incarnations.set(hostId, incarnation);
     this.heardTick.set(hostId, this.host.tick);
     this.silent.delete(hostId);
-    // It is another process: its replicas lead nothing now, whatever they led before.
+    // The host restarted, so none of its replicas is still a leader.
     if (replaced) this.lost(hostId);
     this.back(hostId);
   }
@@ -66,14 +65,14 @@ export class HostLiveness {
     return this.heardTick.keys();
   }
 
-  /** True while the host is connected, and for `graceMs` after. */
+  /** Returns true while the host is connected, and for `graceMs` afterwards. */
   wasUpWithin(hostId: number, graceMs: number): boolean {
     if (this.heardTick.has(hostId)) return true;
     const lostAtMs = this.lostAtMs.get(hostId);
     return lostAtMs !== undefined && this.host.runtime.nowMs() - lostAtMs < graceMs;
   }
 
-  /** A beat came. True when it makes its host suspect. */
+  /** Records a beat. Returns true if it makes its sender suspect. */
   heard(hostId: number, { syncAgeMs, diskFull }: Pick<Beat, 'syncAgeMs' | 'diskFull'>): boolean {
     const { tick, logger, options } = this.host;
     if (this.heardTick.has(hostId)) this.heardTick.set(hostId, tick);
@@ -100,7 +99,9 @@ export class HostLiveness {
     return this.heardTick.has(hostId) && !this.silent.has(hostId);
   }
 
-  /** True: ignore messages from its leaders. Never on a host that could not elect another leader either. */
+  /**
+   * Returns true if that host's leaders should be ignored. Always false while the local disk is stalled too.
+   */
   isSuspect(hostId: number): boolean {
     if (this.suspectTick.size === 0 || this.host.diskStalled) return false;
     const since = this.suspectTick.get(hostId);

@@ -3,46 +3,46 @@ import type { LeaseClock } from '../../raft/config.js';
 import type { MultiRaftOptions } from '../options.js';
 
 /**
- * How far the rates of two hosts' clocks may differ, in percent of the promise that a lease rests on.
- * Crystals differ by 0.01 percent. A clock that is slewed differs by 0.05 percent as a rule, and by 8 at
- * most.
+ * The tolerated clock drift between two hosts, as a percentage of the promise duration. Crystal oscillators
+ * differ by about 0.01%. A slewed clock typically differs by 0.05%, and by at most 8%.
  */
 export const leaseMarginPercent = 10;
 
 /**
- * The clock of all leases of a host (docs/design.md, "Leases"; INV-15):
+ * The clock for all leader leases of a host (docs/design.md, "Leases"; INV-15). A voter that hears from a
+ * leader promises not to vote for a fixed time, and the leader's lease ends before that promise does:
  *
  *     leader   ├─ round stamped, sent ──────────── lease ──────────────────┤← margin →
  *     voter             ├─ heard, stamped ────────────── promise ────────────────────┤ may vote
  *
- * The promise is one tick shorter than the shortest election timeout, because the tick in which the leader is
- * heard may be nearly over. So the promise never holds up an election timer. It runs on the voter's clock,
- * whatever the voter does meanwhile. A promise of an earlier process of this host lasts from the start of
- * this one.
+ * The promise is one tick shorter than the minimum election timeout, because the tick in which the heartbeat
+ * arrives may be nearly over. It therefore never delays an election timer. It runs on the voter's clock,
+ * regardless of what the voter does in the meantime. After a restart, any promise of the previous process is
+ * assumed to have started with the new process.
  *
- * A leader checks its lease on the clock and never counts it in ticks: after a stall of the event loop the
- * lease has expired. In addition, a stall that is longer than the margin voids all earlier leases.
+ * A leader checks its lease against the clock instead of counting ticks, so the lease also expires during an
+ * event loop stall. In addition, a stall longer than the margin invalidates all existing leases.
  *
- * The monotonic clock stands still while the machine is suspended. So the lease stands still, too, but the
- * voters go on. The wall clock is right again when the machine wakes up, so each turn compares the two clocks
- * before it answers reads. When one has moved against the other, in either direction, all earlier leases are
- * void. Perhaps somebody only set the time; then this costs a round of heartbeats. But a changed time can
- * also hide a suspension. Promises stay on the monotonic clock, which makes them longer, never shorter.
+ * The monotonic clock does not advance while the machine is suspended, so a lease could outlive the voters'
+ * promises. The wall clock is correct after resuming, so each turn compares the two clocks before it serves
+ * reads. A jump between them in either direction invalidates all existing leases, since a clock adjustment
+ * could also hide a suspension. If the time was merely adjusted, this costs one round of heartbeats. Promises
+ * use only the monotonic clock, so a suspension can only lengthen them.
  *
- * Missing: a paused virtual machine may have no clock that went on. Its leases are then as much too old as
- * the pause was long, until somebody sets its time or another host is heard. Such machines need leases off.
+ * Limitation: in a paused virtual machine, both clocks may stop. Its leases are then extended by the length
+ * of the pause, until its clock is corrected or it hears from another host. Disable leases on such machines.
  */
 export class HostLeaseClock implements LeaseClock {
   readonly promiseMs: number;
   readonly leaseMs: number;
-  /** When this host was made. All promises of an earlier process began before. */
+  /** When this host was created. All promises of a previous process started earlier. */
   readonly startedMs: number;
   stampMs: number;
-  /** How often a stall of the event loop, or a step of one clock against the other, voided the leases. */
+  /** How often an event loop stall or a clock jump has invalidated the leases. */
   stalls = 0;
   private readonly runtime: Runtime;
   private readonly tickGapMaxMs: number;
-  /** How far the two clocks may move against each other before leases are void: a part of the margin. */
+  /** The largest jump between the two clocks that keeps leases valid. It is a fraction of the margin. */
   private readonly clockStepMaxMs: number;
   private wallAheadMs: number;
   private lastTickMs: number;
@@ -61,26 +61,26 @@ export class HostLeaseClock implements LeaseClock {
   }
 
   /**
-   * A turn or a beat begins: what is sent and heard from now on gets this moment as its stamp (INV-15). With
-   * an earlier stamp a promise would be shorter than leaders expect.
+   * Updates the timestamp for the messages sent and received from now on (INV-15). Called before each turn
+   * and each incoming batch, because a stale timestamp would make promises shorter than leaders expect.
    */
   stampNow(): void {
     this.stampMs = this.look();
   }
 
-  /** A tick begins. */
+  /** Called at the start of each tick. */
   tickBegins(): void {
     this.lastTickMs = this.stampMs = this.look();
   }
 
-  /** True while a lease from a round sent at `sentMs` lasts (INV-15). */
+  /** Returns true while the lease from a round sent at `sentMs` is valid (INV-15). */
   covers(sentMs: number): boolean {
     const nowMs = this.look();
-    // A round sent in the very moment of the stall does not count: the clock may have stood still in between.
+    // A round with the same timestamp as the invalidation does not count, as it may predate a suspension.
     return sentMs > this.voidToMs && nowMs - sentMs < this.leaseMs;
   }
 
-  /** The present time. Voids all leases if one may have outlived its promise since the last look (INV-15). */
+  /** Returns the current time, and invalidates all leases if it detects a stall or a clock jump (INV-15). */
   private look(): number {
     const nowMs = this.runtime.nowMs();
     const wallAheadMs = this.runtime.wallMs() - nowMs;
@@ -88,7 +88,7 @@ export class HostLeaseClock implements LeaseClock {
     const stalled = nowMs - this.lastTickMs > this.tickGapMaxMs;
     if (stepped) this.wallAheadMs = wallAheadMs;
     if (stepped || stalled) {
-      // A stall is visible until the next tick, but counts once.
+      // A stall remains detectable until the next tick, but is counted only once.
       if (stepped || this.voidToMs <= this.lastTickMs) this.stalls++;
       this.voidToMs = nowMs;
     }

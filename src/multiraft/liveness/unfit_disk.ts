@@ -6,39 +6,41 @@ import type { TurnWriter } from '../turn/turn_writer.js';
 import type { Peer } from '../replica/peer.js';
 import type { HostLiveness } from './host_liveness.js';
 
-/** An election timeout that never passes: years of ticks, in a small integer. */
+/** An effectively infinite election timeout that still fits in a V8 small integer. */
 const neverTicks = 2 ** 30 - 1;
 
 /**
- * A host gives its leaderships away when its disk is full or does not sync, or when its log has no room for
- * what waits (docs/design.md, "Many groups"):
+ * Transfers a host's leaderships when its disk is stalled or full, or when writes are blocked by a full Raft
+ * log (docs/design.md, "Many groups").
  *
- *     stalled   the oldest unsynced write is at least diskStallMs old: each leadership is offered to the best
- *               voter, again and again until it is gone, and nothing here campaigns
- *     over      the age has been below that for an election timeout
- *     full      no room for clients' writes: leaderships are handed likewise to hosts with room
+ * - The disk is stalled when the oldest unsynced write is at least diskStallMs old. The host then keeps
+ *   trying to transfer each leadership to the best voter, and its replicas do not campaign. The stall ends
+ *   once the age has stayed below that limit for an election timeout.
+ * - The disk is full when it has no space for client writes. Leaderships are then transferred to hosts that
+ *   have space.
  *
- * A full host still campaigns: when all disks are full it leads as well as another, and it may be the one
- * that has all entries. The groups that it leads serve reads and deletes. A transfer holds these up, so the
- * successor must follow closely.
+ * A full host still campaigns, because all disks may be full, or it may be the only one with all entries. The
+ * groups that it leads still serve reads and deletes. A transfer blocks these, so its target must be keeping
+ * up with replication.
  *
- * A stalled host may be unable to hand a leadership over, for instance because the successor lacks entries
- * that only this disk has. Then the leadership is taken from it: other hosts read in its beats how long it
- * has not synced, and ignore its leaders (host_liveness.ts). A leader that no quorum answers steps down
- * (thesis §6.2).
+ * A stalled host may be unable to complete a transfer, for example because the target needs entries that only
+ * this disk has. Other hosts then see the stall in its beats and ignore its leaders (host_liveness.ts), which
+ * step down for lack of a quorum (thesis §6.2).
  */
 export class UnfitDisk {
   private readonly host: HostContext;
   private readonly writer: TurnWriter;
   private readonly peers: ReadonlyMap<number, Peer>;
   private readonly liveness: HostLiveness;
-  /** Since when the oldest waiting write waits, and the tick in which that was first seen. */
+  /** When the oldest pending write started waiting, and the tick in which it was first observed. */
   private pendingSinceMs: number | null = null;
   private seenTick = 0;
   private lastStalledTick = 0;
-  /** By group: the tick from which on its leadership is offered again. */
+  /** The tick of the next transfer attempt, by group. */
   private readonly dueTick = new Map<number, number>();
-  /** Leaders that wait for their look. A new round begins when each had one: nobody is passed over. */
+  /**
+   * The leaders still to be checked in this round. A new round starts only when all are done, for fairness.
+   */
   private round: Peer[] = [];
 
   constructor(host: HostContext, writer: TurnWriter, peers: ReadonlyMap<number, Peer>, liveness: HostLiveness) {
@@ -63,7 +65,7 @@ export class UnfitDisk {
       this.end();
     }
     if (host.diskStalled) {
-      // The replicas here do not campaign for now.
+      // Prevent the local replicas from campaigning.
       for (const peer of this.peers.values()) if (!peer.isLeader()) peer.core.overrideElectionTimeout(neverTicks);
     }
     if (host.diskStalled || host.diskSpaceLevel !== 'enough') this.handOver();
@@ -73,7 +75,9 @@ export class UnfitDisk {
     }
   }
 
-  /** A write ages by at most one tick per tick: a stall of the event loop is no fault of the disk. */
+  /**
+   * Returns the oldest write's age, capped by elapsed ticks so an event loop stall is not blamed on the disk.
+   */
   private ageMs(): number {
     const { runtime, tick, options } = this.host;
     const { pendingSinceMs } = this.writer;
@@ -106,14 +110,14 @@ export class UnfitDisk {
     for (const peer of this.round.splice(0, handoversPerTickMax)) {
       if (peer.stopped || !peer.isLeader()) continue;
       const successor = this.bestSuccessor(peer);
-      // The core gives a transfer up after an election timeout. Without a successor, the next heartbeats may
-      // bring one.
+      // The core aborts a transfer after an election timeout. If there is no target, the next heartbeats may
+      // reveal one.
       this.dueTick.set(peer.groupId, tick + (successor === null ? 2 * options.heartbeatTicks : options.electionTicks));
       if (successor !== null && peer.transferLeader(successor)) counters.handovers++;
     }
   }
 
-  /** The best voter whose host has room. For a stalled host without one: the best whose disk syncs. */
+  /** Returns the best voter with a healthy disk. A stalled host falls back to a voter with a full disk. */
   private bestSuccessor(peer: Peer): number | null {
     const { liveness, host } = this;
     const status = peer.status();

@@ -28,7 +28,7 @@ import { SnapshotPins } from '../snapshots/snapshot_pins.js';
 import { ReplicaStorage } from './replica_storage.js';
 
 /**
- * One group's running replica: the core, and the callers that wait for outcomes.
+ * One group's running replica. It drives the Raft core and tracks the pending proposals and reads.
  *
  *     messages ─▶ core ─▶ run() in the turn: Ready ─┬─▶ outbox
  *     proposals ───────────▶ ▲                      ├─▶ turn writer ─┐
@@ -42,7 +42,7 @@ export class Peer implements Group, Replica {
   readonly core: RawNode;
   readonly log: GroupLog;
   readonly pins = new SnapshotPins();
-  /** The applied position that the compactor saw last, and since when it has seen it. */
+  /** The applied index that the compactor last saw, and when it first saw that value. */
   seenApplied = -1;
   seenAppliedMs = 0;
   readonly hibernation: Hibernation;
@@ -54,7 +54,9 @@ export class Peer implements Group, Replica {
   dirty = false;
   stopped = false;
   removed = false;
-  /** The last index when the last membership change since the start was applied; 0: none. */
+  /**
+   * The last log index at the time the latest membership change was applied, or 0 if none was since startup.
+   */
   private changeMark = 0;
   inPass = false;
   inOpenBatch = false;
@@ -64,12 +66,12 @@ export class Peer implements Group, Replica {
   appliedTerm: number;
   confState: ConfState;
 
-  /** Null: there were none since it was made or last slept. */
+  /** Allocated on first use and released on hibernation. */
   private proposals: Proposals | null = null;
   private reads: Reads | null = null;
   /**
-   * The hosts of replicas that the state machine does not know yet, learned from their messages. Null: none.
-   * A map for each of ten thousand groups would waste memory.
+   * The hosts of replicas that the state machine does not know yet, learned from their messages. It is
+   * allocated on demand, because a map for each of ten thousand groups would waste memory.
    */
   private learnedHosts: Map<number, number> | null = null;
   private seenRole: Role = 'follower';
@@ -90,9 +92,10 @@ export class Peer implements Group, Replica {
     const start = {
       id: spec.replicaId,
       applied: spec.applied.index,
-      // A replica that the log did not know has promised nothing to any leader.
+      // A new replica cannot have made a promise to a leader since this host started.
       ...(isNew ? { promisedAtMs: this.host.leaseClock.startedMs } : {}),
-      // Placement chose the first leader of a new group. The others wait for an election timeout longer.
+      // The placement service chose a new group's first leader, so the others wait one extra election
+      // timeout.
       electionPriority: spec.bootstrap !== undefined && spec.campaign !== true ? 1 : 0,
     };
     this.core = new RawNode(parts.settings, start, this.storage);
@@ -100,11 +103,11 @@ export class Peer implements Group, Replica {
     this.usedTick = this.host.tick;
     this.hibernation = new Hibernation(this, parts);
     parts.awake.add(this);
-    // The log may know of committed entries that the engine lost. A learner has no timer that would tell.
+    // The log may have committed entries that the engine lost, and no timer would make a learner apply them.
     if (this.core.hasReady()) this.markDirty();
   }
 
-  // What callers ask.
+  // The Group interface.
 
   isLeader(): boolean {
     return this.core.role === 'leader';
@@ -130,7 +133,7 @@ export class Peer implements Group, Replica {
     this.proposalsFor(done)?.addChange(change, done);
   }
 
-  /** Null: the replica has stopped, and the proposal is refused. */
+  /** Returns the proposal queue. If the replica is stopped, rejects the proposal and returns null. */
   private proposalsFor(done: ProposalDone): Proposals | null {
     this.proposals ??= new Proposals(this.host, this.core, this.stateMachine);
     if (this.isOpen()) {
@@ -154,9 +157,9 @@ export class Peer implements Group, Replica {
   }
 
   readsNow(): boolean {
-    // A group that sleeps has to wake, and readIndex() sees to that.
+    // A hibernating group must wake first, which readIndex() does.
     if (!this.isOpen() || this.hibernation.asleep) return false;
-    // The applied position is compared first, and the lease looked at last (INV-10).
+    // Compare the applied index first and check the lease last (INV-10).
     if (this.appliedIndex < this.core.commit || !this.core.answersReadsAlone()) return false;
     this.stayAwake();
     this.host.counters.reads++;
@@ -171,7 +174,7 @@ export class Peer implements Group, Replica {
     return true;
   }
 
-  /** A host was lost: a transfer of leadership to it is given up, so that writes go on. */
+  /** Aborts a leadership transfer to a failed host, so that writes can resume. */
   hostLost(hostId: number): void {
     const { transferee } = this.core;
     if (transferee !== 0 && this.hostOf(transferee) === hostId) this.unreachable(transferee);
@@ -202,7 +205,7 @@ export class Peer implements Group, Replica {
     this.core.learnCommit(index, term);
   }
 
-  /** For people and for placement. It walks all members, so it is too slow for every turn. */
+  /** Returns the status for diagnostics and placement. It visits all members, so avoid it on the hot path. */
   status(): GroupStatus {
     const status = this.core.status();
     const { groupId, replicaId, appliedIndex: applied, confState, hibernation } = this;
@@ -213,16 +216,19 @@ export class Peer implements Group, Replica {
     return { ...status, groupId, replicaId, hibernates: hibernation.asleep, applied, confState, progress };
   }
 
-  // What comes in from the host.
+  // Events from the host.
 
-  /** Takes a message from another host that is no heartbeat. */
+  /** Handles a message from another host, other than a heartbeat or heartbeat response. */
   deliver(fromHost: number, message: Message): void {
     if (this.stopped) return;
     this.stayAwake(message.from !== this.core.leaderId);
     this.step(fromHost, message);
   }
 
-  /** Takes a row of a beat that changes nothing, as nearly all do. False: it is for deliverBeat(). */
+  /**
+   * The fast path for a heartbeat or response with no new information. If it returns false, the caller must
+   * use deliverBeat().
+   */
   takeUsual(type: MsgType, { from, term, commit, context, sleep }: GroupHeartbeat): boolean {
     const isUsual = sleep === BeatSleep.none && !this.stopped && this.learnedHosts === null && this.hibernation.isAwake;
     if (!isUsual) return false;
@@ -230,22 +236,22 @@ export class Peer implements Group, Replica {
     return this.core.answeredAgain(from, term, context);
   }
 
-  /** Takes a heartbeat or an answer to one. */
+  /** Handles a heartbeat or a heartbeat response. */
   deliverBeat(fromHost: number, message: Message, sleep: BeatSleep): void {
     if (this.stopped || !this.hibernation.heard(message, sleep)) return;
     this.step(fromHost, message);
   }
 
-  /** Often nothing follows, or only an answer: then the turn has nothing to do for the group. */
+  /** Steps the core. If that produces at most a response, the group does not become dirty. */
   private step(fromHost: number, message: Message): void {
     this.learnHost(message.from, fromHost);
     this.core.step(message);
-    // The answer says whether this replica sleeps, and that is decided in the turn.
+    // The response must say whether this replica hibernates, which is decided during the turn.
     if (this.hibernation.isAsked) this.markDirty();
     else this.sendOrMarkDirty();
   }
 
-  /** Outside of the turn: sends what the core has if that is only messages, else leaves it to the turn. */
+  /** Sends the core's messages directly if it has no other work. Otherwise leaves everything to the turn. */
   private sendOrMarkDirty(): void {
     const messages = this.core.takeMessages();
     if (messages === null) this.markDirty();
@@ -255,17 +261,17 @@ export class Peer implements Group, Replica {
     }
   }
 
-  /** True when the message is from the leader that this replica follows. */
+  /** Returns true if the message is from this replica's current leader. */
   follows({ from, term }: Message): boolean {
     return !this.stopped && !this.isLeader() && from === this.core.leaderId && term === this.core.term;
   }
 
-  /** False while it has no state and no membership yet, and waits for its first snapshot. */
+  /** False while the replica has no state or membership and is waiting for its first snapshot. */
   get isInitialized(): boolean {
     return this.appliedIndex > 0;
   }
 
-  /** True for members of the configuration that is applied here. */
+  /** Returns true if the replica is a member of the locally applied configuration. */
   knows(replicaId: number): boolean {
     return isMember(this.confState, replicaId);
   }
@@ -279,13 +285,13 @@ export class Peer implements Group, Replica {
   tick(): void {
     if (this.core.tick() && !this.dirty) this.sendOrMarkDirty();
     if (this.core.role === 'leader') this.hibernation.tickLeader();
-    // Otherwise a replica that could not be told of its removal would follow its old leader for ever.
+    // Otherwise a replica that never learned of its removal would follow its old leader forever.
     if (this.core.isDeaf()) this.forgetLeader();
     this.proposals?.expire();
     this.reads?.tick();
   }
 
-  /** The group is in use: the time until it hibernates starts anew. */
+  /** Marks the group as in use, which restarts its hibernation timer. */
   private use(tellLeader = true): void {
     this.stayAwake(tellLeader);
     this.markDirty();
@@ -313,7 +319,7 @@ export class Peer implements Group, Replica {
     this.stateMachine.trim?.();
   }
 
-  /** The leader's host is lost: stops following it, so that a candidate can have this vote at once. */
+  /** Forgets a leader whose host has failed, so that this replica can vote without waiting for its timer. */
   forgetLeader(): void {
     this.core.forgetLeader();
     this.markDirty();
@@ -339,7 +345,7 @@ export class Peer implements Group, Replica {
     return known !== 0 ? known : (this.learnedHosts?.get(replicaId) ?? 0);
   }
 
-  // The turn.
+  // Work done during the turn.
 
   run(): void {
     this.dirty = false;
@@ -391,7 +397,7 @@ export class Peer implements Group, Replica {
     this.markDirty();
   }
 
-  // Applying, called by the apply loop.
+  // Methods called by the apply loop.
 
   proposedCommands(index: number, term: number): readonly Command[] | null {
     return this.proposals?.commandsOf(index, term) ?? null;
@@ -415,23 +421,23 @@ export class Peer implements Group, Replica {
   appliedAdvanced(): void {
     if (this.stopped) return;
     this.reads?.appliedTo(this.appliedIndex);
-    // Most often nothing follows from it.
+    // Usually there is no further work.
     if (this.storage.hasSnapshot || this.core.hasReady()) this.markDirty();
   }
 
-  /** Returns the result alone; null: the change was refused. */
+  /** Applies a membership change. Returns its result as a one-element array, or null if it was rejected. */
   private applyChange(entry: Entry, pass: ApplyPass): readonly unknown[] | null {
     const change = decodeConfChange(entry.data);
     assert(change !== null, 'a committed membership change can be decoded');
     const { index, term } = entry;
-    // The leader itself ends a joint configuration: the state machine is not asked and cannot refuse.
+    // The leader leaves a joint configuration automatically, and the state machine cannot reject that.
     const automatic = change.changes.length === 0 && change.context.length === 0;
     if (!automatic && !this.stateMachine.acceptConfChange(change)) {
       this.stateMachine.applyConfChange(index, term, null, this.confState, pass);
       return null;
     }
     this.confState = this.core.applyConfChange(change);
-    // Only entries behind this mark prove to the members that the change was committed (membershipSettled).
+    // Only entries after this index prove to the members that the change is committed (membershipSettled).
     this.changeMark = this.core.lastIndex;
     this.core.voidLease();
     const result = this.stateMachine.applyConfChange(index, term, change, this.confState, pass);
@@ -440,7 +446,7 @@ export class Peer implements Group, Replica {
     return [result];
   }
 
-  /** If leadership has changed since the last report, tells the waiting callers and the state machine. */
+  /** Notifies the pending requests and the state machine if leadership has changed since the last call. */
   private noticeLeadership(): void {
     const { role, leaderId, term } = this.core;
     if (role === this.seenRole && leaderId === this.seenLeaderId && term === this.seenTerm) return;
@@ -458,7 +464,9 @@ export class Peer implements Group, Replica {
     if (report) this.stateMachine.leaderChanged(leaderId, term, leads);
   }
 
-  /** Settles all callers that wait. Idempotent. Resolves once a running installation has ended. */
+  /**
+   * Fails all pending requests. It is idempotent, and resolves once any snapshot installation has finished.
+   */
   async stop(): Promise<void> {
     if (!this.stopped) {
       this.stopped = true;
@@ -477,7 +485,7 @@ export class Peer implements Group, Replica {
     if (!this.stopped) this.parts.turn.markDirty(this);
   }
 
-  /** Remembers the host of a replica, for as long as the state machine does not know the members. */
+  /** Remembers a replica's host if the state machine does not know it. */
   private learnHost(replicaId: number, hostId: number): void {
     if (this.stateMachine.hostOf(replicaId) === hostId) return;
     const hosts = (this.learnedHosts ??= new Map<number, number>());

@@ -10,7 +10,7 @@ import type { Turn } from '../turn/turn.js';
 import type { TurnWriter } from '../turn/turn_writer.js';
 import type { Replica } from './replica.js';
 
-/** The parts of the host to which a peer hands its work. */
+/** The host components that a peer delegates its work to. */
 export interface PeerParts {
   readonly host: HostContext;
   readonly settings: RaftSettings;
@@ -20,14 +20,14 @@ export interface PeerParts {
   readonly apply: ApplyLoop;
   readonly sender: SnapshotSender;
   readonly receiver: SnapshotReceiver;
-  /** The peers that tick. */
+  /** The peers that are not hibernating. */
   readonly awake: Set<Replica>;
   readonly liveness: HostLiveness;
-  /** Returns a context that no other read round has. */
+  /** Returns a unique context for a read round. */
   readonly nextReadContext: () => number;
 }
 
-/** The core's settings. All groups of a host, ten thousand perhaps, share one object. */
+/** Creates the core's settings. All groups of a host share one such object. */
 export function coreSettings(host: Pick<HostContext, 'options' | 'leaseClock'>, random: () => number): RaftSettings {
   const { options, leaseClock } = host;
   return {
@@ -37,14 +37,14 @@ export function coreSettings(host: Pick<HostContext, 'options' | 'leaseClock'>, 
     maxCommittedSizePerReady: applyingBytesMax,
     maxInflightMsgs: options.inflightMessagesMax,
     maxInflightBytes: inflightBytesMax,
-    // The host's own limit should be reached first. It counts commands, which are smaller than their entries.
+    // The host's limit should be reached first. It counts commands, which are smaller than their entries.
     maxUncommittedEntriesSize: options.limits.groupProposalBytes * 2,
     preVote: true,
     checkQuorum: true,
     asyncStorageWrites: true,
     stepDownOnRemoval: true,
     disableConfChangeValidation: false,
-    // A proposal waits for its outcome where it was proposed. So whole requests are forwarded.
+    // A proposal's outcome is delivered only where it was proposed, so whole requests are forwarded instead.
     disableProposalForwarding: true,
     readOnlyOption: options.leases ? 'leaseBased' : 'safe',
     leaseClock,

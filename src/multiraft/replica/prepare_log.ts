@@ -5,8 +5,8 @@ import type { GroupLog } from '../../raftlog/segmented_group.js';
 import type { GroupSpec } from '../host.js';
 
 /**
- * The log of a shard lacks entries that its engine state needs: acknowledged data of this replica is lost.
- * The replica must be removed and made again from the others.
+ * A shard's log lacks entries that its engine state needs, so this replica has lost acknowledged data. It
+ * must be removed and rebuilt from the other replicas.
  */
 export class ReplicaDataLostError extends Error {
   override readonly name = 'ReplicaDataLostError';
@@ -20,31 +20,30 @@ export class ReplicaDataLostError extends Error {
 
 interface PreparedLog {
   readonly log: GroupLog;
-  /** Resolves when the records written here are synced. Later writes wait for that (RaftLog.write). */
+  /** Resolves when the records written here are durable. Later writes are ordered after them. */
   readonly synced: Promise<void>;
 }
 
 const zero: HardState = Object.freeze({ term: 0, vote: 0, commit: 0 });
 
 /**
- * Makes a group's log and its applied position agree before its peer is made (INV-23, INV-27):
+ * Reconciles a group's log with its applied position before its peer is created (INV-23, INV-27):
  *
- *     the log marks the group as damaged    ReplicaDataLostError
- *     the log does not know the group       for a bootstrap or a new, empty replica: the log begins at the
- *                                           applied position
- *     applied is beyond the log's end,      a crash came after a snapshot was installed and before the log's
- *     or has another term there             reset: reset the log now. The dropped entries were below the
- *                                           snapshot, or in conflict with it and never committed
- *     applied is below the log's begin      entries in between are lost: ReplicaDataLostError
- *     otherwise                             nothing to do
+ * - If the log marks the group as damaged, it throws ReplicaDataLostError.
+ * - If the log has no record of the group, a bootstrapped or empty replica starts its log at the applied
+ *   position. For any other replica, it throws ReplicaDataLostError.
+ * - If the applied index is beyond the log or has a different term there, the process crashed between
+ *   installing a snapshot and resetting the log, so the log is reset now. The discarded entries are either
+ *   covered by the snapshot, or conflict with it and were never committed.
+ * - If the applied index is before the start of the log, the entries in between are lost, and it throws
+ *   ReplicaDataLostError.
  *
- * A reset keeps term and vote: they are promises to other replicas (Raft §5.2).
+ * A reset preserves the term and vote, because other replicas rely on them (Raft §5.2).
  */
 export function prepareLog(raftLog: RaftLog, spec: GroupSpec): PreparedLog {
   const { groupId, applied, bootstrap } = spec;
   assert(applied.index >= (bootstrap?.index ?? 0), 'a group begins at its bootstrap position');
-  // A reset would clear the mark. Then nobody would know that votes and acknowledged entries were lost (Raft
-  // §5.2, §5.4).
+  // A reset would clear the mark and hide the loss of votes and acknowledged entries (Raft §5.2, §5.4).
   if (raftLog.damaged.has(groupId)) throw new ReplicaDataLostError(groupId, 'its records in the Raft log are corrupt');
   const log = raftLog.group(groupId);
   if (log === undefined) {
@@ -68,7 +67,7 @@ function reset(raftLog: RaftLog, groupId: number, applied: GroupSpec['applied'],
   const hardState: HardState = {
     term: Math.max(before.term, applied.term),
     vote: before.term >= applied.term ? before.vote : 0,
-    // The log ends here now. What was committed beyond it is learned again from the leader.
+    // The log now ends here. The leader will resend any later commit index.
     commit: applied.index,
   };
   const { index, term } = applied;

@@ -14,26 +14,26 @@ export type ProposalDone = (outcome: ProposalOutcome) => void;
 export interface AwaitedEntry {
   readonly index: number;
   readonly term: number;
-  /** The commands as they were encoded; null for a membership change. */
+  /** The commands encoded in the entry, or null for a membership change. */
   readonly commands: readonly Command[] | null;
-  /** One per command; one for a membership change. */
+  /** One callback per command, or a single one for a membership change. */
   readonly dones: readonly ProposalDone[];
   readonly bytes: number;
-  /** The tick at which the outcome becomes `undetermined`; 0 while this host leads. */
+  /** The tick at which the outcome becomes `undetermined`, or 0 while this replica is still the leader. */
   deadlineTick: number;
 }
 
 /**
- * The proposed entries of one group whose outcome is not known yet, by index.
+ * A group's proposed entries whose outcome is not yet known, by index.
  *
- * An index can have several. A leader that lost its leadership and won it back may propose at an index where
- * it proposed before. The older entry may still commit, since another replica that has it could be elected.
- * It is lost once an entry of another term was applied at its index.
+ * One index can have several entries, because a re-elected leader may propose at an index that it used
+ * before. The older entry can still commit if another replica that has it is elected. It is known to be lost
+ * only when an entry of another term is applied at its index.
  */
 export class ProposalWaiters {
-  /** Ascending by index, then as they were proposed. No map: see "Garbage" in ../index.ts. */
+  /** Sorted by index, then by proposal order. See "Garbage" in ../index.ts for why this is not a Map. */
   private entries: AwaitedEntry[] = [];
-  /** Earliest deadline of any entry; 0: none. */
+  /** The earliest deadline of any entry, or 0. */
   private earliestDeadlineTick = 0;
 
   get size(): number {
@@ -55,30 +55,30 @@ export class ProposalWaiters {
     return null;
   }
 
-  /** Takes out the oldest entry that waits at an index; null: there is none, or none any more (INV-62). */
+  /** Removes and returns the oldest entry waiting at `index`, or null if none is left (INV-62). */
   take(index: number): AwaitedEntry | null {
     const at = this.placeOf(index);
     if (this.entries[at]?.index !== index) return null;
     return (at === 0 ? this.entries.shift() : this.entries.splice(at, 1)[0]) ?? null;
   }
 
-  /** Takes out all entries that wait at this index or below. */
+  /** Removes and returns all entries up to and including `index`. */
   takeThrough(index: number): AwaitedEntry[] {
     return this.entries.splice(0, this.placeOf(index + 1));
   }
 
-  /** Takes out all entries, so that each is settled once (INV-62). */
+  /** Removes and returns all entries, so that each is settled only once (INV-62). */
   takeAll(): AwaitedEntry[] {
     return this.entries.splice(0);
   }
 
-  /** Leadership was lost: entries without a deadline get this one. */
+  /** Sets a deadline on all entries that have none, after leadership is lost. */
   leadershipLost(deadlineTick: number): void {
     for (const entry of this.entries) if (entry.deadlineTick === 0) entry.deadlineTick = deadlineTick;
     if (this.size > 0 && this.earliestDeadlineTick === 0) this.earliestDeadlineTick = deadlineTick;
   }
 
-  /** Takes out the entries past their deadline. Costs nothing while there are none. */
+  /** Removes and returns the expired entries. It does not scan unless a deadline has passed. */
   takeExpired(tick: number): readonly AwaitedEntry[] {
     if (this.earliestDeadlineTick === 0 || tick < this.earliestDeadlineTick) return [];
     const isExpired = ({ deadlineTick }: AwaitedEntry): boolean => deadlineTick !== 0 && deadlineTick <= tick;
@@ -89,7 +89,7 @@ export class ProposalWaiters {
     return expired;
   }
 
-  /** Where the first entry with this index or a higher one is. Mostly that is the first of all. */
+  /** Returns the position of the first entry with at least this index, which is usually 0. */
   private placeOf(index: number): number {
     const { entries } = this;
     if ((entries[0]?.index ?? index) >= index) return 0;
@@ -97,21 +97,23 @@ export class ProposalWaiters {
   }
 }
 
-/** What became of a proposed entry, to be told once the engine has been given the batch. */
+/** The outcome of a proposed entry. It is delivered after the batch is submitted to the engine. */
 export interface Settlement {
   readonly proposals: Proposals;
   readonly entry: AwaitedEntry;
-  /** One result per command, or why the entry has no effect. */
+  /** One result per command, or the reason why the entry had no effect. */
   readonly outcome: readonly unknown[] | DropReason;
 }
 
 /**
- * One group's proposals. They gather during a turn, are proposed as one entry at its end, and wait until
- * their outcome is known.
+ * One group's proposals. They are queued during a turn, proposed as one entry, and then tracked until their
+ * outcome is known.
  *
- * Every `done` is called exactly once (INV-62). `dropped`: refused before it reached the log, or another
- * entry was applied at its index. `applied`: with its result. `undetermined`: after a snapshot, too long a
- * time without leadership, or the group's end.
+ * Every `done` callback is called exactly once (INV-62), with one of these statuses:
+ *
+ * - `applied`, with the command's result;
+ * - `dropped`, if the command was rejected or another entry was applied at its index;
+ * - `undetermined`, if a snapshot covered the entry, leadership was lost for too long, or the group stopped.
  */
 export class Proposals {
   private readonly host: HostContext;
@@ -123,7 +125,7 @@ export class Proposals {
   private queuedBytes = 0;
   private queuedWeight = 0;
   private changes: { readonly change: ConfChange; readonly done: ProposalDone }[] = [];
-  /** Accepted and not settled, both queued and proposed. */
+  /** Counts the pending commands, both queued and proposed. */
   private readonly accepted: Budget;
 
   constructor(host: HostContext, core: RawNode, stateMachine: Pick<StateMachine, 'stamp'>) {
@@ -134,18 +136,18 @@ export class Proposals {
     this.accepted = new Budget(groupProposals, groupProposalBytes);
   }
 
-  /** Commands and membership changes whose outcome is not known yet. */
+  /** The number of commands and membership changes whose outcome is not yet known. */
   get awaited(): number {
     return this.accepted.count;
   }
 
-  /** Takes a command for this turn's entry, or refuses it as busy, in a later turn. */
+  /** Queues a command for this turn's entry, or asynchronously rejects it as `busy`. */
   add(command: Command, done: ProposalDone): void {
     if (this.hasRoomFor(command.bytes.length, 1)) this.queue(command, done);
     else this.refuseLater(done, 'busy');
   }
 
-  /** Takes all of the commands for one entry, or none of them. */
+  /** Queues all of the commands for one entry, or rejects all of them. */
   addTogether(commands: readonly Command[], done: ProposalDone): void {
     const size = commands.reduce((sum, { bytes }) => sum + bytes.length, 0);
     if (!this.hasRoomFor(size, commands.length)) {
@@ -186,13 +188,13 @@ export class Proposals {
     this.changes.push({ change, done });
   }
 
-  /** Refuses a proposal before it is accepted. Calls `done` in a later turn. */
+  /** Rejects a proposal that was never queued. `done` is called asynchronously. */
   refuseLater(done: ProposalDone, reason: DropReason): void {
     const leaderId = this.core.leaderId;
     this.host.runtime.nextTurn(() => done({ status: 'dropped', reason, leaderId }));
   }
 
-  /** Hands the gathered proposals to the core. The turn calls it once per dirty group. */
+  /** Passes the queued proposals to the core. Called once per turn for each dirty group. */
   flush(): void {
     if (this.commands.length > 0) {
       const { commands, dones, queuedBytes: bytes, queuedWeight: weight } = this;
@@ -240,7 +242,7 @@ export class Proposals {
     else this.follow(this.core.proposeConfChange(change), null, [done], 0);
   }
 
-  /** Waits for the outcome of an entry, unless the core refused it. */
+  /** Tracks a proposed entry, or drops its commands if the core rejected it. */
   private follow(
     proposed: ProposeResult,
     commands: readonly Command[] | null,
@@ -257,19 +259,19 @@ export class Proposals {
     this.waiters.add({ index, term, commands, dones, bytes, deadlineTick: 0 });
   }
 
-  /** The commands of an entry proposed here; null: it was not, or is a membership change. */
+  /** Returns the commands of a locally proposed entry, or null for other entries and membership changes. */
   commandsOf(index: number, term: number): readonly Command[] | null {
     return this.waiters.find(index, term)?.commands ?? null;
   }
 
   /**
-   * An entry was applied: notes the outcomes of all proposals that wait at its index. `results`: one per
-   * command; null: every replica refused it alike.
+   * Records the outcomes of all proposals waiting at the index of an applied entry. `results` has one result
+   * per command, or is null if the state machine rejected the entry.
    */
   settleEntry({ index, term, type }: Entry, results: readonly unknown[] | null, settlements: Settlement[]): void {
     for (let entry = this.waiters.take(index); entry !== null; entry = this.waiters.take(index)) {
       let outcome: Settlement['outcome'] = 'rejected';
-      // The core replaced a membership change that came too early by an empty entry.
+      // The core replaces a membership change with an empty entry while another change is pending.
       const isReplaced = entry.commands === null && type === EntryType.EntryNormal;
       if (entry.term === term && results !== null) outcome = isReplaced ? 'confChangePending' : results;
       settlements.push({ proposals: this, entry, outcome });
@@ -285,14 +287,15 @@ export class Proposals {
     for (let i = 0; i < dones.length; i++) dones[i]?.({ status: 'applied', index, result: outcome[i] });
   }
 
-  /** A snapshot replaced the entries up to index. It has their effects, but nobody knows their results. */
+  /** Called when a snapshot replaces the entries up to `index`, whose results are therefore unknown. */
   skippedTo(index: number): void {
     if (this.waiters.size > 0) this.undetermined(this.waiters.takeThrough(index));
   }
 
   /**
-   * Leadership was lost. The proposals wait a while longer for their outcomes. Not when the disk stalls: then
-   * nothing is applied here, and the new leader can tell.
+   * Gives the pending proposals a deadline after leadership is lost. If the disk is stalled, they expire on
+   * the next tick, because nothing is applied locally and the caller can learn the outcome from the new
+   * leader.
    */
   leadershipLost(): void {
     const { tick, diskStalled, options } = this.host;
@@ -304,7 +307,7 @@ export class Proposals {
     if (expired.length > 0) this.undetermined(expired);
   }
 
-  /** The group ends on this host. */
+  /** Fails all pending proposals when the group stops on this host. */
   stop(): void {
     const { dones, queuedBytes, changes } = this;
     this.commands = [];

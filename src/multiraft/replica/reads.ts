@@ -5,7 +5,7 @@ import type { RawNode } from '../../raft/raw_node.js';
 
 export type ReadDone = (failure: ReadFailure | null) => void;
 
-/** Reads that share a read point. */
+/** A batch of reads that share one read index. */
 interface Round {
   readonly context: number;
   readonly dones: readonly ReadDone[];
@@ -17,25 +17,25 @@ interface IndexedRound extends Round {
 }
 
 /**
- * The linearizable reads of one group between their callers and the core, in three stages:
+ * Batches one group's linearizable reads and tracks them through three stages:
  *
- *     request ─▶ gathering ─▶ asked (a round with a fresh context) ─▶ indexed (waits for applied) ─▶ done
+ *     request ─▶ gathering ─▶ asked (waits for the read index) ─▶ indexed (waits for apply) ─▶ done
  *
- * A read joins a round only before the round starts, so its read point is never older than its request
- * (INV-10). Made with the first read, and dropped when the group goes to sleep.
+ * A read can join a round only before the round starts, so its read index is never older than the request
+ * (INV-10). This object is created on the first read and released when the group hibernates.
  */
 export class Reads {
   private readonly peer: { readonly core: Pick<RawNode, 'readIndex' | 'leaderId'>; readonly appliedIndex: number };
   private readonly host: Pick<HostContext, 'tick' | 'options' | 'counters'>;
   private readonly nextContext: () => number;
   private gathering: ReadDone[] = [];
-  /** Few, in the order of their deadlines: no map, see "Garbage" in ../index.ts. */
+  /** A short list, sorted by deadline. See "Garbage" in ../index.ts for why this is not a Map. */
   private readonly asked: Round[] = [];
   private indexed: IndexedRound[] = [];
-  /** The number of reads that are not answered. */
+  /** The number of pending reads. */
   private count = 0;
 
-  /** `nextContext` returns a context that no other read round has. */
+  /** `nextContext` must return a unique context for each read round. */
   constructor(peer: Reads['peer'], host: Reads['host'], nextContext: () => number) {
     this.peer = peer;
     this.host = host;
@@ -50,7 +50,7 @@ export class Reads {
     return this.count >= this.host.options.limits.groupReads;
   }
 
-  /** True when reads have gathered and another round may start. */
+  /** True if reads are queued and another round may start. */
   get canStart(): boolean {
     return this.gathering.length > 0 && this.asked.length < this.host.options.limits.groupReadRounds;
   }
@@ -61,7 +61,7 @@ export class Reads {
     this.host.counters.reads++;
   }
 
-  /** Called in the turn: starts one round for the gathered reads. Under a lease it is answered at once. */
+  /** Starts one round for the queued reads during the turn. Under a lease, it completes without messages. */
   startRound(): void {
     if (!this.canStart) return;
     const { counters, tick, options } = this.host;
@@ -77,7 +77,9 @@ export class Reads {
     counters.readsByRound += dones.length;
   }
 
-  /** The core's answer: the round's reads are released once the index is applied. They may have failed. */
+  /**
+   * Handles the core's result for a round. Unless it failed, its reads complete once the index is applied.
+   */
   answered({ index, context }: ReadState): void {
     const at = this.asked.findIndex((round) => round.context === context);
     const round = this.asked[at];
@@ -101,7 +103,7 @@ export class Reads {
     this.settleIndexed((reads) => reads.deadlineTick <= tick, failure);
   }
 
-  /** Rounds in flight have failed. Reads whose index is known stay valid, whichever replica leads. */
+  /** Fails the rounds in flight. Reads that already have an index remain valid under any leader. */
   leadershipLost(): void {
     this.failAsked(this.failure('notLeader'));
   }

@@ -7,7 +7,7 @@ import type { Group, GroupSpec, StagedForInstall } from '../host.js';
 import type { SnapshotPins } from '../snapshots/snapshot_pins.js';
 import type { ApplyPass } from '../turn/apply_pass.js';
 
-/** What the parts of the host see of a group's running replica. peer.ts is behind it. */
+/** The interface of a running replica to the host's components. Peer implements it. */
 export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMachine' | 'isLeader' | 'term'> {
   readonly core: RawNode;
   /** The log entries that followers still need after a snapshot. */
@@ -18,51 +18,51 @@ export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMac
   readonly confState: GroupSpec['confState'];
   readonly appliedIndex: number;
   readonly appliedTerm: number;
-  /** The tick of its last use: by a caller, or by a message other than a heartbeat. */
+  /** The tick in which a caller or a message other than a heartbeat last used this replica. */
   readonly usedTick: number;
-  /** Removed from the host: it steps, writes, sends and applies nothing any more. */
+  /** True once the replica is stopped. It no longer steps, writes, sends or applies anything. */
   readonly stopped: boolean;
-  /** The membership change that removes this replica was applied. */
+  /** True once the membership change that removes this replica is applied. */
   readonly removed: boolean;
-  /** In the turn's dirty set. */
+  /** True while it is in the turn's dirty set. */
   dirty: boolean;
   /** True while it is in the current apply pass. */
   inPass: boolean;
-  /** The open engine batch has entries of this group, and its state machine has not finished its part. */
+  /** True if the open engine batch has entries of this group and finishBatch() is still to be called. */
   inOpenBatch: boolean;
-  /** Somebody may wait for what it applies. */
+  /** True if a caller may be waiting for this replica to apply entries. */
   readonly isAwaited: boolean;
-  /** The number of apply jobs handed out and not evaluated. */
+  /** The number of apply jobs that are queued but not yet evaluated. */
   applyJobs: number;
   /** The number of log writes that are not synced yet. */
   unsyncedWrites: number;
 
-  /** The host of a replica; 0: not known. */
+  /** Returns the host of a replica, or 0 if it is unknown. */
   hostOf(replicaId: number): number;
   tick(): void;
-  /** Proposes the gathered commands, and hands out the core's work. */
+  /** Proposes the queued commands and dispatches the core's Ready. */
   run(): void;
-  /** What the Ready wanted to write is on disk, and so is all that was written before (INV-20). */
+  /** Called when this Ready's write and all earlier writes are durable (INV-20). */
   synced(ready: Ready): void;
   /** The commands of an entry that this replica proposed itself, if it still has them. */
   proposedCommands(index: number, term: number): readonly Command[] | null;
-  /** Evaluates one committed entry, and notes the outcomes for the callers that wait for it. */
+  /** Evaluates one committed entry and records the outcomes for its proposers. */
   applyEntry(entry: Entry, commands: readonly Command[], pass: ApplyPass): void;
-  /** The engine has been given the batch with all entries up to appliedIndex. */
+  /** Called after the batch with all entries up to appliedIndex is submitted to the engine. */
   appliedAdvanced(): void;
-  /** Takes a completely staged snapshot. The core decides in the turn whether it wants it. */
+  /** Accepts a fully staged snapshot. The core decides during the turn whether to install it. */
   deliverSnapshot(fromHost: number, staged: StagedForInstall): void;
-  /** The state machine now has a snapshot in place of all that was applied. */
+  /** Called after a snapshot has replaced the state machine's state. */
   restored(meta: SnapshotMeta): void;
-  /** The log now begins behind a snapshot. Callers that wait for entries inside it will not see them. */
+  /** Called when the log restarts after a snapshot. The entries that it covers are never applied here. */
   skippedTo(index: number): void;
-  /** The transfer of a snapshot to another replica has ended. */
+  /** Reports whether sending a snapshot to another replica succeeded. */
   snapshotReported(replicaId: number, ok: boolean): void;
   unreachable(replicaId: number): void;
-  /** Its rows or its part of the log turned out to be damaged. */
+  /** Reports that this replica's data or log is corrupt. */
   damaged(): void;
-  /** Nothing to do for which it would have to tick (INV-64). Does not wait for members that are away. */
+  /** Returns true if the replica has no work that needs ticks (INV-64), ignoring members that are away. */
   isIdle(isAway: (replicaId: number) => boolean): boolean;
-  /** Called when it falls asleep: frees what only a group in use needs. */
+  /** Called on hibernation to release the memory that only an active group needs. */
   trim(): void;
 }

@@ -13,29 +13,27 @@ import type { PeerParts } from './peer_parts.js';
 import type { Replica } from './replica.js';
 
 /**
- * One group's part of the shared log.
+ * One group's part of the shared log, exposed to the core as RaftStorage.
  *
- * The core reads it. Entries that are only on disk are loaded once per range, a few ranges at a time.
- * Whenever a range is loaded, the core asks again for everything it wants.
+ * Entries that are only on disk are loaded asynchronously, a few ranges at a time. After each load, the core
+ * retries all of its reads.
  *
- * What its Readys want to write becomes log records, with installations of snapshots in between:
+ * This class also turns the group's Readys into log records, in order, and installs snapshots between them:
  *
  *     Ready ─▶ records ─▶ turn writer
  *     Ready with a snapshot ─▶ state machine installs, durably ─▶ reset record ─▶ turn writer
  *                              (later Readys wait)
- *
- * The records of one group reach the log in the order of its Readys.
  */
 export class ReplicaStorage implements RaftStorage {
   private readonly peer: Replica;
   private readonly parts: PeerParts;
   private readonly log: GroupLog;
-  /** Where ranges begin that are being loaded. Null: none ever was. */
+  /** The first indexes of the ranges being loaded. Allocated on first use. */
   private loading: Set<number> | null = null;
-  /** What the log will hold once all is written. Only its commit index may be ahead of the log. */
+  /** The latest hard state. Only its commit index may be newer than what was written to the log. */
   private hardState: HardState;
   private commitUnwritten = false;
-  /** Readys that came while a snapshot was being installed. */
+  /** The Readys that arrived while a snapshot was being installed. */
   private waiting: Ready[] = [];
   private staged: StagedForInstall | null = null;
   private installing: Promise<void> | null = null;
@@ -69,7 +67,7 @@ export class ReplicaStorage implements RaftStorage {
     return found;
   }
 
-  /** What a snapshot taken now would cover; null: none can be sent now. */
+  /** Describes a snapshot of the current state, or returns null if none can be sent now. */
   snapshot(): SnapshotMeta | null {
     const { appliedIndex: index, appliedTerm: term, confState } = this.peer;
     return index === 0 || !this.parts.sender.hasRoom ? null : { index, term, confState };
@@ -83,7 +81,7 @@ export class ReplicaStorage implements RaftStorage {
       () => this.loaded(lo),
       (error: unknown) => {
         const code = error instanceof RaftLogError ? error.code : null;
-        // They were compacted or replaced while they were being read. The core asks again and learns that.
+        // The entries were compacted or replaced during the read. The core finds that out when it retries.
         if (code === 'entriesGone') this.loaded(lo);
         else if (code === 'entryDamaged') this.peer.damaged();
         else if (!this.peer.stopped) this.parts.host.fail(error);
@@ -113,8 +111,8 @@ export class ReplicaStorage implements RaftStorage {
   }
 
   /**
-   * Gives a staged snapshot to the core once everything that was handed out before is applied, so that the
-   * state machine can install it right away. Returns the offered snapshot, for settleOffer().
+   * Offers the staged snapshot to the core once all delivered entries are applied, so that the state machine
+   * can install it immediately. Returns the offered snapshot for settleOffer().
    */
   offerStaged(): StagedForInstall | null {
     const { staged, peer } = this;
@@ -123,12 +121,12 @@ export class ReplicaStorage implements RaftStorage {
     return staged;
   }
 
-  /** Called after the core's Ready: a snapshot that was offered and not used is discarded. */
+  /** Discards an offered snapshot that the core did not accept. Called after handling the core's Ready. */
   settleOffer(offered: StagedForInstall | null): void {
     if (offered !== null && this.staged === offered) this.discardStaged();
   }
 
-  /** Writes what the Ready wants on disk. */
+  /** Persists a Ready's hard state, entries and snapshot. */
   append(ready: Ready): void {
     if (this.installing !== null) this.waiting.push(ready);
     else if (ready.snapshot === null) this.write(ready, null);
@@ -146,7 +144,7 @@ export class ReplicaStorage implements RaftStorage {
     this.installing = this.parts.receiver.install(peer, snapshot, staged, () => this.installed(ready, snapshot));
   }
 
-  /** The state machine has the snapshot on disk. Only now may the log forget what it replaces (INV-27). */
+  /** Called once the installed snapshot is durable. Only then may the log discard what it covers (INV-27). */
   private installed(ready: Ready, meta: SnapshotMeta): void {
     this.installing = null;
     if (this.peer.stopped) return;
@@ -158,7 +156,7 @@ export class ReplicaStorage implements RaftStorage {
     this.peer.skippedTo(meta.index);
   }
 
-  /** Makes the log records of one Ready. With `restored`, the log starts anew after that snapshot. */
+  /** Creates the log records for one Ready. With `restored`, the log restarts after that snapshot. */
   private write(ready: Ready, restored: SnapshotMeta | null): void {
     const before = this.hardState;
     const { groupId } = this.peer;
@@ -183,7 +181,7 @@ export class ReplicaStorage implements RaftStorage {
     this.parts.writer.add(this.peer, records, ready);
   }
 
-  /** The group ends: drops everything that waits. Resolves once a running installation has ended. */
+  /** Discards all pending work. Resolves once any snapshot installation has finished. */
   async stop(): Promise<void> {
     this.waiting = [];
     this.discardStaged();

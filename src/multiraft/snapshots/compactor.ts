@@ -5,13 +5,13 @@ import { compactionSliceGroupsMax } from '../limits.js';
 import type { Peer } from '../replica/peer.js';
 
 /**
- * Lets the log forget entries that the engine has on disk (INV-22).
+ * Compacts the Raft log by discarding entries whose effects are durable in the engine (INV-22).
  *
- *     note applied positions ─▶ ONE engine.sync() for all groups ─▶ compact records in one log write
+ *     record applied indexes ─▶ one engine.sync() for all groups ─▶ compact records in one log write
  *
- * A compact index is never above the position that was applied before the barrier was requested. Entries that
- * followers may still need are kept, within bounds: a tail for followers that are a little behind, the
- * entries that an active follower lacks, and those after a snapshot in flight.
+ * The compaction index never exceeds the index that was applied before the sync started. Within limits, it
+ * retains entries that followers may need: a tail for slightly lagging followers, the entries that an active
+ * follower lacks, and those after a snapshot in flight.
  */
 export class Compactor {
   private readonly host: HostContext;
@@ -34,7 +34,7 @@ export class Compactor {
       .finally(() => (this.running = null));
   }
 
-  /** Resolves once a running round has ended. */
+  /** Resolves once any running compaction has finished. */
   async close(): Promise<void> {
     await this.running;
   }
@@ -47,7 +47,7 @@ export class Compactor {
     if (!isRunning(this.host)) return;
     const records: LogRecord[] = [];
     for (const [peer, index] of candidates) {
-      // A snapshot or the removal of the group may have come in between.
+      // The group may have received a snapshot or been removed during the sync.
       if (peer.stopped || peer.storage.hasSnapshot || index < peer.log.firstIndex()) continue;
       const term = peer.log.term(index);
       if (typeof term !== 'number') continue;
@@ -58,7 +58,7 @@ export class Compactor {
     await this.host.log.write(records);
   }
 
-  /** The groups worth compacting, each with its index. Looks at a slice of them per turn of the loop. */
+  /** Returns the groups worth compacting and their indexes. Yields to the event loop periodically. */
   private async candidates(): Promise<ReadonlyMap<Peer, number>> {
     const found = new Map<Peer, number>();
     const nowMs = this.host.runtime.nowMs();
@@ -76,10 +76,10 @@ export class Compactor {
     return found;
   }
 
-  /** Up to which index the group's log may be compacted (INV-22). Below its first index: not worth it now. */
+  /** Returns the index to compact up to (INV-22). A value below the log's first index means no compaction. */
   private compactIndex(peer: Peer, nowMs: number, log: RaftLogStats): number {
     const options = this.host.options.compaction;
-    // Entries may be applied here that a full log has not taken yet, since other members have committed them.
+    // Entries committed by other members may be applied here before a full log has accepted them.
     const applied = Math.min(peer.appliedIndex, peer.log.lastIndex());
     if (log.underPressure) return applied;
     const first = peer.log.firstIndex();
@@ -98,12 +98,12 @@ export class Compactor {
     const tailOfBytes = Math.floor(options.bytesMin / 2 / bytesPerEntry);
     const tail = isBig ? Math.min(options.tailEntries, tailOfBytes) : options.idleTailEntries;
     const index = applied - tail;
-    // Past these sizes nothing is kept for followers: one that is so far behind gets a snapshot.
+    // Above these sizes, nothing is retained for followers. A lagging follower gets a snapshot instead.
     if (isLogBig || bytes >= options.groupBytesMax) return index;
     return Math.min(index, this.neededByFollowers(peer, nowMs));
   }
 
-  /** The highest index up to which no follower is known to need entries. */
+  /** Returns the highest index that can be compacted without discarding entries that a follower needs. */
   private neededByFollowers(peer: Peer, nowMs: number): number {
     if (!peer.isLeader()) return peer.pins.lowest(nowMs, () => true);
     const { followerEntriesMax, followerGraceMs } = this.host.options.compaction;

@@ -5,8 +5,8 @@ interface Pin {
 }
 
 /**
- * Keeps the entries of one group that followers need after their snapshot. Otherwise a follower that takes
- * long to install one would find them compacted, and would need the next snapshot, and so on.
+ * Protects from compaction the entries that a follower will need after its snapshot. Otherwise a follower
+ * that installs slowly would find those entries compacted and need one snapshot after another.
  */
 export class SnapshotPins {
   private pins: Map<number, Pin> | null = null;
@@ -16,7 +16,7 @@ export class SnapshotPins {
     this.pins.set(replicaId, { index, untilMs: Infinity });
   }
 
-  /** The snapshot has arrived: keeps its entries until the follower has caught up, at most to `untilMs`. */
+  /** Called after delivery. The pin remains until the follower catches up, but no longer than `untilMs`. */
   sent(replicaId: number, untilMs: number): void {
     const pin = this.pins?.get(replicaId);
     if (pin !== undefined) pin.untilMs = untilMs;
@@ -26,7 +26,7 @@ export class SnapshotPins {
     this.pins?.delete(replicaId);
   }
 
-  /** The lowest index behind which entries may be needed; Infinity: none. Forgets pins that have ended. */
+  /** Returns the lowest pinned index, or Infinity if there is none. Also removes expired pins. */
   lowest(nowMs: number, hasCaughtUp: (replicaId: number, index: number) => boolean): number {
     let lowest = Infinity;
     if (this.pins === null) return lowest;

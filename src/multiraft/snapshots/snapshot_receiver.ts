@@ -5,7 +5,7 @@ import { isRunning, type HostContext } from '../host_context.js';
 import type { Replica } from '../replica/replica.js';
 import { StagedFileWriter } from './staging.js';
 
-/** Why a snapshot is refused. The text goes back to its sender. */
+/** A rejected snapshot. The message is returned to the sender. */
 class SnapshotRefusedError extends Error {
   override readonly name = 'SnapshotRefusedError';
 }
@@ -13,18 +13,18 @@ class SnapshotRefusedError extends Error {
 type ReplicaFor = (fromHost: number, groupId: number, message: Message) => Replica | null;
 
 /**
- * Stages incoming snapshots on disk. Gives each one to its group's core once it is complete and synced
- * (INV-26). Takes one per group and a few per host at a time.
+ * Stages incoming snapshots on disk and passes each to its group's core once it is complete and synced
+ * (INV-26). It receives one snapshot per group and a few per host at a time.
  *
- * A snapshot that the core wants is installed in this order (INV-26, INV-27): first the state machine has it
- * on disk, then the log is reset, then it is acknowledged. A crash between the first two leaves an applied
- * position beyond the log's end. The group's next start repairs that (prepare_log.ts).
+ * An accepted snapshot is installed in three steps (INV-26, INV-27): the state machine persists it, the log
+ * is reset, and the snapshot is acknowledged. A crash after the first step leaves the applied index beyond
+ * the end of the log, which the group's next start repairs (prepare_log.ts).
  */
 export class SnapshotReceiver {
   private readonly host: HostContext;
   private readonly replicaFor: ReplicaFor;
   private readonly receiving = new Set<number>();
-  /** Bytes of the snapshots that are being received or installed, by group, the oldest first. */
+  /** The bytes of each group's snapshot that is being received or installed, oldest first. */
   private readonly stagedBytes = new Map<number, number>();
   private count = 0;
   /** Staged files that are being removed. */
@@ -35,7 +35,7 @@ export class SnapshotReceiver {
     this.replicaFor = replicaFor;
   }
 
-  /** @throws SnapshotRefusedError when this host does not want it, or not now */
+  /** @throws SnapshotRefusedError if this host cannot accept the snapshot now */
   async receive(fromHost: number, head: SnapshotHeadInfo): Promise<SnapshotSink> {
     const { groupId } = head;
     const meta = head.message.snapshot;
@@ -97,7 +97,10 @@ export class SnapshotReceiver {
     return peer;
   }
 
-  /** Asks the store. Where room is short, snapshots that came later give way: otherwise none might end. */
+  /**
+   * Asks the store whether to accept the snapshot. Older snapshots get priority when space is short, because
+   * otherwise none might complete.
+   */
   isAccepted(head: SnapshotHeadInfo): boolean {
     const groups = [...this.stagedBytes.keys()];
     const upTo = groups.indexOf(head.groupId) + 1;
@@ -105,7 +108,7 @@ export class SnapshotReceiver {
     return this.host.callbacks.acceptSnapshot?.(head.groupId, head, bytes) ?? true;
   }
 
-  /** Calls the state machine before it returns, and `done` once that has the snapshot on disk. */
+  /** Starts the installation synchronously, and calls `done` once the snapshot is durable. */
   async install(peer: Replica, meta: SnapshotMeta, snapshot: StagedForInstall, done: () => void): Promise<void> {
     try {
       await peer.stateMachine.installSnapshot(meta, snapshot.head.descriptor, snapshot.staged);

@@ -4,19 +4,20 @@ import { isRunning, type HostContext } from '../host_context.js';
 import type { Replica } from '../replica/replica.js';
 
 interface SendJob {
-  /** Names the group and the follower. */
+  /** Identifies the group and the follower. */
   readonly key: string;
   readonly peer: Replica;
   readonly message: Message;
 }
 
 /**
- * Sends snapshots. A MsgSnap of the core becomes a job that opens a view of the state machine, streams it,
- * and reports the outcome to the core. The position in the MsgSnap is only the lowest that will do; the
- * snapshot is sent with its own.
+ * Sends snapshots. Each MsgSnap from the core becomes a job that opens a snapshot of the state machine,
+ * streams it, and reports the outcome to the core. The index in the MsgSnap is only a lower bound; the
+ * snapshot is sent with its actual index.
  *
- * There is one job per follower of a group, and a few run at a time over all groups. Others queue. When the
- * queue is full, the core gets a failure, and asks again when the follower is next heard.
+ * There is at most one job per follower of a group. A few jobs run concurrently across all groups, and the
+ * rest are queued. If the queue is full, the core is told that the snapshot failed, and retries when the
+ * follower next responds.
  */
 export class SnapshotSender {
   private readonly host: HostContext;
@@ -28,7 +29,7 @@ export class SnapshotSender {
     this.host = host;
   }
 
-  /** False: the core should not start another snapshot now. */
+  /** False if the queue is full and the core should not start another snapshot. */
   get hasRoom(): boolean {
     return this.queue.length < this.host.options.limits.snapshotSendQueue;
   }
@@ -40,13 +41,13 @@ export class SnapshotSender {
       return;
     }
     this.active.add(key);
-    // The follower will next need the entries from here on: the compactor keeps them until it has caught up.
+    // Pin the entries after this index, which the follower will need to catch up.
     peer.pins.pin(message.to, peer.appliedIndex);
     this.queue.push({ key, peer, message });
     this.startNext();
   }
 
-  /** Starts no more jobs. Resolves once the running ones have ended. */
+  /** Discards the queued jobs and waits for the running ones. */
   async close(): Promise<void> {
     this.queue.length = 0;
     await Promise.all(this.running);
@@ -70,7 +71,7 @@ export class SnapshotSender {
     try {
       ok = await this.send(job);
     } catch (error) {
-      // The stream broke or the receiver refused: the core will try again.
+      // The stream failed or the receiver rejected the snapshot. The core will retry.
       this.host.logger.info(
         { err: error, groupId: peer.groupId, to: message.to },
         'the receiver did not accept a snapshot',
@@ -83,7 +84,7 @@ export class SnapshotSender {
     } else {
       peer.pins.unpin(message.to);
     }
-    // A snapshot sent in an earlier term is no success for the present leadership.
+    // A snapshot sent in an earlier term does not count as a success in the current term.
     if (isRunning(this.host)) peer.snapshotReported(message.to, ok && peer.term() === message.term);
   }
 

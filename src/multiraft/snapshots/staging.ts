@@ -16,14 +16,14 @@ const chunkPrefixBytes = 8;
 const trailerBytes = 16;
 const trailerMark = 0xffff_ffff;
 
-/** A staged file is incomplete or damaged, or the file is no staged snapshot. */
+/** A staged file is incomplete, corrupt, or not a staged snapshot. */
 export class StagedFileError extends Error {
   override readonly name = 'StagedFileError';
 }
 
 /**
- * Writes one staged file. It is complete only once finish() has resolved. Chunks are written in the
- * background: those that gather during one write go to disk with the next.
+ * Writes one staged file, which is complete only after finish() resolves. Chunks are written in the
+ * background, and those that arrive during one write are batched into the next.
  */
 export class StagedFileWriter {
   readonly path: string;
@@ -53,8 +53,9 @@ export class StagedFileWriter {
   }
 
   /**
-   * Takes a chunk with its checksum. Resolves when there is room for more: at most stagedBehindBytesMax wait
-   * to be written. Rejects with the first failure of the disk, be it for this chunk or an earlier one.
+   * Queues a chunk with its checksum. Applies backpressure by resolving only when at most
+   * stagedBehindBytesMax bytes are queued. Rejects with the first disk error, which may belong to an earlier
+   * chunk.
    */
   async write(chunk: Buffer, checksum = crc32(chunk)): Promise<void> {
     if (chunk.length > stagedChunkBytesMax) throw new StagedFileError('a snapshot chunk is too large');
@@ -82,7 +83,7 @@ export class StagedFileWriter {
     return stagedSnapshot(this.disk, this.path, this.chunks);
   }
 
-  /** Gives up: closes and removes the file, also if it is finished. */
+  /** Closes and deletes the file, even if it is finished. */
   async abort(): Promise<void> {
     this.waiting = [];
     while (this.writing !== null) await this.writing;
@@ -90,7 +91,7 @@ export class StagedFileWriter {
     await this.disk.unlink(this.path);
   }
 
-  /** Closes the file once only: later the descriptor may belong to another file. */
+  /** Closes the file at most once, because its descriptor may be reused afterwards. */
   private async close(): Promise<void> {
     if (this.closed) return;
     this.closed = true;
@@ -110,7 +111,7 @@ export class StagedFileWriter {
     if (this.failure !== null) throw this.failure.error;
   }
 
-  /** Never rejects: the next call reports the failure. */
+  /** Writes the queued buffers. It never rejects; the next write() or finish() reports the error. */
   private async writeWaiting(): Promise<void> {
     try {
       while (this.waiting.length > 0) {
@@ -130,7 +131,10 @@ export class StagedFileWriter {
   }
 }
 
-/** Opens a staged file again, after a crash during its installation. @throws StagedFileError */
+/**
+ * Reopens a staged file after a crash during its installation.
+ * @throws StagedFileError
+ */
 export async function openStagedSnapshot(disk: Disk, path: string): Promise<StagedSnapshot> {
   const file = await disk.open(path, { create: false }).catch((error: unknown) => {
     throw hasCode(error, 'ENOENT') ? new StagedFileError(`${path} does not exist`, { cause: error }) : error;
@@ -154,7 +158,7 @@ function stagedSnapshot(disk: Disk, path: string, chunks: number): StagedSnapsho
   return { path, read: () => readChunks(disk, path, chunks) };
 }
 
-/** Chunks in order, read in blocks; the next block is read while the chunks of the last one are used. */
+/** Yields the chunks in order. It reads in blocks and prefetches the next block. */
 async function* readChunks(disk: Disk, path: string, chunks: number): AsyncIterable<Buffer> {
   const file = await disk.open(path, { create: false });
   let ahead: Promise<Buffer> | null = null;
@@ -170,7 +174,7 @@ async function* readChunks(disk: Disk, path: string, chunks: number): AsyncItera
       position += used;
       length = Math.max(stagedReadBytes, wanted);
       ahead = left === 0 ? null : file.read(position, length);
-      // The failure is reported where the block is used.
+      // A read error is thrown when the block is awaited.
       ahead?.catch(() => undefined);
       yield* found;
     }
@@ -180,7 +184,7 @@ async function* readChunks(disk: Disk, path: string, chunks: number): AsyncItera
   }
 }
 
-/** The checked chunks in a block, and how many bytes a block must have for the next chunk. */
+/** Returns the verified complete chunks in a block, and the block size needed for the next chunk. */
 function wholeChunks(block: Buffer, limit: number, path: string): { found: Buffer[]; used: number; wanted: number } {
   const found: Buffer[] = [];
   let used = 0;

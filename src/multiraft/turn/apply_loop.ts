@@ -20,9 +20,9 @@ const noCommands: readonly Command[] = [];
 interface ApplyJob {
   readonly peer: Replica;
   readonly entries: readonly Entry[];
-  /** The commands of each entry, at the same position. Filled in when the job is taken from the queue. */
+  /** The commands of each entry, parallel to `entries`. Filled in when the job is dequeued. */
   commands: (readonly Command[])[];
-  /** True: its only entry needs a pass of its own. */
+  /** True if the job's only entry needs its own pass. */
   isAlone: boolean;
 }
 
@@ -38,44 +38,43 @@ interface Prepared {
   readonly overlay: Overlay;
 }
 
-/** decode() returns this in place of a number of entries: the job left the queue and waits. */
+/** Returned by decode() instead of a count when the job was moved out of the queue to wait. */
 const held = -1;
 
 /**
- * Applies committed entries of all groups:
+ * Applies the committed entries of all groups, in passes:
  *
- *     queue ─▶ take (bounded) ─▶ [one getMany of all keys asked for] ─▶ evaluate into ONE engine batch
+ *     queue ─▶ take (bounded) ─▶ [one getMany of all declared keys] ─▶ evaluate into one engine batch
  *           ─▶ engine.hold, or engine.write (not awaited)
  *           ─▶ outcomes, reads, the core's applied index, effects
  *
- * Clients' commands for which nobody waits here, as on followers, are left until the next tick: one large
- * pass costs less than many small ones.
+ * Client commands that no local caller is waiting for, as on followers, are deferred until the next tick,
+ * because one large pass is cheaper than many small ones.
  *
- * Passes run one at a time, in the order of the queue. So the entries of a group are evaluated in log order,
- * and a pass reads what earlier passes wrote, because the engine keeps the order of calls. From the
- * evaluation to its effects a pass is synchronous: nobody sees an applied index whose writes the engine does
- * not have.
+ * Passes run one at a time, in queue order, so each group's entries are evaluated in log order. A pass sees
+ * the writes of earlier passes because the engine preserves the order of calls. A pass is synchronous from
+ * evaluation to effects, so an applied index is never visible before the engine has its writes.
  *
- * Held batches. Passes that only have clients' commands share a batch. It is written when it is some ticks
- * old, or when the engine asks for it (hold in src/engine/engine.ts). Before that each group adds its
- * position and sessions, as of its last entry in the batch, so the batch is atomic like any other (INV-21). A
- * crash may lose a held batch; the Raft log still has its entries. A pass with any other command gets a batch
- * of its own.
+ * Passes that contain only client commands share a held batch (see hold in src/engine/engine.ts). It is
+ * written after a few ticks or when the engine requests it. Just before that, each group adds its applied
+ * position and sessions as of its last entry in the batch, so the batch is atomic like any other (INV-21). A
+ * crash may lose a held batch, but the Raft log still has its entries. A pass with any other command gets its
+ * own batch.
  */
 export class ApplyLoop {
   private readonly host: HostContext;
   private queue: ApplyJob[] = [];
-  /** Clients' commands for which nobody waits. A tick puts them into the queue. */
+  /** Deferred client commands that no caller is waiting for. The next tick moves them to the queue. */
   private unhurried = new Map<Replica, ApplyJob[]>();
-  /** Since the last tick. */
+  /** The bytes deferred since the last tick. */
   private deferredBytes = 0;
   /** Jobs of groups whose next entry has to wait for something outside the group. */
   private readonly held = new Map<Replica, ApplyJob[]>();
   private reading = false;
   private writing = 0;
-  /** The batch that passes share, and the groups that have not yet added their position and sessions. */
+  /** The batch that passes share. `owing` lists the groups that have yet to call finishBatch() for it. */
   private open: EngineBatch | null = null;
-  /** True once the engine holds the open batch and relies on getting it. */
+  /** True once the engine holds the open batch and expects it to be written. */
   private isHeld = false;
   private openTicks = 0;
   private owing: Replica[] = [];
@@ -85,7 +84,7 @@ export class ApplyLoop {
     this.host = host;
   }
 
-  /** Takes committed entries of a group: for this turn, or, if nobody waits for them, for the next tick. */
+  /** Queues a group's committed entries for this turn, or for the next tick if no caller is waiting. */
   add(peer: Replica, entries: readonly Entry[]): void {
     peer.applyJobs++;
     this.host.counters.entriesCommitted += entries.length;
@@ -107,7 +106,7 @@ export class ApplyLoop {
     if (this.deferredBytes >= this.host.options.limits.applyBatchBytes) this.flushDeferred();
   }
 
-  /** Somebody waits for what this group has committed. */
+  /** Moves a group's deferred entries to the queue, because a caller is now waiting for them. */
   hasten(peer: Replica): void {
     const jobs = this.unhurried.get(peer);
     if (jobs === undefined) return;
@@ -120,7 +119,7 @@ export class ApplyLoop {
     this.deferredBytes = 0;
     if (this.unhurried.size === 0) return;
     for (const jobs of this.unhurried.values()) this.queue.push(...jobs);
-    // A new map: see "Garbage" in ../index.ts.
+    // Replace the map instead of clearing it (see "Garbage" in ../index.ts).
     this.unhurried = new Map();
     this.host.wake();
   }
@@ -186,9 +185,9 @@ export class ApplyLoop {
   }
 
   /**
-   * Decodes the entries of a job that may go into the current pass, and returns their number. An entry that
-   * needs a pass of its own ends the current pass and is the only one in the next. Returns `held` when the
-   * job left the queue.
+   * Decodes the entries of a job that can join the current pass, and returns their count. An entry that needs
+   * its own pass ends the current one and runs alone in the next. Returns `held` if the job was moved out of
+   * the queue to wait.
    */
   private decode(job: ApplyJob, first: boolean): number {
     const { peer, entries } = job;
@@ -210,9 +209,9 @@ export class ApplyLoop {
     return entries.length;
   }
 
-  /** Keeps a group back whose next entry may not be applied yet, or never (INV-46). */
+  /** Suspends a group whose next entry cannot be applied yet, or stops it if it never can be (INV-46). */
   private hold(peer: Replica, until: 'later' | 'never'): void {
-    // It may wait for one of the others.
+    // The group may be waiting for another group's deferred entries.
     this.flushDeferred();
     const jobs = this.queue.filter((job) => job.peer === peer);
     this.queue = this.queue.filter((job) => job.peer !== peer);
@@ -230,8 +229,8 @@ export class ApplyLoop {
   }
 
   /**
-   * Reads what the jobs want. If that is too much at once, the later half of the entries goes back into the
-   * queue, down to a single entry.
+   * Reads the keys that the jobs need. If the values are too large, it returns the later half of the entries
+   * to the queue and retries, down to a single entry.
    */
   private async prepare(jobs: readonly ApplyJob[], wanted: readonly Wanted[]): Promise<Prepared> {
     const bytesMax = this.host.options.limits.applyReadBytes;
@@ -252,7 +251,7 @@ export class ApplyLoop {
 
   private commandsOf(peer: Replica, entry: Entry): readonly Command[] {
     if (entry.type !== EntryType.EntryNormal || entry.data.length === 0) return noCommands;
-    // The proposer still has the commands that it encoded: no need to decode them.
+    // The proposer still has the original commands, so it does not need to decode them.
     return peer.proposedCommands(entry.index, entry.term) ?? decodeEntryPayload(entry.data);
   }
 
@@ -268,7 +267,7 @@ export class ApplyLoop {
     return wanted;
   }
 
-  /** Reads these keys. If values of a replica are lost, it is stopped, and the pass goes on without it. */
+  /** Reads the keys. A replica whose values are corrupt is stopped, and the pass continues without it. */
   private async read(
     wanted: readonly Wanted[],
     reader: (keys: readonly Buffer[]) => Promise<Overlay | null>,
@@ -305,7 +304,8 @@ export class ApplyLoop {
         peer.inPass = true;
         touched.push(peer);
       }
-      // Reads come to the leader. But what this pass had to read, a later one may have to read again.
+      // Cache the writes on a leader, which serves reads, and if this pass read keys that a later one may
+      // reread.
       batch.keep = overlay !== null || peer.isLeader();
       this.evaluateJob(job, pass);
     }
@@ -324,10 +324,10 @@ export class ApplyLoop {
     }
     for (const { peer, entries } of jobs) {
       peer.applyJobs--;
-      // Also entries behind a replica's own removal count as applied.
+      // Entries after a replica's own removal also count as applied.
       if (!peer.stopped) peer.core.appliedTo(must(entries.at(-1), 'an entry').index, entriesBytes(entries));
     }
-    // Tells the proposers, in the order of the entries, and only now that the engine was given the batch.
+    // Notify the proposers in entry order, now that the batch has been submitted to the engine.
     for (const { proposals, entry, outcome } of pass.settlements) proposals.settle(entry, outcome);
     for (const peer of touched) peer.appliedAdvanced();
     pass.runEffects();
@@ -346,7 +346,7 @@ export class ApplyLoop {
     pass.runEffects();
   };
 
-  /** Lets the groups in the batch add what they write once per batch, and writes the batch (INV-21). */
+  /** Lets each group in the batch add its per-batch records, then writes the batch (INV-21). */
   private writeOut(batch: EngineBatch, pass: ApplyPass): void {
     assert(!this.evaluating, 'a batch is not written in the middle of a pass');
     this.open = null;
@@ -378,7 +378,7 @@ export class ApplyLoop {
       const entry = job.entries[i];
       const commands = job.commands[i];
       assert(entry !== undefined && commands !== undefined, 'a job has commands for each entry');
-      // Entries behind a replica's own removal do not concern it, and its data may already be gone.
+      // Skip the entries after a replica's own removal, since its data may already be deleted.
       if (peer.removed) return;
       pass.stamp = entry.type === EntryType.EntryNormal ? decodeEntryStamp(entry.data) : noStamp;
       peer.applyEntry(entry, commands, pass);
@@ -387,14 +387,14 @@ export class ApplyLoop {
   }
 }
 
-/** Each key once. */
+/** Returns the wanted keys without duplicates. */
 function distinct(wanted: readonly Wanted[]): readonly Buffer[] {
   const keys = new Map<string, Buffer>();
   for (const one of wanted) for (const key of one.keys) keys.set(overlayKey(key), key);
   return [...keys.values()];
 }
 
-/** True when all are clients' commands, as in nearly all entries. */
+/** Returns true if all commands are client writes, as in nearly all entries. */
 function areClients(commands: readonly Command[]): boolean {
   for (const { kind } of commands) if (kind !== 'write') return false;
   return true;

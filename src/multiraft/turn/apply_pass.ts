@@ -7,7 +7,7 @@ import { prefetchKeysMax, prefetchRetryMs, valueHeadBytes } from '../limits.js';
 import type { Settlement } from '../replica/proposals.js';
 import { noStamp } from '../../wire/entry_codec.js';
 
-/** Values of the keys that the state machines asked for, as of the entries evaluated so far. */
+/** The values of the keys that the state machines declared, updated by the entries evaluated so far. */
 export type Overlay = Map<string, Buffer | null>;
 
 /** One evaluation of committed entries of many groups into one engine batch. */
@@ -38,12 +38,12 @@ export class ApplyPass implements ApplyContext {
   }
 }
 
-/** Keys are bytes; latin1 gives each byte string its own JavaScript string. */
+/** Converts a key to a Map key. latin1 maps each byte sequence to a distinct string. */
 export function overlayKey(key: Buffer): string {
   return key.toString('latin1');
 }
 
-/** Passes writes on, and keeps the values of the keys in the overlay up to date. */
+/** Forwards writes to the engine batch and also applies them to the overlay. */
 class OverlayBatch implements EngineBatch {
   private readonly inner: EngineBatch;
   private readonly overlay: Overlay;
@@ -92,7 +92,7 @@ class OverlayBatch implements EngineBatch {
 
 type Source = Pick<HostContext, 'engine' | 'runtime'>;
 
-/** Reads the values that a pass wants. null: together they have more than so many bytes. */
+/** Reads the values that a pass needs. Returns null if they exceed `bytesMax` in total. */
 export async function readKeys(from: Source, keys: readonly Buffer[], bytesMax: number): Promise<Overlay | null> {
   const overlay: Overlay = new Map();
   let bytesLeft = bytesMax;
@@ -110,8 +110,8 @@ export async function readKeys(from: Source, keys: readonly Buffer[], bytesMax: 
 }
 
 /**
- * Reads any number of values, at most so many bytes at a time. Only the beginnings are kept (valueHeadBytes),
- * but for the keys in `whole`.
+ * Reads any number of values, at most `bytesMax` at a time. It keeps only the first valueHeadBytes of each
+ * value, except for the keys in `whole`.
  */
 export async function readHeads(
   from: Source,
@@ -129,13 +129,15 @@ export async function readHeads(
   const heads = keys.map((key, at): [string, Buffer | null] => {
     const name = overlayKey(key);
     const value = values[at] ?? null;
-    // A copy, because the values are views that keep each other in memory.
+    // Copy the value, because it is a view that would keep the whole response buffer alive.
     return [name, value && Buffer.from(whole.has(name) ? value : value.subarray(0, valueHeadBytes))];
   });
   return new Map(heads);
 }
 
-/** Applying cannot be refused: a read for which the engine is too busy is repeated. null: too many bytes. */
+/**
+ * Retries while the engine is busy, because applying must not fail. Returns null if `bytesMax` is exceeded.
+ */
 async function readValues({ engine, runtime }: Source, keys: readonly Buffer[], bytesMax: number) {
   for (;;) {
     try {

@@ -10,8 +10,8 @@ interface Outstanding {
 type ForwardFailure = 'busy' | 'notConnected' | 'disconnected' | 'timeout' | 'stopped';
 
 /**
- * A request passed to another host got no answer. busy and notConnected: it was certainly not sent. Otherwise
- * it is unknown whether it was served.
+ * A forwarded request got no response. With `busy` or `notConnected`, it was definitely not sent. With any
+ * other reason, it may have been served.
  */
 export class ForwardError extends Error {
   override readonly name = 'ForwardError';
@@ -23,7 +23,7 @@ export class ForwardError extends Error {
   }
 }
 
-/** Requests between hosts, each sent at most once, matched to their answers by id. */
+/** Forwards requests between hosts, at most once each, and matches responses to them by id. */
 export class Forwarding {
   private readonly host: HostContext;
   private readonly outstanding = new Map<number, Outstanding>();
@@ -45,7 +45,7 @@ export class Forwarding {
     return new Promise((resolve, reject) => this.outstanding.set(id, { hostId, deadlineTick, resolve, reject }));
   }
 
-  /** Serves a request that another host passed on. */
+  /** Serves a request that another host forwarded. */
   serve(fromHost: number, id: number, payload: Buffer): void {
     if (this.serving >= this.host.options.limits.forwardsServing) {
       this.host.counters.messagesDropped++;
@@ -61,7 +61,7 @@ export class Forwarding {
       },
       (error: unknown) => {
         this.serving--;
-        // Send no answer: the sender then treats the outcome as unknown, which it is.
+        // Send no response, so that the sender correctly treats the outcome as unknown.
         this.host.logger.error({ err: error, fromHost }, 'forwarded request failed');
       },
     );

@@ -8,7 +8,10 @@ import type { Forwarding } from './forwarding.js';
 import type { Peer } from '../replica/peer.js';
 import type { PeerParts } from '../replica/peer_parts.js';
 
-/** What travels in envelopes. Heartbeats come in beats, snapshots on streams; the rest is local. */
+/**
+ * The types accepted as ordinary messages. Heartbeats arrive in beats and snapshots on streams, and the
+ * remaining types are local.
+ */
 const travelling: ReadonlySet<MsgType> = new Set([
   MsgType.MsgApp,
   MsgType.MsgAppResp,
@@ -29,7 +32,7 @@ interface InboundParts extends PeerParts {
   readonly peerFor: (fromHost: number, groupId: number, message: Message) => Peer | null;
 }
 
-/** Gives messages to their groups as they come, between turns. What follows from them is for the turn. */
+/** Delivers incoming messages to their groups as they arrive. The resulting work is done in the next turn. */
 export class Inbound implements TransportHandlers {
   private readonly host: HostContext;
   private readonly parts: InboundParts;
@@ -73,7 +76,7 @@ export class Inbound implements TransportHandlers {
     peer?.deliver(fromHost, message);
   }
 
-  /** Most groups only have to answer a heartbeat. That happens here, not in the turn. */
+  /** Handles a beat. Most groups only need to respond to a heartbeat, which happens here without a turn. */
   beat(fromHost: number, beat: Beat): void {
     if (!isRunning(this.host)) return;
     try {
@@ -123,25 +126,27 @@ export class Inbound implements TransportHandlers {
     return this.parts.receiver.receive(fromHost, head);
   }
 
-  /** The beat says that the leading replica of a group was stopped, while its host lives on. */
+  /** Handles a notice that a group's leader was stopped although its host is still alive. */
   private leaderStopped(groupId: number, message: Message): void {
     const peer = this.parts.peers.get(groupId);
     if (peer?.follows(message) === true) this.parts.campaigns.leaderStopped(peer);
   }
 
-  /** False while disk or log are full, or the disk is far behind. Leaders then send their entries again. */
+  /**
+   * Returns false while the disk or log is full, or the disk is far behind. Leaders resend dropped entries.
+   */
   private hasRoom(): boolean {
     if (this.host.diskSpaceLevel === 'critical' || this.host.log.nearlyFull) return false;
     return this.parts.writer.unsyncedBytes < this.host.options.limits.unsyncedBytes;
   }
 
-  /** Appends of leaders on suspect hosts, and offers of leadership while this host's disk is stalled. */
+  /** Ignores appends from suspect hosts, and leadership transfers while the local disk is stalled. */
   private isIgnored(fromHost: number, message: Message): boolean {
     if (message.type === MsgType.MsgApp) return this.parts.liveness.isSuspect(fromHost);
     return message.type === MsgType.MsgTimeoutNow && this.host.diskStalled;
   }
 
-  /** A candidate unknown here may have been removed while it was away. The store can tell it that. */
+  /** An unknown candidate may have been removed while it was disconnected. If the store confirms, tell it. */
   private checkStranger(fromHost: number, groupId: number, message: Message, peer: Peer | null): void {
     if (peer !== null && (!peer.isInitialized || peer.knows(message.from))) return;
     const epoch = this.host.callbacks.stranger?.(groupId, message) ?? null;
@@ -152,7 +157,7 @@ export class Inbound implements TransportHandlers {
   }
 }
 
-/** The message that a column of a beat stands for. */
+/** Converts one group's item in a beat to a Raft message. */
 function heartbeatMessage(type: MsgType, column: GroupHeartbeat): Message {
   const message = newMessage(type, column.from, column.to);
   message.term = column.term;

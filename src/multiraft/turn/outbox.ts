@@ -5,7 +5,7 @@ import type { HostContext } from '../host_context.js';
 import type { HostLiveness } from '../liveness/host_liveness.js';
 import type { Replica } from '../replica/replica.js';
 
-/** What waits for the next beat to a host. */
+/** The heartbeats and responses queued for the next beat to a host. */
 interface HostBeat {
   readonly hostId: number;
   heartbeats: GroupHeartbeat[];
@@ -13,18 +13,19 @@ interface HostBeat {
 }
 
 /**
- * Sends the messages of all groups: heartbeats in beats, all others in this turn's frame (INV-60).
+ * Sends the messages of all groups: heartbeats in beats, and everything else in this turn's frame (INV-60).
  *
- * A beat has the heartbeats of all groups for one host (docs/design.md, "Many groups"). One per interval goes
- * to every connected host, whatever the number of groups (INV-61). Heartbeats in between wait for the next
- * beat. Read rounds and answers do not: they leave at the end of the turn, in at most one frame per host.
+ * A beat coalesces the heartbeats of all groups for one host (docs/design.md, "Many groups"). Every connected
+ * host gets one beat per interval, regardless of the number of groups (INV-61). Ordinary heartbeats wait for
+ * the next beat. Read rounds and heartbeat responses are sent at the end of the turn, in at most one frame
+ * per host.
  */
 export class Outbox {
   private readonly host: HostContext;
   private readonly liveness: HostLiveness;
-  /** Nothing is ever taken out: see "Garbage" in ../index.ts. */
+  /** Entries are never deleted from this map (see "Garbage" in ../index.ts). */
   private readonly byHost = new Map<number, HostBeat>();
-  /** Beats that must leave in this turn: a read round waits for them, or they answer one. */
+  /** The beats to send in this turn, because they carry a read round, a response or a notice. */
   private urgent = new Set<HostBeat>();
   private sequence = 0;
   private due = false;
@@ -52,13 +53,13 @@ export class Outbox {
     }
     if (this.host.transport.sendMessage(hostId, peer.groupId, message)) return;
     this.host.counters.messagesDropped++;
-    // The core then probes this follower again, and does not rely on the lost append.
+    // Make the core probe this follower again instead of assuming that the append is in flight.
     if (message.type === MsgType.MsgApp) peer.unreachable(message.to);
   }
 
   /**
-   * Tells a group's members that its leading replica was stopped while this host lives on. Members that
-   * hibernate would otherwise take the living host for a living leader.
+   * Tells a group's members that their leader was stopped. Hibernating members would otherwise assume that it
+   * is still running, because its host is alive.
    */
   leaderStopped(peer: Replica): void {
     const { groupId, replicaId: from } = peer;
@@ -73,7 +74,7 @@ export class Outbox {
     this.host.wake();
   }
 
-  /** Answers a heartbeat that said nothing new (Peer.takeUsual). */
+  /** Responds to a heartbeat that took the fast path (Peer.takeUsual). */
   answer(hostId: number, { groupId, from, to, term, context, sleep }: GroupHeartbeat): void {
     const beat = this.beatFor(hostId);
     beat.responses.push({ groupId, from: to, to: from, term, commit: 0, context, sleep });
@@ -89,19 +90,19 @@ export class Outbox {
     return beat;
   }
 
-  /** With each interval every connected host gets a beat at the end of this turn (INV-61). */
+  /** Once per interval, schedules a beat to every connected host for the end of the turn (INV-61). */
   tick(): void {
     if (this.host.tick % this.host.options.heartbeatTicks !== 0) return;
     this.due = true;
     this.host.wake();
   }
 
-  /** Sends the beats that must leave in this turn. */
+  /** Sends the beats that are due in this turn. */
   flush(): void {
     if (this.due) {
       this.due = false;
       for (const hostId of this.liveness.connected) this.sendBeat(this.beatFor(hostId));
-      // What was meant for other hosts is dropped.
+      // Drop anything queued for disconnected hosts.
       for (const beat of this.byHost.values()) takeRows(beat);
     } else {
       for (const beat of this.urgent) this.sendBeat(beat);

@@ -4,7 +4,9 @@ import type { Outbox } from './outbox.js';
 import type { TurnWriter } from './turn_writer.js';
 import type { Replica } from '../replica/replica.js';
 
-/** One turn at a time is scheduled (../index.ts has the picture). What comes meanwhile is for the next. */
+/**
+ * Schedules and runs turns, one at a time (see ../index.ts). Work that arises in a turn waits for the next.
+ */
 export class Turn {
   private readonly host: HostContext;
   private readonly writer: TurnWriter;
@@ -21,7 +23,7 @@ export class Turn {
     this.apply = apply;
   }
 
-  /** From now on turns run. The first one serves the groups that became dirty before. */
+  /** Enables turns. The first one handles the groups that are already dirty. */
   start(): void {
     this.started = true;
     this.wake();
@@ -49,22 +51,24 @@ export class Turn {
     });
   }
 
-  /** The order of a turn (INV-60), and what is synced before which message leaves (INV-20). */
+  /**
+   * Runs the steps of a turn (INV-60), in an order that sends no message before the sync it needs (INV-20).
+   */
   private run(): void {
     this.host.counters.turns++;
     this.host.leaseClock.stampNow();
-    // What was synced since the last turn: only now its acknowledgements, votes and requests for votes leave.
-    // It comes first, so that the entries that it commits are handed out in this turn.
+    // Release the acknowledgements, votes and vote requests whose writes were synced since the last turn.
+    // This comes first so that any entries it commits are applied in this turn.
     this.writer.deliver();
-    // Each group steps its messages and makes its proposals one entry. Appends and heartbeats leave unsynced.
+    // Each group batches its proposals and produces a Ready. Appends and heartbeats do not wait for the sync.
     const dirty = this.dirty;
     this.dirty = [];
     for (const peer of dirty) peer.run();
-    // One write and one sync for all groups. It begins before the frames leave, since the disk takes longer.
+    // Start one write and sync for all groups before sending frames, since the disk is slower.
     this.writer.flush();
     this.outbox.flush();
     this.host.transport.flush();
-    // What is committed. Its proposers are answered; frames need not wait for that.
+    // Apply the committed entries and notify their proposers. This comes last so that frames are not delayed.
     this.apply.run();
   }
 }

@@ -3,7 +3,7 @@ import type { LogRecord, LogWatcher } from '../../raftlog/raft_log.js';
 import type { HostContext } from '../host_context.js';
 import type { Replica } from '../replica/replica.js';
 
-/** A Ready that may be finished once its group's records are on disk. */
+/** A Ready that can be completed once its group's records are durable. */
 interface AppendJob {
   readonly peer: Replica;
   readonly records: readonly LogRecord[];
@@ -11,40 +11,40 @@ interface AppendJob {
   readonly bytes: number;
 }
 
-/** What one turn gave to the log. */
+/** The records that one turn added to the log. */
 interface TurnWrite {
-  /** The log's number of the write after which all of it is on disk. */
+  /** The number of the log write that makes all of them durable. */
   readonly write: number;
   readonly jobs: readonly AppendJob[];
   readonly bytes: number;
 }
 
 /**
- * Gives what the groups of one turn want to write to the shared log, which writes it at once.
+ * Collects the records of all groups during a turn and writes them to the shared log as one batch.
  *
  *     add() ... add() ─▶ flush(): one write ─▶ synced() ─▶ deliver(): Peer.synced() for each, next turn
  *
- * A Ready is finished only after all records that its group handed out before it are synced (INV-20). A
- * change of the commit index alone needs no sync, since commitIndex is volatile in Raft (figure 2). It is
- * written with the group's next record, and its Ready waits only for writes in flight.
+ * A Ready completes only after its records and all earlier records of its group are synced (INV-20). A change
+ * to the commit index alone needs no sync, because commitIndex is volatile in Raft (figure 2). It is written
+ * with the group's next record, and its Ready waits only for writes already in flight.
  *
- * A log at its bound accepts no entries. Proposals and entries from other leaders are refused well before
- * that. Entries that are in flight all the same are held here, in order, until compaction has made room: each
- * turn tries again. Reads, heartbeats and compaction go on meanwhile. A host that holds entries for long
- * counts as one whose disk does not sync (unfit_disk.ts), and gives its leaderships away.
+ * A full log accepts no entries. Proposals and entries from other leaders are rejected well before that
+ * point. Entries that are already in flight are held here, in order, and retried every turn until compaction
+ * frees space. Reads, heartbeats and compaction continue in the meantime. A host that holds entries for too
+ * long is treated as having a stalled disk (unfit_disk.ts) and transfers its leaderships.
  */
 export class TurnWriter implements LogWatcher {
-  /** Bytes of entries written or held, and not synced. */
+  /** The bytes of entries that are written or held, but not yet synced. */
   unsyncedBytes = 0;
   private readonly host: HostContext;
-  /** What the log took since the last flush. */
+  /** The jobs added to the log since the last flush. */
   private jobs: AppendJob[] = [];
   private bytes = 0;
-  /** Not on disk yet, oldest first. */
+  /** The writes that are not yet durable, oldest first. */
   private readonly writes: TurnWrite[] = [];
-  /** On disk, and not delivered. */
+  /** The durable writes whose Readys are not yet completed. */
   private done: TurnWrite[] = [];
-  /** What the log had no room for. */
+  /** The jobs that are waiting because the log is full. */
   private readonly held: AppendJob[] = [];
   private heldSinceMs = 0;
 
@@ -53,14 +53,14 @@ export class TurnWriter implements LogWatcher {
     host.log.watch(this);
   }
 
-  /** Since when the oldest write waits to be on disk; null: none does. */
+  /** When the oldest pending write started waiting, or null if there is none. */
   get pendingSinceMs(): number | null {
     return this.held.length > 0 ? this.heldSinceMs : this.host.log.pendingSinceMs;
   }
 
   /**
-   * Takes a group's records, with the Ready that depends on them and on all earlier ones. There may be no
-   * records, for instance when only the commit index moved.
+   * Adds a group's records, with the Ready that depends on them and on all earlier ones. There may be no
+   * records, for example if only the commit index changed.
    */
   add(peer: Replica, records: readonly LogRecord[], ready: Ready): void {
     if (records.length === 0 && peer.unsyncedWrites === 0) {
@@ -77,7 +77,7 @@ export class TurnWriter implements LogWatcher {
     this.held.push(job);
   }
 
-  /** Ends the turn: one write for all groups (INV-60). */
+  /** Starts one write for all groups at the end of the turn (INV-60). */
   flush(): void {
     if (this.jobs.length === 0) return;
     const write = this.host.log.flush();
@@ -88,12 +88,12 @@ export class TurnWriter implements LogWatcher {
     if (this.host.log.pendingSinceMs === null) this.synced(write);
   }
 
-  /** Sees to it that held records are tried again, even if nothing else happens. */
+  /** Schedules a turn to retry the held records, even if the host is otherwise idle. */
   tick(): void {
     if (this.held.length > 0) this.host.wake();
   }
 
-  /** Finishes the Readys whose syncs are done. After a failed sync there are none (INV-24). */
+  /** Completes the Readys whose writes are durable. None completes after a failed sync (INV-24). */
   deliver(): void {
     if (this.held.length > 0) this.retryHeld();
     if (this.done.length === 0) return;
@@ -107,7 +107,7 @@ export class TurnWriter implements LogWatcher {
     }
   }
 
-  /** Readys may be finished only now that their records are on disk (INV-20). */
+  /** Marks Readys as completable now that their records are durable (INV-20). */
   synced(write: number): void {
     if (this.host.failed) return;
     for (let first = this.writes[0]; first !== undefined && first.write <= write; first = this.writes[0]) {
@@ -126,16 +126,16 @@ export class TurnWriter implements LogWatcher {
     this.host.fail(error);
   }
 
-  /** False: the log has no room for it. */
+  /** Adds a job's records to the log. Returns false if the log is full. */
   private give(job: AppendJob): boolean {
-    // A group that was stopped must not write behind its own drop record.
+    // A stopped group must not write after its drop record.
     if (!job.peer.stopped && job.records.length > 0 && !this.host.log.take(job.records)) return false;
     this.jobs.push(job);
     this.bytes += job.bytes;
     return true;
   }
 
-  /** Gives held records to the log, as far as it has room for them now. */
+  /** Adds as many held records to the log as now fit. */
   private retryHeld(): void {
     let given = 0;
     for (const job of this.held) {
