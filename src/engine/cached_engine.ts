@@ -18,31 +18,31 @@ import { ValueCache } from './value_cache.js';
 
 interface Held {
   readonly batch: OpBatch;
-  /** The cache's stamp before the first operation. */
+  /** The cache's stamp before the batch's first operation. */
   readonly since: number;
   readonly complete: () => void;
 }
 
 /**
- * Any engine with a cache of values in front of it, in the memory of the event loop. It answers reads by key
- * without the storage thread when it can.
+ * Wraps an engine with a write-through value cache on the main thread, so that point reads that hit the cache
+ * do not involve the storage thread.
  *
- * The order of calls is the same as without the cache: a read sees every write that was called before it. So
- * the cache takes each batch when write() or hold() is called. A read that the cache cannot answer makes the
- * held batch be written first, if it may have one of the keys (INV-21). Once the engine has failed or is
- * closed, nothing is answered from memory either. Scans and views do not use the cache.
+ * Ordering is the same as without the cache: a read sees every write that was called before it. The cache
+ * therefore applies each batch as soon as write() or hold() is called. A cache miss first forces the held
+ * batch to be written if that batch may contain one of the keys (INV-21). After the engine fails or is
+ * closed, the cache serves nothing. Scans and views bypass the cache.
  */
 export class CachedEngine implements Engine {
   private readonly inner: Engine;
   private readonly cache: ValueCache;
   private readonly loading = new Set<readonly LoadTarget[]>();
   private held: Held | null = null;
-  /** At how many operations a held batch is written. */
+  /** The number of operations at which a held batch is written. */
   private heldOperations = heldOperationsMin;
   private hits = 0;
   private misses = 0;
 
-  /** `cacheBytes`: all memory of the cache, at least cacheBytesMin. */
+  /** `cacheBytes` is the cache's total memory, and must be at least cacheBytesMin. */
   constructor(inner: Engine, cacheBytes: number) {
     this.inner = inner;
     this.cache = new ValueCache(cacheBytes);
@@ -84,7 +84,7 @@ export class CachedEngine implements Engine {
     this.writeHeld();
   }
 
-  /** Makes the holder complete and write its batch, as a whole (INV-21). */
+  /** Makes the holder complete its batch and write it atomically (INV-21). */
   writeHeld(): void {
     const { held } = this;
     if (held === null) return;
@@ -117,7 +117,7 @@ export class CachedEngine implements Engine {
     if (!this.inner.usable) return this.inner.getMany(keys, bytesMax);
     const values = keys.map((key) => {
       const value = this.cache.get(key);
-      // A copy, because the view does not last until the promise settles.
+      // Copy the value, because the view may be overwritten before the promise settles.
       return value instanceof Buffer ? Buffer.from(value) : value;
     });
     const missing = keys.filter((_, i) => values[i] === undefined);
@@ -126,7 +126,7 @@ export class CachedEngine implements Engine {
     return this.complete(values, missing, bytesMax);
   }
 
-  /** Asks the engine for the missing values at once, and keeps them. */
+  /** Reads the missing values from the engine and caches them. The read is issued synchronously. */
   private async complete(
     values: readonly (Buffer | null | undefined)[],
     missing: readonly Buffer[],
@@ -159,7 +159,7 @@ export class CachedEngine implements Engine {
     return this.inner.openView();
   }
 
-  /** A loader's rows do not pass the cache, so it keeps nothing from their ranges meanwhile. */
+  /** A loader's rows bypass the cache, so nothing in its ranges is cached while it is open. */
   async openLoader(targets: readonly LoadTarget[]): Promise<EngineLoader> {
     this.writeHeld();
     const loader = await this.inner.openLoader(targets);

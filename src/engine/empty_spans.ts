@@ -5,15 +5,15 @@ import { emptySpansMax, fencesMax, fenceStride, slowStepMs, suspectsMax } from '
 import { firstKey, pastEveryKey, type RowRange } from './keys.js';
 import { keyAfter } from './scan_options.js';
 
-/** [start, end) holds no row. */
+/** A range [start, end) that contains no live row. */
 interface EmptySpan extends RowRange {
-  /** What it is worth to know it, besides the fences in it. */
+  /** The value of remembering this span, apart from any fences in it. */
   readonly worth: number;
 }
 
 /**
- * How far a scan has come that goes on later. No row is between `from`, where it began, and `next`: a put
- * there takes `next` back. So the page that it returns shows one point in time.
+ * The progress of a paused scan. There is no live row between `from`, where the scan started, and `next`. A
+ * put in that range rewinds `next`, so the page that the scan returns is consistent at one point in time.
  */
 export interface Passage {
   readonly reverse: boolean;
@@ -22,24 +22,26 @@ export interface Passage {
 }
 
 /**
- * Knows where rows were deleted. RocksDB keeps deleted rows until it compacts them away, and an iterator
- * passes over all of them in one call that nothing can interrupt. With this map no call has to pass many of
- * them, and nobody has to pass them again and again:
+ * Tracks where rows were deleted, so that scans can skip tombstones. RocksDB keeps tombstones until
+ * compaction, and an iterator skips a run of them in one uninterruptible call. Two structures limit the
+ * length of such calls and avoid repeating them:
  *
- *   fences      about one in fenceStride deleted keys. A range is read from fence to fence, and a read may
- *               stop at each
- *   stretches   ranges with a fence in them in which no row was found. They are exact: every write is noted
- *               here, and a write into a stretch divides it. Readers skip them
+ * - Fences are scan checkpoints: a sample of about one in fenceStride deleted keys. A range is read from
+ *   fence to fence, and the scan can pause at each one.
+ * - Empty spans (`stretches`) are ranges that contain a fence and in which a scan found no row. Readers skip
+ *   them. They are exact, because every write is recorded here and a put into a span splits it.
  *
- * After a restart there are no fences among rows that were deleted before. So a stretch that was slow to pass
- * twice is kept even without a fence.
+ * Keys deleted before a restart have no fences, so a span that was slow to scan twice is also remembered.
  */
 export class EmptySpans {
-  /** Of the scans that go on later. */
+  /** The progress of all paused scans. */
   readonly passages = new Set<Passage>();
-  /** In order, and apart from each other. */
+  /** The empty spans, sorted and disjoint. */
   private stretches: EmptySpan[] = [];
-  /** Around the last put, up to the next stretches. Puts come nearly in order, so the next is there, too. */
+  /**
+   * The gap between spans that contained the last put. Puts are nearly sorted, so the next one often does
+   * too.
+   */
   private gap: RowRange | null = null;
   private fences: Buffer[] = [];
   private readonly suspects = new Set<string>();
@@ -55,7 +57,7 @@ export class EmptySpans {
     return this.fences.length;
   }
 
-  /** A copy of the present state, for views that read the present data later. */
+  /** Returns a copy of the current spans, for a view that reads the current data later. */
   copy(): EmptySpans {
     const copy = new EmptySpans();
     copy.stretches = this.stretches.slice();
@@ -85,7 +87,7 @@ export class EmptySpans {
 
   noteDelete(key: Buffer): void {
     if (--this.untilFence > 0) return;
-    // At random distances, so that a pattern in the deletes does not hide some of them.
+    // Sample at random intervals, so that a regular pattern of deletes cannot bias the sample.
     this.untilFence = this.prng.int(1, 2 * fenceStride - 1);
     const at = countUpTo(this.fences, key, same);
     if (this.fences[at - 1]?.equals(key) === true) return;
@@ -93,37 +95,37 @@ export class EmptySpans {
     if (this.fences.length > fencesMax) this.fences = this.fences.filter((_, i) => i % 2 === 0);
   }
 
-  /** Where the next row from `key` on may be. */
+  /** Returns the first key at or after `key` that may have a row. */
   skipUp(key: Buffer): Buffer {
     const stretch = this.stretches[this.spanAt(key)];
     return stretch !== undefined && Buffer.compare(key, stretch.end) < 0 ? stretch.end : key;
   }
 
-  /** The end of the range in which the last row before `key` may be. */
+  /** Returns the exclusive upper bound of the keys before `key` that may have a row. */
   skipDown(key: Buffer): Buffer {
     const at = countUpTo(this.stretches, key, startOf) - 1;
     const stretch = this.stretches[this.stretches[at]?.start.equals(key) === true ? at - 1 : at];
     return stretch !== undefined && Buffer.compare(key, stretch.end) <= 0 ? stretch.start : key;
   }
 
-  /** The next fence or stretch after `start`, or `end`: how far to read upwards in one step. */
+  /** Returns where one step of a forward scan stops: at the next fence or span after `start`, or at `end`. */
   stopUp(start: Buffer, end: Buffer): Buffer {
     const fence = this.fences[countUpTo(this.fences, start, same)];
     const stretch = this.stretches[countUpTo(this.stretches, start, startOf)]?.start;
     return [fence, stretch].reduce<Buffer>((a, b) => (b !== undefined && Buffer.compare(b, a) < 0 ? b : a), end);
   }
 
-  /** The same, down from `end`. */
+  /** Like stopUp(), for a reverse scan from `end`. */
   stopDown(start: Buffer, end: Buffer): Buffer {
     const fence = this.fences[countBelow(this.fences, end, same) - 1];
     const stretch = this.stretches[countBelow(this.stretches, end, endOf) - 1]?.end;
     return [fence, stretch].reduce<Buffer>((a, b) => (b !== undefined && Buffer.compare(b, a) > 0 ? b : a), start);
   }
 
-  /** Reading [start, end) took this long and found no row. It is kept if that saves enough time later. */
+  /** Records that scanning [start, end) found no row. The span is kept if skipping it saves enough time. */
   found(start: Buffer, end: Buffer, tookMs: number, hasFence: boolean): void {
     if (hasFence && tookMs < worthMs) {
-      // So few deleted rows are not even worth a fence. The fence at the end goes, too: it may stand before a
+      // The range has too few tombstones to need fences. Also drop the fence at the end, which may precede a
       // row.
       const first = countBelow(this.fences, start, same);
       this.fences.splice(first, countUpTo(this.fences, end, same) - first);
@@ -133,7 +135,7 @@ export class EmptySpans {
     this.noteRange(start, end, worth);
   }
 
-  /** [start, end) holds no row: it was deleted as a whole, or read. Joins the stretches that it touches. */
+  /** Records that [start, end) is empty, after a range delete or a scan. Merges it with adjacent spans. */
   noteRange(start: Buffer, end: Buffer, worth = slowWorth): void {
     if (!this.isWorthWhile({ start, end, worth })) return;
     this.gap = null;
@@ -151,7 +153,7 @@ export class EmptySpans {
     this.bound();
   }
 
-  /** True if it was slow before. Once may be chance, because the thread had to wait for the processor. */
+  /** Returns true if this step was slow before. A single slow step may be caused by CPU scheduling. */
   private isSuspect(start: Buffer): boolean {
     const name = start.toString('latin1');
     if (this.suspects.delete(name)) return true;
@@ -171,7 +173,7 @@ export class EmptySpans {
     this.stretches.splice(this.nextVictim, 1);
   }
 
-  /** The last stretch that does not start after `key`. */
+  /** Returns the index of the last span that starts at or before `key`. */
   private spanAt(key: Buffer): number {
     return countUpTo(this.stretches, key, startOf) - 1;
   }
@@ -184,16 +186,16 @@ function takeBack(passage: Passage, key: Buffer): void {
   passage.next = reverse ? keyAfter(key) : Buffer.from(key);
 }
 
-/** About what a new iterator costs, milliseconds. What is passed faster is not worth skipping. */
+/** The approximate cost of creating an iterator. A span that is scanned faster is not worth skipping. */
 const worthMs = 0.1;
-/** The worth of a slow stretch. It is halved at each division. */
+/** The initial `worth` of a slow span. It is halved each time the span is split. */
 const slowWorth = 64;
 
 const same = (key: Buffer): Buffer => key;
 const startOf = ({ start }: EmptySpan): Buffer => start;
 const endOf = ({ end }: EmptySpan): Buffer => end;
 
-/** How many of the items, which are in order, have a key of at most `key`. */
+/** Counts the sorted items whose key is at most `key`. */
 function countUpTo<T>(items: readonly T[], key: Buffer, keyOf: (item: T) => Buffer): number {
   return firstIndex(items.length, (i) => Buffer.compare(keyOf(must(items[i], 'an item')), key) > 0);
 }

@@ -1,82 +1,85 @@
 import type { RowRange } from './keys.js';
 
 /**
- * The KV engine interface.
+ * The interface of a key-value storage engine.
  *
- * ORDER. Calls on one engine take effect in the order in which they are made. A read that is issued after
- * write() was called sees that write, whether or not its promise has settled. So the applying and the reads
- * of a turn need not wait for each other.
+ * Ordering: calls on one engine take effect in the order in which they are made. A read issued after write()
+ * sees that write even if its promise has not settled, so a turn's applies and reads need not wait for each
+ * other.
  *
- * DURABILITY. write() resolves when the batch is visible and atomic against a process crash; it is NOT yet on
- * disk. sync() resolves when everything written before it was called is on disk. A failed write or sync is
- * fatal: the engine latches the error, every later call rejects with it. After a crash of the machine the
- * data is that of the last sync plus a prefix of the batches after it, each whole or absent, those with
- * deleteRange too.
+ * Durability: write() resolves when the batch is visible and atomic with respect to a process crash, but
+ * before it is on disk. sync() resolves when all earlier writes are on disk. A failed write or sync is fatal:
+ * the engine latches the error and rejects every later call with it. After a machine crash, the data consists
+ * of the last sync plus a prefix of the later batches. Each batch is atomic, even with deleteRange.
  *
- * KEYS are 1 to 8192 bytes; those that begin with a zero byte are the engine's own and refused. Bounds of
- * ranges may be any bytes up to that length. All rejections are EngineError.
+ * Keys are 1 to 8192 bytes long. Keys that start with a zero byte are reserved for the engine. Range bounds
+ * may be any bytes up to that length. All rejections are EngineErrors.
  */
 export interface Engine {
   /** False once the engine has failed or close() was called. */
   readonly usable: boolean;
-  /** Hits and misses of the values in the event loop's memory; null: this engine keeps none there. */
+  /** Statistics of the value cache, or null if this engine has none. */
   readonly cacheStats: CacheStats | null;
   newBatch(): EngineBatch;
   /**
-   * Bytes of batches whose write() has not settled. Callers that write without waiting must slow down when it
-   * grows: past writeBacklogBytesMax (limits.ts) the engine fails with a fatal `stalled`.
+   * The bytes of batches whose write() has not settled. Callers that do not await their writes must apply
+   * backpressure as it grows. Above writeBacklogBytesMax (limits.ts), the engine fails with the fatal error
+   * `stalled`.
    */
   readonly writeBacklogBytes: number;
-  /** Applies the batch atomically. The batch belongs to the engine from then on; do not touch it again. */
+  /** Applies the batch atomically. The engine takes ownership of the batch; do not use it again. */
   write(batch: EngineBatch): Promise<void>;
   /**
-   * Reads from now on see the batch's operations so far. The caller keeps the batch, may add more and hold it
-   * again. It must write() it when `complete` is called: before anything that needs the batch (ORDER), and
-   * when it is large enough; at once without a cache. One batch is held at a time.
+   * Makes the batch's operations visible to reads without writing it yet. The caller keeps the batch, and may
+   * add operations and hold it again. The engine calls `complete` when a later call depends on the batch or
+   * the batch is large enough, and the caller must then write() it synchronously. An engine without a cache
+   * calls `complete` immediately. Only one batch can be held at a time.
    */
   hold(batch: EngineBatch, complete: () => void): void;
-  /** Makes the caller write the held batch, if there is one. */
+  /** Makes the holder write the held batch, if there is one. */
   writeHeld(): void;
   /** A durability barrier over all earlier writes. */
   sync(): Promise<void>;
   /**
-   * The answer of getMany() if it is all in memory; null: call getMany(). The values are views that last
-   * until the next write(), hold() or getMany(), and never across an await. Copy what you keep.
+   * Returns the result of getMany() synchronously if all keys are cached, and null otherwise. The values are
+   * views that are valid only until the next write(), hold(), getMany() or await. Copy them to keep them.
    */
   getNow(keys: readonly Buffer[], bytesMax?: number): (Buffer | null)[] | null;
   /**
-   * The values in the order of the keys; null: there is none. They are views into one buffer: copy what you
-   * keep for long. Rejects with `tooLarge` past bytesMax (default: getManyBytesMax).
+   * Returns one value per key, in the order given, with null for absent keys. They are views into one
+   * buffer, so copy any that you keep for long. Rejects with `tooLarge` above `bytesMax` (default
+   * getManyBytesMax).
    */
   getMany(keys: readonly Buffer[], bytesMax?: number): Promise<(Buffer | null)[]>;
   /**
-   * One page of [start, end), as of one point in time. An empty end is the end of the data. A scan that
-   * passes many deleted rows lets later calls go first, and may see their writes.
+   * Returns one consistent page of [start, end). An empty `end` means unbounded. A scan that skips many
+   * tombstones lets later calls run first, and may see their writes.
    */
   scan(options: RangeScan): Promise<RangePage>;
   /**
-   * A consistent view of the data as of all writes issued before this call. Must be closed; rejects with
-   * `tooManyViews` when openViewsMax are open. Pages of a view may settle after later calls on the engine.
+   * Opens a consistent snapshot that includes all writes issued before this call. The caller must close it.
+   * Rejects with `tooManyViews` if openViewsMax are open. A view's reads may settle after later engine calls.
    */
   openView(): Promise<EngineView>;
   /**
-   * Loads packed rows (packed_rows.ts) into these ranges. The caller has emptied the ranges, and nobody
-   * writes to them until the loader is finished or closed. Rejects with `busy` when openLoadersMax are open.
+   * Opens a bulk loader for packed rows (packed_rows.ts). The target ranges must be empty, and must not be
+   * written to until the loader is finished or closed. Rejects with `busy` if openLoadersMax are open.
    */
   openLoader(targets: readonly LoadTarget[]): Promise<EngineLoader>;
-  /** The approximate size of [start, end). Cheap: each call counts at most a bounded slice (size_map.ts). */
+  /** Estimates the size of [start, end). Each call scans only a bounded slice (size_map.ts). */
   approximateSize(start: Buffer, end: Buffer): Promise<RangeSize>;
   diskBytes(): Promise<number>;
   /**
-   * Gives the space of deleted rows back to the disk, in the background. Call it now and then. It costs up to
-   * one write buffer, and next to nothing when there is nothing to gain. `scarce`: even a small gain counts.
+   * Reclaims the disk space of deleted rows in the background. Call it periodically. It writes up to one
+   * write buffer, and is nearly free if there is nothing to reclaim. With `scarce`, it also pursues small
+   * gains.
    */
   reclaimSpace(scarce: boolean): Promise<void>;
   close(): Promise<void>;
 }
 
 export interface CacheStats {
-  /** Values asked for by key that were in memory, and that were not. */
+  /** The number of point reads that hit and missed the cache. */
   readonly hits: number;
   readonly misses: number;
   readonly entries: number;
@@ -84,30 +87,30 @@ export interface CacheStats {
 }
 
 export interface RangeSize {
-  /** Bytes of keys and values, not compressed. */
+  /** The uncompressed bytes of keys and values. */
   readonly bytes: number;
   readonly keys: number;
   /**
-   * True: the whole range was counted since the engine was opened. False: the figures are a lower bound that
-   * grows with each call. A small range is complete and exact at once.
+   * True if the whole range has been counted since the engine was opened. Otherwise the figures are a lower
+   * bound that grows with each call. A small range is complete and exact on the first call.
    */
   readonly complete: boolean;
 }
 
-/** Collects writes. Keys and values are copied at once: their buffers may be used again. */
+/** An atomic write batch. Keys and values are copied immediately, so their buffers may be reused. */
 export interface EngineBatch {
-  /** Whether a cache keeps the values of the following operations, for likely reads. True at first. */
+  /** Whether the value cache should keep the values of subsequent operations. Initially true. */
   keep: boolean;
   readonly count: number;
   /** Bytes of keys and values so far. */
   readonly bytes: number;
-  /** `head`, if any, is written before the value. */
+  /** Stores `value`, prefixed with `head` if given. */
   put(key: Buffer, value: Buffer, head?: Buffer): void;
   delete(key: Buffer): void;
   /**
-   * Deletes [start, end) at this point of the batch, atomic with the rest; an empty end is the end of the
-   * data. Cheap, but a batch with a range of over deleteRangePointsMax keys is written twice
-   * (batch_applier.ts): keep bulk writes out of it.
+   * Deletes [start, end) at this position in the batch, atomically with the other operations. An empty `end`
+   * means unbounded. It is cheap, but a batch with a range of more than deleteRangePointsMax keys is written
+   * twice (batch_applier.ts), so keep bulk writes out of such a batch.
    */
   deleteRange(start: Buffer, end: Buffer): void;
 }
@@ -115,12 +118,12 @@ export interface EngineBatch {
 export interface RangeScan extends RowRange {
   readonly limit: number;
   /**
-   * The page ends early once it holds this many bytes, or cutPageBytesMax bytes of values had to be read for
-   * it; at least one row is returned if there is one.
+   * The page ends once it holds this many bytes, or once cutPageBytesMax bytes of truncated values were read
+   * for it. At least one row is returned if the range has any.
    */
   readonly maxBytes: number;
   readonly reverse: boolean;
-  /** So many bytes of each value, from its beginning; 0: only keys. Absent: whole values. */
+  /** Truncates each value to this many bytes. 0 returns only keys. By default, values are not truncated. */
   readonly valueBytesMax?: number;
 }
 
@@ -131,23 +134,23 @@ export interface Row {
 
 export interface RangePage {
   readonly rows: readonly Row[];
-  /** True: there may be more rows. The next page tells, and may be empty. */
+  /** True if there may be more rows. The next page may still be empty. */
   readonly more: boolean;
 }
 
-/** A consistent view that stays as it is while the engine goes on. */
+/** A consistent snapshot of the engine, unaffected by later writes. */
 export interface EngineView {
-  /** Not in reverse. */
+  /** Scans forwards only. */
   scan(options: Omit<RangeScan, 'reverse'>): Promise<RangePage>;
-  /** A page of rows as packed bytes, without a closing count (packed_rows.ts). */
+  /** Returns a page of rows in packed form, without the closing count (packed_rows.ts). */
   pack(options: PackOptions): Promise<PackedPage>;
   close(): Promise<void>;
 }
 
 export interface PackOptions extends Pick<RangeScan, 'start' | 'end' | 'limit' | 'maxBytes'> {
-  /** Goes before each row. */
+  /** The tag written before each row. */
   readonly tag: number;
-  /** How many bytes at the beginning of each key are left out. */
+  /** The length of the key prefix to omit. */
   readonly skip: number;
   readonly chunkBytes: number;
 }
@@ -155,55 +158,63 @@ export interface PackOptions extends Pick<RangeScan, 'start' | 'end' | 'limit' |
 export interface PackedPage {
   readonly chunks: readonly Buffer[];
   readonly rows: number;
-  /** Where the next page begins; null: this was the last one. */
+  /** Where the next page starts, or null if this is the last page. */
   readonly next: Buffer | null;
 }
 
-/** Where packed rows of one tag go: to the key prefix ‖ row's key, which must be in [start, end). */
+/** The destination of packed rows with one tag. Each key gets `prefix` and must then be in [start, end). */
 export interface LoadTarget extends RowRange {
   readonly tag: number;
   /** At most 9 bytes. */
   readonly prefix: Buffer;
-  /** The length that keys of rows must have; default: any. */
+  /** The required length of the rows' keys. By default, any length is accepted. */
   readonly keyBytes?: number | undefined;
 }
 
 /**
- * Loads rows into the engine. Each write() is in order with the other calls, and visible when it resolves.
- * The rows are not atomic: before finish() and a sync() a crash may leave any part of them.
+ * Bulk-loads rows into the engine. Each write() is ordered with the engine's other calls and is visible when
+ * it resolves. Loading is not atomic: until finish() and a sync(), a crash may leave any part of the rows.
  */
 export interface EngineLoader {
-  /** Takes the next chunk, cut anywhere. Malformed bytes reject with `corruption`, not fatal, and end it. */
+  /**
+   * Loads the next chunk, which may end mid-row. Malformed data rejects with a non-fatal `corruption` error
+   * and closes the loader.
+   */
   write(chunk: Buffer): Promise<void>;
-  /** The number of rows, once all are visible. `corruption`: the closing count is missing or wrong. */
+  /**
+   * Resolves with the row count once all rows are visible. Rejects with `corruption` if the closing count is
+   * missing or wrong.
+   */
   finish(): Promise<number>;
-  /** Gives up. What was written stays. */
+  /** Aborts the load. Rows that were already written remain. */
   close(): Promise<void>;
 }
 
 /**
  * Why an engine call failed.
  *
- *   unsupported  no RocksDB binding loads here, or the data directory belongs to another one
- *   locked       another process has the directory open
- *   corruption   a file is damaged; packed rows are not whole or not of their range
- *   io           the file system said no (full disk, failed sync, missing rights)
- *   closed       the engine or view was closed
- *   busy         too many reads are waiting or loaders are open; try again later
- *   tooManyViews openViewsMax views are open
- *   tooLarge     the values of one getMany exceed what it was to return at most
- *   stalled      writes were issued far faster than the engine takes them (writeBacklogBytesMax); fatal
- *   died         the storage thread ended by itself; fatal
+ *   unsupported   no RocksDB binding loads here, or the data directory belongs to another binding
+ *   locked        another process has the directory open
+ *   corruption    a file is corrupt, or packed rows are malformed or out of range
+ *   io            a file system error (full disk, failed sync, missing permissions)
+ *   closed        the engine, view or loader is closed
+ *   busy          too many reads are queued or loaders are open; retry later
+ *   tooManyViews  openViewsMax views are open
+ *   tooLarge      the values of one getMany exceed its byte limit
+ *   stalled       the write backlog exceeded writeBacklogBytesMax (fatal)
+ *   died          the storage thread exited unexpectedly (fatal)
  */
 export type EngineErrorCode =
   'unsupported' | 'locked' | 'corruption' | 'io' | 'closed' | 'busy' | 'tooManyViews' | 'tooLarge' | 'stalled' | 'died';
 
-/** True if rows of a read are lost. The engine goes on, but the replica that owns them cannot. */
+/**
+ * Returns true if a read hit corrupt rows. The engine keeps running, but the replica that owns them cannot.
+ */
 export function isDamage(error: unknown): boolean {
   return error instanceof EngineError && error.code === 'corruption' && !error.fatal;
 }
 
-/** Every rejection of an engine. `fatal`: the engine has latched it and takes no more calls but close(). */
+/** The error type of all engine calls. After a `fatal` error, the engine accepts only close(). */
 export class EngineError extends Error {
   override readonly name = 'EngineError';
   readonly code: EngineErrorCode;

@@ -1,34 +1,34 @@
 import { engineKeyBytesMax } from './limits.js';
 
 /**
- * The key layout of a store's engine. The first byte says what a row is; integers are big-endian.
+ * The key layout of a store's engine. The first byte identifies the kind of row. Integers are big-endian.
  *
- *   0                                            the engine's own (op_batch.ts refuses them)
- *   'd' ‖ keyspaceId u32 ‖ encoded key           a user's value
- *   'l' ‖ keyspaceId u32 ‖ encoded key           what unfinished transactions have at the key: KeyLocks
- *   'e' ‖ second u32 ‖ keyspaceId u32 ‖ encoded key   a hint: the value there may expire by that second
- *   's' ‖ shardId u64 ‖ sessionId u64            a client session of a shard
- *   'm' ‖ shardId u64                            a replica: descriptor, applied index and term, state
- *   'x' ‖ name                                   the store itself: identity, format version
+ *   0                                                 reserved for the engine (op_batch.ts rejects them)
+ *   'd' ‖ keyspaceId u32 ‖ encoded key                a user's value
+ *   'l' ‖ keyspaceId u32 ‖ encoded key                the locks of unfinished transactions (KeyLocks)
+ *   'e' ‖ second u32 ‖ keyspaceId u32 ‖ encoded key   a TTL index entry (hint): may expire by that second
+ *   's' ‖ shardId u64 ‖ sessionId u64                 a client session of a shard
+ *   'm' ‖ shardId u64                                 a replica: descriptor, applied index and term, state
+ *   'x' ‖ name                                        store metadata: identity, format version
  *
  * Data and locks are keyed by keyspace, not by shard, so that a split moves no rows.
  */
 const data = 0x64;
 const hint = 0x65;
-/** Past every second that a hint can name. */
+/** The exclusive upper bound of the seconds in the TTL index. */
 export const lastHintSecond = 0xffff_ffff;
 const lock = 0x6c;
 const session = 0x73;
 const meta = 0x6d;
 const store = 0x78;
 
-/** The first key that users of the engine may have. */
+/** The smallest key that is not reserved for the engine. */
 export const firstKey = Buffer.from([1]);
-/** Greater than every key: longer than the longest one, and all ones. */
+/** Sorts after every key: it is all 0xff bytes and longer than the longest key. */
 export const pastEveryKey = Buffer.alloc(engineKeyBytesMax + 1, 0xff);
-/** Fills write buffers (space_reclaimer.ts). */
+/** The dummy key used to fill write buffers (space_reclaimer.ts). */
 export const fillKey = Buffer.from('\0fill');
-/** Holds a batch with large ranges while it is being written; absent otherwise (batch_applier.ts). */
+/** Holds the redo record of a batch with large range deletes while it is written (batch_applier.ts). */
 export const redoKey = Buffer.from('\0redo');
 
 export interface RowRange {
@@ -36,7 +36,7 @@ export interface RowRange {
   readonly end: Buffer;
 }
 
-/** A range without the engine's own keys, and with an end: an empty one is the end of the data. */
+/** Clamps a range to exclude the reserved keys, and replaces an empty (unbounded) end with a real bound. */
 export function rowBounds(start: Buffer, end: Buffer): RowRange {
   return {
     start: Buffer.compare(start, firstKey) < 0 ? firstKey : start,
@@ -52,13 +52,16 @@ export function dataKey(keyspaceId: number, encodedKey: Uint8Array): Buffer {
   return out;
 }
 
-/** The engine range of a shard's values; an empty endKey is the end of the keyspace. */
+/** Returns the engine range of a shard's values. An empty `endKey` means the end of the keyspace. */
 export function dataRange(keyspaceId: number, startKey: Uint8Array, endKey: Uint8Array): RowRange {
   const endId = endKey.length === 0 ? keyspaceId + 1 : keyspaceId;
   return { start: dataKey(keyspaceId, startKey), end: dataKey(endId, endKey) };
 }
 
-/** The key of a hint: a value may expire by this second of the Unix epoch. In no snapshot or checksum. */
+/**
+ * Returns the TTL index key for a value that may expire by this second of the Unix epoch. The TTL index is
+ * not part of snapshots or checksums.
+ */
 export function hintKey(second: number, dataKeyBytes: Buffer): Buffer {
   const out = Buffer.allocUnsafe(4 + dataKeyBytes.length);
   out[0] = hint;
@@ -76,7 +79,7 @@ export function secondOfHint(hintKeyBytes: Buffer): number {
   return hintKeyBytes.readUInt32BE(1);
 }
 
-/** The key of the value that may have expired. */
+/** Returns the data key that a TTL index key refers to. */
 export function dataKeyOfHint(hintKeyBytes: Buffer): Buffer {
   return ofKind(data, hintKeyBytes.subarray(4));
 }
@@ -92,12 +95,12 @@ function ofKind(kind: number, key: Buffer): Buffer {
   return out;
 }
 
-/** The key of the locks at a user's value; also of a bound. */
+/** Converts a data key, or a range bound, to the corresponding lock key. */
 export function lockKey(dataKeyBytes: Buffer): Buffer {
   return ofKind(lock, dataKeyBytes);
 }
 
-/** The key of the value at which these locks are. */
+/** Converts a lock key to the corresponding data key. */
 export function dataKeyOfLock(lockKeyBytes: Buffer): Buffer {
   return ofKind(data, lockKeyBytes);
 }
@@ -106,7 +109,7 @@ export function locksRange(): RowRange {
   return { start: Buffer.from([lock]), end: Buffer.from([lock + 1]) };
 }
 
-/** The ranges of all rows of a range of keys: first their values, as dataRange(), then their locks. */
+/** Returns the engine ranges for a range of user keys: its values (see dataRange()) and its locks. */
 export function keyedRanges(
   keyspaceId: number,
   startKey: Uint8Array,

@@ -1,47 +1,49 @@
 import { assert } from '../base/assert.js';
 import { frameBytesMax, keyBytesMax, scanBytesMax, valueBytesMax } from '../base/limits.js';
 
-/** An engine key. A user key with its prefix fits with room for the store's own rows. */
+/** The maximum size of an engine key. It fits a prefixed user key and the store's own keys. */
 export const engineKeyBytesMax = 8 * 1024;
-/** An engine value. The largest user value with its framing fits; larger rows belong in more rows. */
+/** The maximum size of an engine value. It fits the largest user value with its header. */
 export const engineValueBytesMax = 64 * 1024 * 1024;
-/** Keys of one getMany. Larger sets are several calls; the reply of one call is one buffer. */
+/** The maximum number of keys per getMany, whose response is a single buffer. */
 export const getManyKeysMax = 16_384;
-/** Bytes of the values of one getMany whose caller names no bound. Past it the call fails with `tooLarge`. */
+/** The default byte limit for the values of one getMany. Above it, the call fails with `tooLarge`. */
 export const getManyBytesMax = 128 * 1024 * 1024;
-/** Open views. Each pins obsolete files and memory until it is closed; snapshots in flight are far fewer. */
+/** The maximum number of open views. Each pins obsolete files and memory. Snapshots need far fewer. */
 export const openViewsMax = 64;
-/** Loaders that are open. Each holds a row at most; snapshots that are being installed are far fewer. */
+/** The maximum number of open loaders. Each buffers at most one row. Snapshots need far fewer. */
 export const openLoadersMax = 64;
-/** Bytes of one packed row. All locks and records of a key are in one; a longer one is damage. */
+/**
+ * The maximum size of a packed row, which may hold all locks and records of a key. A larger row is corrupt.
+ */
 export const packedRowBytesMax = 48 * 1024 * 1024;
 
-/** Messages that the storage thread may have. With more, requests would wait where none can be merged. */
+/** Messages in flight to the storage thread. Further requests queue on the sender, where they are batched. */
 export const messagesInFlightMax = 2;
-/** Bytes of one message to the storage thread. More go with the next one. Bounds the wait for a reply. */
+/** The target size of one message to the storage thread. It bounds the wait for a reply. */
 export const messageBytesMax = 8 * 1024 * 1024;
-/** Bytes of writes that have not been answered. Past it the engine fails for good (`stalled`). */
+/** The maximum bytes of pending writes. Above it, the engine fails permanently with `stalled`. */
 export const writeBacklogBytesMax = 1024 * 1024 * 1024;
-/** Reads that have not been answered. Past it a read fails with `busy`; the caller sheds load. */
+/** The maximum number of pending reads. Further reads fail with `busy`, and the caller sheds load. */
 export const readBacklogMax = 100_000;
-/** Batches are packed into buffers of this size, which are used again. */
+/** The size of the reusable buffers (slabs) into which batches are packed. */
 export const rowSlabBytes = 256 * 1024;
-/** The same in the memory engine: small, so that tests use them again soon. */
+/** The slab size of the memory engine. It is small so that tests exercise slab reuse. */
 export const memorySlabBytes = 16 * 1024;
-/** How many of them are kept for later: enough for two of the largest held batches. */
+/** The maximum number of free slabs kept for reuse, enough for two held batches of maximum size. */
 export const freeSlabsMax = 160;
-/** Neighbouring write() calls become one RocksDB batch up to this size: one record of its log. */
+/** Adjacent write() calls are merged into one RocksDB batch, and one WAL record, of up to this size. */
 export const mergedBatchBytesMax = 4 * 1024 * 1024;
 /**
- * A range of at most this many keys is deleted key by key. A range tombstone is cheaper for more keys,
- * but costs every later read of the range until it is compacted away.
+ * A range with at most this many keys is deleted key by key. A range tombstone is cheaper for larger ranges,
+ * but slows every later read of the range until it is compacted away.
  */
 export const deleteRangePointsMax = 1_000;
-/** Bytes of values read for a page with only their beginnings: as many as the largest whole pages have. */
+/** The maximum bytes of values read for a page of truncated values. It matches the largest ordinary page. */
 export const cutPageBytesMax = 16 * 1024 * 1024;
-/** A view reads slices of about this size, and holds one at most beyond the page that it returned. */
+/** A view reads slices of about this size, and buffers at most one beyond the page that it returned. */
 export const viewSliceBytes = 512 * 1024;
-/** Rows of one such slice. */
+/** The maximum number of rows in such a slice. */
 export const viewSliceRows = 4_096;
 
 /** Keys that the harper binding deletes in one background step: a few milliseconds of the storage thread. */
@@ -53,74 +55,76 @@ export const harperGetSliceKeys = 32;
 /** Bytes of one of RocksDB's own LOG files with the harper binding, which keeps five. */
 export const harperInfoLogBytes = 1024 * 1024;
 
-/** A scan may stop at one in so many deleted keys: they are passed in a fraction of a millisecond. */
+/** One in this many deleted keys becomes a scan checkpoint (fence). Skipping that many takes under 1 ms. */
 export const fenceStride = 512;
-/** How many such keys are remembered. Past it every other one goes, and scans hold the thread longer. */
+/** The maximum number of fences. Above it, every other one is dropped and scans block the thread longer. */
 export const fencesMax = 16_384;
-/** Ranges that are known to be empty. Past it some are forgotten, and found again. */
+/** The maximum number of known empty spans. Above it, some are evicted and must be rediscovered. */
 export const emptySpansMax = 1_024;
-/** How long a scan may pass deleted rows before other requests go first, milliseconds. */
+/** How long a scan may skip tombstones before it yields to other requests. */
 export const scanHoldMs = 2;
-/** If the step from one row to the next takes this long, many deleted rows are between them, milliseconds. */
+/** An iterator step that takes this long is assumed to have skipped many tombstones. */
 export const slowStepMs = 1;
-/** How many steps that were slow once are remembered. */
+/** The maximum number of remembered iterator steps that were slow once. */
 export const suspectsMax = 256;
-/** Bytes that one step of reclaiming space writes: a few milliseconds of the storage thread. */
+/** The bytes written per step of space reclamation: a few milliseconds of the storage thread. */
 export const reclaimFillBytes = 4 * 1024 * 1024;
-/** Space is reclaimed only with this much free: enough for a write buffer's log and its table file. */
+/** The free space needed to reclaim space, enough for a write buffer's WAL and its table file. */
 export const reclaimRoomBytes = 96 * 1024 * 1024;
-/** Files at level 0 at which RocksDB merges them, whatever their size. */
+/** The number of level 0 files at which RocksDB compacts them regardless of their size. */
 export const reclaimPushesMax = 4;
 /** While space is not scarce, only one in this many requests reclaims space. A store makes one every 5 s. */
 export const reclaimRestCalls = 12;
 
-/** The most rows that one question for a size counts: about a millisecond of the storage thread. */
+/** The maximum rows that one size estimate counts: about a millisecond of the storage thread. */
 export const sizeSliceRows = 2_000;
-/** The most bytes that one question for a size counts. */
+/** The maximum bytes that one size estimate counts. */
 export const sizeSliceBytes = 512 * 1024;
-/** Deleted rows divide a slice into pieces of scanHoldMs. With more pieces than this it ends early. */
+/** Tombstones split a slice into pieces of scanHoldMs each. Counting stops after this many pieces. */
 export const sizePiecesMax = 8;
-/** Besides, one question counts small buckets: of at most so many keys, and at most so many of them. */
+/** Each estimate also recounts up to sizeSmallBucketsMax buckets that have at most this many keys. */
 export const sizeSmallKeys = 64;
 export const sizeSmallBucketsMax = 16;
 /**
- * Buckets of at most this many keys are counted again even if few or none of their writes were noted, since
- * so few notes say little. At first that happens with the next question after any write. While the counts
- * bring no surprise, it takes more and more questions, up to the number below.
+ * Buckets with at most this many keys are recounted even if few or none of their writes were sampled, because
+ * such a small sample is unreliable. Initially, the first estimate after any write recounts them. While the
+ * counts match expectations, the interval grows up to sizeRecheckQuestionsMax estimates.
  */
 export const sizeRecheckKeys = 512;
 export const sizeRecheckQuestionsMax = 32;
-/** One in this many writes, on average, is noted in the map of sizes. */
+/** The size map samples one in this many writes on average. */
 export const sizeNoteStride = 16;
-/** Buckets of the map of sizes, about 200 bytes each. Past it neighbours are joined and sizes get coarser. */
+/** The maximum number of buckets in the size map, at about 200 bytes each. Above it, neighbors are merged. */
 export const sizeBucketsMax = 131_072;
 
 /**
- * A held batch is written at this many operations. Fewer, larger batches cost less, but a read that comes to
- * the storage thread may have to wait for one: so each such read takes the bound back to the lower figure,
- * and each full batch without one doubles it, up to the other: one or two tenths of a second.
+ * The range of the adaptive operation count at which a held batch is written. Larger batches are cheaper, but
+ * a read that goes to the storage thread may have to wait for one. Each such read therefore resets the count
+ * to the minimum. Each full batch doubles it up to the maximum, which takes 0.1 to 0.2 seconds to write.
  */
 export const heldOperationsMin = 1_024;
 export const heldOperationsMax = 65_536;
-/** The same in bytes. */
+/** The size in bytes at which a held batch is written. */
 export const heldBytesMax = 20 * 1024 * 1024;
 
-/** The smallest cache of values that works: a table and a few slabs. */
+/** The minimum size of the value cache: a hash table and a few slabs. */
 export const cacheBytesMin = 32 * 1024;
 /** Default memory of the value cache: about two hundred thousand values of 256 bytes. */
 export const cacheBytesDefault = 64 * 1024 * 1024;
-/** The cache's table has a slot for so many bytes of cache. If rows are smaller, it is full first. */
+/** The cache's hash table has one slot per this many bytes. With smaller rows, the table fills first. */
 export const cacheBytesPerSlot = 64;
 /** Cached values are evicted in units of this size: about a thousand rows, well under a millisecond. */
 export const cacheSlabBytesMax = 256 * 1024;
 /** With fewer slabs eviction would be too coarse. */
 export const cacheSlabsMin = 4;
-/** Hashes whose last write is remembered, 8 bytes each: no read is kept that began before it. */
+/** The number of hashes whose last write is tracked (8 bytes each), so that stale reads are not cached. */
 export const cacheGuardsMax = 65_536;
-/** Deleted ranges that the cache remembers. Past it all entries older than the oldest one are dropped. */
+/**
+ * The number of range deletes that the cache tracks. Above it, all entries older than the oldest are dropped.
+ */
 export const cachedRangesMax = 64;
 
-/** Batches that the memory engine keeps for crash(). Past it the oldest counts as on disk. */
+/** The unsynced batches that the memory engine keeps for crash(). Above it, the oldest counts as durable. */
 export const unsyncedBatchesMax = 10_000;
 
 assert(keyBytesMax + 64 <= engineKeyBytesMax, 'a user key with its prefix fits an engine key');

@@ -4,18 +4,18 @@ import { engineKeyBytesMax, engineValueBytesMax, freeSlabsMax, rowSlabBytes } fr
 
 export const putOp = 0;
 export const deleteOp = 1;
-/** The key is the start of the range, the value its end. */
+/** For a range delete, the key is the start of the range and the value is its end. */
 export const deleteRangeOp = 2;
 
 const headBytes = 9;
-/** A bit of the kind's byte: the row is not to be kept in memory. */
+/** A flag in the kind byte that tells the cache not to keep the row. */
 const unkept = 0x80;
 const none = Buffer.alloc(0);
 
-/** Gets an operation. Key and value are views. `isKept`: see EngineBatch.keep. */
+/** Receives one operation. The key and value are views. For `isKept`, see EngineBatch.keep. */
 export type VisitOp = (kind: number, key: Buffer, value: Buffer, isKept: boolean) => void;
 
-/** Refuses empty keys, keys past the limit, and those that the engine keeps for itself (first byte zero). */
+/** Rejects keys that are empty, too long, or reserved for the engine (first byte zero). */
 function assertKey(key: Buffer): void {
   assert(
     key.length > 0 && key.length <= engineKeyBytesMax && key[0] !== 0,
@@ -24,7 +24,7 @@ function assertKey(key: Buffer): void {
 }
 
 /**
- * The batch of all engines. Each operation is packed as it comes, little-endian:
+ * The batch implementation of all engines. Each operation is packed when it is added, little-endian:
  *
  *   kind u8 │ key length u32 │ value length u32 │ key │ value
  */
@@ -36,7 +36,7 @@ export class OpBatch implements EngineBatch {
   keep = true;
   private readonly slabs: RowSlabs;
   private last: SlabPart | null = null;
-  /** Parts that visitNew() has done with. */
+  /** The number of parts that visitNew() has finished. */
   private seenParts = 0;
   private sealed = false;
 
@@ -61,12 +61,12 @@ export class OpBatch implements EngineBatch {
     this.add(deleteRangeOp, start, end);
   }
 
-  /** The operations where they are packed. */
+  /** Views of the packed operations. */
   get packed(): Buffer[] {
     return this.parts.map(({ slab, start, end }) => slab.bytes.subarray(start, end));
   }
 
-  /** Visits the operations that came since the last call, in order, as visitOps() with `keptOnly`. */
+  /** Visits the operations added since the last call, in order, like visitOps() with `keptOnly`. */
   visitNew(visit: VisitOp): void {
     for (let part = this.parts[this.seenParts]; part !== undefined; part = this.parts[++this.seenParts]) {
       visitOps(part.slab.bytes, part.seen, part.end, visit, true);
@@ -75,7 +75,7 @@ export class OpBatch implements EngineBatch {
     }
   }
 
-  /** Called by write(): the batch belongs to the engine from now on. */
+  /** Called by write() to transfer ownership of the batch to the engine. */
   seal(): void {
     assert(!this.sealed, 'a batch is written once');
     this.sealed = true;
@@ -102,7 +102,7 @@ export class OpBatch implements EngineBatch {
     this.bytes += bytes;
   }
 
-  /** The part whose last bytes are free for the next operation. */
+  /** Reserves space for the next operation at the end of the returned part. */
   private reserve(bytes: number): SlabPart {
     if (this.last !== null && this.slabs.extend(this.last, bytes)) return this.last;
     this.last = this.slabs.begin(bytes);
@@ -111,16 +111,16 @@ export class OpBatch implements EngineBatch {
   }
 }
 
-/** A place in all parts of a batch as one number: the part's number, then the place in that part. */
+/** An operation's position is encoded as one number: the part's index, then the offset within the part. */
 const partBits = 11;
 const atBits = Math.log2(rowSlabBytes);
 const placeRange = 2 ** (partBits + atBits);
-/** With how many later operations one is compared, to see whether it was overwritten. */
+/** The number of later operations that are checked to see whether they overwrite an operation. */
 const successorsMax = 8;
 
 /**
- * Visits the operations of a batch without ranges nearly in the order of their keys, which RocksDB takes in
- * faster, and leaves out most that a later one overwrites. Those on one key keep their order.
+ * Visits the operations of a batch without range deletes in approximate key order, which RocksDB inserts
+ * faster, and skips most operations that a later one overwrites. Operations on the same key keep their order.
  */
 export function visitNewest(parts: readonly Buffer[], visit: VisitOp): void {
   if (parts.length > 2 ** partBits) {
@@ -144,8 +144,8 @@ export function visitNewest(parts: readonly Buffer[], visit: VisitOp): void {
 }
 
 /**
- * The places of all operations by rank, then as they came. The rank is three bytes of the key behind the
- * first five, which many keys share (keys.ts); 0 without such bytes.
+ * Returns the positions of all operations, stably sorted by rank. The rank is the three key bytes after the
+ * first five, which many keys share (keys.ts), or 0 for shorter keys.
  */
 function orderOf(parts: readonly Buffer[]): { ranks: Uint32Array; places: Uint32Array } {
   const unordered: number[] = [];
@@ -164,7 +164,7 @@ function orderOf(parts: readonly Buffer[]): { ranks: Uint32Array; places: Uint32
     const one = ordered[i] ?? 0;
     const rank = Math.floor(one / placeRange);
     ranks[i] = rank;
-    // Not the operator %, which is slow for numbers of this size.
+    // Avoid the % operator, which is slow for numbers this large.
     places[i] = one - rank * placeRange;
   }
   return { ranks, places };
@@ -173,7 +173,7 @@ function orderOf(parts: readonly Buffer[]): { ranks: Uint32Array; places: Uint32
 function haveSameKey(a: Buffer, aAt: number, b: Buffer, bAt: number): boolean {
   const length = a.readUInt32LE(aAt + 1);
   if (b.readUInt32LE(bAt + 1) !== length) return false;
-  // From the end: there most keys differ.
+  // Compare from the end, where most keys differ.
   for (let i = headBytes + length - 1; i >= headBytes; i--) if (a[aAt + i] !== b[bAt + i]) return false;
   return true;
 }
@@ -186,7 +186,7 @@ export function visitAll(parts: readonly Buffer[], visit: VisitOp): void {
   for (const part of parts) visitOps(part, 0, part.length, visit);
 }
 
-/** Visits the operations that begin in [from, to). `keptOnly`: rows not to be kept come without value. */
+/** Visits the operations that start in [from, to). With `keptOnly`, uncached puts get an empty value. */
 export function visitOps(packed: Buffer, from: number, to: number, visit: VisitOp, keptOnly = false): void {
   const { buffer, byteOffset } = packed;
   for (let at = from; at < to;) {
@@ -208,39 +208,40 @@ export function visitOps(packed: Buffer, from: number, to: number, visit: VisitO
 export interface Slab {
   readonly bytes: Buffer;
   readonly view: DataView;
-  /** Parts of batches that lie here and are still needed. */
+  /** The number of unreleased batch parts in this slab. */
   users: number;
 }
 
-/** Neighbouring operations of one batch. */
+/** A contiguous run of operations of one batch. */
 export interface SlabPart {
   readonly slab: Slab;
   readonly start: number;
   end: number;
-  /** How far OpBatch.visitNew() has come. */
+  /** The offset that OpBatch.visitNew() has reached. */
   seen: number;
 }
 
 /**
- * Memory for the operations of batches, used again once they are written. New buffers would call V8's full
- * garbage collections. All batches of an engine append to the same slab, so small ones cost no buffer each.
+ * A pool of buffers for the operations of batches. Slabs are reused once their batches are written, because
+ * allocating new buffers would trigger V8's full garbage collection. All batches of an engine append to the
+ * same slab, so a small batch needs no buffer of its own.
  */
 export class RowSlabs {
   private readonly slabBytes: number;
   private readonly isShared: boolean;
   private slab: Slab;
-  /** Bytes used of the slab that is being filled. */
+  /** The bytes used in the current slab. */
   private used = 0;
   private readonly free: Slab[] = [];
 
-  /** `isShared`: another thread reads the slabs where they are. */
+  /** With `isShared`, the slabs use shared memory so that another thread can read them in place. */
   constructor(slabBytes: number, isShared: boolean) {
     this.slabBytes = slabBytes;
     this.isShared = isShared;
     this.slab = this.newSlab();
   }
 
-  /** Makes the part longer, if there is room right behind it. */
+  /** Extends the part if the space directly after it is free. */
   extend(part: SlabPart, bytes: number): boolean {
     const { used } = this;
     if (part.slab !== this.slab || part.end !== used || used + bytes > this.slabBytes) return false;
@@ -248,7 +249,7 @@ export class RowSlabs {
     return true;
   }
 
-  /** A new part. A large one gets a buffer of its own, which can be given away and is not used again. */
+  /** Allocates a part. A large part gets its own buffer, which can be transferred and is not reused. */
   begin(bytes: number): SlabPart {
     if (bytes > this.slabBytes / 4) return partOf(slabOf(Buffer.allocUnsafeSlow(bytes), 1), 0, bytes);
     if (this.used + bytes > this.slabBytes) {

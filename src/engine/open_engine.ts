@@ -79,7 +79,7 @@ export async function selectBinding(
   return name;
 }
 
-/** If it does not load either, the user needs the message about the production bindings. */
+/** Returns whether the development binding loads. If not, the production bindings' error is reported. */
 function loadsDevBinding(): Promise<boolean> {
   return loadDevBinding().then(
     () => true,
@@ -90,7 +90,7 @@ function loadsDevBinding(): Promise<boolean> {
 interface EngineSettings extends Omit<RocksdbEngineOptions, 'binding'> {
   /** The result of selectBinding(). */
   readonly binding: BindingName | null;
-  /** Bytes of values cached in front of it. Default 0: none. */
+  /** The size of the value cache in bytes. The default of 0 disables the cache. */
   readonly valueCacheBytes?: number;
 }
 

@@ -4,35 +4,36 @@ import { packedRowBytesMax } from './limits.js';
 import { keyAfter } from './scan_options.js';
 
 /**
- * Rows as a run of bytes, version 1, for moving a range from one engine to another: rows, then a closing
- * count, cut into chunks anywhere (a value may be larger than a chunk). Integers are big-endian.
+ * The packed row format, version 1, for moving a range between engines. The stream consists of rows followed
+ * by a closing count. It can be split into chunks at any byte, so a value may be larger than a chunk.
+ * Integers are big-endian.
  *
  *   tag u8 ‖ key length u32 ‖ value length u32 ‖ key ‖ value
- *     endTag          key = rows before it u64, no value; the last row
- *     any other tag   the range that the row is of, and with it what stands before its key in the engine
+ *     endTag          the last row; its key is the number of preceding rows (u64), and it has no value
+ *     any other tag   identifies the row's range, which determines the prefix of its engine key
  *
- * The storage thread packs and unpacks, so the event loop only handles chunks. Incoming bytes are not
- * trusted: everything is checked.
+ * The storage thread does the packing and unpacking, so the event loop handles only chunks. Incoming bytes
+ * are untrusted and fully validated.
  */
 export const endTag = 3;
 
-/** Bytes of a row before its key. */
+/** The size of a row's header. */
 const headBytes = 9;
 const countBytes = 8;
 
-/** The bytes are no packed rows, or the rows are outside their ranges. */
+/** Creates the error for malformed packed rows, or for rows outside their ranges. */
 function malformed(message: string): EngineError {
   return new EngineError('corruption', message);
 }
 
-/** Bytes that rows take, each without the first `skip` bytes of its key. */
+/** Returns the packed size of the rows, omitting the first `skip` bytes of each key. */
 export function packedBytes(rows: readonly Row[], skip: number): number {
   let bytes = 0;
   for (const { key, value } of rows) bytes += headBytes + key.length - skip + value.length;
   return bytes;
 }
 
-/** Writes rows to `out` from `at` on; returns where they end. */
+/** Writes the rows to `out` at offset `at` and returns the end offset. */
 export function packRows(out: Buffer, at: number, rows: readonly Row[], tag: number, skip: number): number {
   assert(tag !== endTag, 'a tag that rows may have');
   for (const { key, value } of rows) {
@@ -57,13 +58,13 @@ export function packedEnd(rows: number): Buffer {
   return out;
 }
 
-/** Takes the row that begins at `at`: key and value are behind its head. It may overwrite the row's bytes. */
+/** Receives the row at `at`, whose key and value follow its header. It may overwrite the row's bytes. */
 type TakeRow = (tag: number, bytes: Buffer, at: number, keyLength: number, valueLength: number) => void;
 
-/** Finds the rows in chunks that may be cut anywhere. Keeps at most one incomplete row. */
+/** Parses rows from chunks that may be split at any byte. It buffers at most one incomplete row. */
 export class RowUnpacker {
   private readonly take: TakeRow;
-  /** The beginning of an incomplete row, and how many bytes the whole row, or its head, needs. */
+  /** The bytes of an incomplete row so far. `neededBytes` is the size of its header or of the whole row. */
   private begun: Buffer[] = [];
   private begunBytes = 0;
   private neededBytes = headBytes;
@@ -86,7 +87,10 @@ export class RowUnpacker {
     if (at < chunk.length) this.begin(chunk.subarray(at));
   }
 
-  /** The number of rows. @throws EngineError `corruption` unless the closing count was there and right */
+  /**
+   * Returns the number of rows.
+   * @throws EngineError `corruption` if the closing count is missing or wrong
+   */
   finish(): number {
     if (!this.ended || this.begunBytes > 0) throw malformed('the packed rows are truncated');
     return this.rows;
@@ -142,7 +146,7 @@ function rowBytes(bytes: Buffer, at: number): number {
   return length;
 }
 
-/** Loads packed rows: checks each row's key and adds the prefix of its target. It overwrites the chunks. */
+/** Returns a parser that adds each row's target prefix and validates its key. It modifies the chunks. */
 export function rowLoader(targets: readonly LoadTarget[], put: (key: Buffer, value: Buffer) => void): RowUnpacker {
   const byTag = new Map(targets.map((target) => [target.tag, target]));
   for (const { prefix, tag } of targets) {
@@ -153,7 +157,7 @@ export function rowLoader(targets: readonly LoadTarget[], put: (key: Buffer, val
     if (target === undefined) throw malformed('a packed row has an unknown tag');
     const { prefix, start, end } = target;
     const keyAt = at + headBytes;
-    // The head has been read: the prefix takes its last bytes, so that the key need not be copied.
+    // The header is already parsed, so write the prefix over its end to avoid copying the key.
     bytes.set(prefix, keyAt - prefix.length);
     const key = bytes.subarray(keyAt - prefix.length, keyAt + keyLength);
     const fits = target.keyBytes === undefined || target.keyBytes === keyLength;
@@ -164,7 +168,7 @@ export function rowLoader(targets: readonly LoadTarget[], put: (key: Buffer, val
   });
 }
 
-/** A page of packed rows as chunks of equal size, at most chunkBytes. */
+/** Splits a page of packed rows into chunks of equal size, each at most `chunkBytes`. */
 export function cutChunks(bytes: Buffer, chunkBytes: number): Buffer[] {
   const chunks: Buffer[] = [];
   const size = Math.ceil(bytes.length / Math.ceil(bytes.length / chunkBytes));
@@ -172,7 +176,7 @@ export function cutChunks(bytes: Buffer, chunkBytes: number): Buffer[] {
   return chunks;
 }
 
-/** Where a scan of a range goes on after a page; null: it was the last one. */
+/** Returns the start key of the next page, or null if this was the last page. */
 export function nextStart(page: RangePage): Buffer | null {
   return page.more ? keyAfter(must(page.rows.at(-1), 'a row').key) : null;
 }

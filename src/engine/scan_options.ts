@@ -2,7 +2,7 @@ import { assert } from '../base/assert.js';
 import { EngineError, type EngineView, type RangeScan, type Row } from './engine.js';
 import { cutPageBytesMax, engineKeyBytesMax } from './limits.js';
 
-/** Every engine calls it first. */
+/** Validates the options of a scan. Every engine calls it before scanning. */
 export function assertScan(options: RangeScan): void {
   const { start, end, limit, maxBytes } = options;
   assert(Number.isSafeInteger(limit) && limit > 0, 'a scan asks for at least one row');
@@ -26,13 +26,13 @@ export function keyAfter(key: Buffer): Buffer {
   return Buffer.concat([key, zero]);
 }
 
-/** The value of a key in a view, or null. */
+/** Returns the value of a key in a view, or null if it is absent. */
 export async function valueIn(view: Pick<EngineView, 'scan'>, key: Buffer): Promise<Buffer | null> {
   const page = await view.scan({ start: key, end: keyAfter(key), limit: 1, maxBytes: 1 });
   return page.rows[0]?.value ?? null;
 }
 
-/** Gathers the rows of one page, as far as its options allow. */
+/** Collects the rows of one page, up to the limits in its options. */
 export class PageRows {
   readonly rows: Row[] = [];
   private readonly options: RangeScan;
@@ -53,7 +53,7 @@ export class PageRows {
   add(key: Buffer, whole: Buffer): void {
     let value = whole;
     if (whole.length > this.valueBytesMax) {
-      // A copy, so that the page does not keep the whole value in memory.
+      // Copy the prefix, so that the page does not keep the whole value in memory.
       value = Buffer.from(whole.subarray(0, this.valueBytesMax));
       if (this.valueBytesMax > 0) this.cutBytes += whole.length;
     }

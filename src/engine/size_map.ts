@@ -11,7 +11,7 @@ import {
   sizeSmallKeys,
 } from './limits.js';
 
-/** A counted part of a range. `next` is where to continue; null at the end of the range. */
+/** A counted part of a range. `next` is where to continue, or null at the end of the range. */
 export interface CountedSlice {
   readonly bytes: number;
   readonly keys: number;
@@ -22,28 +22,30 @@ export interface CountedSlice {
 export type CountSlice = (start: Buffer, end: Buffer, slices: 1 | 2) => CountedSlice;
 
 /**
- * unseen:  never counted since the engine was opened; only what was written since is known
- * guessed: its share of a bucket that was counted as a whole
- * counted: counted, and then followed by the writes to it
+ * How well a bucket's size is known:
+ *
+ * - `unseen`: it was not counted since the engine was opened, so only later writes are known;
+ * - `guessed`: it has an estimated share of a larger bucket that was counted;
+ * - `counted`: it was counted, and later writes are tracked.
  */
 type Knowledge = 'unseen' | 'guessed' | 'counted';
 
 interface Bucket {
-  /** The bucket goes from here to the start of the next one. */
+  /** The bucket extends from this key to the start of the next bucket. */
   readonly start: Buffer;
   knowledge: Knowledge;
-  /** As of the last count. */
+  /** The totals at the last count. */
   keys: number;
   bytes: number;
-  /** Writes noted since then. */
+  /** The writes since the last count, extrapolated from samples. */
   putKeys: number;
   putBytes: number;
   deletedKeys: number;
-  /** By which factor the next recount is delayed, because earlier recounts found what was expected. */
+  /** The factor by which the next recount is delayed, because earlier recounts matched the estimate. */
   trust: number;
-  /** The number of all writes at the last count. If there were none since, the count is still exact. */
+  /** The engine-wide write count at the last count. If it is unchanged, the count is still exact. */
   writesThen: number;
-  /** Questions since the last count, and after how many of them a small bucket is counted again. */
+  /** The estimates since the last count. A small bucket is recounted after `patience` of them. */
   questions: number;
   patience: number;
 }
@@ -52,31 +54,31 @@ const none = Buffer.alloc(0);
 
 /** A bucket is recounted once its writes exceed this share of its content. */
 const churnShareMax = 0.25;
-/** A recount with less than this share of unexpected bytes doubles the time to the next one ... */
+/** A recount whose relative error is at most this doubles the time until the next one. */
 const surpriseMin = 0.1;
-/** ... up to this factor. */
+/** The maximum factor by which recounts are delayed. */
 const trustMax = 16;
-/** Fewer puts than this say nothing about the share of new keys among them. */
+/** The minimum number of puts needed to estimate the fraction that create new keys. */
 const lessonPutsMin = 256;
 
 /**
- * Estimates the size of ranges. Each question costs bounded work, and there is none without a question.
+ * Estimates the size of key ranges. Each estimate does a bounded amount of work, and there is no background
+ * work.
  *
- * The keys are divided into buckets, at the bounds of requested ranges and at the ends of counted slices.
+ * The key space is divided into buckets at the bounds of requested ranges and at the ends of counted slices.
  *
- * - Each question counts one slice of the least known bucket in its range: unseen ones come first, then
- *   guessed ones, then counted ones with many writes since. For the last it counts twice the slice, as they
- *   may have grown.
- * - Then it counts some small buckets. They cost little, and a few noted writes can make them look many times
- *   too large. A shard of many such buckets would be split for nothing.
- * - Between counts a bucket follows its writes. About one in sizeNoteStride is noted, at random distances, so
- *   that a pattern in the batches does not hide some rows. Recounts teach which share of the puts are new
- *   keys.
- * - For small buckets the notes say little: 90 rows may be deleted with one noted delete, or none. So they
- *   are counted again from time to time, as long as there are any writes.
+ * - Each estimate counts one slice of the least certain bucket in its range: unseen buckets first, then
+ *   guessed ones, then counted ones with many later writes. For the last kind it counts a double slice, since
+ *   they may have grown.
+ * - It then recounts some small buckets. This is cheap, and a few sampled writes can make them look many
+ *   times too large, which would needlessly split a shard that has many of them.
+ * - Between counts, a bucket tracks its writes by sampling about one in sizeNoteStride. The intervals are
+ *   random so that a regular pattern cannot bias the sample. Recounts calibrate the fraction of puts that
+ *   create new keys.
+ * - Sampling is unreliable for small buckets: deleting 90 rows may produce one sample or none. They are
+ *   therefore recounted periodically as long as there are any writes.
  *
- * A range that was counted and is not written to costs nothing. One whose keys are only overwritten costs
- * little.
+ * A counted range without writes costs nothing, and one whose keys are only overwritten costs little.
  */
 export class SizeMap {
   private buckets: Bucket[] = [emptyBucket(none, 'unseen')];
@@ -108,10 +110,10 @@ export class SizeMap {
     this.bucketOf(key).deletedKeys += sizeNoteStride;
   }
 
-  /** [start, end) was deleted; an empty end is the end of the data. */
+  /** Records that [start, end) was deleted. An empty `end` means unbounded. */
   noteRange(start: Buffer, end: Buffer): void {
     if (end.length > 0 && Buffer.compare(start, end) >= 0) return;
-    // Perhaps nobody asks for sizes, and so joins them.
+    // Enforce the bucket limit here too, because estimate() may never be called.
     if (this.buckets.length >= sizeBucketsMax) this.coarsen();
     const { first, last } = this.cutOut(start, end);
     if (first >= last) return;
@@ -145,8 +147,8 @@ export class SizeMap {
   }
 
   /**
-   * Counts a slice of the least known bucket in [start, end). With keysMax, only buckets that had at most
-   * that many keys at their last count. False: there is none to count.
+   * Counts a slice of the least certain bucket in [start, end). A finite `keysMax` restricts this to buckets
+   * that had at most that many keys at their last count. Returns false if nothing was counted.
    */
   private recountWorst(start: Buffer, end: Buffer, keysMax: number): boolean {
     const { first, last } = this.cutOut(start, end);
@@ -166,7 +168,7 @@ export class SizeMap {
       this.coarsen();
       return false;
     }
-    // Includes neighbours that were never counted by themselves, as far as the slice reaches.
+    // Include the following uncounted buckets, as far as the slice reaches.
     let to = worst + 1;
     if (this.buckets[worst]?.knowledge !== 'counted') {
       while (to < last && this.buckets[to]?.knowledge !== 'counted') to++;
@@ -175,7 +177,7 @@ export class SizeMap {
     return true;
   }
 
-  /** Counts one small bucket, if one is due: its few notes may have missed large changes. */
+  /** Recounts one small bucket if one is due, because its few samples may have missed large changes. */
   private recheckSmall(start: Buffer, end: Buffer): void {
     const { first, last } = this.cutOut(start, end);
     let due = -1;
@@ -188,7 +190,7 @@ export class SizeMap {
     if (due >= 0) this.recount(due, due + 1);
   }
 
-  /** How much a recount of the bucket is worth; 0 for one that is known well. */
+  /** Returns the priority of recounting a bucket, or 0 if its estimate is good enough. */
   private doubtOf(bucket: Bucket): number {
     if (bucket.knowledge === 'unseen') return Number.MAX_VALUE;
     if (bucket.knowledge === 'guessed') return Number.MAX_SAFE_INTEGER + this.bytesOf(bucket);
@@ -197,7 +199,7 @@ export class SizeMap {
     return churn > bucket.bytes * churnShareMax * bucket.trust ? churn : 0;
   }
 
-  /** Counts a slice of buckets [first, last); what it covers becomes one counted bucket. */
+  /** Counts a slice of buckets [first, last) and replaces the covered part with one counted bucket. */
   private recount(first: number, last: number): void {
     const { start, knowledge } = must(this.buckets[first], 'a bucket');
     const slice = this.countSlice(start, this.endOf(last - 1), knowledge === 'counted' ? 2 : 1);
@@ -209,14 +211,14 @@ export class SizeMap {
     const counted = { ...emptyBucket(start, 'counted'), ...exact, trust, patience };
     this.buckets.splice(first, covered.length, counted);
     if (slice.next === null) return;
-    // The rest of the last bucket is guessed: its expected content less what was found.
+    // Estimate the rest of the last bucket as the expected total minus what was counted.
     const rest = emptyBucket(slice.next, covered.at(-1)?.knowledge === 'unseen' ? 'unseen' : 'guessed');
     rest.keys = Math.max(0, covered.reduce((sum, bucket) => sum + this.keysOf(bucket), 0) - slice.keys);
     rest.bytes = Math.max(0, covered.reduce((sum, bucket) => sum + this.bytesOf(bucket), 0) - slice.bytes);
     this.buckets.splice(first + 1, 0, rest);
   }
 
-  /** The factor for the time to the next recount, by how well the last estimate fitted. */
+  /** Returns the delay factor for the next recount, based on the accuracy of the last estimate. */
   private trustIn([bucket, ...others]: readonly Bucket[], { bytes }: CountedSlice): number {
     if (bucket === undefined || others.length > 0) return 1;
     const isSurprise = Math.abs(this.bytesOf(bucket) - bytes) > surpriseMin * bytes;
@@ -226,7 +228,7 @@ export class SizeMap {
   private learn(bucket: Bucket, slice: CountedSlice): void {
     if (bucket.putKeys < lessonPutsMin || bucket.keys === 0) return;
     const share = Math.min(1, Math.max(0, (slice.keys - bucket.keys + bucket.deletedKeys) / bucket.putKeys));
-    // A slice that ended early has not found all new keys: it can only raise their share.
+    // A slice that ended early missed some new keys, so it can only raise the estimated fraction.
     if (slice.next === null || share > this.newShare) this.newShare += (share - this.newShare) / 8;
   }
 
@@ -244,13 +246,13 @@ export class SizeMap {
     return bucket.keys === 0 ? 1 : this.newShare;
   }
 
-  /** The buckets of exactly [start, end), cut where they go beyond it. */
+  /** Returns the buckets that cover exactly [start, end), splitting those that cross its bounds. */
   private cutOut(start: Buffer, end: Buffer): { first: number; last: number } {
     const first = this.cutAt(start);
     return { first, last: end.length === 0 ? this.buckets.length : this.cutAt(end) };
   }
 
-  /** Makes a bucket start at `key`, dividing the one that holds it in halves; returns its index. */
+  /** Ensures that a bucket starts at `key` and returns its index. A split halves the bucket's totals. */
   private cutAt(key: Buffer): number {
     const at = this.indexOf(key);
     const bucket = must(this.buckets[at], 'a bucket');
@@ -266,7 +268,7 @@ export class SizeMap {
     return at + 1;
   }
 
-  /** Joins neighbours two by two: half the buckets, the same sums. */
+  /** Merges adjacent pairs of buckets, which halves their number and preserves the totals. */
   private coarsen(): void {
     const joined: Bucket[] = [];
     for (let i = 0; i < this.buckets.length; i += 2) {
@@ -290,7 +292,7 @@ export class SizeMap {
     return must(this.buckets[this.indexOf(key)], 'a bucket');
   }
 
-  /** The bucket that holds `key`: the last one that does not start after it. */
+  /** Returns the index of the bucket that contains `key`. */
   private indexOf(key: Buffer): number {
     return firstIndex(this.buckets.length, (i) => Buffer.compare(must(this.buckets[i], 'a bucket').start, key) > 0) - 1;
   }

@@ -8,15 +8,16 @@ type FillBinding = Pick<RocksdbBinding, 'batch_init' | 'batch_put' | 'batch_writ
 /**
  * Reclaims the disk space of deleted rows.
  *
- * A tombstone frees what it covers when RocksDB merges both. RocksDB starts that by itself once a table file
- * covers much below it. But tombstones reach a file only when the write buffer is full. That may never
- * happen: a store with a full disk accepts no writes but deletes. The binding can neither flush nor compact.
- * So this class fills the buffer with versions of one row, of which the flush keeps only the last.
+ * A tombstone frees the data that it covers only when RocksDB compacts the two together. RocksDB does that
+ * automatically once a table file covers enough data below it, but tombstones reach a file only when the
+ * write buffer (memtable) fills. That may never happen, because a store with a full disk accepts only
+ * deletes. The binding cannot trigger a flush or a compaction, so this class forces a flush by filling the
+ * buffer with versions of one row, of which the flush keeps only the last.
  *
- *   space is scarce   as soon as anything was deleted, and again until level 0 was merged, which RocksDB does
- *                     at four files at the latest
- *   otherwise         after large ranges were deleted, but rarely: RocksDB merges at once what covers much,
- *                     and the rest with later files
+ * - When space is scarce, it flushes after any delete, and repeats until level 0 is compacted. RocksDB
+ *   compacts level 0 at four files at the latest.
+ * - Otherwise it flushes only after large range deletes, and at a limited rate. RocksDB compacts large
+ *   deletions immediately, and the rest together with later files.
  */
 export class SpaceReclaimer {
   private readonly binding: FillBinding;
@@ -25,10 +26,10 @@ export class SpaceReclaimer {
   private readonly freeBytes: () => number;
   private readonly raw: RawBatch;
   private readonly filling = Buffer.alloc(reclaimFillBytes / fillRows);
-  /** Bytes in the write buffer before the last step of filling it; null: it is not being filled. */
+  /** The size of the write buffer after the last fill step, or null if no fill is in progress. */
   private buffered: number | null = null;
   private pushesLeft = 0;
-  /** How many of applier.largeRanges are dealt with; for how many calls others wait. */
+  /** The value of applier.largeRanges at the last fill. `restCalls` is the cooldown until the next one. */
   private seenRanges = 0;
   private restCalls = 0;
 
@@ -40,7 +41,7 @@ export class SpaceReclaimer {
     this.raw = binding.batch_init();
   }
 
-  /** Does one step of filling the buffer, if needed: a few milliseconds. True: more steps follow. */
+  /** Runs one fill step of a few milliseconds, if needed. Returns true if more steps are needed. */
   step(scarce: boolean): boolean {
     if (this.buffered === null && !this.isWanted(scarce)) return false;
     if (this.freeBytes() < reclaimRoomBytes) {
@@ -54,14 +55,14 @@ export class SpaceReclaimer {
       this.binding.batch_clear(this.raw);
     }
     const after = this.property('cur-size-active-mem-table');
-    // A smaller buffer is a new one.
+    // If the buffer shrank, RocksDB has switched to a new one and is flushing the old one.
     this.buffered = after < before ? null : after;
     return this.buffered !== null;
   }
 
   private isWanted(scarce: boolean): boolean {
     if (this.restCalls > 0) this.restCalls--;
-    // Files are being written or merged. That may do, and another full buffer would hold up writes.
+    // A flush or compaction is under way. It may be enough, and another full buffer would stall writes.
     if (busySigns.some((name) => this.property(name) > 0)) return false;
     const { largeRanges } = this.applier;
     if (!scarce) {
@@ -70,7 +71,7 @@ export class SpaceReclaimer {
       this.restCalls = reclaimRestCalls;
       return true;
     }
-    // A range deletion leaves a plain one, too (batch_applier.ts).
+    // This count covers range deletes too, because each also writes a point delete (batch_applier.ts).
     const deletes = this.property('num-deletes-active-mem-table') + this.property('num-deletes-imm-mem-tables');
     if (deletes > 0) this.pushesLeft = reclaimPushesMax;
     else if (this.property('num-files-at-level0') === 0) this.pushesLeft = 0;

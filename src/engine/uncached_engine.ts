@@ -12,7 +12,7 @@ import { OpBatch, RowSlabs } from './op_batch.js';
 import { rowLoader, type RowUnpacker } from './packed_rows.js';
 import { packPage, unpackPage } from './rocksdb/rocksdb_protocol.js';
 
-/** What engines have in common that answer nothing from the event loop's memory. */
+/** The base class of engines that have no value cache. */
 export abstract class UncachedEngine {
   readonly cacheStats = null;
   writeBacklogBytes = 0;
@@ -22,7 +22,9 @@ export abstract class UncachedEngine {
   private readonly slabs: RowSlabs;
   private readonly onFatal: (error: Error) => void;
 
-  /** `slabBytes`, `isShared`: as RowSlabs. `onFatal` is called once, with the first fatal failure. */
+  /**
+   * `slabBytes` and `isShared` are passed to RowSlabs. `onFatal` is called once, with the first fatal error.
+   */
   constructor(slabBytes: number, isShared: boolean, onFatal: (error: Error) => void) {
     this.slabs = new RowSlabs(slabBytes, isShared);
     this.onFatal = onFatal;
@@ -36,7 +38,7 @@ export abstract class UncachedEngine {
     return new OpBatch(this.slabs);
   }
 
-  /** Nothing could be answered before the batch is written, so ask for it at once. */
+  /** Without a cache, reads cannot see a held batch, so it must be written immediately. */
   hold(_batch: EngineBatch, complete: () => void): void {
     complete();
   }
@@ -55,7 +57,7 @@ export abstract class UncachedEngine {
 
   protected abstract finish(): Promise<void>;
 
-  /** Why no call is taken any more, or null. */
+  /** Returns the error for new calls after a failure or close(), or null if the engine is usable. */
   protected refusal(): EngineError | null {
     if (this.failure !== null) return this.failure;
     return this.closing === null ? null : new EngineError('closed', 'the engine is closed');
@@ -68,18 +70,18 @@ export abstract class UncachedEngine {
   }
 }
 
-/** What engines without a thread of their own have in common: views, and loading by batches. */
+/** The base class of engines without a storage thread. It implements views and loaders. */
 export abstract class LocalEngine<View> extends UncachedEngine {
   protected readonly views = new Set<View>();
-  /** Those that can be used. */
+  /** The open loaders. */
   private readonly loaders = new Set<RowUnpacker>();
 
   abstract write(batch: EngineBatch): Promise<void>;
   abstract getMany(keys: readonly Buffer[]): Promise<(Buffer | null)[]>;
-  /** Does something after all earlier calls. Only after a failure or close() is it refused. */
+  /** Runs `work` after all earlier calls. It is rejected only after a failure or close(). */
   protected abstract queued<T>(work: () => T | Promise<T>): Promise<T>;
   protected abstract newView(): View;
-  /** Null: of the present rows. */
+  /** Reads a page from a view, or from the live data if `view` is null. */
   protected abstract page(view: View | null, options: RangeScan): Promise<RangePage>;
 
   scan(options: RangeScan): Promise<RangePage> {
@@ -104,7 +106,7 @@ export abstract class LocalEngine<View> extends UncachedEngine {
     });
   }
 
-  /** As queued(). An engine may refuse it as `busy`. */
+  /** Like queued(), but an engine may reject it as `busy`. */
   protected read<T>(work: () => T | Promise<T>): Promise<T> {
     return this.queued(work);
   }
@@ -113,7 +115,7 @@ export abstract class LocalEngine<View> extends UncachedEngine {
     return this.views.delete(view);
   }
 
-  /** Writes one batch for each chunk. */
+  /** Creates a loader that writes one batch per chunk. */
   private newLoader(targets: readonly LoadTarget[]): EngineLoader {
     let batch = this.newBatch();
     const loader = rowLoader(targets, (key, value) => batch.put(key, value));
@@ -125,7 +127,7 @@ export abstract class LocalEngine<View> extends UncachedEngine {
       write: async (chunk) => {
         take();
         batch = this.newBatch();
-        // A copy: the loader writes to it, and the chunk is the caller's. Malformed bytes end the loader.
+        // Copy the caller's chunk, because the loader modifies it. Malformed data closes the loader.
         loader.push(Buffer.from(chunk));
         this.loaders.add(loader);
         await this.write(batch);
@@ -133,7 +135,7 @@ export abstract class LocalEngine<View> extends UncachedEngine {
       finish: async () => {
         take();
         const rows = loader.finish();
-        // All earlier writes are answered before this read.
+        // This read completes only after all earlier writes.
         await this.getMany([]);
         return rows;
       },
@@ -154,7 +156,7 @@ export abstract class LocalEngine<View> extends UncachedEngine {
     return {
       scan,
       pack: async (options) => unpackPage(packPage(await scan(options), options), options.chunkBytes),
-      // After the pages asked for so far. After a failure or the engine's close() nothing is left to close.
+      // Close after the pending reads. After a failure or the engine's close(), there is nothing to close.
       close: () => (closed ??= this.queued(() => this.endView(view)).then(nothing, nothing)),
     };
   }

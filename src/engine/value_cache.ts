@@ -11,31 +11,31 @@ import {
 } from './limits.js';
 
 /**
- * Values in the event loop's memory, by key. "No such key" is a value, too. All memory counts towards the
- * bound.
+ * A cache of values by key, on the main thread. It also caches the absence of a key. All of its memory counts
+ * toward its size limit.
  *
- *   table   buckets of 8 slots, each with the hash and the place of an entry; a key can only be in its bucket
- *   slabs   a ring of buffers, to which entries are appended:
- *           hash │ epoch │ key length, mark │ value length │ key │ value
+ *   table   buckets of 8 slots, each with an entry's hash and position; a key can only be in its own bucket
+ *   slabs   a ring of buffers to which entries are appended:
+ *           hash │ epoch │ key length, reference bit │ value length │ key │ value
  *
- * No part of an entry is an object of its own. So two hundred thousand entries cost the garbage collector
- * nothing, and a hit makes one view.
+ * Entries are not JavaScript objects, so two hundred thousand of them add no work for the garbage collector,
+ * and a hit allocates only one view.
  *
- * Eviction is CLOCK by slab. When the ring is full, the oldest slab is given up. Its entries that were read
- * since they were put there move to the new slab, up to half of it. All others are dropped. So the work per
- * entry is bounded, and entries that nobody reads cannot push out those that are read.
+ * Eviction uses the CLOCK algorithm, one slab at a time. When the ring is full, the oldest slab is reused.
+ * Its entries that were read since they were placed there are kept, up to half of the slab, and the others
+ * are dropped. The work per entry is therefore bounded, and unread entries cannot displace those that are
+ * read.
  *
- * A slab is written again in place, so views into it do not last: whoever keeps a value copies it. What is
- * given up is filled with zeros, so that any test shows a view that was kept.
+ * Slabs are overwritten in place, so callers must copy any value that they keep. Evicted bytes are zeroed so
+ * that tests expose a retained view.
  *
- * Why it is never stale: put() and dropRange() are called for every write, in the order of the writes. The
- * result of a read is added with fill(), which refuses it if the key may have been written since the read was
- * requested (stamp).
+ * The cache is never stale, because every write is reported to it in order. The result of a read is added
+ * with fill(), which ignores it if the key may have been written since the read started (see `stamp`).
  */
 const ways = 8;
 const headBytes = 16;
 const keyLengthMask = 0xffff;
-/** A bit in the word with the key's length: the entry was read since it was put at its place. */
+/** The CLOCK reference bit, stored with the key length. It is set when the entry is read. */
 const mark = 0x8000_0000;
 /** The length that stands for "no such key". */
 const absent = 0xffff_ffff;
@@ -45,7 +45,7 @@ interface Slab {
   readonly words: Uint32Array;
 }
 
-/** A deleted range. Entries in it from an earlier epoch do not count. */
+/** A deleted range. Entries in it from an earlier epoch are invalid. */
 interface DroppedRange extends RowRange {
   readonly epoch: number;
 }
@@ -57,19 +57,19 @@ export class ValueCache {
   /** Bytes used of each slab. */
   private readonly ends: number[];
   private head = 0;
-  /** By slot. A place is 1 + the entry's position in all slabs, in units of 8 bytes; 0: the slot is free. */
+  /** Indexed by slot. A place is 1 + the entry's offset across all slabs in 8-byte units, or 0 if free. */
   private readonly hashes: Uint32Array;
   private readonly places: Uint32Array;
   private readonly bucketMask: number;
   /** The number of entries in the table. */
   size = 0;
-  /** Counts writes. Pass it to fill() with the result of a read that is requested now. */
+  /** A write counter. Read it when starting an engine read, and pass it to fill() with the result. */
   stamp = 0;
-  /** By hash: the count at the last write of a key with such a hash. */
+  /** The stamp of the last write, indexed by key hash. */
   private readonly lastWrites: Float64Array;
   private lastRangeSequence = 0;
   private epoch = 0;
-  /** Entries of earlier epochs do not count. */
+  /** Entries from earlier epochs are invalid. */
   private oldestEpoch = 0;
   private ranges: DroppedRange[] = [];
 
@@ -95,7 +95,10 @@ export class ValueCache {
     return this.slabs.filter((slab) => slab !== null).length * this.slabBytes;
   }
 
-  /** The value; null: there is none; undefined: not known here. It is a view, valid until the next change. */
+  /**
+   * Returns the value, null if the key is known to be absent, or undefined on a miss. The value is a view
+   * that is valid until the cache next changes.
+   */
   get(key: Buffer): Buffer | null | undefined {
     const slot = this.find(hashOf(key), key);
     if (slot < 0) return undefined;
@@ -117,14 +120,14 @@ export class ValueCache {
     return slab.bytes.subarray(from, from + length);
   }
 
-  /** The key was written; null: deleted. */
+  /** Records a write of the key. A null value is a delete. */
   put(key: Buffer, value: Buffer | null): void {
     const hash = hashOf(key);
     this.noteWrite(hash);
     this.insert(hash, key, value);
   }
 
-  /** The key was written, and its value is not to be kept. */
+  /** Records a write of the key without caching its value. */
   forget(key: Buffer): void {
     const hash = hashOf(key);
     this.noteWrite(hash);
@@ -132,25 +135,25 @@ export class ValueCache {
     if (slot >= 0) this.remove(slot);
   }
 
-  /** Adds the result of a read that was requested when `stamp` was current. */
+  /** Caches the result of a read that started at `stamp`, unless it may be stale. */
   fill(key: Buffer, value: Buffer | null, stamp: number): void {
     if (!this.mayHaveChanged(key, stamp) && this.get(key) === undefined) this.insert(hashOf(key), key, value);
   }
 
-  /** False: the key was not written since `stamp`. True may also be said because of another key's hash. */
+  /** Returns true if the key may have been written since `stamp`. False positives are possible. */
   mayHaveChanged(key: Buffer, stamp: number): boolean {
     const lastWrite = this.lastWrites[hashOf(key) & (this.lastWrites.length - 1)] ?? 0;
     return this.lastRangeSequence > stamp || lastWrite > stamp;
   }
 
-  /** All keys of [start, end) were deleted or written; an empty end is the end of the data. */
+  /** Invalidates all keys in [start, end). An empty `end` means unbounded. */
   dropRange(start: Buffer, end: Buffer): void {
     this.lastRangeSequence = ++this.stamp;
     this.ranges.push({ start: Buffer.from(start), end: Buffer.from(end), epoch: ++this.epoch });
     if (this.ranges.length > cachedRangesMax) this.oldestEpoch = must(this.ranges.shift(), 'a range').epoch;
   }
 
-  /** Unknown keys may have been written: the results of all running reads are refused. */
+  /** Prevents the results of all reads in progress from being cached, after writes to unknown keys. */
   refuseFills(): void {
     this.lastRangeSequence = ++this.stamp;
   }
@@ -159,7 +162,7 @@ export class ValueCache {
     this.lastWrites[hash & (this.lastWrites.length - 1)] = ++this.stamp;
   }
 
-  /** An entry of this epoch still counts: no range that was deleted since holds its key. */
+  /** Returns true if no range invalidated since `epoch` contains the key. */
   private outlived(epoch: number, key: Buffer): boolean {
     if (epoch < this.oldestEpoch) return false;
     return !this.ranges.some((range) => range.epoch > epoch && inRange(key, range.start, range.end));
@@ -173,7 +176,7 @@ export class ValueCache {
       return;
     }
     const at = this.reserve(bytes);
-    // Look it up only now: making room may have moved or removed the key's old entry.
+    // Look up the old entry only now, because reserve() may have moved or evicted it.
     const old = this.find(hash, key);
     const slot = old >= 0 ? old : this.freeSlot(hash);
     const slab = must(this.slabs[this.head], 'the slab that is being filled');
@@ -206,7 +209,7 @@ export class ValueCache {
     return true;
   }
 
-  /** A free slot of the bucket. If there is none, an entry is dropped, preferably one not read lately. */
+  /** Returns a free slot in the bucket. If it is full, evicts an entry, preferably one not read recently. */
   private freeSlot(hash: number): number {
     const first = (hash & this.bucketMask) * ways;
     let victim = first + (hash >>> 29);
@@ -236,7 +239,7 @@ export class ValueCache {
     return 1 + (slab * this.slabBytes + at) / 8;
   }
 
-  /** Room in the slab at the head for an entry. */
+  /** Reserves space for an entry in the head slab and returns its offset. */
   private reserve(bytes: number): number {
     if (this.slabs[this.head] === null) this.slabs[this.head] = newSlab(this.slabBytes);
     else if ((this.ends[this.head] ?? 0) + bytes > this.slabBytes) this.advance();
@@ -245,7 +248,7 @@ export class ValueCache {
     return at;
   }
 
-  /** Goes on in the oldest slab of the ring. The entries that it keeps move to its beginning. */
+  /** Reuses the oldest slab of the ring as the new head, and moves its surviving entries to its start. */
   private advance(): void {
     this.head = (this.head + 1) % this.slabs.length;
     const { bytes: content, words } = (this.slabs[this.head] ??= newSlab(this.slabBytes));
@@ -271,7 +274,7 @@ export class ValueCache {
     this.ends[this.head] = kept;
   }
 
-  /** The slot that holds this place, -1 when the entry there was written again or removed. */
+  /** Returns the slot that points to this place, or -1 if the entry was overwritten or removed. */
   private slotOf(hash: number, place: number): number {
     const first = (hash & this.bucketMask) * ways;
     for (let slot = first; slot < first + ways; slot++) if (this.places[slot] === place) return slot;
@@ -280,12 +283,12 @@ export class ValueCache {
 }
 
 function newSlab(bytes: number): Slab {
-  // allocUnsafeSlow: a buffer of its own, so that views pin no more than this slab.
+  // allocUnsafeSlow bypasses Node's pool, so a view keeps only this slab alive.
   const slab = Buffer.allocUnsafeSlow(bytes);
   return { bytes: slab, words: new Uint32Array(slab.buffer, 0, bytes / 4) };
 }
 
-/** Entries begin at multiples of 8. */
+/** Returns an entry's size, rounded up to a multiple of 8. */
 function sizeOf(keyLength: number, valueLength: number): number {
   return Math.ceil((headBytes + keyLength + valueLength) / 8) * 8;
 }
@@ -294,7 +297,7 @@ function powerOfTwoUpTo(most: number): number {
   return 2 ** Math.floor(Math.log2(most));
 }
 
-/** FNV-1a with the finishing steps of MurmurHash3, 32 bits. A bucket bounds what colliding keys can cost. */
+/** 32-bit FNV-1a with the MurmurHash3 finalizer. The fixed bucket size bounds the cost of collisions. */
 function hashOf(key: Buffer): number {
   let hash = 0x811c9dc5;
   for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ (key[i] ?? 0), 0x01000193);

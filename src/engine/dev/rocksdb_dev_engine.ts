@@ -28,11 +28,11 @@ import { firstKey, pastEveryKey, redoKey, rowBounds, type RowRange } from '../ke
 import type { RocksdbEngineOptions } from '../rocksdb/rocksdb_engine.js';
 import { assertScan, PageRows, refuseLarge } from '../scan_options.js';
 
-/** What the development engine uses of the package `rocksdb` 5.2.1, an abstract-leveldown without types. */
+/** Types for the parts of `rocksdb` 5.2.1 that this engine uses. It is an untyped abstract-leveldown. */
 type Done<T = void> = (error?: Error | null, result?: T) => void;
 
 interface DevIterator {
-  /** Without a key: the end. Do not call it again before the last call is answered. */
+  /** Calls back without a key at the end. It must not be called again before it has called back. */
   next(callback: (error: Error | null | undefined, key?: Buffer, value?: Buffer) => void): void;
   seek(target: Buffer): void;
   end(callback: Done): void;
@@ -48,23 +48,23 @@ interface DevDatabase {
     callback: Done,
   ): void;
   close(callback: Done): void;
-  /** Merges all files that have keys of the range, in a thread of its own. */
+  /** Compacts all files that overlap the range, on a background thread. */
   compactRange(start: Buffer, end: Buffer, callback: Done): void;
   batch(operations: readonly DevOperation[], options: { sync: boolean }, callback: Done): void;
   getMany(keys: readonly Buffer[], options: { asBuffer: boolean }, callback: Done<(Buffer | undefined)[]>): void;
-  /** Sees the database as it was when the iterator was made. */
+  /** Creates an iterator over a snapshot of the database. */
   iterator(options: { reverse: boolean; values: boolean; highWaterMark: number }): DevIterator;
 }
 
 type DevModule = (location: string) => DevDatabase;
 
-/** Not a literal: the package is optional, and has no types. */
+/** Typed as `string` so that TypeScript does not resolve this optional, untyped package. */
 const packageName: string = 'rocksdb';
 
-/** Under 22 and 24 loading the package's binary aborts with std::bad_alloc. */
+/** Under Node.js 22 and 24, loading the package's binary aborts with std::bad_alloc. */
 const newestNodeOnLinux = 20;
 
-/** Loads the package; EngineError `unsupported` where it is missing or has no binary for this system. */
+/** Loads the package. Throws EngineError `unsupported` if it is missing or has no binary for this system. */
 export async function loadDevBinding(name = packageName): Promise<DevModule> {
   try {
     if (process.platform === 'linux' && Number.parseInt(process.versions.node) > newestNodeOnLinux) {
@@ -84,9 +84,10 @@ export async function loadDevBinding(name = packageName): Promise<DevModule> {
 }
 
 /**
- * Opens the development engine: the older package `rocksdb`, where the default one has no binary. NOT for
- * data that matters: in trials it acknowledged writes after a full disk and a failed sync, and opened damaged
- * files without an error. Rejects with EngineError `unsupported`, `locked`, `corruption` or `io`.
+ * Opens the development engine, which uses the older `rocksdb` package on systems where no production binding
+ * loads. Do not use it for important data: it can acknowledge writes after a full disk or a failed sync, and
+ * it opens corrupt files without an error. Rejects with EngineError `unsupported`, `locked`, `corruption` or
+ * `io`.
  */
 export async function openRocksdbDevEngine(options: RocksdbEngineOptions): Promise<Engine> {
   const open = await loadDevBinding();
@@ -119,9 +120,9 @@ function failureOf(error: unknown): { code: EngineErrorCode; message: string } {
 class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
   private readonly db: DevDatabase;
   private readonly options: RocksdbEngineOptions;
-  /** The last call. All calls run one after the other, in order. */
+  /** The most recent call. All calls run sequentially, in order. */
   private last: Promise<unknown> = Promise.resolve();
-  /** True: something was written since space was last reclaimed. */
+  /** True if anything was written since space was last reclaimed. */
   private mayReclaim = true;
   private readBacklog = 0;
 
@@ -148,7 +149,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
   }
 
   sync(): Promise<void> {
-    // A synced batch with an operation in it: the package skips empty ones.
+    // The synced batch needs a dummy operation, because the package skips empty batches.
     return this.writeOut(() => Promise.resolve([{ type: 'del', key: redoKey }]), true);
   }
 
@@ -179,7 +180,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
     return this.read(() => directoryBytes(this.options.path));
   }
 
-  /** Merges all files. Everything else waits, so it happens only when necessary. */
+  /** Runs a full compaction. This blocks all other calls, so it runs only when space is scarce. */
   async reclaimSpace(scarce: boolean): Promise<void> {
     if (!scarce || !this.mayReclaim) return;
     this.mayReclaim = false;
@@ -230,12 +231,12 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
         throw new EngineError(code, message, { cause: error });
       }
     });
-    // The next call runs in any case. A failure goes only to its own caller.
+    // A failure rejects only its own call and does not block the next one.
     this.last = done.catch(() => undefined);
     return done;
   }
 
-  /** Writes operations as one batch; with `sync`, all of RocksDB's log is on disk afterwards. */
+  /** Writes the operations as one batch. With `sync`, RocksDB's whole WAL is durable afterwards. */
   private writeOut(find: () => Promise<readonly DevOperation[]>, sync: boolean): Promise<void> {
     return this.queued(async () => {
       try {
@@ -262,7 +263,7 @@ function nextRow(iterator: DevIterator): Promise<Row | null> {
   });
 }
 
-/** Does something with a new iterator over everything. */
+/** Runs `work` with a new unbounded iterator and closes it afterwards. */
 async function iterated<T>(
   db: DevDatabase,
   reverse: boolean,
@@ -277,7 +278,7 @@ async function iterated<T>(
   }
 }
 
-/** The rows of [start, end), from an iterator over everything. Stop it by leaving the loop. */
+/** Yields the rows of [start, end) from an unbounded iterator. */
 async function* rowsOf(iterator: DevIterator, range: RowRange, reverse: boolean): AsyncIterable<Row> {
   const { start, end } = rowBounds(range.start, range.end);
   if (Buffer.compare(start, end) >= 0) return;
@@ -298,7 +299,7 @@ async function readPage(iterator: DevIterator, options: RangeScan): Promise<Rang
   return { rows: page.rows, more: false };
 }
 
-/** The operations of a packed batch. The package has no range tombstones: each range becomes its keys. */
+/** Decodes a packed batch. The package has no range tombstones, so ranges become point deletes. */
 async function operationsOf(db: DevDatabase, payload: Buffer): Promise<DevOperation[]> {
   const ops: { kind: number; key: Buffer; value: Buffer }[] = [];
   visitAll([payload], (kind, key, value) => ops.push({ kind, key, value }));

@@ -17,11 +17,11 @@ import { assertScan, measure, PageRows, refuseLarge } from '../scan_options.js';
 
 export interface MemoryEngineOptions {
   /**
-   * Decides when a call's promise settles. It gets a function and must run it later, in the order of the
-   * calls. By default the function runs at once. Only the effect of sync() waits for this.
+   * Controls when a call's promise settles. It must run the given functions in call order. By default, they
+   * run immediately. Calls take effect right away, except for sync(), which takes effect when it settles.
    */
   readonly settle?: (run: () => void) => void;
-  /** As in the RocksDB engine; needed where failWrites() is used. */
+  /** As in the RocksDB engine. It is needed together with failWrites(). */
   readonly onFatal?: (error: Error) => void;
 }
 
@@ -32,8 +32,8 @@ interface WrittenBatch {
 }
 
 /**
- * The engine in memory, deterministic and without I/O. It keeps the state of the last sync and the batches
- * since, so that crash() can lose what a crash may lose.
+ * A deterministic in-memory engine. It keeps the state of the last sync and the later batches, so that
+ * crash() can simulate the loss of unsynced writes.
  */
 export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   private readonly options: MemoryEngineOptions;
@@ -58,8 +58,9 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   }
 
   /**
-   * Simulates a power loss: returns an engine with the last sync and the first few batches after it;
-   * `random`, a float in [0, 1), decides how many. This engine is dead: its promises never settle.
+   * Simulates a power loss. Returns a new engine with the state of the last sync plus a prefix of the later
+   * batches, whose length is chosen by `random` (a float in [0, 1)). This engine's promises never settle
+   * afterwards.
    */
   crash(random: () => number): MemoryEngine {
     const kept = Math.floor(random() * (this.unsynced.length + 1));
@@ -75,12 +76,12 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
     return new MemoryEngine(this.options, this.contents.copy());
   }
 
-  /** From now on reads of this key, or of a range around it, fail because of damage. */
+  /** Makes later reads of this key, or of a range that contains it, fail with `corruption`. */
   damage(key: Buffer): void {
     this.damaged.push(Buffer.from(key));
   }
 
-  /** The next write or sync fails as on a broken disk. */
+  /** Makes the next write or sync fail with a fatal I/O error. */
   failWrites(): void {
     this.failNext = new EngineError('io', 'the disk is broken', { fatal: true });
   }
@@ -189,7 +190,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   }
 }
 
-/** Copies each part as a whole. A row keeps its part in memory, and parts are small. */
+/** Copies a batch one part at a time. A row keeps its whole part alive, but parts are small. */
 function copyOf(batch: OpBatch): WrittenBatch {
   const ops: WrittenBatch['ops'][number][] = [];
   for (const packed of batch.packed) {
@@ -211,11 +212,11 @@ function applyTo(rows: SortedMap, batch: WrittenBatch): void {
   }
 }
 
-/** An ordered map of buffers. The end of a range is not in it; an empty end is the end of the map. */
+/** An ordered map of buffers. Range ends are exclusive, and an empty end means unbounded. */
 export class SortedMap {
   private rows = new BTree<Buffer, Buffer>([], (a, b) => Buffer.compare(a, b));
 
-  /** A map of the same rows. Neither sees later changes of the other; they share what neither changes. */
+  /** Returns an independent copy-on-write copy of the map. */
   copy(): SortedMap {
     const copy = new SortedMap();
     copy.rows = this.rows.clone();
@@ -248,7 +249,7 @@ export class SortedMap {
     return { rows: page.rows, more: false };
   }
 
-  /** The size of [start, end), exactly. */
+  /** Returns the exact size of [start, end). */
   measure(start: Buffer, end: Buffer): ReturnType<typeof measure> {
     return measure(Array.from(this.range(start, end), ([key, value]) => ({ key, value })));
   }

@@ -9,25 +9,25 @@ import { RangeReader } from './rocksdb_reader.js';
 import type { SizeMap } from '../size_map.js';
 
 /**
- * Writes batches with one raw RocksDB batch, which is used again and again.
+ * Writes batches to RocksDB through one reused native batch.
  *
- * Batches without ranges are merged until flush(). A batch with deleteRange goes alone, because the binding
- * cannot put a range tombstone into a batch:
+ * Batches without range deletes are merged until flush(). A batch with deleteRange is written separately,
+ * because the binding cannot put a range tombstone into a batch:
  *
- * - If every range has at most deleteRangePointsMax keys, they are read and deleted one by one in the same
- *   raw batch. That is one atomic write.
- * - If a range has more keys, it takes three steps:
+ * - If every range has at most deleteRangePointsMax keys, those keys are read and deleted individually in the
+ *   same native batch, which is one atomic write.
+ * - Otherwise the batch is written with a redo record, in three steps:
  *
- *       1. The whole batch is written as the value of the redo key: one atomic write.
- *       2. Its operations run in order, each range as one db_clear(): several writes.
+ *       1. The whole batch is stored as the value of the redo key, in one atomic write.
+ *       2. Its operations run in order as several writes, with one db_clear() per range.
  *       3. The last write deletes the redo key.
  *
- * After a crash between steps 1 and 3, redo() runs steps 2 and 3 again when the database is opened. The
- * operations do not depend on what is there, so it does no harm to run some of them twice. Nobody sees the
- * states in between: reads and views are served by the same thread, before step 1 or after step 3. A crash
- * before step 1 is on disk leaves the old state.
+ * After a crash between steps 1 and 3, redo() repeats steps 2 and 3 when the database is opened. This is safe
+ * because the operations are idempotent. Intermediate states are never visible, because the same thread
+ * serves reads and opens views, either before step 1 or after step 3. A crash before step 1 is durable leaves
+ * the old state.
  *
- * RocksDB recovers a prefix of its log. So the three steps rely on their order and need no sync between them.
+ * RocksDB recovers a prefix of its WAL, so the steps need no sync between them.
  */
 export class BatchApplier {
   private readonly binding: RocksdbBinding;
@@ -36,7 +36,7 @@ export class BatchApplier {
   private readonly stretches: EmptySpans;
   private readonly reader: RangeReader;
   private readonly raw: RawBatch;
-  /** Batches with ranges that were deleted by tombstones, since the engine was opened. */
+  /** The number of batches that needed a redo record since the engine was opened. */
   largeRanges = 0;
   private rawBytes = 0;
 
@@ -49,32 +49,32 @@ export class BatchApplier {
     this.raw = binding.batch_init();
   }
 
-  /** True while operations wait for flush(): each has a key, and no key is empty. */
+  /** True while operations are waiting for flush(). Keys are never empty, so each one adds to `rawBytes`. */
   get dirty(): boolean {
     return this.rawBytes > 0;
   }
 
-  /** True once enough has been merged that flush() should not wait any longer. */
+  /** True once the merged batch is large enough to be flushed. */
   get full(): boolean {
     return this.rawBytes >= mergedBatchBytesMax;
   }
 
-  /** Adds a batch without ranges to what the next flush() writes. */
+  /** Merges a batch without range deletes into the next flush(). */
   merge(parts: readonly Buffer[]): void {
     visitNewest(parts, this.mergePoint);
   }
 
-  /** Adds one row to what the next flush() writes. */
+  /** Adds one row to the next flush(). */
   readonly put = (key: Buffer, value: Buffer): void => this.mergePoint(putOp, key, value);
 
-  /** Writes what was merged, as one atomic batch; with `sync`, all of RocksDB's log is on disk afterwards. */
+  /** Writes the merged operations atomically. With `sync`, RocksDB's whole WAL is durable afterwards. */
   flush(sync: boolean): void {
     this.binding.batch_write(this.db, this.raw, sync ? { sync: true } : null);
     this.binding.batch_clear(this.raw);
     this.rawBytes = 0;
   }
 
-  /** Writes one batch that has ranges. Nothing may be merged at this point. */
+  /** Writes one batch that has range deletes. Any merged operations must be flushed first. */
   writeWithRanges(parts: readonly Buffer[]): void {
     assert(!this.dirty, 'a batch with ranges goes alone');
     if (this.addAsPoints(parts)) {
@@ -89,7 +89,7 @@ export class BatchApplier {
     visitAll(parts, this.note);
   }
 
-  /** Finishes a batch with ranges that a crash interrupted. Call it once, before anything else. */
+  /** Completes a batch that a crash interrupted. Call it once, before any other method. */
   redo(): void {
     const [row] = this.binding.db_get_many_sync(this.db, [redoKey], null);
     if (row === undefined) return;
@@ -113,7 +113,10 @@ export class BatchApplier {
     this.flush(false);
   }
 
-  /** Adds the batch, with the keys of its ranges. False: too many; the raw batch is half filled. */
+  /**
+   * Adds the batch with its ranges expanded to point deletes. Returns false if there are too many keys, in
+   * which case the native batch is left partly filled.
+   */
   private addAsPoints(parts: readonly Buffer[]): boolean {
     const earlier: Buffer[] = [];
     let fits = true;
@@ -136,8 +139,8 @@ export class BatchApplier {
   }
 
   /**
-   * The keys in [start, end). Null if there are more than deleteRangePointsMax, or damaged ones, or so many
-   * deleted ones that passing them takes long: a range tombstone covers all of these, too.
+   * Returns the keys in [start, end). Returns null if there are more than deleteRangePointsMax, if some are
+   * corrupt, or if skipping tombstones takes too long. A range tombstone handles all of these cases.
    */
   private keysOf(start: Buffer, end: Buffer): Buffer[] | null {
     const limits = { limit: deleteRangePointsMax, maxBytes: Infinity };

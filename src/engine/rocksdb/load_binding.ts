@@ -17,12 +17,12 @@ export interface LoadedBinding {
 interface Candidate {
   readonly packageName: string;
   readonly requirements: string;
-  /** Why loading must not even be tried here, or null. */
+  /** Returns why loading must not be attempted on this system, or null. */
   obstacle(): string | null;
   load(): Promise<RocksdbBinding>;
 }
 
-/** Not a literal: the package is optional, and has no types. */
+/** Typed as `string` so that TypeScript does not resolve this optional, untyped package. */
 const nxteditionModule: string = '@nxtedition/rocksdb/binding.js';
 
 const candidates: Readonly<Record<BindingName, Candidate>> = {
@@ -92,7 +92,7 @@ function usesMusl(): boolean {
   return process.platform === 'linux' && readFileSync('/proc/self/maps', 'latin1').includes('/ld-musl-');
 }
 
-/** The binary is built for x86-64-v3. An older processor would end the process (illegal instruction). */
+/** The binary is built for x86-64-v3, and crashes with an illegal instruction on older processors. */
 function missingProcessorFeatures(): string[] {
   if (process.platform !== 'linux' || process.arch !== 'x64') return [];
   const info = readFileSync('/proc/cpuinfo', 'utf8');

@@ -14,23 +14,24 @@ import { pastEveryKey, type RowRange } from '../keys.js';
 import { keyAfter } from '../scan_options.js';
 
 /**
- * RocksDB cannot drop a damaged table file. Reads of other rows work, but the next compaction that meets the
- * damage stops all writes, after every start again. So a read that finds damage leaves a mark, and the next
- * start copies all readable rows to a new database:
+ * Rebuilds a corrupt database. RocksDB cannot drop a corrupt table file. Other rows remain readable, but the
+ * next compaction that reads the file stops all writes, and does so again after every restart. A read that
+ * detects corruption therefore creates a marker file, and the next start copies all readable rows to a new
+ * database:
  *
- *   DIRECTORY ──rows from the first up, and from the last down, as far as they can be read──▶ DIRECTORY.new
+ *   DIRECTORY ──copy forwards from the first row and backwards from the last, up to the corruption──▶ .new
  *   DIRECTORY ──▶ DIRECTORY.old, DIRECTORY.new ──▶ DIRECTORY, remove DIRECTORY.old
  *
- * Without room for a second database the store starts with the damaged one, as long as that works.
+ * If there is no space for a second database, the store runs on the corrupt one for as long as it can.
  *
- * The rows in between are lost. Their range is kept in a file until the store has made sure that none of its
- * replicas goes on without them. A crash at any point leaves the old database or the new one whole.
+ * The rows in between are lost. Their range is recorded in a file until the store has ensured that no replica
+ * keeps running without them. A crash at any point leaves either the old or the new database intact.
  */
 const markName = 'DAMAGED';
 const lostName = 'LOST';
 const firstOfAll = Buffer.from([0]);
 
-/** [start, end) of rows that are lost. */
+/** The range [start, end) of lost rows. */
 export type LostRows = RowRange;
 
 /** Makes the next start rebuild the database. */
@@ -38,7 +39,7 @@ export function markDamaged(directory: string): void {
   writeFileSync(`${directory}/${markName}`, '');
 }
 
-/** The range of rows that were lost, until forgetLostRows(). */
+/** Returns the recorded range of lost rows, or null. The record remains until forgetLostRows(). */
 export function readLostRows(directory: string): LostRows | null {
   const path = `${directory}/${lostName}`;
   if (!existsSync(path)) return null;
@@ -50,7 +51,7 @@ export function forgetLostRows(directory: string): void {
   rmSync(`${directory}/${lostName}`, { force: true });
 }
 
-/** Rebuilds a database that was marked as damaged. It must not be open. */
+/** Rebuilds the database if it is marked as corrupt. It must not be open. */
 export async function rebuildIfDamaged(
   binding: RocksdbBinding,
   directory: string,
@@ -58,7 +59,7 @@ export async function rebuildIfDamaged(
   freeBytesOf = freeBytes,
 ): Promise<void> {
   const [fresh, old] = [`${directory}.new`, `${directory}.old`];
-  // A crash came between the two renames: the new database is complete.
+  // After a crash between the two renames, the new database is complete.
   if (existsSync(old) && !existsSync(directory)) renameSync(fresh, directory);
   rmSync(old, { recursive: true, force: true });
   rmSync(fresh, { recursive: true, force: true });
@@ -66,10 +67,10 @@ export async function rebuildIfDamaged(
   const from = await open(directory);
   const to = await open(fresh);
   const start = copyRows(binding, from, to, firstOfAll, false);
-  // Null, too, if damage was no more to be seen: then all rows were copied after all.
+  // `start` is null if the corruption did not reappear, in which case all rows were copied.
   const end = start === null ? null : copyRows(binding, from, to, start, true);
   for (const db of [from, to]) await called((done) => binding.db_close(db, done));
-  // Rows that an earlier start lost are still lost until forgetLostRows().
+  // Keep the range from an earlier rebuild if forgetLostRows() has not cleared it.
   const before = readLostRows(directory);
   const lost = [before, start === null || end === null ? null : { start, end }].filter((range) => range !== null);
   if (lost.length > 0) {
@@ -82,14 +83,16 @@ export async function rebuildIfDamaged(
   rmSync(old, { recursive: true });
 }
 
-/** One range around all of them. */
+/** Encodes the smallest range that covers all of the given ranges. */
 function textOf(ranges: readonly LostRows[]): string {
   const starts = ranges.map(({ start }) => start).sort((a, b) => Buffer.compare(a, b));
   const ends = ranges.map(({ end }) => end).sort((a, b) => Buffer.compare(a, b));
   return `${starts[0]?.toString('hex') ?? ''}\n${ends.at(-1)?.toString('hex') ?? ''}`;
 }
 
-/** Copies from `start` up, or from the last row down to it. Returns where damage stopped it, or null. */
+/**
+ * Copies rows from `start` forwards, or backwards down to it. Returns where corruption stopped it, or null.
+ */
 function copyRows(
   binding: RocksdbBinding,
   from: Database,
@@ -107,7 +110,7 @@ function copyRows(
   const iterator = binding.iterator_init(from, { ...allRows, gte: start, lt: pastEveryKey, reverse });
   try {
     for (;;) {
-      // One by one, since a call that meets damage loses all of its rows.
+      // Read one row at a time, because a call that hits corruption returns none of its rows.
       const [key, value] = binding.iterator_nextv_sync(iterator, 1).rows;
       if (key === undefined || value === undefined) return null;
       edge = reverse ? key : keyAfter(key);

@@ -16,12 +16,12 @@ export type RawIterator = Opaque<'iterator'>;
 
 export interface OpenOptions {
   createIfMissing: boolean;
-  /** zstd with a trained dictionary on all levels; false leaves RocksDB's own default, which is none here. */
+  /** Enables zstd with a trained dictionary on all levels. Otherwise there is no compression. */
   compression: boolean;
   walCompression: boolean;
   /** Block cache bytes; an unsigned 32-bit integer. */
   cacheSize: number;
-  /** 'level' keeps L0 and the base level uncompressed, the others zstd, and obeys memtableMemoryBudget. */
+  /** 'level' uses zstd on all levels except L0 and the base level, and respects memtableMemoryBudget. */
   compaction?: 'level' | 'universal';
   memtableMemoryBudget?: number;
   /** Background threads for flushes and compactions. */
@@ -39,7 +39,7 @@ export interface IteratorOptions {
   valueEncoding: 'buffer';
 }
 
-/** All rows, upwards, to be read one by one. */
+/** Options for a forward iterator over all rows, with no byte limit per call. */
 export const allRows: IteratorOptions = {
   reverse: false,
   values: true,
@@ -48,7 +48,7 @@ export const allRows: IteratorOptions = {
   valueEncoding: 'buffer',
 };
 
-/** key, value, key, value …; a value is undefined where the iterator reads keys only. */
+/** `rows` alternates keys and values. The values are undefined for a keys-only iterator. */
 export interface IteratorRows {
   rows: (Buffer | undefined)[];
   finished: boolean;
@@ -57,9 +57,9 @@ export interface IteratorRows {
 export interface RocksdbBinding {
   db_init(path: string): Database;
   db_open(db: Database, options: OpenOptions, callback: (error: Error | null) => void): void;
-  /** A segmentation fault while anything of the database is in use, or if anything is used later. */
+  /** Causes a segmentation fault if anything of the database is still in use, or is used afterwards. */
   db_close(db: Database, callback: (error: Error | null) => void): void;
-  /** undefined: no such key. null: the values exceed highWaterMarkBytes. */
+  /** A value is undefined if its key is absent, and null if the values exceed highWaterMarkBytes. */
   db_get_many_sync(
     db: Database,
     keys: readonly Uint8Array[],
@@ -84,15 +84,15 @@ export interface RocksdbBinding {
   iterator_close(iterator: RawIterator): void;
 }
 
-/** How a database is opened. */
+/** The settings for opening a database. */
 export interface StorageSettings {
-  /** The directory; made if it is not there. */
+  /** The directory, which is created if it does not exist. */
   readonly path: string;
-  /** Block cache, in bytes; at most 4 GiB less one. Default 256 MiB. */
+  /** The block cache size in bytes, less than 4 GiB. Default 256 MiB. */
   readonly cacheBytes?: number;
-  /** Memory for rows not in files yet, in bytes; only with `compression`. Default 256 MiB. */
+  /** The memtable budget in bytes. It applies only with `compression`. Default 256 MiB. */
   readonly writeBufferBytes?: number | undefined;
-  /** zstd below the upper levels. Default off. */
+  /** Enables zstd below the upper levels. Default false. */
   readonly compression?: boolean;
   /** Threads for flushes and compactions. Default 2. */
   readonly backgroundJobs?: number;
@@ -101,7 +101,7 @@ export interface StorageSettings {
 const cacheBytesMax = 0xffffffff;
 const bufferBytesDefault = 256 * 1024 * 1024;
 
-/** Opens the database of a directory, or makes one. */
+/** Opens or creates the database in a directory. */
 export async function openDatabase(binding: RocksdbBinding, settings: StorageSettings): Promise<Database> {
   const { path, compression = false, writeBufferBytes = bufferBytesDefault } = settings;
   const db = binding.db_init(path);
@@ -117,14 +117,14 @@ export async function openDatabase(binding: RocksdbBinding, settings: StorageSet
   return db;
 }
 
-/** Calls a function of a binding. Resolves with what it calls back. */
+/** Wraps a callback-style call to a binding in a promise. */
 export function called<T = void>(call: (done: (error?: Error | null, result?: T) => void) => void): Promise<T> {
   return new Promise((resolve, reject) =>
     call((error, result) => (error === null || error === undefined ? resolve(result as T) : reject(error))),
   );
 }
 
-/** What a failure of RocksDB means; the binding sets `code` from the status. */
+/** Maps a binding error, whose `code` comes from the RocksDB status, to an EngineErrorCode. */
 export function codeOf(error: unknown): EngineErrorCode {
   if (error instanceof EngineError) return error.code;
   if (hasCode(error, 'LEVEL_LOCKED')) return 'locked';
@@ -134,13 +134,13 @@ export function codeOf(error: unknown): EngineErrorCode {
 export function directoryBytes(directory: string): number {
   let bytes = 0;
   for (const name of readdirSync(directory)) {
-    // A file may be deleted by a compaction between the listing and this.
+    // A compaction may have deleted the file since the directory was listed.
     bytes += statSync(`${directory}/${name}`, { throwIfNoEntry: false })?.size ?? 0;
   }
   return bytes;
 }
 
-/** Bytes that may still be written to its disk. */
+/** Returns the bytes available on the directory's file system. */
 export function freeBytes(directory: string): number {
   const { bavail, bsize } = statfsSync(directory);
   return bavail * bsize;

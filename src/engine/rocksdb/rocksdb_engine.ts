@@ -40,7 +40,7 @@ import {
 } from './rocksdb_protocol.js';
 
 export interface RocksdbEngineOptions extends StorageSettings {
-  /** Default: the first that loads. Servers name the binding of their data directory. */
+  /** Defaults to the first binding that loads. Servers pass the binding of their data directory. */
   readonly binding?: BindingName | undefined;
   /** Default writeBacklogBytesMax. */
   readonly writeBacklogBytesMax?: number;
@@ -64,7 +64,7 @@ export async function openRocksdbEngine(options: RocksdbEngineOptions): Promise<
 const corruptionRemedy =
   '; start this store on an empty data directory: it joins as a new store, and the lost replicas are re-created';
 
-/** Waits until the storage thread has opened the database. If it could not, waits for the thread's end. */
+/** Waits until the storage thread has opened the database. On failure, rejects after the thread exits. */
 function opened(worker: Worker, path: string): Promise<void> {
   let failure = new EngineError('died', `the storage thread of ${path} exited before it opened the engine`);
   return new Promise((resolve, reject) => {
@@ -81,7 +81,7 @@ function opened(worker: Worker, path: string): Promise<void> {
 }
 
 interface Pending {
-  /** What the request adds to the backlogs. */
+  /** The request's contribution to the write and read backlogs. */
   readonly writeBytes: number;
   readonly isRead: boolean;
   answer: (reply: StorageReply) => void;
@@ -92,8 +92,9 @@ const nothing = (): void => undefined;
 const none = Buffer.alloc(0);
 
 /**
- * The event loop's side. A call packs its request at once, so that callers may reuse their buffers. Requests
- * leave in order, in at most one message per turn and messagesInFlightMax in flight.
+ * The main thread's side of the RocksDB engine. Each call packs its request immediately, so callers may reuse
+ * their buffers. Requests are sent in order, with at most one message per event loop iteration and at most
+ * messagesInFlightMax in flight.
  */
 class RocksdbEngine extends UncachedEngine implements Engine {
   private readonly worker: Worker;
@@ -121,7 +122,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
       this.latch(new EngineError('died', `the storage thread failed: ${error.message}`, { fatal: true, cause: error }));
     });
     worker.on('exit', () => {
-      // After close() it answers everything before it ends.
+      // After close(), the thread replies to all requests before it exits.
       if (this.closing === null || this.pending.size > 0)
         this.latch(new EngineError('died', 'the storage thread exited unexpectedly', { fatal: true }));
     });
@@ -193,7 +194,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     while (await this.ask({ kind: 'reclaim', scarce }, null, ({ numbers }) => numbers?.[0] === 1));
   }
 
-  /** Waits until every request is answered, so that nothing can touch the database when it is closed. */
+  /** Waits for all pending requests, so that nothing uses the database while it is being closed. */
   protected async finish(): Promise<void> {
     if (this.pending.size > 0) await new Promise<void>((resolve) => (this.idle = resolve));
     if (this.hasDied) return;
@@ -217,7 +218,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     });
   }
 
-  /** After a failure or close() there is nothing to do: the storage thread closes all views and loaders. */
+  /** Closes a view or loader. After a failure or close(), the storage thread closes all of them itself. */
   private release(ask: Ask): Promise<void> {
     if (!this.usable) return Promise.resolve();
     return this.ask(ask, null, nothing, { writeBytes: 0, isRead: false });
@@ -242,7 +243,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   }
 
   private register(ask: Ask, buffers: readonly Buffer[] | null, pending: Pending): void {
-    // 0 is never an id: a scan of view 0 is a scan without a view.
+    // 0 is never used as an id, because view 0 means a scan without a view.
     const id = this.lastId === 0xffffffff ? 1 : this.lastId + 1;
     assert(!this.pending.has(id), 'ids are not used again while a request waits');
     this.lastId = id;
@@ -254,7 +255,10 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     this.planFlush();
   }
 
-  /** Sends when the calling code has finished, but once per turn: later requests leave at its end. */
+  /**
+   * Schedules a send as a microtask. After the first send of an event loop iteration, requests wait for its
+   * end.
+   */
   private planFlush(): void {
     if (this.flushPlanned || this.sentThisTurn) return;
     this.flushPlanned = true;
@@ -293,7 +297,8 @@ class RocksdbEngine extends UncachedEngine implements Engine {
       if (fatal) this.latch(error);
       pending.fail(this.failure ?? error);
     }
-    // Dead tables of the map may keep this object ("Garbage" in src/multiraft/index.ts), but not the rows.
+    // Release the callbacks, because stale Map tables may retain this object (see "Garbage" in
+    // src/multiraft/index.ts).
     pending.answer = pending.fail = nothing;
     if (this.pending.size === 0) this.idle();
   }

@@ -2,43 +2,46 @@ import type { EngineError, LoadTarget, PackedPage, PackOptions, RangePage, Range
 import { cutChunks, nextStart, packedBytes, packRows } from '../packed_rows.js';
 
 /**
- * Messages to the storage thread have requests, in order; those back have replies. Node.js copies the
- * objects, and with a Buffer all of the memory that it is a part of. So keys, values and bounds go in memory
- * of their own, which is handed over (packBuffers). Written operations stay in shared slabs (op_batch.ts).
+ * A request to the storage thread. Each message carries a list of requests, in order, or a list of replies.
+ * Node.js clones the objects, and cloning a Buffer copies its whole underlying ArrayBuffer. Keys, values and
+ * bounds are therefore packed into separate memory that is transferred (packBuffers). The operations of a
+ * write stay in shared slabs (op_batch.ts).
  */
 export interface StorageRequest {
   readonly id: number;
   readonly ask: Ask;
-  /** What packBuffers() made of the buffers that `ask` is about, as listed there. */
+  /** The request's buffers, packed by packBuffers(). Ask documents them for each kind. */
   readonly packed?: ArrayBufferLike;
 }
 
 export type Ask =
-  /** Operations where a batch has packed them (op_batch.ts). */
+  /** Refers to the operations in the slabs where their batch packed them (op_batch.ts). */
   | {
       readonly kind: 'write';
       readonly hasRanges: boolean;
       readonly parts: readonly { readonly memory: ArrayBufferLike; readonly start: number; readonly end: number }[];
     }
-  /** Keys ─▶ values. */
+  /** Sends the keys and returns the values. */
   | { readonly kind: 'getMany'; readonly bytesMax: number }
-  /** Start, end ─▶ key, value, key, value …; numbers: whether there may be more. View 0: the present. */
+  /**
+   * Sends start and end. Returns alternating keys and values, and numbers [more]. View 0 is the live data.
+   */
   | { readonly kind: 'scan'; readonly view: number; readonly limits: Omit<RangeScan, 'start' | 'end'> }
-  /** Start, end ─▶ a page, as packPage() has it. */
+  /** Sends start and end, and returns the result of packPage(). */
   | { readonly kind: 'pack'; readonly view: number; readonly limits: Omit<PackOptions, 'start' | 'end' | 'chunkBytes'> }
-  /** Start, end ─▶ numbers: bytes, keys, whether it is complete. */
+  /** Sends start and end, and returns numbers [bytes, keys, complete]. */
   | { readonly kind: 'size' }
-  /** Prefix, start and end of each target. The request's id names the loader. */
+  /** Sends the prefix, start and end of each target. The request's id becomes the loader's id. */
   | { readonly kind: 'openLoader'; readonly targets: readonly Pick<LoadTarget, 'tag' | 'keyBytes'>[] }
-  /** A chunk. */
+  /** Sends one chunk. */
   | { readonly kind: 'load'; readonly loader: number }
-  /** ─▶ numbers: rows. */
+  /** Returns numbers [rows]. */
   | { readonly kind: 'finishLoader'; readonly loader: number }
   | { readonly kind: 'closeLoader'; readonly loader: number }
   | { readonly kind: 'closeView'; readonly view: number }
-  /** ─▶ numbers: whether there is more to do. */
+  /** Returns numbers [more], which is 1 if there is more to do. */
   | { readonly kind: 'reclaim'; readonly scarce: boolean }
-  /** The id of openView names the view. diskBytes ─▶ numbers: bytes. */
+  /** The id of an openView request becomes the view's id. diskBytes returns numbers [bytes]. */
   | { readonly kind: 'openView' | 'diskBytes' | 'sync' | 'close' };
 
 export interface StorageReply {
@@ -50,21 +53,21 @@ export interface StorageReply {
 
 export interface Replies {
   readonly replies: readonly StorageReply[];
-  /** The oldest message to the thread is done, and the next may come. */
+  /** True if the thread has finished the oldest message in flight, so another may be sent. */
   readonly isHandled: boolean;
 }
 
-/** The first message of the storage thread: why it cannot open the database, or null. */
+/** The storage thread's first message is this error if it cannot open the database, and null otherwise. */
 export type StorageRefusal = Pick<EngineError, 'code' | 'message'>;
 
 /** The length that stands for "no value". */
 const absent = 0xffffffff;
 
-/** Copies buffers into new memory, each behind its length (u32). */
+/** Copies the buffers into new memory, each prefixed with its length (u32). */
 export function packBuffers(buffers: readonly (Buffer | null | undefined)[]): ArrayBufferLike {
   let size = 0;
   for (const buffer of buffers) size += 4 + (buffer?.length ?? 0);
-  // allocUnsafeSlow: not zeroed, not part of Node's shared pool, hence transferable.
+  // allocUnsafeSlow skips zeroing and bypasses Node's shared pool, so the memory can be transferred.
   const out = Buffer.allocUnsafeSlow(size);
   let at = 0;
   for (const buffer of buffers) {
@@ -76,7 +79,7 @@ export function packBuffers(buffers: readonly (Buffer | null | undefined)[]): Ar
   return out.buffer;
 }
 
-/** Views into the memory. */
+/** Returns views into the packed memory. */
 export function unpackBuffers(packed?: ArrayBufferLike): (Buffer | null)[] {
   if (packed === undefined) return [];
   const bytes = Buffer.from(packed);
@@ -90,7 +93,7 @@ export function unpackBuffers(packed?: ArrayBufferLike): (Buffer | null)[] {
   return buffers;
 }
 
-/** A page as packed rows, the start of the next one behind them; numbers: rows, and the bytes they take. */
+/** Encodes a page as packed rows followed by the next page's start key, with numbers [rows, bytes]. */
 export function packPage(page: RangePage, { tag, skip }: Pick<PackOptions, 'tag' | 'skip'>): Omit<StorageReply, 'id'> {
   const next = nextStart(page);
   const bytes = packedBytes(page.rows, skip);
@@ -107,7 +110,7 @@ export function unpackPage({ numbers = [], packed }: Omit<StorageReply, 'id'>, c
   return { chunks: cutChunks(all.subarray(0, bytes), chunkBytes), rows, next };
 }
 
-/** Which memory is handed over with requests or replies. The rest is shared. */
+/** Returns the transfer list for these requests or replies. All other memory is shared. */
 export function handedOver(messages: readonly (StorageRequest | StorageReply)[]): ArrayBuffer[] {
   const all: ArrayBuffer[] = [];
   for (const message of messages) {

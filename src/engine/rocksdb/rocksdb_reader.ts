@@ -23,20 +23,20 @@ import {
 
 const none = Buffer.alloc(0);
 const nothing = (): void => undefined;
-/** The lowest speed at which values are read. */
+/** The assumed minimum read throughput for values, so that large values are not mistaken for tombstones. */
 const valueBytesPerMs = 256 * 1024;
 
 export type IteratorBinding = Pick<RocksdbBinding, 'iterator_init' | 'iterator_nextv_sync' | 'iterator_close'>;
 
 interface RangeSlice {
   readonly rows: readonly Row[];
-  /** Where to continue: the new start, or in reverse the new end. Null: the range is finished. */
+  /** Where to continue: the new start, or the new end in reverse. Null if the range is finished. */
   readonly next: Buffer | null;
 }
 
 /**
- * Reads ranges as they are now, on the calling thread. It never holds the thread for long: deleted rows are
- * passed in pieces, and after some pieces a read ends, perhaps without a row (empty_spans.ts).
+ * Reads ranges of the live data synchronously. It never blocks the thread for long: it skips tombstones in
+ * steps and returns after a time limit, possibly without any row (empty_spans.ts).
  */
 export class RangeReader {
   private readonly binding: IteratorBinding;
@@ -56,9 +56,9 @@ export class RangeReader {
     const page = new PageRows(options);
     let { start, end } = rowBounds(options.start, options.end);
     let nowMs = this.nowMs();
-    /** Time spent on deleted rows. */
+    /** The time spent skipping tombstones. */
     let lostMs = 0;
-    /** No row was found from here on, since that time. `isWide`: a fence was passed. */
+    /** The key and time since which no row was found. `isWide` is true if a fence was crossed since then. */
     let from = reverse ? end : start;
     let fromMs = nowMs;
     let isWide = false;
@@ -103,7 +103,7 @@ export class RangeReader {
   }
 }
 
-/** Counts a bounded part of [start, end), with the rows behind those that were deleted. */
+/** Counts a bounded slice of [start, end), continuing past runs of tombstones. */
 export function countSlice(reader: RangeReader, start: Buffer, end: Buffer, slices: number): CountedSlice {
   let limit = slices * sizeSliceRows;
   let maxBytes = slices * sizeSliceBytes;
@@ -119,16 +119,18 @@ export function countSlice(reader: RangeReader, start: Buffer, end: Buffer, slic
   return { ...measure(rows), next };
 }
 
-/** Rows of an iterator, from one of them on. A page of [start, end) continues with them. */
+/** Rows buffered from an iterator. The page for [start, end) continues with them at index `from`. */
 interface Slice extends IteratorRows, RowRange {
   readonly from: number;
 }
 
-/** A consistent view: an iterator. Its pages are read one at a time, in slices: writes go on meanwhile. */
+/**
+ * A consistent view backed by an iterator. Pages are read one at a time, in slices, without blocking writes.
+ */
 export class RocksdbView {
   private readonly binding: RocksdbBinding;
   private readonly iterator: RawIterator;
-  /** The state when the view was made. */
+  /** The empty spans as of the view's creation. */
   private readonly stretches: EmptySpans;
   /** Rows that were read beyond the last page. The next page usually begins with them. */
   private rest: Slice | null = null;
@@ -142,7 +144,7 @@ export class RocksdbView {
 
   scan(options: RangeScan): Promise<RangePage> {
     const page = this.last.then(() => this.page(options));
-    // The next page waits for this one, even if it fails. A failure goes only to its own caller.
+    // The next page waits for this one, but a failure rejects only its own call.
     this.last = page.then(nothing, nothing);
     return page;
   }

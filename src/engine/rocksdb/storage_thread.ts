@@ -37,7 +37,7 @@ import { countSlice, RangeReader, RocksdbView } from './rocksdb_reader.js';
 
 const port = must(parentPort, 'the storage thread has a parent');
 
-/** A getMany that waits to be merged with its neighbours. */
+/** A getMany that is waiting to be merged with adjacent ones. */
 interface GetMany {
   readonly id: number;
   readonly keys: readonly Buffer[];
@@ -57,11 +57,11 @@ const done: Answer = Object.freeze({});
 const none = Buffer.alloc(0);
 
 /**
- * The storage thread takes messages of requests, handles them in order, and sends replies.
+ * The storage thread receives batches of requests, handles them in order, and sends replies.
  *
- * Neighbouring writes are merged into one raw batch, and neighbouring getMany into one multi-get. A write and
- * a read never change places. All syncs of a message become one sync at its end, which covers more than they
- * need. Only replies with pages of views, and slow scans, may come out of order.
+ * Adjacent writes are merged into one native batch, and adjacent getMany calls into one multi-get. Reads and
+ * writes are never reordered. All syncs in a message are merged into one sync at its end, which may cover
+ * more writes than requested. Only view reads and slow scans may complete out of order.
  */
 class Storage {
   private readonly binding: RocksdbBinding;
@@ -71,7 +71,7 @@ class Storage {
   private readonly sizes: SizeMap;
   private readonly stretches = new EmptySpans();
   private readonly reader: RangeReader;
-  /** Scans that pass many deleted rows, and scans that came behind such ones. */
+  /** The scans that are skipping many tombstones, and the scans queued behind them. */
   private readonly slowScans: Scan[] = [];
   private readonly reclaimer: SpaceReclaimer;
   private readonly views = new Map<number, RocksdbView>();
@@ -80,7 +80,7 @@ class Storage {
   private isMarked = false;
   private failure: NonNullable<StorageReply['error']> | null = null;
 
-  /** Merged writes that wait for flushWrites(), reads for flushReads(). One of the two is always empty. */
+  /** The merged writes waiting for flushWrites(). Either this list or `reads` is always empty. */
   private readonly writes: number[] = [];
   private reads: GetMany[] = [];
   private readKeys = 0;
@@ -97,7 +97,7 @@ class Storage {
     try {
       this.applier.redo();
     } catch (error) {
-      // With harper, writing into a deleted range reads it, and so may be the first to find damage.
+      // With harper, writing into a deleted range reads it, so redo may be the first to detect corruption.
       this.noteDamage(error);
       throw error;
     }
@@ -112,7 +112,7 @@ class Storage {
   }
 
   private handleRequest({ id, ask, packed }: StorageRequest): void {
-    // In requests none is absent.
+    // Requests never contain null buffers.
     const buffers = unpackBuffers(packed) as readonly Buffer[];
     const [start = none, end = none] = buffers;
     switch (ask.kind) {
@@ -205,14 +205,14 @@ class Storage {
     return loader;
   }
 
-  /** Rows go into the same batch as neighbouring writes. */
+  /** Loads a chunk. Its rows share a batch with adjacent writes. */
   private handleLoad(id: number, loaderId: number, chunk: Buffer): void {
     this.flushReads();
     try {
       if (this.failure === null) this.loaderOf(loaderId).push(chunk);
     } catch (error) {
       if (error instanceof EngineError) {
-        // Malformed bytes end the loader.
+        // Malformed data closes the loader.
         this.loaders.delete(loaderId);
         this.refuse(id, error);
         return;
@@ -250,7 +250,7 @@ class Storage {
     this.syncs = [];
   }
 
-  /** Runs a step of a write. If it fails, the engine has failed. */
+  /** Runs one step of a write. Any error is fatal for the engine. */
   private guard(step: () => void): void {
     try {
       step();
@@ -276,14 +276,16 @@ class Storage {
     }
   }
 
-  /** Serves all calls with one multi-get. False if it failed: then each call has to be tried by itself. */
+  /**
+   * Serves all calls with one multi-get. Returns false on failure, and each call must then run separately.
+   */
   private readTogether(reads: readonly GetMany[]): boolean {
     let values: (Buffer | undefined)[];
     try {
       const keys = reads.flatMap((read) => read.keys);
       values = this.multiGet(keys, Math.min(...reads.map(({ bytesMax }) => bytesMax)));
     } catch {
-      // Nothing is lost: each call is repeated by itself and reports its own failure.
+      // The error can be ignored, because each call is retried separately and reports its own failure.
       return false;
     }
     let from = 0;
@@ -296,7 +298,7 @@ class Storage {
 
   private multiGet(keys: readonly Buffer[], bytesMax: number): (Buffer | undefined)[] {
     const values = this.binding.db_get_many_sync(this.db, keys, { highWaterMarkBytes: bytesMax });
-    // RocksDB gives up on a value (null) only once those before it have reached the limit.
+    // RocksDB returns null for a value only after the preceding values have reached the limit.
     refuseLarge(values, bytesMax, bytesMax);
     return values as (Buffer | undefined)[];
   }
@@ -308,7 +310,7 @@ class Storage {
     this.read(id, () => (this.slowScans.length === 0 ? this.scanOn(scan) : this.postpone(scan)));
   }
 
-  /** Answers a scan, or continues it after the other requests. */
+  /** Returns the scan's result, or postpones it behind other requests and returns null. */
   private scanOn({ id, options, passage }: Scan): Answer | null {
     const rest = options.reverse ? { ...options, end: passage.next } : { ...options, start: passage.next };
     const { rows, next } = this.reader.read(rest);
@@ -322,7 +324,9 @@ class Storage {
     return null;
   }
 
-  /** Does one step of one scan. The next step follows when the messages that came meanwhile are done. */
+  /**
+   * Runs one step of one slow scan. Messages that arrive in the meantime are handled before the next step.
+   */
   private goOnScanning(): void {
     const scan = must(this.slowScans.shift(), 'a scan that waits');
     if (this.slowScans.length > 0) setImmediate(() => this.goOnScanning());
@@ -339,7 +343,7 @@ class Storage {
     return done;
   }
 
-  /** Reads a page of a view, beside the other requests. */
+  /** Reads a page of a view concurrently with other requests. */
   private readView(id: number, viewId: number, options: RangeScan, answerOf: (page: RangePage) => Answer): void {
     const view = this.views.get(viewId);
     if (this.failure !== null) this.finish(id);
@@ -362,7 +366,10 @@ class Storage {
       .then(() => this.sendReplies());
   }
 
-  /** Runs a read, in order after earlier requests. Only this one fails if it does. Null: answered later. */
+  /**
+   * Runs a read after all earlier requests. An error fails only this read. If `step` returns null, the reply
+   * is sent later.
+   */
   private read(id: number, step: () => Answer | null): void {
     this.flushReads();
     this.flushWrites();
@@ -379,14 +386,14 @@ class Storage {
     }
   }
 
-  /** Marks a damaged file: the next start rebuilds the database without it (rebuild.ts). */
+  /** On a corruption error, marks the database so that the next start rebuilds it (rebuild.ts). */
   private noteDamage(error: unknown): void {
     if (this.isMarked || error instanceof EngineError || codeOf(error) !== 'corruption') return;
     this.isMarked = true;
     markDamaged(this.directory);
   }
 
-  /** Comes when every other request is answered: views are idle, and nobody uses the database. */
+  /** Closes the database. This request arrives only after all others have completed. */
   private async handleClose(id: number): Promise<void> {
     await Promise.all(Array.from(this.views.values(), (view) => view.close()));
     this.binding.db_close(this.db, (error) => {
@@ -397,7 +404,7 @@ class Storage {
     });
   }
 
-  /** Answers a request unless the engine has failed. */
+  /** Replies to a request with its result, or with the engine's fatal error if there is one. */
   private finish(id: number, answer = done): void {
     if (this.failure === null) this.answer(id, answer);
     else this.replies.push({ id, error: this.failure });
