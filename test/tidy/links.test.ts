@@ -24,3 +24,28 @@ t.test('every link from one page of the repository to a file leads somewhere', a
   }
   t.ok(links > 100, 'the pattern finds the links');
 });
+
+/** Returns the anchors that GitHub generates for the headings of a page. */
+function readAnchors(page: string): string[] {
+  const prose = readFileSync(page, 'utf8').replace(/^```.*?^```/gms, '');
+  return [...prose.matchAll(/^#+ (.*)$/gm)].map(([, heading = '']) =>
+    heading
+      .replace(/\]\([^)]*\)/g, '')
+      .toLowerCase()
+      .replace(/[^\w -]/g, '')
+      .replaceAll(' ', '-'),
+  );
+}
+
+t.test('every link to a section names an existing heading', async (t) => {
+  let links = 0;
+  for (const page of pages) {
+    const text = readFileSync(page, 'utf8');
+    for (const [, file = '', anchor = ''] of text.matchAll(/\]\((?![a-z]+:)([^)#\s]+\.md)?#([^)\s]+)\)/g)) {
+      links++;
+      const target = file === '' ? page : join(dirname(page), file);
+      if (!readAnchors(target).includes(anchor)) t.fail(`${page} links to ${file}#${anchor}`);
+    }
+  }
+  t.ok(links > 50, 'the pattern finds the links');
+});
