@@ -6,7 +6,7 @@ type Bytes = Buffer;
 type Entries = Kv<Uint8Array>;
 type Operation = AbstractBatchOperation<unknown, Bytes, Bytes>;
 
-/** As abstract-level hands them over: encoded, with -1 for no limit. */
+/** Range options as abstract-level passes them: with encoded keys, and a limit of -1 for no limit. */
 interface Bounds {
   readonly gt?: Bytes;
   readonly gte?: Bytes;
@@ -17,30 +17,32 @@ interface Bounds {
 }
 
 interface Range {
-  /** Empty. It limits the range to keys that are bytes, because the Kv may also have strings and tuples. */
+  /**
+   * Always empty. It restricts the range to byte keys, because the Kv may also contain strings and tuples.
+   */
   readonly prefix: Bytes;
   readonly start: Bytes;
-  /** Not in the range itself; absent: no bound. */
+  /** The exclusive upper bound, if there is one. */
   readonly end?: Bytes;
 }
 
 /**
- * A database of the Level family, with its encodings, sublevels and hooks.
+ * An abstract-level database, with support for its encodings, sublevels and hooks.
  *
  *     import { SkerryLevel } from 'skerry/adapters/abstract-level';
  *
  *     const db = new SkerryLevel(kv.at('level'), { valueEncoding: 'json' });
- *     await db.batch([{ type: 'put', key: 'a', value: 1 }]); // all of it or nothing
+ *     await db.batch([{ type: 'put', key: 'a', value: 1 }]); // atomic
  *     for await (const [key, value] of db.iterator({ gte: 'a' })) console.log(key, value);
  *
- * What differs from a database in the same process:
- * - Others write at the same time. There are no snapshots: an iterator reads pages, each of one point in
- *   time.
+ * Differences from an embedded database:
+ * - Other clients can write concurrently, and there are no snapshots. An iterator reads pages, and only each
+ *   page is consistent.
  * - A batch has at most 4,096 operations.
- * - `clear()` without a limit deletes one shard after the other.
- * - There is no expiry and no `getSync()`.
+ * - `clear()` without a limit deletes shard by shard, not atomically.
+ * - Expiry and `getSync()` are not supported.
  *
- * Keys lie in order, so it needs an ordered keyspace. `close()` leaves the connection open, which is yours.
+ * It requires an ordered keyspace. `close()` does not close the `kv` that you passed in.
  */
 export class SkerryLevel<K = string, V = string> extends AbstractLevel<Buffer, K, V> {
   readonly #kv: Entries;
@@ -82,7 +84,7 @@ export class SkerryLevel<K = string, V = string> extends AbstractLevel<Buffer, K
 
   /** @internal */
   async _batch(operations: readonly Operation[]): Promise<void> {
-    // Of several for one key the last one counts.
+    // If several operations have the same key, the last one wins.
     const last = new Map(operations.map((operation) => [operation.key.toString('latin1'), operation]));
     const write = this.#kv.atomic();
     for (const operation of last.values()) {
@@ -111,7 +113,7 @@ class SkerryIterator<D, K, V> extends AbstractIterator<D, K, V> {
   readonly #kv: Entries;
   readonly #range: Range | null;
   readonly #options: AbstractIteratorOptions<K, V> & Bounds;
-  /** What is still to come; null: nothing was read yet. */
+  /** The remaining rows, or null before the first read. */
   #rows: AsyncIterator<Entry<Uint8Array> | Key> | null = null;
   #left: Range | null;
 
@@ -159,12 +161,12 @@ function isEntry(row: Entry<Uint8Array> | Key): row is Entry<Uint8Array> {
   return typeof row === 'object' && 'revision' in row;
 }
 
-/** In a subspace each key is a tuple, here of one part. */
+/** Unwraps the one-part tuple that a subspace returns as the key. */
 function bytesOf(key: Key): unknown {
   return Array.isArray(key) ? key[0] : key;
 }
 
-/** null: nothing lies between the bounds. */
+/** Converts the bounds to a half-open range. Returns null if it is empty. */
 function rangeOf({ gt, gte, lt, lte }: Bounds): Range | null {
   const prefix = Buffer.alloc(0);
   const start = gte ?? (gt === undefined ? prefix : behind(gt));
@@ -173,7 +175,7 @@ function rangeOf({ gt, gte, lt, lte }: Bounds): Range | null {
   return start.compare(end) < 0 ? { prefix, start, end } : null;
 }
 
-/** The next key that there can be. */
+/** Returns the smallest key that is greater than `key`. */
 function behind(key: Bytes): Bytes {
   return Buffer.concat([key, Buffer.of(0)]);
 }

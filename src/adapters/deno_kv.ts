@@ -1,12 +1,12 @@
 /**
- * Deno's `Kv` for Node.js, queues included.
+ * Deno's `Kv` API for Node.js, including queues.
  *
  *     import { openKv } from 'skerry/adapters/deno-kv';
  *
  *     const kv = await openKv('127.0.0.1:4000');
  *     await kv.atomic().check(entry).set(entry.key, next).enqueue('changed').commit();
  *
- * It is the same database that stores serve to Deno at `deno_kv_address`: docs/deno_kv.md.
+ * It accesses the same database that stores serve to Deno at `deno_kv_address`. See docs/deno_kv.md.
  */
 export { KvU64 } from '../deno_kv/kv/value_codec.js';
 export { type Kv, openKv } from '../deno_kv/kv/kv.js';

@@ -3,7 +3,7 @@ import { type Entry, type Kv, SkerryError } from '../client/index.js';
 import { lifeOf } from './plain_write.js';
 
 export interface SkerryStoreOptions {
-  /** Milliseconds that a session lives whose cookie names no end. Default: a day. */
+  /** The TTL in milliseconds of a session whose cookie has no expiry. Default: one day. */
   readonly ttl?: number;
 }
 
@@ -20,14 +20,14 @@ type Done<T = void> = (error: unknown, result?: T) => void;
  *     const store = new SkerryStore(kv.at('sessions'));
  *     app.use(session({ store, secret, resave: false, saveUninitialized: false }));
  *
- * What its interface does not keep:
- * - Two requests of one session that run at the same time overwrite each other's changes: the later end wins.
- *   Keep what must not be lost, a cart for example, in entries of its own.
- * - A session is saved as JSON.stringify() writes it if the codec rejects it: NaN then comes back as null.
- * - A request that still runs when its session is destroyed writes it once more.
+ * Limitations of the express-session interface:
+ * - Concurrent requests of one session overwrite each other's changes, and the last to finish wins. Keep data
+ *   that must not be lost, such as a shopping cart, in separate entries.
+ * - If the codec rejects a session, it is saved as JSON.stringify() writes it, so NaN is read back as null.
+ * - A request that is still running when its session is destroyed recreates the session.
  *
- * In a hash keyspace, give it `kv.at('{sessions}')`: `all()`, `length()` and `clear()` need keys that lie
- * together.
+ * In a hash keyspace, pass `kv.at('{sessions}')`, because `all()`, `length()` and `clear()` need the keys to
+ * share a hash tag.
  */
 export class SkerryStore extends session.Store {
   readonly #kv: Kv<session.SessionData>;
@@ -53,7 +53,7 @@ export class SkerryStore extends session.Store {
     );
   }
 
-  /** Changes the expiry and the cookie's life alone, so it does not undo what another request has changed. */
+  /** Updates only the TTL and the cookie, so that it does not overwrite another request's changes. */
   override touch(id: string, data: session.SessionData, done?: () => void): void {
     this.#settle(
       this.#write(id, data, (lifeMs) => this.#touch(id, data, lifeMs)),
@@ -97,7 +97,7 @@ export class SkerryStore extends session.Store {
     }
   }
 
-  /** Calls back outside the promise, so that an exception of the callback is no unhandled rejection. */
+  /** Calls back outside the promise, so that an exception in the callback is not an unhandled rejection. */
   #settle<T>(work: Promise<T>, done: Done<T> = () => undefined): void {
     const { runtime } = this.#kv;
     work.then(
@@ -122,29 +122,30 @@ export class SkerryStore extends session.Store {
     { cookie }: Partial<session.SessionData>,
     live: (lifeMs: number) => Promise<unknown>,
   ): Promise<void> {
-    // One that ends with the browser has null, or the false that was put into `expires`. What get() returned
-    // has no maxAge.
+    // A browser-session cookie has a maxAge of null, or false if `expires` was set to false. A session
+    // returned by get() has no maxAge.
     const lives = [cookie?.maxAge, cookie?.originalMaxAge];
     const lifeMs = lives.find((life) => Number.isFinite(life)) ?? this.#ttlMs;
-    // What has expired already is no session any more.
+    // A session that has already expired is deleted.
     const { expireIn } = lifeOf(lifeMs);
     await (expireIn === undefined ? this.#kv.delete(id) : live(expireIn));
   }
 }
 
 /**
- * Whether this request has changed the cookie's life. Another one may have, too, so what is stored says
- * nothing. express-session sets the life anew with each request, and may lose some milliseconds of it.
+ * Whether this request has changed the cookie's lifetime. The stored value cannot show that, because another
+ * request may also have changed it. The tolerance is needed because express-session resets the lifetime on
+ * each request, and may lose a few milliseconds.
  */
 function hasNewLife({ originalMaxAge, loadedMaxAge }: session.Cookie & { loadedMaxAge?: number }): boolean {
   return loadedMaxAge !== undefined && Math.abs((originalMaxAge ?? 0) - loadedMaxAge) >= 1_000;
 }
 
-/** touch() mostly moves the entry's expiry alone, so that tells when the cookie ends. */
+/** touch() usually updates only the entry's TTL, so the cookie's expiry is taken from the entry. */
 function sessionOf({ value, expiresAt }: Entry<session.SessionData>): session.SessionData {
   const { cookie } = value as Partial<session.SessionData>;
   if (cookie === undefined) return value;
-  // Its class keeps this, and does not store it.
+  // The Cookie class preserves this property, but does not serialize it.
   Object.assign(cookie, { loadedMaxAge: cookie.originalMaxAge ?? 0 });
   if (typeof cookie.originalMaxAge === 'number') Object.assign(cookie, { expires: new Date(expiresAt ?? 0) });
   return value;

@@ -2,7 +2,7 @@ import type { Kv } from '../client/index.js';
 import { writePlain } from './plain_write.js';
 
 /**
- * A store for Keyv, and through Keyv for cache-manager and whatever else takes one.
+ * A store for Keyv, and therefore for cache-manager and other libraries that accept a Keyv.
  *
  *     import { Keyv } from 'keyv';
  *     import { KeyvSkerry } from 'skerry/adapters/keyv';
@@ -10,22 +10,23 @@ import { writePlain } from './plain_write.js';
  *     const cache = new Keyv({ store: new KeyvSkerry(kv.at('cache')), throwOnErrors: true });
  *     await cache.set('city', 'Oslo', 60_000);
  *
- * What Keyv's interface does not keep:
- * - Without `throwOnErrors` a read that fails looks like a miss. A write that fails gives `false`, also if it
- *   took effect (UNDETERMINED).
- * - There are no revisions, so two writers of one key overwrite each other.
- * - `clear()` deletes one shard after the other.
- * - Each Keyv needs a KeyvSkerry of its own, also on the same `kv`: Keyv puts its namespace into the store,
- *   and `clear()` would delete the entries of another one.
- * - `useKeyPrefix: false` is not supported. Namespaces are told apart by this prefix alone: without it they
- *   share their keys, and `clear()` and `iterator()` find nothing.
+ * Limitations of the Keyv interface:
+ * - Without `throwOnErrors`, a failed read looks like a miss. A failed write returns `false`, even if it was
+ *   applied (UNDETERMINED).
+ * - There are no revisions, so concurrent writers of a key overwrite each other.
+ * - `clear()` deletes shard by shard, not atomically.
+ * - Each Keyv needs its own KeyvSkerry, even on the same `kv`. Keyv sets its namespace on the store, so with
+ *   a shared store `clear()` would delete another Keyv's entries.
+ * - `useKeyPrefix: false` is not supported. Only this prefix separates namespaces. Without it they share
+ *   their keys, and `clear()` and `iterator()` find nothing.
  *
- * In a hash keyspace, give it `kv.at('{cache}')`: `clear()` and `iterator()` need keys that lie together.
+ * In a hash keyspace, pass `kv.at('{cache}')`, because `clear()` and `iterator()` need the keys to share a
+ * hash tag.
  */
 export class KeyvSkerry {
   /** Keyv offers iterator() only for the dialects that it knows. */
   readonly opts = { dialect: 'redis' };
-  /** Set by Keyv. It puts the namespace before each key by itself. */
+  /** Set by Keyv, which also prefixes each key with it. */
   namespace?: string | undefined;
   readonly #kv: Kv;
 
@@ -53,7 +54,7 @@ export class KeyvSkerry {
     return this.#kv.deleteRange(this.#range(this.namespace));
   }
 
-  /** Keys, with the namespace before them, and values. */
+  /** Yields the keys, including their namespace prefix, and their values. */
   async *iterator(namespace?: string): AsyncGenerator<[string, unknown], void, undefined> {
     for await (const { key, value } of this.#kv.list(this.#range(namespace))) yield [String(key), value];
   }

@@ -2,7 +2,7 @@ import type { RunCoordinator } from 'node-cron';
 import type { Kv } from '../client/index.js';
 
 /**
- * Lets one of several processes do each run of a job of node-cron.
+ * A run coordinator for node-cron, which lets only one of several processes execute each run of a job.
  *
  *     import cron from 'node-cron';
  *     import { runCoordinator } from 'skerry/adapters/node-cron';
@@ -10,16 +10,17 @@ import type { Kv } from '../client/index.js';
  *     cron.setRunCoordinator(runCoordinator(kv.at('cron')));
  *     cron.schedule('0 3 * * *', report, { name: 'report', distributed: true });
  *
- * Each run happens at most once. What the interface does not keep:
- * - If the process that was chosen dies, or does not hear that it was chosen, this run is left out.
- * - A run that takes longer than the job's interval overlaps with the next one in another process. If it must
- *   not, take `kv.lock(name, { wait: false })` in the job, and write with `holding(lock)`.
+ * Each run is executed at most once. Limitations of the node-cron interface:
+ * - If the chosen process crashes, or never learns that it was chosen, the run is skipped.
+ * - A run that takes longer than the job's interval can overlap with the next run in another process. To
+ *   prevent that, acquire `kv.lock(name, { wait: false })` in the job, and write with `holding(lock)`.
  *
  * The clocks of the processes must agree to within the job's `distributedLease` (30 seconds).
  */
 export function runCoordinator(kv: Kv): RunCoordinator {
-  // Who creates the entry of a run does it. It is not deleted at the end: a process with a late clock would
-  // create it again. So would one that was cut off, and tried for longer than the entry lives.
+  // The process that creates a run's entry executes the run. The entry is not deleted afterwards, because a
+  // process with a slow clock would create it again. So would a partitioned process that retried for longer
+  // than the TTL, which the timeout prevents.
   return {
     shouldRun: async (run, ttlMs) => {
       const timeoutMs = Math.min(ttlMs / 2, 10_000);

@@ -1,15 +1,15 @@
 import { codecs, type Key, type Kv, type Revision } from '../client/index.js';
 
 /**
- * This room lets other libraries keep their data in a cluster. Each has one file, which says what the
- * library's interface cannot keep of our promises. An adapter translates and does no more: what has to be
- * atomic, or to end by itself, is an atomic write, an increment or an expiry of the store.
+ * The adapters in this directory let other libraries store their data in Skerry. Each adapter is one file,
+ * which documents the guarantees that the library's interface cannot preserve. An adapter only translates
+ * calls. For atomicity and expiry it relies on the store's atomic writes, counters and TTLs.
  *
- * Only abstract-level, express-session and rate-limiter-flexible are loaded, by the adapters that extend
- * their classes. docs/adapters.md is for users.
+ * Only abstract-level, express-session and rate-limiter-flexible are imported at run time, by the adapters
+ * that extend their classes. docs/adapters.md is the user documentation.
  */
 
-/** Writes text and bytes as they are, so that the command line shows them; the rest by the Kv's codec. */
+/** Stores text and bytes unencoded, so that the CLI can show them. Other values use the Kv's codec. */
 export function writePlain(kv: Kv, key: Key, value: unknown, lifeMs?: number): Promise<Revision> {
   const life = lifeOf(lifeMs);
   if (typeof value === 'string') return kv.typed(codecs.text).set(key, value, life);
@@ -21,7 +21,10 @@ export function writePlain(kv: Kv, key: Key, value: unknown, lifeMs?: number): P
 /** The longest expiry that the client accepts, rounded down: a hundred years. */
 const lifeMsMax = 100 * 365 * 24 * 60 * 60 * 1000;
 
-/** Libraries may name fractions of milliseconds, or Infinity. Without a time, or with 0, an entry stays. */
+/**
+ * Converts a library's TTL, which may be fractional or infinite. Without a TTL, or with 0, there is no
+ * expiry.
+ */
 export function lifeOf(lifeMs = 0): { readonly expireIn?: number } {
   return lifeMs > 0 ? { expireIn: Math.min(Math.ceil(lifeMs), lifeMsMax) } : {};
 }

@@ -2,10 +2,10 @@ import limiters, { type RateLimiterStoreAbstract } from 'rate-limiter-flexible';
 import { codecs, type Kv } from '../client/index.js';
 import { lifeOf } from './plain_write.js';
 
-/** All stores of the package extend this class. Its types name it, its exports do not. */
+/** The base class of all the package's stores. The package declares its type but does not export it. */
 const StoreLimiter = Object.getPrototypeOf(limiters.RateLimiterRedis) as typeof RateLimiterStoreAbstract;
 
-/** How long the counter of a window that was replaced is kept for calls that have yet to reach it. */
+/** How long the counter of a replaced window is kept for calls that are still in flight. */
 const lateCallsMs = 60_000;
 
 type Options = Omit<ConstructorParameters<typeof RateLimiterStoreAbstract>[0], 'storeClient'>;
@@ -15,35 +15,34 @@ export interface RateLimiterSkerryOptions extends Options {
 }
 
 interface Window {
-  /** With which it began. */
+  /** The points with which the window started. */
   readonly points: number;
   readonly durationMs: number;
 }
 
-/** What has been consumed of a key, and for how many milliseconds more it counts; -1: for ever. */
+/** The points consumed for a key, and the milliseconds left in its window (-1 if it never ends). */
 interface Consumed {
   readonly points: number;
   readonly leftMs: number;
 }
 
 /**
- * A limiter of rate-limiter-flexible whose points all processes share.
+ * A rate-limiter-flexible limiter whose points are shared by all processes.
  *
  *     import { RateLimiterSkerry } from 'skerry/adapters/rate-limiter-flexible';
  *
  *     const limiter = new RateLimiterSkerry({ storeClient: kv.at('limits'), points: 10, duration: 1 });
  *     await limiter.consume(ip); // rejects with { msBeforeNext } once the points are used up
  *
- * Each point is counted exactly once, whatever happens to stores, and no two callers get the same point. What
- * the interface does not keep: a call that ends with an error may have consumed its points (UNDETERMINED).
+ * Each point is counted exactly once, even across store failures, and no two callers get the same point.
+ * However, a call that fails with UNDETERMINED may have consumed its points.
  *
- * A key has a window, an entry that expires with the duration, and a counter that is named by the revision of
- * its window. So nobody checks or repeats anything when many processes count at the same time, and what is
- * added to the counter of an earlier window does no harm. block() and set() begin a window that has points
- * from the start.
+ * Each key has a window entry, which expires after the duration, and a counter that is keyed by the window's
+ * revision. Concurrent increments therefore need no checks or retries, and a late increment of an earlier
+ * window's counter is harmless. block() and set() start a window with an initial number of points.
  */
 export class RateLimiterSkerry extends StoreLimiter {
-  /** The base class refuses to have none. */
+  /** The base class throws if there is no client. */
   declare readonly client: Kv<Window>;
 
   constructor(options: RateLimiterSkerryOptions) {
@@ -57,19 +56,20 @@ export class RateLimiterSkerry extends StoreLimiter {
     if (isForced) {
       const { value, revision } = await this.client.get(key);
       await this.client.set(key, { points, durationMs }, life);
-      // The old counter goes by itself, unless it was to stay for ever. Calls on their way still count there.
+      // The old counter expires by itself, unless its window had no duration. Calls in flight may still use
+      // it.
       if (revision !== null && value.durationMs === 0) await this.client.touch([key, revision], lateCallsMs);
       return { points, leftMs: life.expireIn ?? -1 };
     }
     for (;;) {
       const { value, revision, expiresAt } = await this.client.get(key);
       if (revision !== null) {
-        // The counter lives longer than its window: by the window's whole duration from now on.
+        // The counter must outlive its window, so its TTL is reset to the full duration.
         const added = await this.client.increment([key, revision], points, lifeOf(value.durationMs));
         return { points: value.points + Number(added), leftMs: leftMsOf(expiresAt, this.client) };
       }
       const begun = await this.client.create(key, { points: 0, durationMs }, life);
-      // Otherwise another process began the window in between.
+      // Null means that another process started the window first.
       if (begun === null) continue;
       const added = await this.client.increment([key, begun], points, life);
       return { points: Number(added), leftMs: life.expireIn ?? -1 };

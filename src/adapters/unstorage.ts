@@ -3,28 +3,27 @@ import { SkerryError, type Kv } from '../client/index.js';
 import { writePlain } from './plain_write.js';
 
 export interface SkerryDriverOptions {
-  /** Seconds that an item lives if setItem() names no `ttl` of its own. Default: for ever. */
+  /** The TTL in seconds of an item for which setItem() gives no `ttl`. Default: no expiry. */
   readonly ttl?: number;
 }
 
 /**
- * A driver for unstorage, and so for Nitro and Nuxt.
+ * A driver for unstorage, and therefore for Nitro and Nuxt.
  *
  *     import { createStorage } from 'unstorage';
  *     import { skerryDriver } from 'skerry/adapters/unstorage';
  *
  *     const storage = createStorage({ driver: skerryDriver(kv.at('storage')) });
  *     await storage.setItem('user:7', { name: 'Ada' }, { ttl: 60 });
- *     await storage.watch((event, key) => console.log(event, key)); // also of what other processes write
+ *     await storage.watch((event, key) => console.log(event, key)); // includes other processes' writes
  *
- * What unstorage's interface does not keep:
- * - There are no revisions, so two writers of one key overwrite each other.
- * - `setItems()` writes one item after the other, and `clear()` deletes one shard after the other: neither is
- *   atomic.
- * - A watch that cannot go on, as without the right to read, ends with a warning of the process.
+ * Limitations of the unstorage interface:
+ * - There are no revisions, so concurrent writers of a key overwrite each other.
+ * - `setItems()` writes the items separately, and `clear()` deletes shard by shard. Neither is atomic.
+ * - A watch that cannot continue, for example without read permission, ends with a process warning.
  *
- * In a hash keyspace, give it `kv.at('{storage}')`: `getKeys()`, `clear()` and `watch()` need keys that lie
- * together. `dispose()` leaves the connection open, which is yours.
+ * In a hash keyspace, pass `kv.at('{storage}')`, because `getKeys()`, `clear()` and `watch()` need the keys
+ * to share a hash tag. `dispose()` does not close the `kv` that you passed in.
  */
 export function skerryDriver(kv: Kv, options: SkerryDriverOptions = {}): Driver<SkerryDriverOptions, Kv> {
   const { ttl } = options;
@@ -55,12 +54,12 @@ export function skerryDriver(kv: Kv, options: SkerryDriverOptions = {}): Driver<
   };
 }
 
-/** Bases end with a colon. For a whole mount there is none, or an empty one. */
+/** A base ends with a colon. For a whole mount, it is absent or empty. */
 function rangeOf(base = ''): { readonly prefix?: string } {
   return base === '' ? {} : { prefix: base };
 }
 
-/** Resolves once the present state is known, so that every later change is told. */
+/** Resolves after skipping the initial state, so that all later changes are reported. */
 async function watchFrom(kv: Kv, callback: WatchCallback): Promise<() => void> {
   const end = new AbortController();
   const changes = kv.watch({}, { signal: end.signal });
@@ -77,11 +76,11 @@ async function watchFrom(kv: Kv, callback: WatchCallback): Promise<() => void> {
     }
   };
   tell().catch((error: unknown) => {
-    // What the callback throws is the application's.
+    // An exception from the callback belongs to the application.
     if (!(error instanceof SkerryError)) throw error;
     const { code, message } = error;
     if (code === 'ABORTED' || code === 'CLIENT_CLOSED') return;
-    // unstorage has nobody to tell, and without its watch the application can go on.
+    // unstorage has no way to report a watch error, and the application can continue without the watch.
     process.emitWarning(`the storage watch has stopped and will report no more changes: ${message}`, { code });
   });
   return () => end.abort();

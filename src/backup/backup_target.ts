@@ -1,23 +1,26 @@
-/** A place for backups: whole files by name. Names have letters, digits, `-`, `.` and `/`. */
+/**
+ * The storage for backups, which holds whole files by name. Names consist of letters, digits, `-`, `.` and
+ * `/`.
+ */
 export interface BackupTarget {
-  /** Replaces what is there, as a whole. Resolves once it is safe from a crash. */
+  /** Atomically creates or replaces a file. Resolves once it is durable. */
   put(name: string, content: Buffer): Promise<void>;
-  /** null: there is no such file. */
+  /** Returns the content of a file, or null if it does not exist. */
   get(name: string): Promise<Buffer | null>;
-  /** The names below a folder, in order. */
+  /** Returns the sorted names of all files under a folder. */
   list(folder: string): Promise<string[]>;
-  /** Succeeds whether or not there is such a file. */
+  /** Removes a file. It succeeds even if the file does not exist. */
   remove(name: string): Promise<void>;
 }
 
 /**
- * Why a backup could not be made, read or restored.
+ * The reasons why a backup cannot be created, read or restored:
  *
- *   PLACE       the place for backups cannot be used
- *   NOT_FOUND   there is no such backup
- *   DAMAGED     files of the backup are missing or changed
- *   RUNNING     another one is being made at the same place
- *   CLOCK       the cluster's clock is behind the backup
+ *     PLACE       the backup location is invalid or inaccessible
+ *     NOT_FOUND   the backup or keyspace does not exist
+ *     DAMAGED     files of the backup are missing or corrupt
+ *     RUNNING     another backup is in progress at the same location
+ *     CLOCK       the cluster's clock is behind the backup
  */
 type BackupErrorCode = 'PLACE' | 'NOT_FOUND' | 'DAMAGED' | 'RUNNING' | 'CLOCK';
 

@@ -6,7 +6,7 @@ import { packedBytes, packRows, RowUnpacker } from '../engine/packed_rows.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 import { chunkName, type Chunk } from './manifest.js';
 
-/** Takes half of the CPU of gzip's fastest level, and a thirtieth where nothing can be compressed. */
+/** These settings use half the CPU of gzip's fastest level, and a thirtieth for incompressible data. */
 const compression = {
   params: { [constants.BROTLI_PARAM_QUALITY]: 1, [constants.BROTLI_PARAM_LGWIN]: 18 },
   chunkSize: 1024 * 1024,
@@ -16,15 +16,15 @@ export async function writeChunk(target: BackupTarget, sha256: string, content: 
   await target.put(chunkName(sha256), await promisify(brotliCompress)(content, compression));
 }
 
-/** An entry as it lies in a chunk. */
+/** An entry as it is stored in a chunk. */
 export interface SavedEntry {
-  /** Encoded. */
+  /** The encoded key. */
   readonly key: Buffer;
   /** See src/wire/row_codec.ts. */
   readonly row: Buffer;
 }
 
-/** The content of a chunk. */
+/** Serializes entries to the content of a chunk. */
 export function packEntries(entries: readonly SavedEntry[]): Buffer {
   const rows = entries.map(({ key, row }) => ({ key, value: row }));
   const content = Buffer.alloc(packedBytes(rows, 0));
@@ -32,7 +32,7 @@ export function packEntries(entries: readonly SavedEntry[]): Buffer {
   return content;
 }
 
-/** The entries of a chunk, which are as the manifest says. @throws BackupError DAMAGED */
+/** Reads a chunk, and verifies its checksum and entry count. @throws BackupError DAMAGED */
 export async function readChunk(target: BackupTarget, { sha256, entries }: Chunk): Promise<SavedEntry[]> {
   const name = chunkName(sha256);
   const file = await target.get(name);
@@ -55,7 +55,7 @@ export async function readChunk(target: BackupTarget, { sha256, entries }: Chunk
   return found;
 }
 
-/** As stores send entries. */
+/** The tag with which stores pack entries. */
 const entryTag = 2;
-/** Of a packed row (src/engine/packed_rows.ts): its tag and two lengths. */
+/** The header size of a packed row (src/engine/packed_rows.ts): a tag and two lengths. */
 const rowHeadBytes = 9;

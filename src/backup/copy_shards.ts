@@ -3,26 +3,26 @@ import { type SkerryClient, SkerryError } from '../client/index.js';
 import type { CopyPage } from '../wire/copy_codec.js';
 import type { Chunk, SavedKeyspace, SavedShard } from './manifest.js';
 
-/** How often a shard is begun anew because its store was lost or restarted. */
+/** How many times the copy of a shard is attempted if its store fails or restarts. */
 const attemptsMax = 10;
-/** For one page, milliseconds: an election and a move of the shard fit in. */
+/** The timeout of one page in milliseconds. It allows for an election and a move of the shard. */
 const pageTimeoutMs = 60_000;
 const noBytes: Buffer = Buffer.alloc(0);
 
 export interface CopyOptions {
   readonly client: Pick<SkerryClient, 'copyPage'>;
   readonly known: KnownChunks;
-  /** Whether the content of a known chunk need not be sent. */
+  /** Whether the backup location already has this chunk, so that its content need not be transferred. */
   readonly has: (sha256: string) => boolean;
-  /** Keeps a chunk whose content was sent. */
+  /** Saves a chunk whose content was transferred. */
   readonly keep: (sha256: string, content: Buffer) => Promise<void>;
-  /** Waits until so many bytes may be read. */
+  /** Applies the rate limit, waiting as long as this many bytes require. */
   readonly pace: (bytes: number) => Promise<void>;
 }
 
 /**
- * Copies the keys from `start` to `end` (encoded; empty: the end of the keyspace). Mostly that is one shard.
- * After a split or merge it is as many as there are now.
+ * Copies the encoded keys from `start` to `end`, where an empty end means the end of the keyspace. The range
+ * is usually one shard, but the result follows the current shard boundaries after a split or merge.
  */
 export async function copyShards(options: CopyOptions, start: Buffer, end: Buffer): Promise<SavedShard[]> {
   const shards: SavedShard[] = [];
@@ -49,7 +49,7 @@ async function copyOnce(options: CopyOptions, start: Buffer, end: Buffer): Promi
   const chunks: Chunk[] = [];
   let from = start;
   let view = 0;
-  // The next page is read while the last one is written.
+  // The next page is read while the previous one is being written.
   let writing = Promise.resolve();
   for (;;) {
     const page = await readPage(options, from, end, view);
@@ -58,7 +58,7 @@ async function copyOnce(options: CopyOptions, start: Buffer, end: Buffer): Promi
       const chunk = chunkOf(options, from, page);
       chunks.push(chunk);
       if (page.content !== null) writing = options.keep(chunk.sha256, page.content);
-      // Whoever awaits it hears of a failure.
+      // Avoid an unhandled rejection. A later await reports the failure.
       writing.catch(() => undefined);
       await options.pace(chunk.bytes);
     }
@@ -71,7 +71,9 @@ async function copyOnce(options: CopyOptions, start: Buffer, end: Buffer): Promi
   }
 }
 
-/** Up to where the next chunk of an earlier backup begins, so that this one may be the same. */
+/**
+ * Reads a page that ends at an earlier backup's next chunk boundary, so that an unchanged chunk is reused.
+ */
 function readPage({ client, known, has }: CopyOptions, from: Buffer, end: Buffer, view: number): Promise<CopyPage> {
   const { chunk, next } = known.at(from);
   const isBefore = next.length > 0 && (end.length === 0 || next.compare(end) < 0);
@@ -90,13 +92,13 @@ interface KnownChunk {
 }
 
 /**
- * Chunks of earlier backups of a keyspace, by where they begin. A new backup cuts the keys at the same
- * places: where nothing has changed, its chunks are the same.
+ * The chunks of a keyspace's earlier backups, indexed by start key. A new backup uses the same boundaries, so
+ * unchanged ranges produce identical chunks.
  */
 export class KnownChunks {
   private readonly sorted: readonly KnownChunk[];
 
-  /** Of two that begin at the same key, the one of the later backup counts. */
+  /** If two chunks start at the same key, the one from the later backup is used. */
   constructor(saved: readonly SavedKeyspace[]) {
     const byStart = new Map<string, KnownChunk>();
     for (const chunk of saved.flatMap(({ shards }) => shards.flatMap(({ chunks }) => chunks))) {
@@ -105,7 +107,10 @@ export class KnownChunks {
     this.sorted = [...byStart.values()].sort((a, b) => a.start.compare(b.start));
   }
 
-  /** The chunk that begins at a key, if any, and where the next one begins; empty: there is none. */
+  /**
+   * Returns the chunk that starts at `key`, if any, and the start of the next one, which is empty if there is
+   * none.
+   */
   at(key: Buffer): { readonly chunk: Chunk | null; readonly next: Buffer } {
     const at = firstIndex(this.sorted.length, (i) => (this.sorted[i]?.start ?? key).compare(key) >= 0);
     const here = this.sorted[at];

@@ -23,11 +23,14 @@ import {
 } from './manifest.js';
 import { saveAccess, saveMetadata } from './saved_settings.js';
 
-/** How often an unfinished backup writes down what it has, milliseconds. */
+/**
+ * How often a running backup saves its draft, in milliseconds. The draft is a partial manifest that serves as
+ * a checkpoint and as a heartbeat.
+ */
 const draftIntervalMs = 10_000;
-/** After so long, whoever began at the same moment has its draft here, too, milliseconds. */
+/** How many milliseconds to wait for the draft of a concurrently started backup to appear. */
 const draftSettleMs = 1_000;
-/** An unfinished backup that was silent for so long was interrupted. */
+/** A backup whose draft has not been updated for this long counts as interrupted. */
 const draftSilentMs = 6 * draftIntervalMs;
 
 /** The cluster that is backed up or restored. */
@@ -39,30 +42,30 @@ export interface BackupCluster {
 }
 
 export interface CreateOptions {
-  /** Empty: all. */
+  /** The keyspaces to back up. An empty list selects all. */
   readonly keyspaces: readonly string[];
-  /** Chunks that did not change since the last backup are neither sent nor written again. */
+  /** If true, chunks that have not changed since the last backup are not transferred or written again. */
   readonly incremental: boolean;
-  /** Shards that are read at a time. */
+  /** The number of shards to read concurrently. */
   readonly parallel: number;
-  /** Of all stores together; Infinity: as fast as they can. */
+  /** The read rate limit over all stores, or Infinity. */
   readonly bytesPerSecond: number;
-  /** Older backups go when this one is whole, so that so many are left. undefined: all stay. */
+  /** The number of backups to keep once this one is complete. By default, all are kept. */
   readonly keep?: number | undefined;
-  /** `share`: of the shards that are done, from 0 to 1. */
+  /** `share` is the estimated fraction of the backup that is done, from 0 to 1. */
   readonly progress: (bytes: number, share: number) => void;
 }
 
-/** What lies beside the entries of a cluster. */
+/** The parts of a backup other than its entries. */
 type Settings = Pick<Manifest, 'access' | 'metadata'>;
 type Keep = (sha256: string, content: Buffer) => Promise<void>;
 
 /**
- * Makes a backup while the cluster is in use. It has every write that was acknowledged before it began. Each
- * shard is as of one moment between its beginning and its end; a write over several shards that comes
- * meanwhile may be in it in part.
+ * Creates an online backup. It contains every write that was acknowledged before it began. Each shard is a
+ * consistent snapshot, but the shards are taken at different times, so a concurrent cross-shard write may be
+ * only partly included.
  *
- * What an interrupted backup has written is used again by the next one.
+ * The next backup reuses the chunks of an interrupted one.
  * @throws BackupError, SkerryError
  */
 export async function createBackup(cluster: BackupCluster, target: BackupTarget, options: CreateOptions) {
@@ -90,7 +93,7 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
     throw isRunning(other);
   }
   const draft = new DraftWriter(runtime, writeDraft);
-  // Of the entries that were written, not compressed.
+  // The uncompressed size of the chunks that were written.
   let writtenBytes = 0;
   const limiter = new RateLimiter(runtime, options.bytesPerSecond);
   const keep: Keep = async (sha256, content) => {
@@ -122,21 +125,26 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
     const whole = manifest();
     await checkChunks(target, whole);
     await writeManifest(target, name, whole);
-    // Another one may have begun if this process stood still for long, and counts on chunks that are here.
+    // If this process was paused for a long time, another backup may have started and may rely on existing
+    // chunks.
     const isAlone = (await backupNames(target, true)).every((one) => one === name || drafts.includes(one));
-    // Before the draft goes: it keeps others from counting on chunks that are removed here.
+    // Prune before removing the draft, which keeps other backups from starting and relying on pruned chunks.
     const removed = isAlone ? await keepNewest(target, options.keep ?? Infinity) : [];
     await draft.stop();
     for (const old of [...drafts, name]) await removeManifest(target, old, true);
     return { name, manifest: whole, writtenBytes, leftOut, removed };
   } catch (error) {
-    // What there is so far is for the next one.
+    // Keep the draft, so that the next backup can resume from it.
     await draft.stop();
     throw error;
   }
 }
 
-/** Who took this backup for an interrupted one may have removed parts of it. @throws BackupError DAMAGED */
+/**
+ * Checks that all chunks still exist. Another backup that considered this one interrupted may have removed
+ * some.
+ * @throws BackupError DAMAGED
+ */
 async function checkChunks(target: BackupTarget, manifest: Manifest): Promise<void> {
   const there = new Set(await target.list(chunkFolder));
   for (const { sha256 } of chunksOf(manifest)) {
@@ -148,7 +156,7 @@ async function checkChunks(target: BackupTarget, manifest: Manifest): Promise<vo
   }
 }
 
-/** False: it was dropped meanwhile, and perhaps there is another one of its name. */
+/** Returns false if the keyspace was dropped meanwhile, even if it has been recreated. */
 async function copyKeyspace(
   cluster: BackupCluster,
   keyspace: SavedKeyspace,
@@ -180,7 +188,10 @@ async function copyKeyspace(
   }
 }
 
-/** Leaves out what the caller may not read: entries alone are better than no backup. Returns what that is. */
+/**
+ * Saves the settings that the caller may read, because the entries alone are better than no backup. Returns
+ * descriptions of the skipped parts.
+ */
 async function saveSettings({ admin, meta }: BackupCluster, settings: Settings, keep: Keep): Promise<string[]> {
   const parts = {
     'users, roles and tokens': async () => {
@@ -204,7 +215,7 @@ async function saveSettings({ admin, meta }: BackupCluster, settings: Settings, 
   return leftOut;
 }
 
-/** The keyspaces to save, without entries yet. */
+/** Returns the definitions of the keyspaces to back up, without their entries. */
 async function wantedKeyspaces(
   admin: AdminClient,
   names: readonly string[],
@@ -232,7 +243,7 @@ async function definitionOf(
   };
 }
 
-/** @throws BackupError RUNNING */
+/** Returns the names of interrupted backups. @throws BackupError RUNNING if one is still in progress */
 async function interruptedBackups(target: BackupTarget, runtime: Runtime): Promise<string[]> {
   const names = await backupNames(target, true);
   for (const name of names) {
@@ -240,7 +251,7 @@ async function interruptedBackups(target: BackupTarget, runtime: Runtime): Promi
     const silentMs = runtime.wallMs() - Date.parse(endedAt);
     if (silentMs > draftSilentMs) continue;
     if (silentMs > -draftSilentMs) throw isRunning(name);
-    // A clock is or was wrong. Who makes that backup would write again.
+    // The draft is dated in the future, so a clock is or was wrong. Wait to see whether it is still updated.
     await sleep(runtime, draftSilentMs);
     if ((await readManifest(target, name, true)).endedAt !== endedAt) throw isRunning(name);
   }
@@ -252,7 +263,7 @@ function isRunning(name: string): BackupError {
   return new BackupError('RUNNING', `backup ${name} is in progress at this location: ${cure}`);
 }
 
-/** Writes down now and then what a backup has so far. */
+/** Periodically saves the draft of a running backup. */
 class DraftWriter {
   private readonly write: () => Promise<void>;
   private readonly timer: { cancel(): void };
@@ -262,7 +273,7 @@ class DraftWriter {
     this.write = write;
     this.timer = runtime.every(draftIntervalMs, () => {
       this.writing = this.writing.then(this.write);
-      // Whoever stops the writer hears of a failure.
+      // Avoid an unhandled rejection. stop() reports the failure.
       this.writing.catch(() => undefined);
     });
   }

@@ -14,7 +14,7 @@ export class DirectoryTarget implements BackupTarget {
 
   async put(name: string, content: Buffer): Promise<void> {
     const path = join(this.root, name);
-    // Written under another name first: a file of this name is always whole.
+    // Write to a temporary file and rename it, so that the final name never refers to a partial file.
     const draft = `${path}.${process.pid}-${++this.writes}.tmp`;
     try {
       await mkdir(dirname(path), { recursive: true, mode: 0o700 });
@@ -53,7 +53,7 @@ export class DirectoryTarget implements BackupTarget {
   }
 }
 
-/** Without it a crash of the machine may lose the new name. */
+/** Syncs a directory. Without this, a machine crash could lose the rename. */
 async function syncDirectory(path: string): Promise<void> {
   const directory = await open(path);
   try {

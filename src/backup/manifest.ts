@@ -3,28 +3,28 @@ import { z } from 'zod';
 import { BackupError, type BackupTarget } from './backup_target.js';
 
 /**
- * What a backup consists of. Its entries lie in chunks: files that are named by the SHA-256 of their content,
- * so that backups share those that did not change.
+ * The backup format. A backup is a manifest plus chunks of entries. A chunk file is named by the SHA-256 of
+ * its content, so backups share their unchanged chunks.
  *
- *     backups/20261224T030000Z-7c1e.json       one backup: its keyspaces, and their chunks; with a checksum
- *     backups/20261224T030000Z-7c1e.part.json  one that is being made, or was interrupted
- *     chunks/3f/3fa9…                          entries in the order of their keys, compressed by Brotli
+ *     backups/20261224T030000Z-7c1e.json       a manifest: the keyspaces and their chunks, with a checksum
+ *     backups/20261224T030000Z-7c1e.part.json  the draft manifest of a running or interrupted backup
+ *     chunks/3f/3fa9…                          entries in key order, compressed with Brotli
  *
- * Each shard is as of a moment of its own: `revision` is the last one that it had then.
+ * Each shard is a separate snapshot, and `revision` is its last revision at that time.
  */
 const base64 = z.base64();
 
 const chunkSchema = z.object({
-  /** The first key, encoded, that lies in it. It reaches to the next chunk. */
+  /** The encoded start key of the chunk's range, which extends to the next chunk. */
   start: base64,
   sha256: z.string().regex(/^[0-9a-f]{64}$/),
   entries: z.int().min(0),
-  /** Not compressed. */
+  /** The uncompressed size. */
   bytes: z.int().min(0),
 });
 
 const shardSchema = z.object({
-  /** Encoded keys; an empty end is that of the keyspace. */
+  /** The encoded bounds. An empty end means the end of the keyspace. */
   start: base64,
   end: base64,
   revision: z.int().min(0),
@@ -35,34 +35,37 @@ const keyspaceSchema = z.object({
   name: z.string(),
   isHash: z.boolean(),
   replicas: z.int().min(1),
-  /** PlacementPolicy of admin.proto. */
+  /** An encoded PlacementPolicy (admin.proto). */
   policy: base64,
-  /** In the order of their keys. */
+  /** The shards in key order. */
   shards: z.array(shardSchema),
 });
 
 const accessSchema = z.object({
-  /** AccessRules of access.proto. */
+  /** Encoded AccessRules (access.proto). */
   rules: base64,
-  /** The names of all keyspaces, by the ids that grants have. */
+  /** The names of all keyspaces, keyed by the ids that grants refer to. */
   keyspaces: z.record(z.string(), z.string()),
 });
 
 const manifestSchema = z.object({
   clusterId: z.int(),
   startedAt: z.iso.datetime(),
-  /** While it is being made: when it was written last. */
+  /** In a draft, this is the time of its last update. */
   endedAt: z.iso.datetime(),
   keyspaces: z.array(keyspaceSchema),
-  /** Users, roles and tokens. These and the next are absent if whoever made the backup may not read them. */
+  /**
+   * Users, roles and tokens. This field and `metadata` are absent if the backup's creator could not read
+   * them.
+   */
   access: accessSchema.optional(),
   metadata: chunkSchema.optional(),
 });
 
-/** What lies in the file of a backup. */
+/** The content of a manifest file. */
 const fileSchema = z.object({
   format: z.literal(3),
-  /** Of the manifest as JSON. */
+  /** The checksum of the manifest's JSON. */
   sha256: z.string(),
   manifest: z.unknown(),
 });
@@ -84,8 +87,8 @@ export function chunkName(sha256: string): string {
 }
 
 /**
- * The name of a backup that begins now: it sorts by time, and is like that of no other one. `last`: the name
- * of the newest one. Even if that comes from a clock that was ahead, this one sorts behind it.
+ * Returns a name for a backup that starts now. Names sort by time, and a random suffix makes them unique. The
+ * result sorts after `last`, the newest existing name, even if that came from a clock that was ahead.
  */
 export function newBackupName(nowMs: number, random: number, last = ''): string {
   const lastMs = Date.parse(last.replace(/^(....)(..)(..T..)(..)(..Z).*$/, '$1-$2-$3:$4:$5'));
@@ -96,7 +99,10 @@ export function newBackupName(nowMs: number, random: number, last = ''): string 
   return `${now.toISOString().replace(/[-:]|\.\d+/g, '')}-${ending}`;
 }
 
-/** Names of the backups at a place, the oldest first. `drafts`: those that were not finished instead. */
+/**
+ * Returns the names of the complete backups, oldest first. With `drafts`, returns the unfinished ones
+ * instead.
+ */
 export async function backupNames(target: BackupTarget, drafts = false): Promise<string[]> {
   const files = (await target.list(folder)).map((name) => name.slice(folder.length + 1));
   const end = drafts ? draftEnd : wholeEnd;
@@ -144,15 +150,16 @@ export async function removeManifest(target: BackupTarget, name: string, draft =
   await target.remove(`${folder}/${name}${draft ? draftEnd : wholeEnd}`);
 }
 
-/** All chunks that a backup needs. */
+/** Yields all chunks that a backup refers to. */
 export function* chunksOf(manifest: Manifest): Generator<Chunk, void, undefined> {
   if (manifest.metadata !== undefined) yield manifest.metadata;
   for (const { shards } of manifest.keyspaces) for (const { chunks } of shards) yield* chunks;
 }
 
 /**
- * Keeps the newest backups and removes all others, with the chunks that only they have. Nobody else may be
- * making a backup at the same place: the caller's draft says so. Returns the names of those that are gone.
+ * Removes all but the newest `count` backups, and the chunks that no remaining backup needs. No other backup
+ * may be running at this location, which the caller ensures with its draft. Returns the names of the removed
+ * backups.
  */
 export async function keepNewest(target: BackupTarget, count: number): Promise<string[]> {
   const names = await backupNames(target);
@@ -162,7 +169,7 @@ export async function keepNewest(target: BackupTarget, count: number): Promise<s
   for (const name of names.slice(old.length)) {
     for (const { sha256 } of chunksOf(await readManifest(target, name))) needed.add(chunkName(sha256));
   }
-  // First the backups, then their chunks: a backup that can be seen is whole.
+  // Remove the manifests before the chunks, so that every listed backup is complete.
   for (const name of old) await removeManifest(target, name);
   for (const name of await target.list(chunkFolder)) if (!needed.has(name)) await target.remove(name);
   return old;

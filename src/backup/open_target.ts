@@ -2,7 +2,7 @@ import { BackupError, type BackupTarget } from './backup_target.js';
 import { DirectoryTarget } from './directory_target.js';
 import { S3Target } from './s3_target.js';
 
-/** `place`: a directory, or `s3://bucket/prefix`. @throws BackupError */
+/** Opens a backup location, which is a directory or `s3://bucket/prefix`. @throws BackupError */
 export function openTarget(place: string, environment: NodeJS.ProcessEnv): BackupTarget {
   if (place.startsWith('s3://')) return S3Target.open(place, environment);
   const scheme = /^([a-z0-9+.-]+):\/\//i.exec(place);

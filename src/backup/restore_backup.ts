@@ -10,25 +10,25 @@ import { readChunk } from './chunk.js';
 import type { BackupCluster } from './create_backup.js';
 import type { Chunk, Manifest, SavedKeyspace } from './manifest.js';
 
-/** Chunks that are written at a time. */
+/** The number of chunks that are restored concurrently. */
 const chunksAtOnce = 4;
-/** Entries and bytes of one write. */
+/** The maximum entries and bytes of one write. */
 const batchEntriesMax = 512;
 const batchBytesMax = 1024 * 1024;
-/** Of one write, milliseconds: a cluster that takes in very much may be slow. */
+/** The timeout of one write in milliseconds. A cluster can be slow during a bulk load. */
 const writeTimeoutMs = 60_000;
 
 export interface RestoreOptions {
-  /** The keyspaces to restore, and under which names. */
+  /** Maps the keyspaces to restore to their new names. */
   readonly names: ReadonlyMap<string, string>;
-  /** Places the replicas as they were: by the keyspaces' policies, not only by their number. */
+  /** If true, restores the keyspaces' placement policies, and not only their replica counts. */
   readonly policies: boolean;
   readonly progress: (bytes: number) => void;
 }
 
 /**
- * Writes entries of a backup into keyspaces that it creates. They are written as any others, so their
- * revisions are new and above all earlier ones. Entries that have expired do not come back, nor do locks.
+ * Restores a backup into keyspaces that it creates. The entries are ordinary writes, so they get new
+ * revisions that are higher than the saved ones. Expired entries and locks are not restored.
  * @throws BackupError, SkerryError ALREADY_EXISTS
  */
 export async function restoreBackup(
@@ -46,7 +46,7 @@ export async function restoreBackup(
     try {
       const chunks = saved.shards.flatMap(({ chunks, revision }) => chunks.map((chunk) => ({ chunk, revision })));
       await forEachBounded(chunks, chunksAtOnce, async ({ chunk, revision }) => {
-        // Not in one line: others add to the sum during the wait.
+        // This takes two statements, because other chunks add to `entries` during the await.
         const restored = await restoreChunk(cluster, client, target, saved, chunk, revision);
         entries += restored;
         options.progress(chunk.bytes);
@@ -58,7 +58,7 @@ export async function restoreBackup(
   return { entries };
 }
 
-/** With the shards that it had, so that all stores take part from the beginning. */
+/** Creates the keyspace pre-split as in the backup, so that all stores share the load from the start. */
 async function createAs(
   { admin }: BackupCluster,
   { isHash, replicas, policy, shards }: SavedKeyspace,

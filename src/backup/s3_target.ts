@@ -3,16 +3,16 @@ import { redactSecrets } from '../base/redact.js';
 import { messageOf } from '../base/thrown.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 
-/** Attempts of one request, with pauses that double from 50 ms. Past it the backup fails. */
+/** The retries of one request, with exponential backoff from 50 ms. After that, the backup fails. */
 const retriesMax = 6;
 
 /**
- * Objects below a prefix of an S3 bucket, or of a service that speaks the same protocol. Credentials, region
- * and endpoint come from the environment, under the names that AWS's own tools use.
+ * Stores backups under a prefix in an S3 bucket or an S3-compatible service. The credentials, region and
+ * endpoint come from the standard AWS environment variables.
  */
 export class S3Target implements BackupTarget {
   private readonly client: AwsClient;
-  /** Of the bucket, without a slash at the end. */
+  /** The URL of the bucket, without a trailing slash. */
   private readonly url: string;
   private readonly prefix: string;
 
@@ -22,7 +22,7 @@ export class S3Target implements BackupTarget {
     this.prefix = prefix;
   }
 
-  /** `place`: s3://bucket/prefix. @throws BackupError */
+  /** Opens a location of the form s3://bucket/prefix. @throws BackupError */
   static open(place: string, environment: NodeJS.ProcessEnv): S3Target {
     const [bucket = '', ...folders] = place
       .slice('s3://'.length)
@@ -78,7 +78,7 @@ export class S3Target implements BackupTarget {
       if (next !== '') query.set('continuation-token', next);
       const page = await (await this.fetch('GET', `${this.url}?${query.toString()}`))?.text();
       if (page === undefined) throw new BackupError('PLACE', `there is no bucket at ${this.url}`);
-      // Our names have no characters that XML escapes.
+      // Backup file names contain no characters that XML escapes.
       for (const [, key = ''] of page.matchAll(/<Key>([^<]*)<\/Key>/g)) names.push(key.slice(this.prefix.length));
       next = /<NextContinuationToken>([^<]*)</.exec(page)?.[1]?.replaceAll('&amp;', '&') ?? null;
     }
@@ -93,7 +93,7 @@ export class S3Target implements BackupTarget {
     return `${this.url}/${this.prefix}${name}`;
   }
 
-  /** null: there is no such object. */
+  /** Sends a request. Returns null for status 404. */
   private async fetch(method: string, url: string, body?: Buffer): Promise<Response | null> {
     let response: Response;
     try {

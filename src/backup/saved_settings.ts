@@ -7,14 +7,20 @@ import { AccessRules, type Grant } from '../gen/skerry/v1/access.js';
 import { packEntries, type SavedEntry } from './chunk.js';
 import type { Chunk, SavedAccess } from './manifest.js';
 
-/** Users, roles and tokens for a backup. Of a token it has the hash: enough to know it, not to use it. */
+/**
+ * Saves users, roles and tokens. Only token hashes are saved, which can verify a token but cannot be used as
+ * one.
+ */
 export async function saveAccess(admin: Pick<AdminClient, 'accessRules' | 'listKeyspaces'>): Promise<SavedAccess> {
   const rules = AccessRules.encode(await admin.accessRules({ tokenHashes: true })).finish();
   const names = (await admin.listKeyspaces()).map(({ keyspaceId, name }) => [String(keyspaceId), name] as const);
   return { rules: Buffer.from(rules).toString('base64'), keyspaces: Object.fromEntries(names) };
 }
 
-/** Brings back what is not here. Grants go by the keyspaces' names: their ids differ between clusters. */
+/**
+ * Restores the roles and users that this cluster lacks, with their tokens. Grants are matched by keyspace
+ * name, because ids differ between clusters.
+ */
 export async function restoreAccess(
   admin: Pick<AdminClient, 'accessRules' | 'listKeyspaces' | 'changeAccess'>,
   access: SavedAccess,
@@ -22,7 +28,7 @@ export async function restoreAccess(
   const saved = AccessRules.decode(Buffer.from(access.rules, 'base64'));
   const here = await admin.accessRules();
   const idsHere = new Map((await admin.listKeyspaces()).map(({ name, keyspaceId }) => [name, keyspaceId]));
-  // Keyspaces that do not exist here: grants for them are left out.
+  // The keyspaces that this cluster lacks. Grants on them are skipped.
   const missing = new Set<string>();
   const grantHere = (grant: Grant): Grant[] => {
     if (grant.keyspaceId === 0) return [grant];
@@ -45,20 +51,23 @@ export async function restoreAccess(
       await admin.changeAccess({ $case: 'putToken', value: { ...token, tokenId: 0 } });
     }
   }
-  // What exists here stays as it is, and such users get no tokens.
+  // Existing roles and users are left unchanged, and those users' tokens are not restored.
   const kept = [
     ...saved.roles.filter((role) => !roles.includes(role)).map(({ name }) => `role ${name}`),
     ...saved.users.filter((user) => !users.includes(user)).map(({ name }) => `user ${name}`),
   ];
-  // Access was required there and is not here.
+  // The original cluster required authentication, but this one does not.
   const isOpen = saved.required && !here.required;
   return { users: users.length, tokens: tokens.length, kept, missing: [...missing], isOpen };
 }
 
-/** Entries that are written at a time. */
+/** The number of entries that are written concurrently. */
 const writesAtOnce = 16;
 
-/** The metadata table as one chunk, whose rows are the values; without the keys about this cluster itself. */
+/**
+ * Saves the metadata table as one chunk whose rows are the raw values. Keys specific to this cluster are
+ * skipped.
+ */
 export async function saveMetadata(meta: Pick<MetaClient, 'list'>) {
   const entries: SavedEntry[] = [];
   for await (const { key, value } of meta.list()) {
@@ -71,7 +80,7 @@ export async function saveMetadata(meta: Pick<MetaClient, 'list'>) {
   return { chunk, content };
 }
 
-/** Returns how many entries are back, and the keys that have one here: those stay as they are. */
+/** Restores the missing entries. Returns their number, and the existing keys that were left unchanged. */
 export async function restoreMetadata(meta: Pick<MetaClient, 'set'>, entries: readonly SavedEntry[]) {
   const kept: string[] = [];
   await forEachBounded(entries, writesAtOnce, async ({ key, row }) => {

@@ -3,10 +3,10 @@ import { BackupError, type BackupTarget } from './backup_target.js';
 import { readChunk } from './chunk.js';
 import { chunksOf, type Chunk, type Manifest } from './manifest.js';
 
-/** Chunks that are in memory at a time. */
+/** The number of chunks that are in memory at a time. */
 const chunksAtOnce = 4;
 
-/** Reads a whole backup and compares it with its counts and checksums. */
+/** Reads a whole backup and verifies its entry counts and checksums. */
 export async function verifyBackup(target: BackupTarget, manifest: Manifest, progress: (bytes: number) => void) {
   const distinct = new Map<string, Chunk>();
   let entries = 0;
@@ -14,7 +14,7 @@ export async function verifyBackup(target: BackupTarget, manifest: Manifest, pro
     distinct.set(chunk.sha256, chunk);
     entries += chunk.entries;
   }
-  // Empty: the backup is whole.
+  // The list stays empty if the backup is intact.
   const problems: string[] = [...gapsIn(manifest)];
   await forEachBounded(distinct.values(), chunksAtOnce, async (chunk) => {
     try {
@@ -28,7 +28,7 @@ export async function verifyBackup(target: BackupTarget, manifest: Manifest, pro
   return { chunks: distinct.size, entries, problems };
 }
 
-/** Keys that no shard of the backup covers. */
+/** Reports the key ranges that no shard of the backup covers. */
 function* gapsIn({ keyspaces }: Manifest): Generator<string, void, undefined> {
   for (const { name, shards } of keyspaces) {
     let end = '';

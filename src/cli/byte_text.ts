@@ -3,7 +3,7 @@ import type { KeyEntry } from '../client/index.js';
 import { revisionText } from '../wire/row_codec.js';
 import { CommandError, exitCodes } from './command_errors.js';
 
-/** Keys and values as text: on the command line, and in all JSON that the command reads and writes. */
+/** The text forms of keys and values, on the command line and in the JSON that the CLI reads and writes. */
 
 const encodingNames = Object.freeze({ utf8: 'valid Unicode', base64: 'base64', hex: 'hex' });
 export type ByteEncoding = keyof typeof encodingNames;
@@ -11,10 +11,10 @@ export type ByteEncoding = keyof typeof encodingNames;
 /** Errors quote at most this many characters. */
 const quotedCharactersMax = 60;
 
-/** The bytes that a text stands for. @throws CommandError */
+/** Decodes text to bytes. @throws CommandError if the text is not valid in the encoding */
 export function bytesOfText(text: string, encoding: ByteEncoding): Buffer {
   const bytes = Buffer.from(text, encoding);
-  // Node.js skips what it cannot decode.
+  // Node.js silently skips invalid input, so check that the result round-trips.
   const again = bytes.toString(encoding);
   const unpadded = encoding === 'base64' && again.replace(/=+$/, '') === text;
   if (again === (encoding === 'hex' ? text.toLowerCase() : text) || unpadded) return bytes;
@@ -23,8 +23,9 @@ export function bytesOfText(text: string, encoding: ByteEncoding): Buffer {
 }
 
 /**
- * Keys and values in JSON: as text if all of them are valid UTF-8. Otherwise all are base64, with "encoding":
- * "base64" beside them. `Buffer.from(record.value, record.encoding ?? 'utf8')` gives the bytes back.
+ * Converts keys and values for JSON. They are text if all of them are valid UTF-8. Otherwise all are base64,
+ * and the record has "encoding": "base64". `Buffer.from(record.value, record.encoding ?? 'utf8')` restores
+ * the bytes.
  */
 export function jsonOfBytes<Name extends string>(
   fields: Readonly<Record<Name, Uint8Array>>,
@@ -41,7 +42,7 @@ export function jsonOfBytes<Name extends string>(
   return encoding === 'utf8' ? texts : { ...texts, encoding };
 }
 
-/** An entry with all that `kv import` needs to write it again, and its revision. */
+/** Converts an entry for JSON, with its revision and everything that `kv import` needs to recreate it. */
 export function jsonOfEntry(entry: KeyEntry, base64 = false): object {
   const { key, value, tag, expiresAtMs, revision } = entry;
   return {

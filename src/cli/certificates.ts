@@ -7,19 +7,19 @@ import { identityUri, type Identity } from '../base/identity.js';
 import { hasCode } from '../base/thrown.js';
 
 /**
- * Certificates for development, of an authority whose key lies beside them:
+ * Development certificates, signed by a CA whose private key is stored in the same directory:
  *
- *     ca.pem, ca-key.pem          the authority
- *     store.pem, store-key.pem    for all stores; placement.pem for all placement members
- *     user-NAME.pem, ...          for a client
- *     revoked.pem                 those whose keys have leaked: at first none
+ *     ca.pem, ca-key.pem          the CA
+ *     store.pem, store-key.pem    shared by all stores (placement.pem: by all placement members)
+ *     user-NAME.pem, ...          a client certificate
+ *     revoked.pem                 certificates whose keys have leaked, initially empty
  */
 export interface Certificates {
   readonly directory: string;
-  /** Names and addresses at which servers are dialled; empty: only users get certificates. */
+  /** The host names and addresses of the servers. If it is empty, only user certificates are created. */
   readonly hosts: readonly string[];
   readonly users: readonly string[];
-  /** From now on. Zero or less: they have expired. */
+  /** The validity period from now. Zero or less creates expired certificates. */
   readonly days: number;
 }
 
@@ -28,7 +28,7 @@ interface Pair {
   readonly key: string;
 }
 
-/** The files of one certificate. */
+/** Returns the paths of a certificate and its key. */
 export function filesOf(directory: string, name: string): Pair {
   return { cert: join(directory, `${name}.pem`), key: join(directory, `${name}-key.pem`) };
 }
@@ -37,14 +37,14 @@ export function revokedIn(directory: string): string {
   return join(directory, 'revoked.pem');
 }
 
-/** The names of this machine for itself. */
+/** The loopback names and addresses. */
 export const loopbackNames: readonly string[] = Object.freeze(['localhost', '127.0.0.1', '::1']);
 
 const dayMs = 86_400_000;
 const authorityDays = 3_650;
 const keyBits = 2_048;
 
-/** Writes certificates that the directory's authority signs. It is kept if it is there, as are keys. */
+/** Writes certificates signed by the directory's CA. An existing CA and existing keys are reused. */
 export async function writeCertificates({ directory, hosts, users, days }: Certificates): Promise<string[]> {
   await mkdir(directory, { recursive: true });
   const authority = await authorityIn(directory);
@@ -64,7 +64,7 @@ export async function writeCertificates({ directory, hosts, users, days }: Certi
     const key = await keyIn(directory, name);
     await writeFile(filesOf(directory, name).cert, await certify({ name, days, extensions, key, authority }));
   }
-  // Leaves it as it is when it is there.
+  // Creates the file if it is missing, and otherwise leaves it unchanged.
   await appendFile(revokedIn(directory), '');
   return ['ca', ...subjects.map(({ name }) => name)].map((name) => filesOf(directory, name).cert);
 }
@@ -119,21 +119,21 @@ interface Request {
   readonly days: number;
   readonly extensions: readonly object[];
   readonly key: string;
-  /** Who signs; null: the key itself. */
+  /** The signing CA, or null for a self-signed certificate. */
   readonly authority: Pair | null;
 }
 
 /** @returns the certificate as PEM */
 async function certify({ name, days, extensions, key, authority }: Request): Promise<string> {
-  // Loaded only here, because it takes as long as a whole command.
+  // Imported lazily, because loading it takes as long as a typical command.
   const { default: forge } = await import('node-forge');
   const { pki } = forge;
   const certificate = pki.createCertificate();
   certificate.publicKey = pki.publicKeyFromPem(createPublicKey(key).export({ type: 'spki', format: 'pem' }).toString());
-  // A first digit of 1 keeps the number positive, and its encoding the shortest, as DER demands.
+  // A leading 1 keeps the number positive and its encoding minimal, as DER requires.
   certificate.serialNumber = `1${randomBytes(16).toString('hex').slice(1)}`;
   const endMs = Date.now() + days * dayMs;
-  // Clocks differ, so it counts from yesterday on.
+  // Backdated by a day to allow for clock skew.
   certificate.validity.notBefore = new Date(Math.min(Date.now(), endMs) - dayMs);
   certificate.validity.notAfter = new Date(endMs);
   const subject = [{ name: 'commonName', value: name }];

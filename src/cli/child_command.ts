@@ -10,7 +10,9 @@ import { message } from './output.js';
 import { listProcesses } from './process_table.js';
 import { exitCodeOfSignal } from './stop_signals.js';
 
-/** A command of the user that runs within one of ours, with this process's input and output. */
+/**
+ * A user's command that a skerry command runs as a child process, with inherited standard input and output.
+ */
 export class ChildCommand {
   /** Resolves to the exit code of the command, as a shell would report it. */
   readonly ended: Promise<number>;
@@ -24,7 +26,7 @@ export class ChildCommand {
     this.ended = ended;
   }
 
-  /** Without `args` the command is a line for the shell. Rejects if the command cannot be started. */
+  /** Starts the command, through a shell if `args` is null. Rejects if it cannot be started. */
   static async start(
     command: string,
     args: readonly string[] | null,
@@ -62,7 +64,7 @@ export class ChildCommand {
   /** Resolves to the exit code of the command, or to null as soon as `signal` is aborted. */
   async endedUnless(signal: AbortSignal): Promise<number | null> {
     if (signal.aborted) return null;
-    // Without a group of its own, the job is known by the parents of its processes, which change.
+    // Without its own process group, the job is tracked through parent pids, which change as processes exit.
     const scanning = this.#identity.isLeader ? undefined : setInterval(() => this.#processes.scan(), jobScanMs);
     try {
       return await Promise.race([this.ended, once(signal, 'abort').then(() => null)]);
@@ -86,7 +88,7 @@ export class ChildCommand {
     const program = fileURLToPath(new URL('./job_watchdog.js', import.meta.url));
     const watchdog = spawn(process.execPath, [program, JSON.stringify({ identity: this.#identity, graceMs })], {
       stdio: ['pipe', 'ignore', 'inherit'],
-      // Signals for the process group of skerry must not reach it.
+      // Signals sent to skerry's process group must not reach the watchdog.
       detached: true,
     });
     watchdog.on('error', (error) => message(`the command will keep running if skerry is killed: ${messageOf(error)}`));

@@ -13,7 +13,7 @@ import {
 import { CommandError, exitCodes } from './command_errors.js';
 import type { Format } from './output.js';
 
-/** Shared by all commands: the options that name a cluster, and clients that are closed at the end. */
+/** The connection options that all commands share. This file also opens and closes their clients. */
 export interface CommonOptions {
   readonly placement?: string;
   readonly tls?: boolean;
@@ -27,7 +27,10 @@ export interface CommonOptions {
   readonly timeout: number;
 }
 
-/** A whole number from `min`. @throws InvalidArgumentError, which commander reports as a usage error */
+/**
+ * Returns a parser for whole numbers of at least `min`. It throws InvalidArgumentError, which commander
+ * reports as a usage error.
+ */
 export function wholeNumber(min: number): (text: string) => number {
   return (text) => {
     const value = Number(text);
@@ -90,9 +93,9 @@ function placementOf(options: CommonOptions): string {
   return options.placement;
 }
 
-/** Any of the options turns TLS on. */
+/** Any of the TLS options enables TLS. */
 function tlsOf({ tls = false, tlsCa, tlsCert, tlsKey, tlsServername }: CommonOptions): ClientTls | undefined {
-  // An empty variable of the environment is none.
+  // An empty environment variable counts as unset.
   const given = [tlsCa, tlsCert, tlsKey, tlsServername].map((text) => (text === '' ? undefined : text));
   if (!tls && given.every((text) => text === undefined)) return undefined;
   const [ca, cert, key, servername] = given;
@@ -105,7 +108,9 @@ function connectionOf(options: CommonOptions): Pick<ConnectOptions, 'placement' 
   return { placement: placementOf(options), token, timeoutMs, tls: tlsOf(options) };
 }
 
-/** The same connection for a command that this one runs. What comes from the environment is there already. */
+/**
+ * Returns the variables that pass this connection on to a child command, which also inherits the environment.
+ */
 export function environmentOf(options: CommonOptions): Record<string, string> {
   const { tls, tlsCa, tlsCert, tlsKey, tlsServername, token } = options;
   const given = {
@@ -122,7 +127,7 @@ export function environmentOf(options: CommonOptions): Record<string, string> {
   return { SKERRY_PLACEMENT: placementOf(options), ...(Object.fromEntries(variables) as Record<string, string>) };
 }
 
-/** Runs `use` with a client that is closed at the end, however it ends. */
+/** Runs `use` with a client, and closes the client afterwards even if `use` fails. */
 async function withClosing<C extends { close(): void | Promise<void> }, T>(
   connected: Promise<C>,
   use: (client: C) => Promise<T>,
@@ -170,7 +175,7 @@ export async function withMeta<T>(command: Command, use: (meta: MetaClient) => P
   return withClosing(MetaClient.connect(connectionOf(commonOptions(command))), use);
 }
 
-/** A command that works with a client, which is closed at the end. */
+/** A command that opens a client for its action and closes it afterwards. */
 export class ClientCommand<Client> extends Command {
   readonly #withClient: (command: Command, use: (client: Client) => Promise<void>) => Promise<void>;
 
@@ -179,13 +184,13 @@ export class ClientCommand<Client> extends Command {
     this.#withClient = connected;
   }
 
-  /** Like action(): the client comes before the arguments, of which commander knows no types. */
+  /** Like action(), but passes the client before the arguments. Commander does not type the arguments. */
   run(use: (client: Client, ...args: never[]) => Promise<void>): this {
     return this.action((...args) => this.#withClient(this, (client) => use(client, ...(args as never[]))));
   }
 }
 
-/** A noun, as `store`, with its verbs. */
+/** Creates a command group, such as `store`, with its subcommands. */
 export function noun(name: string, description: string, verbs: readonly Command[]): Command {
   return verbs.reduce((all, verb) => all.addCommand(verb), new Command(name).description(description));
 }

@@ -33,7 +33,7 @@ const byCode: Readonly<Record<SkerryErrorCode, number>> = {
   INTERNAL: exitCodes.failure,
 };
 
-/** A failure that ends a command, with its exit code and a message for people. */
+/** An error that ends a command with an exit code and a human-readable message. */
 export class CommandError extends Error {
   override readonly name = 'CommandError';
   readonly exitCode: number;
@@ -51,12 +51,12 @@ export function chooseExitCode(error: unknown): number {
   return error instanceof SkerryError ? byCode[error.code] : exitCodes.failure;
 }
 
-/** One line about what went wrong, with the error's stable code. */
+/** Formats an error as one line, including its code if it is a SkerryError. */
 export function describeError(error: unknown): string {
   return error instanceof SkerryError ? `${error.message} [${error.code}]` : redactSecrets(messageOf(error));
 }
 
-/** The same for `--output json`. The code of other errors than the client's is that of their exit code. */
+/** Formats an error for `--output json`. Errors other than SkerryError use the name of their exit code. */
 export function errorJson(error: unknown): object {
   const exitCode = chooseExitCode(error);
   const name = Object.entries(exitCodes).find(([, code]) => code === exitCode)?.[0] ?? 'failure';

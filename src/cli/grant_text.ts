@@ -5,8 +5,8 @@ import { CommandError, exitCodes } from './command_errors.js';
 import { nameOfValue, printable } from './output.js';
 
 /**
- * Grants as people write them: `cluster`, `read:orders`, `write:orders:user/`, `write:orders:["user",7]`,
- * `admin:*`. A prefix is the beginning of string keys, or a JSON array for tuples.
+ * The text syntax of grants: `cluster`, `read:orders`, `write:orders:user/`, `write:orders:["user",7]`,
+ * `admin:*`. A prefix is either a string prefix, or a JSON array for a tuple prefix.
  */
 const everyKeyspace = '*';
 
@@ -33,7 +33,7 @@ export function grantsOf(text: string, keyspaces: readonly Keyspace[]): Grant[] 
   return prefixes.map((one) => ({ permission, keyspaceId, prefix: one }));
 }
 
-/** null: it comes with another grant, for the locks of the same prefix. */
+/** Formats a grant. Returns null for the implicit grants that cover the locks of another grant's prefix. */
 export function textOfGrant({ permission, keyspaceId, prefix }: Grant, keyspaces: readonly Keyspace[]): string | null {
   const name = nameOf(permission);
   if (permission > Permission.ADMIN) return name;
@@ -49,7 +49,7 @@ function keyOf(prefix: Buffer): string | null {
     const key = KeyCodec.prefixOf(prefix);
     return Array.isArray(key) ? JSON.stringify(key) : key === null ? null : String(key);
   } catch {
-    // Another client made it, in its own way.
+    // Another client created this grant with a different key encoding.
     return printable(prefix);
   }
 }

@@ -1,26 +1,30 @@
-/** Limits of the command. */
+/** Limits of the CLI. */
 
-/** Operations that an import keeps in flight: enough for full frames to every store. */
+/** The operations that an import keeps in flight, which is enough to send full frames to every store. */
 export const transferInFlightMax = 2_048;
-/** A line of an import: the largest key and value in base64, with room for names. */
+/** The longest line of an import: the largest key and value in base64, plus the field names. */
 export const importLineBytesMax = 12 * 1024 * 1024;
-/** Rows of one page of an export. */
+/** The page size of an export, in rows. */
 export const exportPageRows = 2_000;
-/** Shards that `shard verify` requests at a time. Placement compares fewer, and queues the others. */
+/**
+ * The shards that `shard verify` requests concurrently. Placement checks fewer at a time and queues the rest.
+ */
 export const verifyInFlightMax = 8;
-/** Bytes of a key in the text output of `store inspect`; JSON has all of them. */
+/** The bytes of a key that `store inspect` shows as text. The JSON output has the whole key. */
 export const keyPreviewBytesMax = 64;
-/** Shards that one line about damage lists; the table of shards has all of them. */
+/** The most shards that one line about corruption lists. The shard table shows all of them. */
 export const losingShardsShownMax = 32;
-/** After this share of its ttl a command that lost its lock is killed: half of what is left by then. */
+/**
+ * The grace period of a command that lost its lock, as a fraction of the TTL. It is half of the time left.
+ */
 export const lockKillShare = 0.125;
-/** How often the processes of a job are checked while it ends. Only a child reports its own exit. */
+/** How often a job's processes are polled while it ends. Only a direct child's exit causes a notification. */
 export const jobPollMs = 100;
 /** How often the processes of a running job are recorded, on a terminal. */
 export const jobScanMs = 1_000;
-/** Shards that a backup reads at a time: they keep three stores busy, and leave them some time. */
+/** The shards that a backup reads concurrently. Four keep three stores busy without saturating them. */
 export const backupParallelDefault = 4;
-/** How often a command looks whether a store is empty, milliseconds: placement tells nobody. */
+/** How often a drain's progress is polled, in milliseconds. The placement service sends no notification. */
 export const drainCheckMs = 500;
-/** How often `cluster repair-time` repeats the repair while shards are still ahead. */
+/** How many times `cluster repair-time` attempts the repair while shards are still ahead. */
 export const timeRepairAttemptsMax = 5;

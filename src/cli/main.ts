@@ -21,8 +21,8 @@ import { shardCommand } from './commands/shard_command.js';
 import { storeCommand } from './commands/store_command.js';
 
 /**
- * The `skerry` command. commands/ has the nouns (kv, keyspace, shard, ...), playground/ the playground. This
- * file has what they share: the program, errors, exit codes.
+ * The `skerry` command. The subcommands (kv, keyspace, shard, ...) are in commands/, and the playground is in
+ * playground/. This file assembles the program and handles errors and exit codes.
  */
 export function program(json: boolean): Command {
   const words = (name: string): string => name.replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
@@ -62,7 +62,7 @@ function throwInsteadOfExit(command: Command, json: boolean): void {
   for (const sub of command.commands) throwInsteadOfExit(sub, json);
 }
 
-/** Whether the command line asks for JSON. Found without parsing it, because parsing may fail. */
+/** Whether the command line asks for JSON. This does not use the parser, because parsing may fail. */
 function asksForJson(args: readonly string[]): boolean {
   const end = args.indexOf('--');
   const options = end === -1 ? args : args.slice(0, end);
@@ -80,7 +80,7 @@ export async function main(args: readonly string[]): Promise<void> {
   const tell = (error: unknown): void =>
     message(json ? JSON.stringify(errorJson(error)) : `error: ${describeError(error)}`);
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-    // A reader that stops early (`skerry kv scan | head`) is no error.
+    // A reader that exits early (`skerry kv scan | head`) is not an error.
     if (error.code === 'EPIPE') process.exit(exitCodes.ok);
     tell(error);
     process.exit(exitCodes.failure);
@@ -93,7 +93,7 @@ export async function main(args: readonly string[]): Promise<void> {
       process.exitCode = chooseExitCode(error);
       return;
     }
-    // Help and version were asked for; everything else that commander throws is a usage error.
+    // Commander also throws, with exit code 0, for --help and --version. Anything else is a usage error.
     process.exitCode = error.exitCode === 0 ? exitCodes.ok : exitCodes.usage;
     if (json && error.exitCode !== 0) tell(usageError(error));
   }

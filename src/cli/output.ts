@@ -1,8 +1,8 @@
-/** Data goes to standard output, messages for people to standard error. */
+/** Data goes to standard output, and human-readable messages go to standard error. */
 
 export type Format = 'table' | 'json';
 
-/** A process runs one command, so this is the same for all that it prints. */
+/** A process runs only one command, so the format can be global. */
 let format: Format = 'table';
 
 export function printAs(wanted: Format): void {
@@ -18,13 +18,13 @@ export interface Column<Row> {
   readonly value: (row: Row) => string | number;
 }
 
-/** Waits for a slow reader of a pipe. */
+/** Writes to standard output, respecting backpressure from a slow reader. */
 export async function write(text: string | Buffer): Promise<void> {
   if (process.stdout.write(text)) return;
   await new Promise((resolve) => process.stdout.once('drain', resolve));
 }
 
-/** The bytes of a value. Only a terminal gets a newline, too: the prompt would hide the value. */
+/** Writes the raw bytes of a value. On a terminal it adds a newline, so that the prompt does not hide it. */
 export async function writeValue(value: Buffer): Promise<void> {
   await write(value);
   if (process.stdout.isTTY && value.at(-1) !== 0x0a) await write('\n');
@@ -43,12 +43,12 @@ export async function print(value: unknown, text: string): Promise<void> {
   else await write(text);
 }
 
-/** Rows as an aligned table, or as JSON exactly as they are. */
+/** Prints rows as an aligned table, or unchanged as JSON. */
 export function printRows<Row>(rows: readonly Row[], columns: readonly Column<Row>[]): Promise<void> {
   return print(rows, table(rows, columns));
 }
 
-/** One thing: as JSON, or as lines of name and value. */
+/** Prints one object as JSON, or as lines of name and value. */
 export function printOne<Row>(row: Row, columns: readonly Column<Row>[]): Promise<void> {
   const width = Math.max(...columns.map((c) => c.title.length));
   return print(row, columns.map(({ title, value }) => `${title.padEnd(width)}  ${value(row)}\n`).join(''));
@@ -66,7 +66,7 @@ export function table<Row>(rows: readonly Row[], columns: readonly Column<Row>[]
   return `${lines.join('\n')}\n`;
 }
 
-/** Bytes for people: printable text as it is, other bytes as \xNN. */
+/** Formats bytes for display: printable text unchanged, and other bytes as \xNN. */
 export function printable(bytes: Uint8Array): string {
   const text = Buffer.from(bytes).toString('utf8');
   const isText = Buffer.from(text, 'utf8').equals(bytes) && !/[\u0000-\u001f\u007f-\u009f]/.test(text);
@@ -91,7 +91,7 @@ export function bytesForPeople(bytes: number): string {
   return `${unit === 0 ? value : value.toFixed(1)} ${units[unit] ?? ''}`;
 }
 
-/** The name of a generated enum's value as people write it: INCOMING_VOTER is incoming-voter. */
+/** Formats the name of a generated enum value for display: INCOMING_VOTER becomes incoming-voter. */
 export function nameOfValue(values: Readonly<Record<string, number>>, value: number): string {
   const name = Object.keys(values).find((key) => values[key] === value);
   return name === undefined ? `unknown-${value}` : name.toLowerCase().replaceAll('_', '-');
@@ -100,7 +100,7 @@ export function nameOfValue(values: Readonly<Record<string, number>>, value: num
 const redrawMs = 100;
 const barWidth = 30;
 
-/** Progress of long work on standard error: a bar on a terminal, else only the final line. */
+/** Shows progress on standard error: a live bar on a terminal, and otherwise only the final line. */
 export class ProgressBar {
   readonly #what: string;
   readonly #total: number;
@@ -114,7 +114,7 @@ export class ProgressBar {
     this.#total = total;
   }
 
-  /** `fraction`: the finished share of the whole, if it is known better than by counting. */
+  /** `fraction` is the completed share of the work, if the caller knows it better than the count implies. */
   add(count: number, fraction?: number): void {
     this.#done += count;
     if (!this.#live) return;

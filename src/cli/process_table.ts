@@ -7,7 +7,7 @@ export interface ProcessEntry {
   readonly pid: number;
   readonly parent: number;
   readonly group: number;
-  /** null if the system does not report sessions. */
+  /** The session id, or null if the system does not report sessions. */
   readonly session: number | null;
   /** Distinguishes this process from a later one with the same pid. */
   readonly started: string;

@@ -1,6 +1,6 @@
 import { constants } from 'node:os';
 
-/** Calls `stop` with each signal that asks this process to end. Returns a function that cancels this. */
+/** Calls `stop` on each termination signal. Returns a function that removes the handlers. */
 export function onStopSignal(
   stop: (signal: NodeJS.Signals) => void,
   others: readonly NodeJS.Signals[] = [],
@@ -10,7 +10,7 @@ export function onStopSignal(
   return () => signals.forEach((signal) => process.removeListener(signal, stop));
 }
 
-/** What a shell reports for a process that ended by it. */
+/** Returns the exit code that a shell reports for a process killed by this signal. */
 export function exitCodeOfSignal(signal: NodeJS.Signals): number {
   return 128 + constants.signals[signal];
 }

@@ -1,9 +1,12 @@
 interface Follower {
-  /** Stops following the caller's signal. */
+  /** Stops listening to the caller's signal. */
   detach: (() => void) | null;
 }
 
-/** Who is aborted by callers' signals. Each signal has one listener: Node.js warns of a leak above ten. */
+/**
+ * Aborts operations when their callers' signals fire. Operations that share a signal share one listener,
+ * because Node.js warns of a leak above ten listeners.
+ */
 export class Signals<One extends Follower> {
   readonly #abort: (one: One, reason: unknown) => void;
   readonly #followers = new Map<AbortSignal, Set<One>>();
@@ -12,7 +15,7 @@ export class Signals<One extends Follower> {
     this.#abort = abort;
   }
 
-  /** Follows a signal that has not fired yet, until detach(). */
+  /** Registers `one` with a signal that has not fired yet, until its detach() is called. */
   follow(one: One, signal: AbortSignal): void {
     const followers = this.#followers.get(signal) ?? new Set();
     if (followers.size === 0) {

@@ -27,32 +27,34 @@ import { type ClusterOptions, connectToPlacement, type PlacementConnection } fro
 import type { CallLimits, TypedReply } from './connections/placement_members.js';
 
 export interface AdminOptions extends ClusterOptions {
-  /** The time of a call that waits for a change to complete (`wait: true`); default 10 minutes. */
+  /** The timeout of a call that waits for a change to complete (`wait: true`). Default: 10 minutes. */
   readonly waitMs?: number | undefined;
 }
 
 export interface CreateKeyspaceOptions {
-  /** The first keys of further shards. Without them there is one, which is split as it grows. */
+  /** Pre-splits the keyspace at these keys. By default it starts with one shard and splits as it grows. */
   readonly splitKeys?: readonly KeyLike[] | undefined;
-  /** Spreads keys evenly by their hash, in no order. */
+  /** Distributes keys evenly by hash instead of keeping them in order. */
   readonly hash?: boolean | undefined;
   /**
    * True makes the keyspace ordered. False makes it a hash keyspace, unless it has split keys.
    * @deprecated Keyspaces are ordered by default. Use `hash` for a hash keyspace.
    */
   readonly range?: boolean | undefined;
-  /** With so many hash shards; default 16. */
+  /** The number of shards of a hash keyspace. Implies `hash`. Default: 16. */
   readonly shards?: number | undefined;
   readonly replicas?: number | undefined;
-  /** The policy for the keyspace's replicas, instead of their number. */
+  /** The placement policy for the keyspace's replicas. Use it instead of `replicas`. */
   readonly policy?: PlacementPolicy | undefined;
-  /** Resolve only when every shard has a leader. */
+  /** If true, the call resolves only when every shard has a leader. */
   readonly wait?: boolean | undefined;
 }
 
 /**
- * The Admin service, typed, at any placement member. A change whose connection breaks rejects with
- * UNDETERMINED: look whether it took effect. createKeyspace() looks by itself.
+ * A typed client for the Admin service, which any placement member serves.
+ *
+ * If the connection is lost during a change, the call rejects with UNDETERMINED, and the caller must check
+ * whether the change was applied. createKeyspace() makes this check itself.
  */
 export class AdminClient {
   readonly #line: PlacementConnection;
@@ -64,8 +66,8 @@ export class AdminClient {
   }
 
   /**
-   * Finds the cluster. @throws SkerryError PLACEMENT_UNAVAILABLE, FAILED_PRECONDITION (not bootstrapped),
-   * INVALID_ARGUMENT
+   * Connects to the cluster.
+   * @throws SkerryError PLACEMENT_UNAVAILABLE, FAILED_PRECONDITION (not bootstrapped), INVALID_ARGUMENT
    */
   static async connect(options: AdminOptions): Promise<AdminClient> {
     const waitMs = validateTimeoutMs(options.waitMs ?? adminWaitMsMax);
@@ -113,7 +115,7 @@ export class AdminClient {
     return must((await this.#change(method, request, request.wait)).operator, 'an operator in the reply');
   }
 
-  /** Survives a broken connection: see create_keyspace.ts. */
+  /** Creates a keyspace. The call recovers from a lost connection (see create_keyspace.ts). */
   async createKeyspace(name: string, options: CreateKeyspaceOptions = {}): Promise<Keyspace> {
     const request = creationOf(name, options);
     const { splitKeys } = request;
@@ -131,13 +133,17 @@ export class AdminClient {
     return createKeyspace(calls, shape, this.#line.runtime, deadlineMs);
   }
 
-  /** Says how many replicas each store would get. Creates nothing. @throws SkerryError as createKeyspace() */
+  /**
+   * Reports how many replicas each store would get, without creating the keyspace.
+   * @throws SkerryError the same errors as createKeyspace()
+   */
   async planKeyspace(name: string, options: CreateKeyspaceOptions = {}): Promise<string[]> {
     return (await this.#read(AdminService.createKeyspace, { ...creationOf(name, options), plan: true })).changes;
   }
 
   /**
-   * Deletes a keyspace and its keys for good. Its name is free at once, the space on disk a little later.
+   * Permanently deletes a keyspace and its keys. The name can be reused immediately, and the disk space is
+   * reclaimed shortly afterwards.
    * @throws SkerryError KEYSPACE_NOT_FOUND
    */
   async dropKeyspace(name: string): Promise<Keyspace> {
@@ -148,7 +154,10 @@ export class AdminClient {
     return (await this.#read(AdminService.listKeyspaces, {})).keyspaces;
   }
 
-  /** The shards of a keyspace (empty: of all) with a replica on a store (0: on any), by id, in pages. */
+  /**
+   * Lists shards in id order, fetching them in pages. A non-empty `keyspace` selects the shards of that
+   * keyspace, and a non-zero `storeId` selects those with a replica on that store.
+   */
   async *listShards(keyspace = '', storeId = 0): AsyncGenerator<ShardStatus, void, undefined> {
     let afterShardId = 0;
     for (;;) {
@@ -165,7 +174,7 @@ export class AdminClient {
     return must((await this.#read(AdminService.getShard, { shardId })).shard, 'a shard in the reply');
   }
 
-  /** Compares the shard's replicas now. This takes as long as reading all rows, `waitMs` at most. */
+  /** Runs a consistency check of the shard's replicas. It reads all rows, and times out after `waitMs`. */
   verifyShard(shardId: number): Promise<VerifyShardResponse> {
     return this.#call(AdminService.verifyShard, { shardId }, this.#limits(true, true));
   }
@@ -203,8 +212,9 @@ export class AdminClient {
   }
 
   /**
-   * Begins or cancels a store's drain. leadersOnly: for maintenance; leaders go, replicas stay. A drain that
-   * has begun then goes on, also if cancel is true.
+   * Starts or cancels the drain of a store. With `leadersOnly`, starts or cancels maintenance instead, which
+   * moves the leaders away but keeps the replicas. A full drain in progress then continues, even if `cancel`
+   * is true.
    */
   async drainStore(storeId: number, cancel = false, leadersOnly = false): Promise<Store> {
     const { store } = await this.#change(AdminService.drainStore, { storeId, cancel, leadersOnly });
@@ -212,7 +222,7 @@ export class AdminClient {
   }
 
   /**
-   * Forgets a store that holds nothing and is not connected.
+   * Removes a store that has no replicas and is not connected.
    * @throws SkerryError FAILED_PRECONDITION (STORE_NOT_EMPTY, STORE_CONNECTED, NOT_KNOWN_YET),
    * STORE_NOT_FOUND
    */
@@ -220,31 +230,35 @@ export class AdminClient {
     await this.#change(AdminService.removeStore, { storeId });
   }
 
-  /** What is left on a store in drain or maintenance. @throws SkerryError FAILED_PRECONDITION NOT_DRAINING */
+  /**
+   * Reports what remains on a store that is draining or in maintenance.
+   * @throws SkerryError FAILED_PRECONDITION NOT_DRAINING
+   */
   getDrain(storeId: number): Promise<GetDrainResponse> {
     return this.#read(AdminService.getDrain, { storeId });
   }
 
-  /** What placement does on a schedule. */
+  /** Lists the scheduled tasks of the placement service. */
   async listSchedules(): Promise<Schedule[]> {
     return (await this.#read(AdminService.listSchedules, {})).schedules;
   }
 
-  /** shardId 0: of any shard. Includes operators of earlier placement leaders. */
+  /** Lists operators, including those of earlier placement leaders. A `shardId` of 0 selects all shards. */
   async listOperators(history = false, shardId = 0): Promise<Operator[]> {
     return (await this.#read(AdminService.listOperators, { history, shardId })).operators;
   }
 
   /**
-   * Stops an operator at its present step. `wait`: until the stores have taken back a merge that they began.
-   * @throws SkerryError FAILED_PRECONDITION, with `wait`: OPERATOR_SUCCESS, the merge was finished already;
-   * OPERATOR_TIMEOUT, the merge's target has not decided yet.
+   * Stops an operator at its current step. With `wait`, resolves once the stores have rolled back a merge
+   * that was in progress.
+   * @throws SkerryError FAILED_PRECONDITION, only with `wait`: OPERATOR_SUCCESS if the merge had already
+   * finished, or OPERATOR_TIMEOUT if the merge target has not decided yet.
    */
   async cancelOperator(operatorId: number, wait = false): Promise<Operator> {
     return this.#operator(AdminService.cancelOperator, { operatorId, wait });
   }
 
-  /** What placement wants to do with a shard, and what prevents it. */
+  /** Explains what the placement service plans to do with a shard, and what is blocking it. */
   async whyShard(shardId: number): Promise<Decision[]> {
     return (await this.#read(AdminService.whyShard, { shardId })).decisions;
   }
@@ -253,7 +267,7 @@ export class AdminClient {
     return (await this.#read(AdminService.whyStore, { storeId })).decisions;
   }
 
-  /** Sets a keyspace's policy and returns the changes that follow. `plan`: changes nothing. */
+  /** Sets a keyspace's policy and returns the resulting changes. With `plan`, this is a dry run. */
   async setKeyspacePolicy(keyspace: string, policy: PlacementPolicy, plan = false): Promise<string[]> {
     return (await this.#change(AdminService.setKeyspacePolicy, { keyspace, policy, plan })).changes;
   }
@@ -266,16 +280,16 @@ export class AdminClient {
     return this.#read(AdminService.getClusterStatus, {});
   }
 
-  /** Who may do what. `tokenHashes`: with the hashes of tokens, which are left out otherwise. */
+  /** Returns the access rules. Token hashes are included only if `tokenHashes` is true. */
   async accessRules({ tokenHashes = false }: { readonly tokenHashes?: boolean } = {}): Promise<AccessRules> {
     return must((await this.#read(AccessService.get, { tokenHashes })).rules, 'the rules in the reply');
   }
 
   /**
-   * Changes who may do what. Resolves when the connected stores judge by it, or with those that do not yet.
-   * Can be repeated.
-   * @throws SkerryError FAILED_PRECONDITION: NEEDS_ADMIN if the caller would be locked out, ROLE_NOT_FOUND,
-   * ...
+   * Changes the access rules. Resolves when the connected stores enforce the change. `storesBehind` lists the
+   * stores that do not enforce it yet. The call is safe to retry.
+   * @throws SkerryError FAILED_PRECONDITION, for example NEEDS_ADMIN if the caller would be locked out, or
+   * ROLE_NOT_FOUND
    */
   async changeAccess(
     change: NonNullable<AccessChange['change']>,
@@ -283,12 +297,15 @@ export class AdminClient {
     return this.#call(AccessService.change, { change: { change } }, this.#limits(true, false));
   }
 
-  /** Makes a user, or gives it other roles. */
+  /** Creates a user, or replaces the roles of an existing one. */
   async setUser(name: string, roles: readonly string[]): Promise<Pick<AccessChangeResponse, 'storesBehind'>> {
     return this.changeAccess({ $case: 'putUser', value: { name, roles: [...roles], number: 0 } });
   }
 
-  /** Makes a token. Only its hash is sent, so nobody can show it again. expiresAt: default never. */
+  /**
+   * Creates a token. Only its hash is sent to the cluster, so the token cannot be retrieved later. Without
+   * `expiresAt`, it never expires.
+   */
   async createToken(user: string, expiresAt?: Date): Promise<{ readonly tokenId: number; readonly token: string }> {
     const token = newToken();
     const expiresAtMs = expiresAt?.getTime() ?? 0;
@@ -301,28 +318,28 @@ export class AdminClient {
     return (await this.#read(MembersService.list, {})).members;
   }
 
-  /** Adds a placement member. `wait`: resolves when it votes. An interrupted call is repeated. */
+  /** Adds a placement member. With `wait`, resolves once it is a voter. An interrupted call is retried. */
   async addMember(address: string, wait = false): Promise<number> {
     return (await this.#call(MembersService.add, { address, wait }, this.#limits(true, wait))).memberId;
   }
 
   /**
-   * Removes a placement member. `wait`: resolves when it is removed. Idempotent.
-   * @throws SkerryError FAILED_PRECONDITION STORES_NOT_TOLD, unless with `force`: `details.storeIds` have
-   * heard of no voter that stays
+   * Removes a placement member. With `wait`, resolves once the removal is complete. The call is idempotent.
+   * @throws SkerryError FAILED_PRECONDITION STORES_NOT_TOLD if the stores in `details.storeIds` know none of
+   * the remaining voters. `force` skips this check.
    */
   async removeMember(memberId: number, wait = false, force = false): Promise<void> {
     await this.#call(MembersService.remove, { memberId, wait, force }, this.#limits(true, wait));
   }
 
-  /** What could be recovered of the shards that lost their majority with these stores. Changes nothing. */
+  /** Plans the recovery of the shards that lost their quorum with these stores. It changes nothing. */
   async planRecovery(deadStoreIds: readonly number[]): Promise<Omit<RecoverPlanResponse, 'error'>> {
     return this.#read(RecoverService.plan, { deadStoreIds: [...deadStoreIds] });
   }
 
   /**
-   * Removes the dead stores for good and recovers their shards from the remaining replicas. An interrupted
-   * call may have done a part of it: the next plan has the rest.
+   * Permanently removes the dead stores and recovers their shards from the remaining replicas. An interrupted
+   * call may be partly applied, in which case a new plan covers the rest.
    * @throws SkerryError FAILED_PRECONDITION PLAN_CHANGED, STORE_ALIVE, STORE_SILENT; INVALID_ARGUMENT
    * NOT_CONFIRMED
    */
@@ -374,7 +391,8 @@ function creationOf(name: string, options: CreateKeyspaceOptions) {
     partitioning: isHashKeyspace(options) ? Partitioning.HASH : Partitioning.RANGE,
     shards: options.shards ?? 0,
     splitKeys: (options.splitKeys ?? []).map((key) => (typeof key === 'string' ? Buffer.from(key) : key)),
-    // With a policy: its voters. A keyspace that is found later is recognized by this number.
+    // With a policy, this is its number of voters. After a lost connection, createKeyspace() compares this
+    // number to recognize the keyspace.
     replicaCount: options.replicas ?? options.policy?.voters ?? 0,
     wait: options.wait ?? false,
     policy: options.policy,

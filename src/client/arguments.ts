@@ -13,79 +13,87 @@ import { consistencyFollower, consistencyLinearizable, consistencyStale } from '
 import { invalidArgument, type SkerryError } from './errors.js';
 import { timeoutMsMax } from './limits.js';
 
-/** Checks of a caller's arguments. Each throws SkerryError INVALID_ARGUMENT with a stable reason. */
+/** Argument validation. Each function throws SkerryError INVALID_ARGUMENT with a stable reason. */
 
-/** A key: a string (taken as UTF-8) or bytes. */
+/** A key, as a string (encoded as UTF-8) or as bytes. */
 export type KeyLike = string | Uint8Array;
-/** A value: a string (taken as UTF-8) or bytes. Results are always Buffers. */
+/** A value, as a string (encoded as UTF-8) or as bytes. Values are always returned as Buffers. */
 export type ValueLike = string | Uint8Array;
 
-/** How fresh a read is: see the essay in index.ts. */
+/**
+ * The consistency level of a read. `linearizable` reads from the leader and sees every acknowledged write.
+ * `follower` gives the same guarantee from any voter. `stale` returns whatever the contacted replica has
+ * applied.
+ */
 export type ConsistencyName = 'linearizable' | 'follower' | 'stale';
 
 export interface OperationOptions {
-  /** Milliseconds for the whole operation, retries included. */
+  /** The timeout of the whole operation in milliseconds, including retries. */
   readonly timeoutMs?: number | undefined;
-  /** A point in time by which the operation must end. With timeoutMs the earlier of both counts. */
+  /** The time by which the operation must finish. If `timeoutMs` is also set, the earlier limit applies. */
   readonly deadline?: Date | undefined;
   /** Aborts the operation. */
   readonly signal?: AbortSignal | undefined;
 }
 
 export interface SetOptions extends OperationOptions {
-  /** The entry expires after so many milliseconds; absent: never. */
+  /** The entry's TTL in milliseconds. By default, the entry never expires. */
   readonly expireInMs?: number | undefined;
-  /** How the value is encoded: a byte that getEntry() gives back. */
+  /** A byte that identifies the value's encoding. getEntry() returns it. */
   readonly tag?: number | undefined;
 }
 
 export interface ReadOptions extends OperationOptions {
-  /** Default `linearizable`: it sees every write that was acknowledged before. */
+  /** The default, `linearizable`, sees every write that was acknowledged before the read began. */
   readonly consistency?: ConsistencyName | undefined;
 }
 
 export interface BatchWriteOptions extends OperationOptions {
-  /** True: all or nothing. It costs least if all keys are in one shard (have one {hash tag}). */
+  /**
+   * If true, the batch is applied atomically. This is cheapest if all keys are in one shard, for example
+   * because they share a {hash tag}.
+   */
   readonly atomic?: boolean | undefined;
 }
 
-/** Keys with a prefix, or between bounds, or both. */
+/** Selects keys by prefix, by bounds, or by both. */
 export interface UserKeyRange {
-  /** First key, included. Range keyspaces only. */
+  /** The inclusive lower bound. Only ordered keyspaces support it. */
   readonly start?: KeyLike | undefined;
-  /** End of the range, not included; it must not be empty. Range keyspaces only. */
+  /** The exclusive upper bound, which must not be empty. Only ordered keyspaces support it. */
   readonly end?: KeyLike | undefined;
-  /** Only keys that begin with it. */
+  /** Selects only the keys that begin with this prefix. */
   readonly prefix?: KeyLike | undefined;
   /**
-   * Allows reading all of a hash keyspace, where keys with a prefix may be anywhere, in no order. Not needed
-   * if the prefix contains a whole {hash tag}. The default is true in SkerryClient.scan(), otherwise false.
+   * Allows a scan of a whole hash keyspace, where the keys with a prefix can be in any shard and are
+   * unordered. It is not needed if the prefix contains a complete {hash tag}. The default is true in
+   * SkerryClient.scan() and false elsewhere.
    */
   readonly fullScan?: boolean | undefined;
 }
 
 /** In a scan, timeoutMs applies to each page and deadline to the whole scan. */
 export interface ScanOptions extends ReadOptions, UserKeyRange {
-  /** Rows at most, over all pages. */
+  /** The maximum number of rows, over all pages. */
   readonly limit?: number | undefined;
   readonly reverse?: boolean | undefined;
   /** Continues after this key, in the order and direction of the scan. It works in hash keyspaces too. */
   readonly after?: KeyLike | undefined;
-  /** True: values come back empty. */
+  /** If true, rows are returned with empty values. */
   readonly keysOnly?: boolean | undefined;
-  /** Rows. */
+  /** The number of rows to fetch per request. */
   readonly pageSize?: number | undefined;
 }
 
 export interface WatchOptions {
-  /** Milliseconds that a part of the range may be out of reach before the watch fails. Default: for ever. */
+  /** The watch fails if a part of its range is unreachable for this many milliseconds. Default: no limit. */
   readonly timeoutMs?: number | undefined;
   readonly signal?: AbortSignal | undefined;
-  /** For a single key: tell only what is newer than this revision, which a read or a write gave. */
+  /** Reports only changes newer than this revision, from an earlier read or write. Requires a single key. */
   readonly sinceRevision?: number | undefined;
 }
 
-/** The options of a caller who names none. */
+/** The shared default for calls without options. */
 export const noOptions = Object.freeze({});
 
 const operationOptions = ['timeoutMs', 'deadline', 'signal'] as const;
@@ -105,7 +113,7 @@ export const scanOptionNames: ReadonlySet<string> = new Set([
   'pageSize',
 ]);
 
-/** Refuses an unknown option: it is most likely misspelt. */
+/** Rejects unknown options, which are most likely misspelled. */
 export function checkOptionNames(options: object, allowed: ReadonlySet<string>): void {
   if (options === noOptions) return;
   checkIsObject(options, `{ ${[...allowed][0] ?? ''} }`);
@@ -116,7 +124,7 @@ export function checkOptionNames(options: object, allowed: ReadonlySet<string>):
   }
 }
 
-/** Callers without types may give anything, most often nothing. */
+/** Guards against JavaScript callers, which can pass anything, most often undefined. */
 export function checkIsObject(value: unknown, wanted: string): void {
   if (typeof value === 'object' && value !== null && !Array.isArray(value)) return;
   const given = Array.isArray(value) ? 'an array' : value === undefined || value === null ? value : `a ${typeof value}`;
@@ -143,16 +151,16 @@ export function keyOf(key: KeyLike): Buffer {
   return bytes;
 }
 
-/** User keys; empty: open. */
+/** A range of user keys. An empty bound means unbounded. */
 export interface KeyBounds {
   readonly start: Buffer;
   readonly end: Buffer;
   readonly prefix: Buffer;
-  /** A search for a prefix may read all of a hash keyspace. */
+  /** Whether a prefix search may scan a whole hash keyspace. */
   readonly fullScan: boolean;
 }
 
-/** Rejects objects such as a promise or an empty array of bytes, which would pass for the unbounded `{}`. */
+/** Rejects objects such as a promise or an empty byte array, which would be taken for the unbounded `{}`. */
 export function checkRange(range: object): void {
   checkOptionNames(range, rangeOptionNames);
   if (Object.prototype.toString.call(range) === '[object Object]') return;
@@ -193,12 +201,12 @@ export function valueOf(value: ValueLike, field = 'value'): Buffer {
   throw invalidArgument(field, 'VALUE_TOO_LARGE', message);
 }
 
-/** A value, or null for "no value". */
+/** Validates a value. Null, which means "no value", is passed through. */
 export function valueOrNullOf(value: ValueLike | null, field: string): Buffer | null {
   return value === null ? null : valueOf(value, field);
 }
 
-/** The items of an atomic batch go in one command. */
+/** Checks that the items of an atomic batch fit into one command. */
 export function checkCommandBytes(
   items: readonly { readonly bytes: number; readonly content: Mutation | null }[],
 ): void {
@@ -215,12 +223,12 @@ export function validateWholeNumber(value: number, field: string, min: number, m
   throw invalidArgument(field, 'OUT_OF_RANGE', `${field} must be a whole number from ${min} to ${max}`);
 }
 
-/** Milliseconds; 0: never. */
+/** Validates a TTL in milliseconds. 0 means no expiry. */
 export function validateExpireIn(expireInMs: number): number {
   return validateWholeNumber(expireInMs, 'expireInMs', 0, expireInMsMax);
 }
 
-/** Milliseconds since the Unix epoch; 0: not given. */
+/** Validates an expiry time in milliseconds since the Unix epoch. 0 means that it is not set. */
 export function validateExpiryTime(expiresAtMs: number): number {
   return validateWholeNumber(expiresAtMs, 'expiresAtMs', 0, expiresAtMsMax);
 }
@@ -246,7 +254,7 @@ export function validateTimeoutMs(timeoutMs: number): number {
 }
 
 export function validateToken(token: string | undefined): string | undefined {
-  // The message does not have it.
+  // The error message must not include the token.
   if (token === undefined || (/^[\x21-\x7e]+$/.test(token) && token.length <= tokenBytesMax)) return token;
   throw invalidArgument('token', 'MALFORMED', 'token must be a single word, as printed by skerry token create');
 }
@@ -254,7 +262,7 @@ export function validateToken(token: string | undefined): string | undefined {
 /** A timeout for each step, and a deadline for all of them. */
 export interface TimeLimits {
   readonly timeoutMs: number;
-  /** On the monotonic clock; Infinity: no deadline. */
+  /** The deadline on the monotonic clock, or Infinity if there is none. */
   readonly endMs: number;
 }
 
@@ -268,7 +276,7 @@ export function resolveTimeLimits(options: OperationOptions, defaultMs: number, 
   return { timeoutMs, endMs: runtime.nowMs() + (at - runtime.wallMs()) };
 }
 
-/** The latest end of a step that begins now. */
+/** Returns the deadline of a step that starts now. */
 export function computeDeadlineMs({ timeoutMs, endMs }: TimeLimits, runtime: Runtime): number {
   return Math.min(runtime.nowMs() + timeoutMs, endMs);
 }
@@ -277,7 +285,7 @@ export function validatePositiveInteger(value: number, field: string, max = Numb
   return validateWholeNumber(value, field, 1, max);
 }
 
-/** Of an entry that a write checks. 0: there must be none. */
+/** Validates the revision in a write's check. 0 requires that the entry does not exist. */
 export function validateRevision(value: number): number {
   if (Number.isSafeInteger(value) && value >= 0 && value < anyRevision) return value;
   throw invalidArgument('revision', 'OUT_OF_RANGE', 'revision must be a whole number returned by a read or a write');

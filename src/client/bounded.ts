@@ -1,4 +1,7 @@
-/** Runs `work` for each item, `max` at a time. After a failure it waits for the running ones. */
+/**
+ * Runs `work` for each item, at most `max` concurrently. After a failure it starts no more work, waits for
+ * the running calls, and throws the first error.
+ */
 export async function forEachBounded<T>(
   items: Iterable<T> | AsyncIterable<T>,
   max: number,

@@ -27,13 +27,13 @@ interface CoreOptions extends PlacementOptions {
   readonly ownStore?: OwnStore | undefined;
 }
 
-/** A shard as a client knows it, which may be a little old. */
+/** A shard as recorded in the client's route cache, which may be slightly stale. */
 export interface KnownShard {
-  /** An encoded key. The shard ends where the next one begins. */
+  /** The encoded start key. The shard ends where the next one begins. */
   readonly startKey: Buffer;
-  /** 0: not known. */
+  /** The leader's store, or 0 if it is unknown. */
   readonly leaderStoreId: number;
-  /** Those with a replica. */
+  /** The stores that have a replica. */
   readonly storeIds: readonly number[];
 }
 
@@ -41,7 +41,7 @@ export interface ClientStats extends RouterStats {
   readonly stores: readonly StoreTraffic[];
 }
 
-/** The shell around the router: its connections and its time. An idle client has no timer. */
+/** Provides the router with I/O: connections and timers. An idle client has no timer running. */
 export class ClientCore implements RouterPort, TransactionPort {
   readonly keyspace: Keyspace;
   readonly timeoutMs: number;
@@ -58,7 +58,7 @@ export class ClientCore implements RouterPort, TransactionPort {
   #routesKnown = false;
   #lookReady: () => void = () => undefined;
 
-  /** Finds the cluster and the keyspace and begins to follow its routes. @throws SkerryError */
+  /** Finds the cluster and the keyspace, and subscribes to route changes. @throws SkerryError */
   static async connect(options: CoreOptions): Promise<ClientCore> {
     const deadlineMs = options.runtime.nowMs() + options.connectTimeoutMs;
     const placement = await PlacementClient.connect(options, deadlineMs);
@@ -93,7 +93,7 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.#router.openSession();
   }
 
-  /** Resolves when routes and a session are there, or after waitMs: the rest is fetched when needed. */
+  /** Waits up to `waitMs` for the routes and a session. Whatever is still missing is fetched on demand. */
   async #ready(waitMs: number): Promise<void> {
     const ready = new Promise<void>((resolve) => {
       this.#lookReady = () => {
@@ -123,12 +123,12 @@ export class ClientCore implements RouterPort, TransactionPort {
     }));
   }
 
-  /** The shard that has a key; null: this client does not know it. */
+  /** Returns the cached shard that contains a key, or null if there is none. */
   shardOf(userKey: Buffer): CachedShard | null {
     return this.#router.cache.find(this.encodedKey(userKey));
   }
 
-  /** Whether one shard has all these encoded keys, as far as this client knows. */
+  /** Whether all these encoded keys are in one shard, according to the route cache. */
   areTogether(keys: readonly Buffer[]): boolean {
     const [first, ...others] = keys.map((key) =>
       this.#router.cache.shards.findLastIndex((one) => one.startKey.compare(key) <= 0),
@@ -136,7 +136,7 @@ export class ClientCore implements RouterPort, TransactionPort {
     return others.every((shard) => shard === first);
   }
 
-  /** Encoded keys within a span at which a shard begins, as far as this client knows. */
+  /** Returns the encoded start keys of the cached shards that begin inside a span. */
   shardStarts({ startKey, endKey }: KeySpan): Buffer[] {
     const starts = this.#router.cache.shards.map((shard) => shard.startKey);
     return starts.filter((key) => key.compare(startKey) > 0 && inRange(key, startKey, endKey));
@@ -186,7 +186,7 @@ export class ClientCore implements RouterPort, TransactionPort {
   #armTimer(): void {
     if (this.#timer !== null || this.#closed || this.#router.pending === 0) return;
     this.#timer = this.runtime.after(wheelTickMs, () => {
-      // What has arrived while the event loop was blocked is read before deadlines are checked.
+      // Responses that arrived while the event loop was blocked must be read before deadlines are checked.
       const nowMs = this.runtime.nowMs();
       this.runtime.nextTurn(() => {
         this.#timer = null;
@@ -238,7 +238,8 @@ export class ClientCore implements RouterPort, TransactionPort {
       },
       (error: unknown) => {
         if (this.#closed) return;
-        // Placement may come back while writes wait for the session. Their deadlines end the wait.
+        // The placement service may recover, so keep trying. Waiting writes still time out at their
+        // deadlines.
         if (error instanceof SkerryError && error.retryable) this.openSession();
         else {
           const isKnown = error instanceof SkerryError && error.code !== 'INVALID_ARGUMENT';

@@ -3,11 +3,11 @@ import { type Keyspace, KeyspaceState } from '../gen/skerry/v1/meta.js';
 import { SkerryError, type SkerryErrorCode } from './errors.js';
 import { keyspaceCheckMs } from './limits.js';
 
-/** The calls to placement that creating a keyspace needs. */
+/** The placement calls that are needed to create a keyspace. */
 export interface KeyspaceCalls {
-  /** Asks for the policy of a keyspace with this name. It takes no right that creating one does not. */
+  /** Gets the keyspace's policy, as an existence check. It needs no permission beyond those for create(). */
   policy(): Promise<unknown>;
-  /** Asks for the keyspace, once. @throws SkerryError */
+  /** Sends the create request once, without retries. @throws SkerryError */
   create(): Promise<Keyspace>;
   list(): Promise<readonly Keyspace[]>;
 }
@@ -15,28 +15,28 @@ export interface KeyspaceCalls {
 export interface KeyspaceShape {
   readonly name: string;
   readonly partitioning: Keyspace['partitioning'];
-  /** 0: the default; so for `shards`. */
+  /** 0 selects the default, here and in `shards`. */
   readonly replicaCount: number;
   readonly shards: number;
-  /** Resolve only when every shard has a leader. */
+  /** If true, the call resolves only when every shard has a leader. */
   readonly wait: boolean;
 }
 
 /**
- * Creates a keyspace, even if the connection breaks while placement creates its thousands of shards.
- * Placement continues, and this function checks how far it is.
+ * Creates a keyspace, even if the connection is lost while the placement service is creating its shards,
+ * which may be thousands. The placement service continues on its own, and this function polls its progress.
  *
- *     create ──answered──▶ done
- *       │ broke off: fate not known
+ *     create ──response──▶ done
+ *       │ interrupted: outcome unknown
  *       ▼
- *     look ──there and, if that is waited for, ready──▶ done
- *       ▲ ├──there, being made──▶ look again
- *       │ └──not there──▶ create once more ──ALREADY_EXISTS: planned, and not listed yet──▶ look again
+ *     poll ──exists (and is ready, with `wait`)──▶ done
+ *       ▲ ├──exists, not ready──▶ poll again
+ *       │ └──missing──▶ create again ──ALREADY_EXISTS: planned but not listed yet──▶ poll again
  *
- * After an attempt with an unknown outcome, a keyspace with the requested shape counts as this caller's. One
- * that was there before never does: whoever restores a backup would overwrite it.
- * @throws SkerryError the error that answered the first attempt; ALREADY_EXISTS for a keyspace of another
- * shape; UNDETERMINED at the deadline.
+ * After an attempt with an unknown outcome, a keyspace with the requested settings is assumed to be this
+ * caller's. A keyspace that existed before the call never is, because a restore would then overwrite it.
+ * @throws SkerryError the error in the response to the first attempt; ALREADY_EXISTS for a keyspace with
+ * different settings; UNDETERMINED at the deadline.
  */
 export async function createKeyspace(
   calls: KeyspaceCalls,
@@ -44,7 +44,7 @@ export async function createKeyspace(
   runtime: Runtime,
   deadlineMs: number,
 ): Promise<Keyspace> {
-  // Placement refuses this, unless the keyspace was dropped just now.
+  // The placement service rejects this call, unless the keyspace has just been dropped.
   if (await exists(calls)) return calls.create();
   let unknown: SkerryError;
   try {
@@ -72,14 +72,17 @@ async function exists(calls: KeyspaceCalls): Promise<boolean> {
     await calls.policy();
     return true;
   } catch (error) {
-    // Who may not ask may not create either, and hears of it then.
+    // A user who may not read the policy may not create the keyspace either, and create() reports that.
     const codes: readonly SkerryErrorCode[] = ['KEYSPACE_NOT_FOUND', 'PERMISSION_DENIED'];
     if (error instanceof SkerryError && codes.includes(error.code)) return false;
     throw error;
   }
 }
 
-/** Null: not known yet, or an earlier attempt is still being planned: the name is taken, but not listed. */
+/**
+ * Returns null if the state is still unknown, or if an earlier attempt is still being planned, so that the
+ * name is taken but not listed.
+ */
 async function findOrCreate(calls: KeyspaceCalls, wanted: string): Promise<Keyspace | null> {
   try {
     return (await calls.list()).find(({ name }) => name === wanted) ?? (await calls.create());
@@ -89,7 +92,7 @@ async function findOrCreate(calls: KeyspaceCalls, wanted: string): Promise<Keysp
   }
 }
 
-/** Nothing is known, or no member could be asked: the next look tells. */
+/** Whether the outcome is unknown or no member was reachable. The next poll resolves both cases. */
 function brokeOff(error: unknown): error is SkerryError {
   return error instanceof SkerryError && (error.code === 'UNDETERMINED' || error.code === 'PLACEMENT_UNAVAILABLE');
 }

@@ -8,7 +8,7 @@ import { deletedKeysMax, scanPageRowsDefault, timeoutMsMax } from './limits.js';
 import { DeleteRangeOperation } from './router/operation.js';
 import { encodedRange, hasHashTag, scanRows } from './router/range_scan.js';
 
-/** Deletes in one shard after the other: each answer says where the next shard begins. */
+/** Deletes a range shard by shard. Each completed part determines where the next one begins. */
 export async function deleteRange(context: BatchContext, bounds: KeyBounds): Promise<void> {
   const { partitioning } = context.core.keyspace;
   const range = encodedRange(partitioning, bounds);
@@ -30,14 +30,14 @@ export async function deleteRange(context: BatchContext, bounds: KeyBounds): Pro
   }
 }
 
-/** Once something was deleted, no error may say that there was no effect. */
+/** Once a part has been deleted, the error must not claim that the call had no effect. */
 function failureAfter(parts: number, error: unknown): unknown {
   if (parts === 0) return error;
   const message = 'the range may have been only partly deleted: delete it again';
   return new SkerryError('UNDETERMINED', message, { cause: error, details: { partsApplied: parts } });
 }
 
-/** Resolves with the end of what was deleted. What turns out to be in several shards is cut in two. */
+/** Deletes one part and resolves with its end key. A part that turns out to span shards is split in two. */
 function start(context: BatchContext, startKey: Buffer, endKey: Buffer, whole: boolean): BatchPart<Buffer> {
   const { deadlineMs, consistency } = context;
   return divisible<Buffer, DeleteRangeOperation>(
@@ -55,7 +55,7 @@ function start(context: BatchContext, startKey: Buffer, endKey: Buffer, whole: b
   );
 }
 
-/** For a prefix without a hash tag: its keys are spread over all of a hash keyspace. */
+/** Scans for the keys and deletes them. A prefix without a hash tag is not a range in a hash keyspace. */
 async function deleteFound(context: BatchContext, bounds: KeyBounds): Promise<void> {
   const { core, deadlineMs, signal, consistency } = context;
   const rows = scanRows(core, {

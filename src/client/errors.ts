@@ -4,20 +4,20 @@ import { permissionDenied } from '../base/wire_errors.js';
 import type { Error as ErrorReply } from '../gen/skerry/v1/error.js';
 
 /**
- * The codes of SkerryError. They are stable: programs switch over them.
+ * The error codes of SkerryError. They are stable, so programs can switch on them.
  *
- * - INVALID_ARGUMENT: the request can never succeed; nothing was sent.
- * - DEADLINE_EXCEEDED: the operation timed out and did not take effect.
- * - UNDETERMINED: a write timed out or lost its session, and may or may not have taken effect.
- * - PLACEMENT_UNAVAILABLE: no placement member answered in time.
- * - CLIENT_OVERLOADED: too many operations wait in this client already, or too many writes to the shard ended
- *   without an answer.
- * - SERVER_BUSY: a store has too much to do for longer than the time that is left; it did not take effect.
- * - KEY_LOCKED: an unfinished transaction had the key; only as the cause of another error.
- * - PERMISSION_DENIED: the user lacks the grant that the message names; nothing took effect.
- * - UNAUTHENTICATED: the cluster wants a token or certificate that counts; nothing took effect.
- * - UNREADABLE: a stored key or value that this client cannot decode, or that the schema refuses.
- * - INTERNAL: an answer that this client does not understand.
+ * - INVALID_ARGUMENT: the request can never succeed, and had no effect.
+ * - DEADLINE_EXCEEDED: the operation timed out and was not applied.
+ * - UNDETERMINED: a write timed out or lost its session, and may or may not have been applied.
+ * - PLACEMENT_UNAVAILABLE: no placement member responded in time.
+ * - CLIENT_OVERLOADED: too many operations are queued in this client, or too many writes to the shard got no
+ *   response.
+ * - SERVER_BUSY: a store is overloaded, and its retry delay exceeds the time left. Nothing was applied.
+ * - KEY_LOCKED: an unfinished transaction had locked the key. It occurs only as the cause of another error.
+ * - PERMISSION_DENIED: the user lacks the grant that the message names. Nothing was applied.
+ * - UNAUTHENTICATED: the cluster requires a valid token or certificate. Nothing was applied.
+ * - UNREADABLE: the client cannot decode a stored key or value, or the value does not match the schema.
+ * - INTERNAL: the client cannot interpret a response.
  */
 export type SkerryErrorCode =
   | 'INVALID_ARGUMENT'
@@ -51,14 +51,14 @@ interface SkerryErrorOptions {
   readonly details?: Readonly<Record<string, unknown>>;
 }
 
-/** The one error of the client. */
+/** The only error type that the client throws. */
 export class SkerryError extends Error {
   override readonly name = 'SkerryError';
-  /** What to do about each is in docs/guide.md. */
+  /** The kind of error. docs/guide.md explains how to handle each code. */
   readonly code: SkerryErrorCode;
-  /** True: the same request may succeed later. */
+  /** Whether the same request may succeed if it is retried later. */
   readonly retryable: boolean;
-  /** Facts for programs: the reason of an invalid argument, ids, limits. */
+  /** Machine-readable details, such as ids, limits, or the reason why an argument is invalid. */
   readonly details: Readonly<Record<string, unknown>>;
 
   constructor(code: SkerryErrorCode, message: string, options: SkerryErrorOptions = {}) {
@@ -71,17 +71,17 @@ export class SkerryError extends Error {
 // @ts-expect-error Assigning to the class binding keeps the exported declaration a class.
 SkerryError = sharedClass('SkerryError', SkerryError);
 
-/** An argument that can never work. `reason` is stable, for example KEY_EMPTY or VALUE_TOO_LARGE. */
+/** Creates an INVALID_ARGUMENT error. `reason` is stable, for example KEY_EMPTY or VALUE_TOO_LARGE. */
 export function invalidArgument(field: string, reason: string, message: string): SkerryError {
   return new SkerryError('INVALID_ARGUMENT', message, { details: { field, reason } });
 }
 
-/** The typed error's detail as a flat record, for SkerryError.details. */
+/** Flattens the detail of an error reply into a record for SkerryError.details. */
 export function detailsOf(reply: ErrorReply): Record<string, unknown> {
   return reply.detail === undefined ? {} : { kind: reply.detail.$case, ...reply.detail.value };
 }
 
-/** Has a refusal say the name of its keyspace, if `about` has it: the keyspace itself, or a request. */
+/** Adds the keyspace name to a permission error, if `about` (a keyspace or a request) contains the name. */
 export function withKeyspaceName(reply: ErrorReply, about: object): ErrorReply {
   const name = 'keyspace' in about ? about.keyspace : 'name' in about ? about.name : undefined;
   if (reply.detail?.$case !== 'permissionDenied' || typeof name !== 'string') return reply;

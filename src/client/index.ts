@@ -1,5 +1,5 @@
 /**
- * The routing client of Skerry.
+ * The Skerry client.
  *
  *     import { connect } from 'skerry';
  *     const kv = await connect({ placement: ['127.0.0.1:4000'] });
@@ -7,43 +7,45 @@
  *     (await kv.get(['user', 7])).value;   // { name: 'Ada' }
  *     await kv.close();
  *
- * Each operation goes straight to the store that leads the key's shard. The client learns who that is from
- * the placement service, which pushes changes, and from the stores' typed errors.
+ * The client sends each operation directly to the store that leads the key's shard. It keeps a route cache,
+ * which is updated by changes that the placement service pushes and by the stores' error responses.
  *
  *     caller ─▶ Kv ─▶ SkerryClient (checks arguments) ─▶ Router ─▶ StoreConnection ─▶ store
- *               keys, values, entries                     ▲   └ pause, retry, look up    one connection each,
- *                          PlacementClient ── routes ─────┘                              one frame a turn
+ *               keys, values, entries                     ▲   └ back off, retry, look up  one per store,
+ *                          PlacementClient ── routes ─────┘                               batched per tick
  *
- * The folders:
- * - kv/: keys and values as users write them, over the byte-level client.
- * - router/: decides everything about an operation. A state machine without I/O, timers or promises.
- * - lines/: connections, by frames over TCP to stores and by gRPC to placement.
- * - watch/: follows changes, over all shards concerned.
- * - transactions/: writes that take effect as a whole in several shards (transaction.ts).
- * - locks/: entries that live as long as a process keeps them: leases, locks, terms of office.
- * - load/: bounds what is in flight and refuses early what would be answered late.
+ * Modules:
+ * - kv/: the typed API, which encodes keys and values on top of the byte-level client.
+ * - router/: routing, retries and deadlines. It is a state machine without I/O, timers or promises.
+ * - connections/: framed TCP connections to stores, and gRPC connections to the placement service.
+ * - watch/: watches that span any number of shards.
+ * - transactions/: two-phase commit for atomic writes across shards (transaction.ts).
+ * - locks/: leases, locks and leader election, built on entries whose TTL the client keeps renewing.
+ * - load/: admission control, which limits the operations in flight and sheds load early.
  *
- * client_core.ts is the shell that gives the router its connections and its time.
+ * client_core.ts provides the router with connections and timers.
  *
- * What holds:
- * - An operation settles once, at its deadline at the latest (to within 10 ms).
- * - DEADLINE_EXCEEDED means that it had no effect, UNDETERMINED that a write may have had one. For ABORTED
- *   and CLIENT_CLOSED, details.maybeApplied says which of the two it is.
- * - A write has one session and one sequence over all of its attempts, so it takes effect at most once.
- * - Acknowledged writes are on the disks of a majority. A linearizable read (the default) sees every write
- *   that was acknowledged before the read began. `follower` promises the same and asks any voter; `stale`
- *   returns what the asked replica has applied.
- * - Writes of one client to one key (set, delete, compareAndSwap, batches) take effect in the order of the
- *   calls, awaited or not. One that ended as UNDETERMINED took effect before the next one, or never will.
- *   They are sent one after the other (router/key_queues.ts), waiting sets and deletes together
- *   (router/write_run.ts). Each acknowledged write was applied and has its own revision.
- * - Nothing else has an order: a read, a deleteRange or a write to another key may overtake a write that was
- *   not awaited. Two clients have no common order.
- * - At most inFlightOps and inFlightBytes are outstanding; fewer at first, and while stores are slow. Others
- *   wait, and are refused past waitingBytes or when they would be answered late (load/load_control.ts).
+ * Guarantees:
+ * - An operation settles exactly once, no later than its deadline (to within 10 ms).
+ * - DEADLINE_EXCEEDED means that the operation had no effect. UNDETERMINED means that a write may have been
+ *   applied. For ABORTED and CLIENT_CLOSED, details.maybeApplied distinguishes the two cases.
+ * - Retries of a write are deduplicated by session id and sequence number, so it is applied at most once.
+ * - An acknowledged write is durable on a majority of the replicas. A linearizable read (the default) sees
+ *   every write that was acknowledged before the read began. A `follower` read gives the same guarantee from
+ *   any voter. A `stale` read returns whatever the contacted replica has applied.
+ * - One client's writes to the same key (set, delete, compareAndSwap, batches) are applied in call order,
+ *   whether or not they are awaited. A write that fails with UNDETERMINED is applied before the next one or
+ *   not at all. Such writes are sent one at a time (router/key_queues.ts), except that queued sets and
+ *   deletes are sent together (router/write_run.ts). Each acknowledged write was applied and has its own
+ *   revision.
+ * - There is no other ordering. A read, a deleteRange or a write to another key may overtake a write that was
+ *   not awaited, and the operations of different clients are not ordered.
+ * - At most inFlightOps operations and inFlightBytes bytes are in flight, and fewer at startup or while
+ *   stores are slow. Further operations are queued. They are rejected if the queue exceeds waitingBytes or if
+ *   they are unlikely to meet their deadline (load/load_control.ts).
  *
- * Not here yet: a bound on the age of stale reads; preferring a near follower; the case that a merge brings
- * two parts of a divided batch into one shard while their outcome is unknown.
+ * Not implemented: a staleness bound for stale reads, a preference for nearby followers, and the case in
+ * which a merge brings two parts of a split batch into one shard while their outcome is unknown.
  */
 export { AdminClient, type AdminOptions, type CreateKeyspaceOptions } from './admin_client.js';
 export type {

@@ -2,142 +2,152 @@ import { assert } from '../base/assert.js';
 import type { DelayBounds } from '../base/backoff.js';
 import { commandBytesMax, commandOpsMax, frameBytesMax } from '../base/limits.js';
 
-/** Operations between submit and answer. Enough to fill a frame for every store several times over. */
+/** The default limit on operations in flight. It is enough to fill several frames for every store. */
 export const inFlightOpsMax: number = 4_096;
-/** Key and value bytes of those operations; bounds what one client pins in memory. */
+/** The default limit on the key and value bytes in flight. It bounds the memory that one client pins. */
 export const inFlightBytesMax = 64 * 1024 * 1024;
 /**
- * Bytes of waiting operations: key, value and waitingOpBytes. Past it the caller gets CLIENT_OVERLOADED. Room
- * for a quarter of a million small writes.
+ * The default limit on queued bytes, counting key, value and waitingOpBytes. Above it, the caller gets
+ * CLIENT_OVERLOADED. It allows about 250,000 small writes.
  */
 export const waitingBytesMax: number = 256 * 1024 * 1024;
-/** What a waiting operation takes in memory beside its key and value. */
+/** The memory overhead of a queued operation, excluding its key and value. */
 export const waitingOpBytes = 1_024;
-/** Operations that may always wait: half a frame, so that the rate of answers is still measured. */
+/** This many operations (half a frame) may always be queued, so that the response rate is still measured. */
 export const waitingOpsFree: number = 64;
 /**
- * An operation is refused unless its timeout exceeds the expected wait by this, or by a share of the timeout:
- * for an election, a slower store, other clients or a pause of this process.
+ * An operation is rejected unless its timeout exceeds the expected queueing time by waitingMarginMs, or the
+ * queueing time is at most waitingShareMin of the timeout. The margin allows for an election, a slower store,
+ * other clients or a pause of this process.
  */
 export const waitingMarginMs = 1_500;
 export const waitingShareMin = 0.25;
-/** Over what the rate of answers is measured while operations wait, and the half-life of older rates. */
+/**
+ * The sampling interval of the response rate while operations are queued, and the half-life of old samples.
+ */
 export const answerRateIntervalMs = 100;
 export const answerRateHalfLifeMs = 500;
 
 /**
- * When answers take longer, fewer operations are kept in flight. It is less than what stores allow: an
- * operation that waits here can be refused before a store has worked for it.
+ * The latency target. Above it, the client reduces the operations in flight. It is lower than the stores'
+ * target, because an operation that is queued here can be rejected before a store has spent work on it.
  */
 export const serviceTargetMs = 300;
-/** How often the time of answers is compared with serviceTargetMs. */
+/** How often the latency is compared with serviceTargetMs. */
 export const serviceIntervalMs = 100;
-/** Operations that are kept in flight however slow the store is, by each client: half a frame. */
+/** The minimum in-flight window of each client (half a frame), however slow the store is. */
 export const inFlightOpsMin: number = 64;
-/** Operations that are kept in flight at first. The number doubles each interval while answers are fast. */
+/** The initial in-flight window. It doubles in each interval while responses are fast (slow start). */
 export const inFlightOpsFirst: number = 256;
-/** By how many operations the bound grows in each interval while answers come in time. */
+/** The additive increase of the window in each interval while the latency target is met. */
 export const inFlightGrowthOps = 32;
-/** For how long the shortest time of an answer is remembered, and how many answers it takes to know it. */
+/** How long the minimum latency is remembered, and how many samples are needed to trust it. */
 export const serviceWindowMs = 1_000;
 export const serviceSamplesMin = 64;
-/** An operation with less time left is not sent: no answer arrives within one turn of the event loop. */
+/** An operation with less time left is not sent, because no response can arrive that quickly. */
 export const sendTimeMsMin = 1;
 
-/** Attempts that a client may make at a store that refuses operations, beyond those that its answers earn. */
+/** The retry budget for an overloaded store: the attempts allowed beyond those that successes earn. */
 export const overloadTriesMax = 1_024;
-/** Attempts that are added with time. */
+/** The rate at which the retry budget refills over time. */
 export const overloadTriesPerSecond = 128;
-/** How long a store counts as one that refuses: several times the longest retry hint. */
+/** How long a store counts as overloaded after a rejection. It is several times the longest retry delay. */
 export const overloadMemoryMs = 5_000;
 
-/** Operations of one frame. Larger frames make client and store work in lock-step instead of side by side. */
+/** The maximum operations per frame. Larger frames make client and store alternate instead of overlap. */
 export const batchOpsMax = 128;
-/** Operations outstanding on one stream: inFlightOps, and room for the parts of divided batches. */
+/** The maximum outstanding operations per stream: inFlightOps, plus slots for the parts of split batches. */
 export const outstandingSlotsMax = 2 ** 18;
 /** The largest inFlightOps that a caller may choose. */
 export const inFlightOpsLimit = 65_536;
-/** A frame is closed once it holds this much; one large operation may exceed it. */
+/** A frame is sent once it reaches this size. One large operation may exceed it. */
 export const batchBytesTarget = 1024 * 1024;
 
-/** An operation's whole time, retries included, when the caller names none. */
+/** The default timeout of an operation, including retries. */
 export const timeoutMsDefault = 10_000;
-/** The longest timeout that a caller may name: a day. Longer ones are a mistake in units. */
+/** The longest allowed timeout, one day. A longer one is most likely a mistake in units. */
 export const timeoutMsMax = 24 * 60 * 60 * 1000;
 
-/** An upper bound for the bytes that an encoded set or delete takes beside its key and value. */
+/** An upper bound for the encoding overhead of a set or delete, excluding its key and value. */
 export const writeFramingBytesMax = 128;
-/** Slots for keys with unfinished writes, a power of two: as many as operations in flight. */
+/** The size of the hash table of per-key write queues. It is a power of two, and matches inFlightOpsMax. */
 export const keyTurnSlots = 4_096;
 
-/** Before retries: from a round to another store up to a small part of an election. */
+/** The retry backoff, from about one round trip up to a small fraction of an election. */
 export const retryDelays: DelayBounds = { firstMs: 10, maxMs: 250 };
-/** Redirects that are followed without a pause. After more, leaders may be changing. */
+/** The number of redirects followed without backoff. More than that suggests that the leader is changing. */
 export const redirectsMax = 3;
-/** Between two attempts to connect to a lost store. Operations go to others meanwhile. */
+/** The backoff between attempts to reconnect to a store. Meanwhile, operations go to other stores. */
 export const reconnectFirstMs: number = 250;
 export const reconnectMaxMs = 2_000;
 
-/** How long one attempt to reach a store may take. */
+/** The timeout of one attempt to connect to a store. */
 export const connectTimeoutMs = 2_000;
-/** How long a call waits for a member's connection before it tries the next. Connecting goes on. */
+/**
+ * How long a call waits to connect to a member before it tries the next. The connection attempt continues.
+ */
 export const memberConnectMs = 500;
-/** How long connect() waits for routes and a session when the keyspace is found. */
+/** How long connect() waits for routes and a session after it has found the keyspace. */
 export const readyWaitMs = 1_000;
-/** Pauses of a transaction that met another one's lock: at first about what a transaction takes. */
+/** The backoff after a lock conflict. The first delay is about the duration of a transaction. */
 export const lockDelays: DelayBounds = { firstMs: 4, maxMs: 128 };
-/** How long a client tries to settle the locks of a transaction. Later the stores do it. */
+/** How long a client tries to resolve a transaction's locks. After that, the stores resolve them. */
 export const settleTimeoutMs: number = 10_000;
-/** How long a client that is closed in order waits for its last transactions to be settled. */
+/** How long a graceful close waits for the locks of the last transactions to be resolved. */
 export const settleWaitMs = 1_000;
-/** Keys that are settled at a time. */
+/** The number of keys whose locks are resolved in one batch. */
 export const settledKeysMax: number = 1_024;
-/** How long the records of settled transactions are gathered. */
+/** How long the deletion of resolved transactions' records is delayed, to batch them. */
 export const forgetDelayMs = 100;
-/** Keys that are deleted at a time where a range has to be read first. */
+/** The batch size of a range deletion that has to scan for its keys. */
 export const deletedKeysMax = 1_000;
 export const routesPageMax = 4_096;
-/** Shards of one page of the admin listing: a page of 10,000 shards would block the member's event loop. */
+/** The page size of the admin shard list. A page of 10,000 shards would block the member's event loop. */
 export const shardsPageMax = 1_000;
 export const metadataPageMax = 256;
-/** The wait for a change when the caller names none: a large replica takes minutes to copy. */
+/** The default timeout when waiting for an admin change. A large replica takes minutes to copy. */
 export const adminWaitMsMax = 10 * 60 * 1000;
-/** Rows of a scan page when the caller names none: about one frame of small rows. */
+/** The default page size of a scan, about one frame of small rows. */
 export const scanPageRowsDefault = 1_000;
-/** Results of a watch that a store may send ahead of its consumer, each of up to 256 KiB or one change. */
+/** The results that a store may send ahead of a watch's consumer. Each has up to 256 KiB, or one change. */
 export const watchWindow = 8;
-/** Parts of one watch that read their rows at a time; each holds a page until the consumer takes it. */
+/** How many parts of a watch may scan concurrently. Each holds a page until the consumer takes it. */
 export const watchReadsMax = 16;
-/** Rows of such a page. */
+/** The page size of these scans. */
 export const watchPageRows = 500;
 export const watchKeysMax = 65_536;
-/** The shortest life of a lease. Shorter ones would end with each election. */
+/** The minimum TTL of a lease. A shorter lease would expire during every Raft election. */
 export const leaseTtlMsMin = 1_000;
-/** The longest: a day. Timers of Node.js cannot wait for more than 24 days. */
+/** The maximum TTL of a lease, one day. Node.js timers cannot exceed 24 days. */
 export const leaseTtlMsMax = timeoutMsMax;
-/** The life of a lock that names none. It outlasts an election several times. */
+/** The default TTL of a lock. It is several times the duration of a Raft election. */
 export const lockTtlMsDefault = 15_000;
-/** When a lease is renewed, and when it is over for its holder: the rest is for clocks that differ. */
+/**
+ * The fractions of the TTL after which a lease is renewed, and after which its holder considers it lost. The
+ * remainder is the margin for clock drift.
+ */
 export const leaseRenewalShare = 0.25;
 export const leaseHeldShare = 0.75;
-/** Entries of one lease. Each is a small write, three to four times in the lease's life. */
+/** The maximum entries per lease. Each costs three or four small writes per TTL. */
 export const leaseEntriesMax = 10_000;
-/** New entries between two early renewals of a lease that is filling up. It bounds the extra writes. */
+/**
+ * The minimum new entries between two early renewals of a lease that is filling up. It bounds extra writes.
+ */
 export const leaseEarlyRenewalEntriesMin = 1_000;
-/** How long the deletion of a released lease's entries is tried. Then they are left to expire. */
+/** How long the client tries to delete a released lease's entries before it leaves them to expire. */
 export const releaseTimeoutMs = 2_000;
-/** Calls that may wait for one lock: each reads the whole line when it joins or moves up. */
+/** The maximum waiters per lock. Each reads the whole wait queue when it joins or advances. */
 export const lockLineMax = 1_000;
 
-/** Keys of one batchGet or batchWrite call over all shards. */
+/** The maximum keys of one batchGet or batchWrite call, over all shards. */
 export const batchKeysMax: number = 65_536;
-/** Mutations of one atomic batchWrite: it is one command. */
+/** The maximum mutations of an atomic batchWrite, which must fit into one command. */
 export const atomicBatchKeysMax = commandOpsMax;
 
-/** Pauses of a server that tries to open the keyspace of its clients. */
+/** The backoff of a server that is trying to open the keyspace that it serves. */
 export const openDelays: DelayBounds = { firstMs: 100, maxMs: 2_000 };
 
-/** How often a client looks for a keyspace after the call that creates it was interrupted, milliseconds. */
+/** The interval in milliseconds at which a client polls for a keyspace after an interrupted create call. */
 export const keyspaceCheckMs = 500;
 
 assert((keyTurnSlots & (keyTurnSlots - 1)) === 0, 'the table of keys has a power of two of slots');

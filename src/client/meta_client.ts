@@ -9,14 +9,14 @@ import type { TypedReply } from './connections/placement_members.js';
 export type MetaOptions = ClusterOptions;
 
 export interface MetaReadOptions {
-  /** True: reads the asked member's copy, however old. Default: a linearizable read. */
+  /** If true, reads the contacted member's local copy, which may be stale. Default: a linearizable read. */
   readonly stale?: boolean | undefined;
 }
 
 export interface MetaWriteOptions {
   /**
-   * Write only if the entry has this version; 0: if there is none. Otherwise the call rejects with
-   * FAILED_PRECONDITION and the reason VERSION_NOT_MATCH.
+   * Writes only if the entry has this version. 0 requires that the entry does not exist. Otherwise the call
+   * rejects with FAILED_PRECONDITION and the reason VERSION_NOT_MATCH.
    */
   readonly ifVersion?: number | undefined;
 }
@@ -24,14 +24,14 @@ export interface MetaWriteOptions {
 export interface MetaEntry {
   readonly key: string;
   readonly value: Buffer;
-  /** The version of the entry's last write; grows with every write to the table. */
+  /** The table's version at the entry's last write. The version increases with every write to the table. */
   readonly version: number;
 }
 
 /**
- * The metadata table of the placement members: small values for configuration and service discovery. Reads
- * are linearizable by default, at any member. An interrupted write is not repeated: it rejects with
- * UNDETERMINED. Writes have no order: await one before the next to the same key.
+ * A client for the placement service's metadata table, which holds small values for configuration and service
+ * discovery. Reads are linearizable by default, at any member. An interrupted write is not retried and
+ * rejects with UNDETERMINED. Writes are not ordered, so await one before you write the same key again.
  */
 export class MetaClient {
   readonly #line: PlacementConnection;
@@ -41,14 +41,14 @@ export class MetaClient {
   }
 
   /**
-   * Finds the cluster. @throws SkerryError PLACEMENT_UNAVAILABLE, FAILED_PRECONDITION (not bootstrapped),
-   * INVALID_ARGUMENT
+   * Connects to the cluster.
+   * @throws SkerryError PLACEMENT_UNAVAILABLE, FAILED_PRECONDITION (not bootstrapped), INVALID_ARGUMENT
    */
   static async connect(options: MetaOptions): Promise<MetaClient> {
     return new MetaClient(await connectToPlacement(options));
   }
 
-  /** Resolves to the entry's new version, once a majority of the members has it on disk. */
+  /** Writes a value, and resolves with its version once it is durable on a majority of the members. */
   async set(key: string, value: ValueLike, options: MetaWriteOptions = {}): Promise<number> {
     const bytes = typeof value === 'string' ? Buffer.from(value, 'utf8') : value;
     const request = { key, value: bytes, ifVersion: options.ifVersion };
@@ -60,7 +60,7 @@ export class MetaClient {
     return entry === undefined ? null : entryOf(entry);
   }
 
-  /** Resolves to whether there was an entry. */
+  /** Deletes an entry, and resolves with whether it existed. */
   async delete(key: string, options: MetaWriteOptions = {}): Promise<boolean> {
     return (await this.#call(MetadataService.delete, { key, ifVersion: options.ifVersion }, false)).existed;
   }
@@ -69,7 +69,9 @@ export class MetaClient {
     return (await this.#call(MetadataService.exists, { key, stale: options.stale ?? false }, true)).exists;
   }
 
-  /** The entries with a prefix, in order. Only each page is of one point in time. */
+  /**
+   * Lists the entries with a prefix in key order. Each page is a consistent snapshot, but the list is not.
+   */
   async *list(
     prefix = '',
     options: MetaReadOptions & { readonly keysOnly?: boolean | undefined } = {},

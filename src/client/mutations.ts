@@ -3,7 +3,7 @@ import type { KeyLike, ValueLike } from './arguments.js';
 import * as check from './arguments.js';
 import { invalidArgument } from './errors.js';
 
-/** One write. In a batch compareAndSwap, fold and touch, which look at the entry, need `atomic: true`. */
+/** One mutation. compareAndSwap, fold and touch read the entry, so a batch with them needs `atomic: true`. */
 export type ClientMutation =
   | {
       readonly type: 'set';
@@ -11,7 +11,7 @@ export type ClientMutation =
       readonly value: ValueLike;
       readonly tag?: number;
       readonly expireInMs?: number;
-      /** When it expires, milliseconds since the Unix epoch; not together with expireInMs. */
+      /** The expiry time in milliseconds since the Unix epoch. It cannot be combined with expireInMs. */
       readonly expiresAtMs?: number;
     }
   | { readonly type: 'delete'; readonly key: KeyLike }
@@ -21,7 +21,7 @@ export type ClientMutation =
       readonly expected: ValueLike | null;
       readonly value: ValueLike | null;
     }
-  /** Combines a counter with a number. The entry keeps its expiry unless a new one is named. */
+  /** An atomic sum, min or max on a counter. The entry keeps its expiry unless a new one is given. */
   | {
       readonly type: 'fold';
       readonly key: KeyLike;
@@ -29,7 +29,7 @@ export type ClientMutation =
       readonly operand: bigint;
       readonly expireInMs?: number;
     }
-  /** Sets when the entry expires, and keeps its revision. null and no time: never. */
+  /** Sets the expiry without changing the revision. A null TTL without `expiresAtMs` removes the expiry. */
   | {
       readonly type: 'touch';
       readonly key: KeyLike;
@@ -37,12 +37,12 @@ export type ClientMutation =
       readonly expiresAtMs?: number;
     };
 
-/** Whether its effect depends on what is there. */
+/** Whether the mutation's effect depends on the current entry. */
 export function looks(mutation: ClientMutation): boolean {
   return mutation.type !== 'set' && mutation.type !== 'delete';
 }
 
-/** Checks a mutation and makes it ready to be sent. @throws SkerryError INVALID_ARGUMENT */
+/** Validates a mutation and converts it to its wire form. @throws SkerryError INVALID_ARGUMENT */
 export function wireMutation(mutation: ClientMutation): Mutation {
   const key = check.keyOf(mutation.key);
   switch (mutation.type) {
@@ -85,7 +85,7 @@ export function wireMutation(mutation: ClientMutation): Mutation {
   }
 }
 
-/** Bytes of keys and values, for limits. */
+/** Returns the size of the mutation's keys and values, which counts towards the byte limits. */
 export function bytesOfMutation(mutation: Mutation): number {
   const { key } = mutation;
   switch (mutation.kind) {

@@ -10,7 +10,7 @@ export interface KeyspaceOptions extends ConnectOptions {
   readonly keyspace: string;
 }
 
-/** Connects to a keyspace. Creates it if there is none, which takes a right. @throws SkerryError */
+/** Connects to a keyspace, and creates it if it is missing, which requires permission. @throws SkerryError */
 export async function openKeyspace(options: KeyspaceOptions, shape: CreateKeyspaceOptions = {}): Promise<SkerryClient> {
   try {
     return await SkerryClient.connect(options);
@@ -22,7 +22,7 @@ export async function openKeyspace(options: KeyspaceOptions, shape: CreateKeyspa
   try {
     await admin.createKeyspace(keyspace, { ...shape, wait: true });
   } catch (error) {
-    // Otherwise somebody else was faster.
+    // ALREADY_EXISTS means that another client created it first.
     if (!isError(error, 'ALREADY_EXISTS')) throw error;
   } finally {
     admin.close();
@@ -34,9 +34,9 @@ function isError(error: unknown, code: SkerryErrorCode): boolean {
   return error instanceof SkerryError && error.code === code;
 }
 
-/** The keyspace of a server that may start before its cluster can be used: it is tried until that works. */
+/** Opens a keyspace for a server that may start before its cluster is ready. It retries until it succeeds. */
 export class KeyspaceOpener {
-  /** Pending for ever if it is closed before. */
+  /** Never settles if close() is called before the keyspace is open. */
   readonly opened: Promise<SkerryClient>;
   private isOver = false;
   private client: SkerryClient | null = null;
@@ -51,7 +51,9 @@ export class KeyspaceOpener {
     });
   }
 
-  /** Its last writes leave no locks behind. Nobody may begin others. */
+  /**
+   * Waits for the locks of the last writes to be resolved, then closes. The caller must start no new writes.
+   */
   async close(): Promise<void> {
     this.isOver = true;
     await this.client?.settled();

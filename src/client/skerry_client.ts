@@ -37,15 +37,18 @@ import { checkedOptions, type ClusterOptions } from './connections/cluster_optio
 import { createStoreDial, type StoreProtocol } from './connections/dialling.js';
 
 export interface ConnectOptions extends ClusterOptions {
-  /** The keyspace to work in; default: `default`. */
+  /** The name of the keyspace. Default: `default`. */
   readonly keyspace?: string | undefined;
-  /** The time of connect() itself; default 10 s. */
+  /** The timeout of connect() in milliseconds. Default: 10 s. */
   readonly connectTimeoutMs?: number | undefined;
-  /** Operations that may be in flight; further ones wait. Default 4,096. */
+  /** The maximum number of operations in flight. Further operations are queued. Default: 4,096. */
   readonly inFlightOps?: number | undefined;
-  /** Bytes of the operations in flight. Default 64 MiB. */
+  /** The maximum key and value bytes in flight. Default: 64 MiB. */
   readonly inFlightBytes?: number | undefined;
-  /** Bytes that may wait, with 1 KiB for each operation. Beyond it: CLIENT_OVERLOADED. Default 256 MiB. */
+  /**
+   * The maximum bytes of queued operations, including 1 KiB of overhead each. Above this limit, operations
+   * fail with CLIENT_OVERLOADED. Default: 256 MiB.
+   */
   readonly waitingBytes?: number | undefined;
   /**
    * The number of operations that may wait. If it is given, `waitingBytes` has no default limit.
@@ -53,11 +56,11 @@ export interface ConnectOptions extends ClusterOptions {
    */
   readonly waitingOps?: number | undefined;
   /**
-   * `tcp` (the default): frames over a connection of their own. `grpc`: the same in an HTTP/2 stream, for
-   * networks that let nothing else through.
+   * The transport to stores. `tcp` (the default) sends frames over a plain connection. `grpc` sends the same
+   * frames in an HTTP/2 stream, for networks that allow nothing else.
    */
   readonly storeProtocol?: StoreProtocol | undefined;
-  /** For clients that run in a store's process. */
+  /** Direct access to the local store, for a client that runs inside a store's process. */
   readonly ownStore?: OwnStore | undefined;
 }
 
@@ -85,7 +88,7 @@ export interface KeyEntry extends DecodedRow {
 
 export interface SwapResult {
   readonly swapped: boolean;
-  /** The present value if it was not swapped; null: no value. */
+  /** The current value if the swap failed, or null if there is none. */
   readonly current: Buffer | null;
 }
 
@@ -93,26 +96,26 @@ const { noOptions } = check;
 type Reject = OperationInit['reject'];
 
 export interface WriteRequest {
-  /** Revisions that the entries must have; 0: there must be no entry. */
+  /** The revisions that these keys must have. Revision 0 requires that the key does not exist. */
   readonly checks?: readonly { readonly key: KeyLike; readonly revision: number }[];
   readonly mutations?: readonly ClientMutation[];
-  /** Ask what each mutation found. */
+  /** If true, the result's `findings` has the result of each mutation. */
   readonly report?: boolean;
-  /** The revision of this write will be greater than this one, which may be of any key. Default: 0. */
+  /** The write's revision will be greater than this revision, which may belong to any key. Default: 0. */
   readonly after?: number;
 }
 
-/** What became of a write: see write(). */
+/** The result of write(). */
 export type WriteAnswer =
   | { readonly ok: true; readonly revision: number; readonly findings: readonly Finding[] }
-  /** Nothing took effect. */
+  /** A condition failed, and nothing was applied. */
   | {
       readonly ok: false;
       /** The keys of the checks that failed. */
       readonly conflicts: readonly Buffer[];
     };
 
-/** The routing client: see the essay in index.ts. Every method throws or rejects with SkerryError only. */
+/** The byte-level client. See index.ts for its guarantees. Methods throw or reject only with SkerryError. */
 export class SkerryClient {
   readonly #core: ClientCore;
   readonly #watches = new Signals<Watch>((watch, reason) => watch.abort(reason));
@@ -122,9 +125,9 @@ export class SkerryClient {
   }
 
   /**
-   * Finds the cluster and the keyspace. Then waits up to a second for the routes and a session, so that
-   * operations no longer need placement.
-   * @throws SkerryError PLACEMENT_UNAVAILABLE, KEYSPACE_NOT_FOUND, FAILED_PRECONDITION (no cluster yet),
+   * Connects to the cluster and finds the keyspace. It then waits up to a second for the routes and a
+   * session, so that operations do not depend on the placement service.
+   * @throws SkerryError PLACEMENT_UNAVAILABLE, KEYSPACE_NOT_FOUND, FAILED_PRECONDITION (not bootstrapped),
    * INVALID_ARGUMENT
    */
   static async connect(options: ConnectOptions): Promise<SkerryClient> {
@@ -155,17 +158,20 @@ export class SkerryClient {
     return this.#core.clusterId;
   }
 
-  /** A new keyspace of the same name has another one. */
+  /** The keyspace's id. A keyspace that is dropped and recreated gets a new id. */
   get keyspaceId(): number {
     return this.#core.keyspace.keyspaceId;
   }
 
-  /** Counts since connect(); for benchmarks and tests. */
+  /** Returns counters since connect(), for benchmarks and tests. */
   stats(): ClientStats {
     return this.#core.stats();
   }
 
-  /** Resolves with the revision once it is durable on a majority. Do not change key and value until then. */
+  /**
+   * Writes a value, and resolves with its revision once it is durable on a majority of the replicas. Do not
+   * modify the key and value buffers until then.
+   */
   set(key: KeyLike, value: ValueLike, options: SetOptions = noOptions): Promise<number> {
     return new Promise((resolve, reject) => {
       check.checkOptionNames(options, check.setOptionNames);
@@ -175,7 +181,7 @@ export class SkerryClient {
     });
   }
 
-  /** Removes a key; succeeds whether or not it has a value. Resolves with the revision of the write. */
+  /** Deletes a key, whether or not it exists. Resolves with the revision of the write. */
   delete(key: KeyLike, options: OperationOptions = noOptions): Promise<number> {
     return new Promise((resolve, reject) => {
       check.checkOptionNames(options, check.writeOptionNames);
@@ -183,7 +189,7 @@ export class SkerryClient {
     });
   }
 
-  /** Replaces a value if the present one is as expected; null stands for "no value" on either side. */
+  /** Replaces a value if it equals `expected`. In both `expected` and `value`, null means "no value". */
   compareAndSwap(
     key: KeyLike,
     expected: ValueLike | null,
@@ -203,21 +209,24 @@ export class SkerryClient {
     this.#core.submit(new WriteOperation(init, noKeys, [mutation], resolve), options.signal);
   }
 
-  /** The value of a key, or null. */
+  /** Returns the value of a key, or null if the key does not exist. */
   get(key: KeyLike, options: ReadOptions = noOptions): Promise<Buffer | null> {
     return new Promise((resolve, reject) => {
       this.#getRow(key, options, (row) => resolve(row === null ? null : decodeRow(row).value), reject);
     });
   }
 
-  /** The value of a key with its revision and expiry, or null. */
+  /** Returns the value of a key with its revision and expiry, or null if the key does not exist. */
   getEntry(key: KeyLike, options: ReadOptions = noOptions): Promise<DecodedRow | null> {
     return new Promise((resolve, reject) => {
       this.#getRow(key, options, (row) => resolve(row === null ? null : decodeRow(row)), reject);
     });
   }
 
-  /** At once, in the process of a store that can tell; else undefined. Valid until something else happens. */
+  /**
+   * Reads synchronously from the local store (`ownStore`). Returns undefined if that store cannot serve the
+   * read immediately. The result is valid only until other work runs, so use or copy it right away.
+   */
   getEntryNow(key: Buffer): DecodedRow | null | undefined {
     const row = this.#core.getNow(key);
     return row === null || row === undefined ? row : decodeRow(row);
@@ -230,7 +239,7 @@ export class SkerryClient {
     this.#core.submit(getOperation(init, userKey, resolve), options.signal);
   }
 
-  /** Whether a key has a value. */
+  /** Returns whether a key exists. */
   exists(key: KeyLike, options: ReadOptions = noOptions): Promise<boolean> {
     return new Promise((resolve, reject) => {
       check.checkOptionNames(options, check.readOptionNames);
@@ -258,12 +267,15 @@ export class SkerryClient {
     return check.resolveTimeLimits(options, this.#core.timeoutMs, this.#core.runtime);
   }
 
-  /** In the order of the keys; null: no value. Those of one shard are of one point in time, up to 16 MiB. */
+  /**
+   * Returns the values in the order of `keys`, with null for missing keys. The keys of one shard are read
+   * from a consistent snapshot, up to 16 MiB.
+   */
   async batchGet(keys: readonly KeyLike[], options: ReadOptions = noOptions): Promise<(Buffer | null)[]> {
     return (await this.getEntries(keys, options)).map((entry) => entry?.value ?? null);
   }
 
-  /** As batchGet, with revisions and expiries. */
+  /** Like batchGet(), but includes revisions and expiry times. */
   async getEntries(keys: readonly KeyLike[], options: ReadOptions = noOptions): Promise<(DecodedRow | null)[]> {
     check.checkOptionNames(options, check.readOptionNames);
     checkBatchSize(keys.length, 'keys');
@@ -276,7 +288,10 @@ export class SkerryClient {
     return userKeys.map((userKey) => found.get(nameOf(userKey)) ?? null);
   }
 
-  /** As getEntries(), of one moment over all shards. It keeps writers away for three round trips. */
+  /**
+   * Like getEntries(), but reads a consistent snapshot across shards. It locks the keys, which blocks writers
+   * for three round trips.
+   */
   async getLocked(keys: readonly KeyLike[], options: OperationOptions = noOptions): Promise<(DecodedRow | null)[]> {
     check.checkOptionNames(options, check.writeOptionNames);
     checkBatchSize(keys.length, 'keys', true);
@@ -291,16 +306,16 @@ export class SkerryClient {
       await atomicWrite(context, items, { checks }, read);
       const last = found.at(-1);
       if (last !== undefined && !areTogether()) return last;
-      // One shard reads them together, unless it has just been split.
+      // Keys in one shard are read atomically, unless the shard has just split.
       const entries = await this.getEntries(keys, options);
       if (areTogether()) return entries;
     }
   }
 
   /**
-   * Writes several keys. Without `atomic`, each shard's part takes effect as a whole, and of several writes
-   * to one key the last one counts. With `atomic`, everything takes effect or nothing does; `applied` is
-   * false if a compareAndSwap failed.
+   * Writes several keys. Without `atomic`, the batch is atomic only within each shard, and the last write to
+   * a key wins. With `atomic`, either all mutations are applied or none, and `applied` is false if a
+   * compareAndSwap failed.
    */
   async batchWrite(
     mutations: readonly ClientMutation[],
@@ -319,11 +334,13 @@ export class SkerryClient {
   }
 
   /**
-   * Writes if all checks hold, as a whole, at one moment and once. Keys of one shard take one round trip,
-   * keys of several take two. Without mutations it says whether these entries were all there at one moment:
-   * together with getEntries() that is a consistent read. `findings`, with `report`, has one item for each
-   * mutation.
-   * @throws SkerryError FAILED_PRECONDITION NOT_A_COUNTER, COUNTER_OVERFLOW: nothing took effect
+   * Applies the mutations atomically and at most once, if all checks pass. It takes one round trip if the
+   * keys are in one shard, and two (two-phase commit) otherwise.
+   *
+   * A write without mutations verifies that all checked revisions were current at one point in time. After
+   * getEntries(), this gives a consistent read. With `report`, `findings` has one result per mutation.
+   * @throws SkerryError FAILED_PRECONDITION NOT_A_COUNTER or COUNTER_OVERFLOW, in which case nothing was
+   * applied
    */
   async write(request: WriteRequest, options: OperationOptions = noOptions): Promise<WriteAnswer> {
     check.checkOptionNames(options, check.writeOptionNames);
@@ -362,11 +379,11 @@ export class SkerryClient {
   }
 
   /**
-   * All rows, or those with a prefix or between bounds. In a range keyspace they come in the order of the
-   * keys, in a hash keyspace in the order of the slots. There a prefix without a {hash tag} reads the whole
-   * keyspace, unless `fullScan: false` forbids it.
+   * Scans all rows, or those with a prefix or between bounds. Rows come in key order in an ordered keyspace,
+   * and in hash order in a hash keyspace. In a hash keyspace, a prefix without a {hash tag} scans the whole
+   * keyspace, unless `fullScan: false` forbids that.
    *
-   * timeoutMs applies to each page, deadline to the whole scan.
+   * `timeoutMs` applies to each page, and `deadline` to the whole scan.
    */
   async *scan(options: ScanOptions = noOptions): AsyncGenerator<KeyEntry, void, undefined> {
     check.checkOptionNames(options, check.scanOptionNames);
@@ -385,25 +402,26 @@ export class SkerryClient {
     for await (const { key, row } of rows) yield { key, ...decodeRow(row) };
   }
 
-  /** The shards of the keyspace in their order, as far as this client knows. */
+  /** Returns the cached shards of the keyspace, in key order. */
   shards(): readonly KnownShard[] {
     return this.#core.shards();
   }
 
-  /** The id of the shard that has a key, as far as this client knows; 0: it does not. */
+  /** Returns the id of a key's shard from the route cache, or 0 if it is unknown. */
   shardOf(key: KeyLike): number {
     return this.#core.shardOf(check.keyOf(key))?.shardId ?? 0;
   }
 
-  /** The store that leads the shard of a key, as far as this client knows; 0: it does not. */
+  /** Returns the store that leads a key's shard from the route cache, or 0 if it is unknown. */
   leaderOf(key: KeyLike): number {
     return this.#core.shardOf(check.keyOf(key))?.leaderStoreId ?? 0;
   }
 
   /**
-   * A page of all entries of a shard as of one moment, for backups (src/backup). Bounds are encoded keys; the
-   * shard is the one that holds the start.
-   * @throws SkerryError FAILED_PRECONDITION VIEW_GONE: begin the shard anew
+   * Reads one page of a consistent snapshot of a shard, for backups (src/backup). The bounds are encoded
+   * keys, and the start key selects the shard.
+   * @throws SkerryError FAILED_PRECONDITION VIEW_GONE if the snapshot is no longer available. Restart the
+   * shard from its beginning.
    */
   copyPage(request: CopyOp, options: OperationOptions = noOptions): Promise<CopyPage> {
     return new Promise((resolve, reject) => {
@@ -420,10 +438,10 @@ export class SkerryClient {
   }
 
   /**
-   * Tells the present state of a key, of several keys or of a range, then every change. See docs/client.md.
-   * Nothing happens before the first next().
-   * @throws SkerryError INVALID_ARGUMENT. The iteration itself ends with ABORTED, CLIENT_CLOSED,
-   * KEYSPACE_NOT_FOUND, or once `timeoutMs` has passed with the last failure.
+   * Watches a key, several keys or a range. It delivers the current state and then the changes (see
+   * docs/client.md). The watch starts with the first next().
+   * @throws SkerryError INVALID_ARGUMENT. The iteration fails with ABORTED, CLIENT_CLOSED or
+   * KEYSPACE_NOT_FOUND, or with the last failure once `timeoutMs` has passed.
    */
   watch(
     what: KeyLike | readonly KeyLike[] | UserKeyRange,
@@ -438,14 +456,14 @@ export class SkerryClient {
   }
 
   /**
-   * Deletes all keys with a prefix, or between bounds. timeoutMs applies to the whole call.
+   * Deletes all keys with a prefix or between bounds. `timeoutMs` applies to the whole call.
    *
-   * - The cost does not grow with the number of keys. Each shard's part takes effect as a whole and once, but
-   *   one shard after the other. After an error some keys may be gone: call it again.
-   * - It has no order with other writes to these keys: await earlier writes first, and this call before later
-   *   ones.
-   * - In a hash keyspace only a prefix with a whole {hash tag} is a range. Other prefixes need `fullScan`:
-   *   then the whole keyspace is read, and the keys are deleted one by one.
+   * - The cost does not depend on the number of keys. Shards are processed one at a time, each atomically and
+   *   at most once. After an error, some keys may have been deleted, so call it again.
+   * - The call is not ordered with other writes to these keys. Await earlier writes before it, and await it
+   *   before later writes.
+   * - In a hash keyspace, only a prefix with a complete {hash tag} is a range. Other prefixes need
+   *   `fullScan`, which scans the whole keyspace and deletes the keys individually.
    */
   async deleteRange(range: UserKeyRange, options: OperationOptions = noOptions): Promise<void> {
     const bounds = check.deletionBoundsOf(range);
@@ -453,17 +471,20 @@ export class SkerryClient {
     await deleteRange(this.#batchContext(options), bounds);
   }
 
-  /** Resolves when writes over several shards have ended. For close(): else others wait for these keys. */
+  /**
+   * Waits up to a second for cross-shard writes to finish and release their locks. Call it before close(), or
+   * other clients may have to wait for those keys.
+   */
   settled(): Promise<void> {
     return this.#core.locks.settled();
   }
 
-  /** settled() waits for this work, too. */
+  /** Makes settled() also wait for `work`. */
   track<T>(work: Promise<T>): Promise<T> {
     return this.#core.locks.track(work);
   }
 
-  /** Closes all connections. Outstanding operations fail with CLIENT_CLOSED. Idempotent. */
+  /** Closes all connections. Outstanding operations fail with CLIENT_CLOSED. The call is idempotent. */
   close(): void {
     this.#core.close();
   }

@@ -3,7 +3,7 @@ import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { grantsOf, textOfGrant } from '../grant_text.js';
 import { message, print, printRows } from '../output.js';
 
-/** Says what was changed. It counts at a store as soon as placement reaches that. */
+/** Reports a change, and the unreachable stores that will enforce it only after they reconnect. */
 async function tellOfChange(
   change: Promise<{ readonly storesBehind: readonly number[] }>,
   done: string,
@@ -16,7 +16,7 @@ async function tellOfChange(
   );
 }
 
-/** `skerry access`: whether the cluster asks who somebody is. */
+/** `skerry access` controls whether the cluster requires authentication. */
 export function accessCommand(): Command {
   const status = adminCommand('status')
     .description('show whether authentication is required, and list the administrators')
@@ -42,7 +42,7 @@ export function accessCommand(): Command {
   return noun('access', 'enable or disable authentication', [status, require, open]);
 }
 
-/** `skerry role`: named sets of grants. */
+/** `skerry role` manages named sets of grants. */
 export function roleCommand(): Command {
   const list = adminCommand('list')
     .description('list roles')
@@ -112,7 +112,7 @@ export function userCommand(): Command {
 
 const unitsMs: Readonly<Record<string, number>> = { m: 60_000, h: 3_600_000, d: 86_400_000 };
 
-/** Milliseconds. */
+/** Parses a duration such as 90d into milliseconds. */
 function duration(text: string): number {
   const [, count = '', unit = ''] = /^([1-9]\d{0,5})([mhd])$/.exec(text) ?? [];
   const unitMs = unitsMs[unit];
@@ -120,7 +120,7 @@ function duration(text: string): number {
   return Number(count) * unitMs;
 }
 
-/** `skerry token`: how programs say who they are. */
+/** `skerry token` manages the tokens with which programs authenticate. */
 export function tokenCommand(): Command {
   const create = adminCommand('create')
     .description('create a token for a user and print it; it is never shown again')

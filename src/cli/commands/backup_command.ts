@@ -16,7 +16,7 @@ import { CommandError, describeError, exitCodes } from '../command_errors.js';
 import { backupParallelDefault } from '../limits.js';
 import { bytesForPeople, type Column, message, printJson, printRows, ProgressBar, wantsJson } from '../output.js';
 
-/** `skerry backup`: saves entries of a running cluster in a directory or in S3, and brings them back. */
+/** `skerry backup` backs up a running cluster to a directory or to S3, and restores it. */
 
 type BackupView = ReturnType<typeof viewOf>;
 
@@ -50,7 +50,7 @@ interface CreateFlags {
   readonly schedule?: string;
 }
 
-/** The last backup, or the one that was named. */
+/** Reads the named backup, or the latest one. */
 async function chosen(target: BackupTarget, name: string | undefined): Promise<{ name: string; manifest: Manifest }> {
   const last = name ?? (await backupNames(target)).at(-1);
   if (last === undefined) throw new CommandError(exitCodes.notFound, 'there is no backup at this location');
@@ -72,7 +72,7 @@ async function create(cluster: BackupCluster, flags: CreateFlags): Promise<Backu
   return viewOf(name, manifest);
 }
 
-/** Makes a backup, and tells placement what came of it. */
+/** Creates a backup, and reports the outcome to the placement service. */
 async function createAndReport(command: Command, flags: CreateFlags): Promise<BackupView> {
   let report: BackupReport = { endedAtMs: 0, problem: 'the backup did not start' };
   try {
@@ -90,7 +90,7 @@ async function createAndReport(command: Command, flags: CreateFlags): Promise<Ba
   }
 }
 
-/** How late a run may begin. */
+/** How late a scheduled run may start. */
 const missedRunMs = 3_600_000;
 
 function keepMakingBackups(command: Command, flags: CreateFlags, expression: string): void {
@@ -98,10 +98,10 @@ function keepMakingBackups(command: Command, flags: CreateFlags, expression: str
   schedule(
     expression,
     async () => {
-      // Placement shows a failure, and the next run tries again.
+      // `skerry cluster health` shows the failure, and the next run tries again.
       await createAndReport(command, flags).catch((error: unknown) => message(`error: ${describeError(error)}`));
     },
-    // A run is not left out because the machine slept, or its clock was set.
+    // Do not skip a run because the machine was suspended or its clock was set.
     { noOverlap: true, missedExecutionTolerance: missedRunMs },
   );
 }
@@ -198,7 +198,7 @@ async function bringBackMetadata({ meta }: BackupCluster, target: BackupTarget, 
   if (kept.length > 0) message(`these already exist and were left unchanged: ${kept.join(', ')}`);
 }
 
-/** The keyspaces to restore, and under which names. */
+/** Maps the keyspaces to restore to their new names. */
 function namesOf({ keyspaces }: Manifest, { keyspace, as, entries }: RestoreFlags): ReadonlyMap<string, string> {
   if (as !== undefined && keyspace === undefined) throw new CommandError(exitCodes.usage, '--as needs --keyspace');
   if (!entries) return new Map();

@@ -12,11 +12,14 @@ export type ClusterReport = ReturnType<typeof clusterView>;
 
 interface Finding {
   readonly problem: string;
-  /** The command that cures it or says more; empty: an older server names none. */
+  /** The command that fixes the problem or shows more detail. It is empty if an older server gave none. */
   readonly command: string;
 }
 
-/** not known yet: not all stores have reported to a new placement leader, so the findings may change. */
+/**
+ * `sound` means healthy, and is kept because scripts depend on it. `not known yet` means that some stores
+ * have not reported to a new placement leader, so the list of problems may change.
+ */
 export type Health = 'sound' | 'unsound' | 'not known yet';
 
 const healthCodes: Readonly<Record<Health, number>> = {
@@ -44,7 +47,7 @@ export function clusterView(status: GetClusterStatusResponse) {
     operatorsRunning: status.operatorsRunning,
     health: healthOf(status),
     findings: status.findings.map((problem, i): Finding => ({ problem, command: status.cures[i] ?? '' })),
-    /** Without TLS, and open to other machines. */
+    /** True if the cluster has no TLS and is reachable from other machines. */
     insecure: status.insecure,
   };
 }
@@ -54,7 +57,7 @@ const findingColumns: readonly Column<Finding>[] = [
   { title: 'COMMAND', value: (f) => f.command },
 ];
 
-/** What people should know, with what is no problem for who wants it so. */
+/** Returns the problems to display. An insecure setup is listed, but may be intended and is not unhealthy. */
 function findingsOf({ findings, insecure }: ClusterReport): readonly Finding[] {
   if (!insecure) return findings;
   const problem = 'insecure: there is no TLS, so anyone who can reach a port has full control of the cluster';

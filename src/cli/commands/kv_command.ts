@@ -42,7 +42,7 @@ function noKeyNamed(): CommandError {
   return new CommandError(exitCodes.usage, 'specify either a key or --prefix');
 }
 
-/** A command of `skerry kv`, with the options that all of them have. */
+/** Creates a subcommand of `skerry kv` with the shared options. */
 function verb(name: string, description: string): ClientCommand<SkerryClient> {
   return keysCommand(name)
     .description(description)
@@ -72,7 +72,7 @@ interface ScanFlags extends KvReadFlags {
 async function scan(client: SkerryClient, flags: ScanFlags): Promise<void> {
   const bound = (text: string | undefined): Buffer | undefined =>
     text === undefined ? undefined : bytesOf(text, flags);
-  // Locks and what else is no key of a user is shown to those who ask for it by prefix.
+  // Locks and other internal keys are hidden unless the scan has a prefix or an end.
   const isOpen = (flags.prefix ?? '') === '' && flags.end === undefined;
   const { limit = Infinity } = flags;
   const rows = client.scan({
@@ -91,7 +91,7 @@ async function scan(client: SkerryClient, flags: ScanFlags): Promise<void> {
   for await (const entry of rows) {
     const { key, value } = entry;
     if (isOpen && !KeyCodec.whole.has(key)) continue;
-    // One object a line: a scan may be longer than memory.
+    // One object per line, because the result may not fit into memory.
     if (asJson) {
       const row = flags.keysOnly === true ? jsonOfBytes({ key }, flags.base64) : jsonOfEntry(entry, flags.base64);
       await write(`${JSON.stringify(row)}\n`);
@@ -119,7 +119,7 @@ interface WatchFlags extends EncodingOptions {
   readonly limit?: number;
 }
 
-/** One line for each change, until it is interrupted. */
+/** Prints one line per change, until it is interrupted or reaches the limit. */
 async function watch(client: SkerryClient, key: string | undefined, flags: WatchFlags): Promise<void> {
   const textOf = (bytes: Buffer): string => (flags.base64 === true ? bytes.toString('base64') : printable(bytes));
   const asText = (change: KeyChange): string =>

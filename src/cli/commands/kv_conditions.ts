@@ -4,7 +4,7 @@ import { checkOf } from '../../client/kv/atomic.js';
 import { revisionNumber } from '../../client/kv/entry.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 
-/** What `skerry lock` tells the command that it runs. */
+/** The environment variables that `skerry lock` passes to its command. */
 export const lockVariables = { name: 'SKERRY_LOCK', token: 'SKERRY_LOCK_TOKEN' } as const;
 
 export interface ConditionFlags {
@@ -12,14 +12,14 @@ export interface ConditionFlags {
   readonly holding?: boolean;
 }
 
-/** Options of commands that write. */
+/** Adds the options for conditional writes. */
 export function withConditions<C extends Command>(command: C): C {
   return command
     .option('--if-revision <revision>', 'only if the key still has this revision; none: only if it has no value')
     .option('--holding', 'only while the enclosing `skerry lock` command holds its lock');
 }
 
-/** Writes if all conditions hold. @throws CommandError conflict */
+/** Writes if all conditions hold. @throws CommandError with the conflict exit code if one does not */
 export async function writeIf(
   client: SkerryClient,
   mutation: ClientMutation,

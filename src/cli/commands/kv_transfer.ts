@@ -15,8 +15,9 @@ import { ProgressBar } from '../output.js';
 import { sayWhatIsRead } from '../standard_input.js';
 
 /**
- * `skerry kv import` and `export`: one JSON object per line, {"key": ..., "value": ...}. A record that is not
- * text has "encoding": "base64". Both stream, so memory does not grow with the data.
+ * `skerry kv import` and `export` use one JSON object per line: {"key": ..., "value": ...}. A binary record
+ * has "encoding": "base64". Both commands stream, so their memory use does not depend on the size of the
+ * data.
  */
 const recordSchema = z.strictObject({
   key: z.string(),
@@ -36,11 +37,11 @@ export interface ImportedEntry {
   readonly key: Buffer;
   readonly value: Buffer;
   readonly tag: number;
-  /** undefined: never. */
+  /** The expiry time, or undefined if the entry never expires. */
   readonly expiresAt: number | undefined;
 }
 
-/** The record of a line. @throws CommandError with the line's number */
+/** Parses one line. @throws CommandError with the line number */
 export function recordOf(line: string, number: number, base64: boolean): ImportedEntry {
   if (line.length > importLineBytesMax) {
     throw new CommandError(exitCodes.usage, `line ${number} is longer than ${importLineBytesMax} bytes`);
@@ -66,8 +67,8 @@ export function recordOf(line: string, number: number, base64: boolean): Importe
 }
 
 /**
- * The lines that are not empty, with their numbers. Only \n ends a line: readline() also splits at U+2028 and
- * U+2029, which JSON has in its strings as they are. A line that is too long is not read to its end.
+ * Yields the non-empty lines with their numbers. Only \n ends a line. readline() would also split at U+2028
+ * and U+2029, which JSON strings may contain unescaped. Reading stops within a line that is too long.
  */
 export async function* numberedLines(input: Readable): AsyncGenerator<{ line: string; number: number }> {
   let line = '';
@@ -104,12 +105,12 @@ async function importFrom(client: SkerryClient, file: string | undefined, flags:
   }
 }
 
-/** The lines of an export, which has no locks. */
+/** Yields the lines of an export, skipping locks. */
 export async function* linesOf(entries: AsyncIterable<KeyEntry>, base64 = false): AsyncGenerator<string> {
   for await (const entry of entries) {
     if (isLock(entry)) continue;
     const line = JSON.stringify(jsonOfEntry(entry, base64));
-    // In text a control character takes six, in base64 every entry fits.
+    // JSON escapes a control character as six characters, but in base64 every entry fits the line limit.
     yield `${line.length > importLineBytesMax ? JSON.stringify(jsonOfEntry(entry, true)) : line}\n`;
   }
 }

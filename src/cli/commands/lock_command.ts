@@ -26,14 +26,14 @@ interface LockFlags {
 }
 
 /**
- * `skerry lock`: runs a command while it holds a lock.
+ * `skerry lock` runs a command while holding a lock.
  *
- *   renewal ├────────── ... ──────────┤ SIGTERM ──┤ SIGKILL ─┤ others may have the lock
- *           0                        3/4         7/8       ttl
+ *     renewal ├────────── ... ──────────┤ SIGTERM ──┤ SIGKILL ─┤ others can acquire the lock
+ *             0                        3/4         7/8       ttl
  *
  * The lock is held until the command and all processes that it started have exited. If this process is
- * killed, a watchdog terminates them. Nothing does while this process is paused, so the command also gets the
- * lock's fencing token for its writes.
+ * killed, a watchdog terminates them. Nothing terminates them while this process is paused, so the command
+ * also gets the lock's fencing token for its writes.
  */
 export function lockCommand(): Command {
   return new ClientCommand<Kv>('lock', withKv)

@@ -5,7 +5,7 @@ import { type Column, nameOfValue, printRows } from '../output.js';
 
 export type OperatorView = ReturnType<typeof operatorView>;
 
-/** endedAgeMs null: still running. */
+/** An operator as the CLI prints it. `endedAgeMs` is null while it is running. */
 export function operatorView(operator: Operator) {
   return { ...operator, state: nameOfValue(OperatorState, operator.state), endedAgeMs: operator.endedAgeMs ?? null };
 }
@@ -22,7 +22,7 @@ export const operatorColumns: readonly Column<OperatorView>[] = [
   { title: 'REASON', value: (o) => o.reason },
 ];
 
-/** For operators that ended: the time since then, instead of the present step. */
+/** Finished operators show the time since they ended, instead of their step and age. */
 const historyColumns: readonly Column<OperatorView>[] = [
   ...operatorColumns.filter(({ title }) => title !== 'STEP' && title !== 'AGE'),
   { title: 'ENDED', value: (o) => `${((o.endedAgeMs ?? 0) / 1000).toFixed(1)} s ago` },

@@ -5,9 +5,9 @@ import { adminCommand, noun } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { message, printJson, printRows, wantsJson, type Column } from '../output.js';
 
-/** `skerry recover`: recovers shards that lost the majority of their replicas for good. Never automatic. */
+/** `skerry recover` recovers shards that have permanently lost their quorum. Recovery is never automatic. */
 
-/** Of either table, with the keyspaces by their names. */
+/** The columns that both tables share. Keyspaces are shown by name. */
 function shardColumns(keyspaces: readonly Keyspace[]): readonly Column<ShardRecovery | UnrecoverableShard>[] {
   const names = new Map(keyspaces.map(({ keyspaceId, name }) => [keyspaceId, name]));
   return [

@@ -4,7 +4,7 @@ import { adminCommand, noun } from '../command_context.js';
 import { printRows, type Column } from '../output.js';
 
 function scheduleView({ nextRunUnixMs, ...schedule }: Schedule) {
-  // In UTC; null: not within four years.
+  // The next run in UTC, or null if there is none within four years.
   return { ...schedule, nextRun: nextRunUnixMs === undefined ? null : new Date(nextRunUnixMs).toISOString() };
 }
 

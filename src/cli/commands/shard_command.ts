@@ -24,7 +24,10 @@ interface ChangeFlags {
   readonly atHex?: string;
 }
 
-/** Starts an operator and prints it. Fails if it was to wait, and the operator did not succeed. */
+/**
+ * Creates a command that starts an operator and prints it. Unless --no-wait is given, the command fails if
+ * the operator does not succeed.
+ */
 function changing(
   name: string,
   description: string,

@@ -24,7 +24,7 @@ function replicaView({ state, checksum, ...replica }: ReplicaCheck) {
   };
 }
 
-/** Every replica that does not agree, with the reason. */
+/** Lists the replicas that differ or were not checked, with the reason. */
 function exceptions({ replicas }: VerifyView): string {
   const strange = replicas.filter((r) => r.state !== 'agrees');
   if (strange.length === 0) return '-';

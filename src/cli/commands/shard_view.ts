@@ -5,7 +5,7 @@ import { bytesForPeople, type Column, nameOfValue, printable } from '../output.j
 
 export type ShardView = ReturnType<typeof shardView>;
 
-/** A shard as the command prints it. Keys are hex: they are bytes. An empty end is that of the keyspace. */
+/** A shard as the CLI prints it. Keys are in hex, and an empty end key means the end of the keyspace. */
 export function shardView(status: ShardStatus) {
   const route = status.route;
   const shard = route?.shard;
@@ -16,7 +16,7 @@ export function shardView(status: ShardStatus) {
     startKey: Buffer.from(shard?.startKey ?? []).toString('hex'),
     endKey: Buffer.from(shard?.endKey ?? []).toString('hex'),
     epoch: { confVer: shard?.epoch?.confVer ?? 0, version: shard?.epoch?.version ?? 0 },
-    // 0: not known.
+    // 0 if the leader is unknown.
     leaderStoreId: route?.leaderStoreId ?? 0,
     leaderReplicaId: route?.leaderReplicaId ?? 0,
     term: route?.term ?? 0,
@@ -36,7 +36,9 @@ export function shardView(status: ShardStatus) {
   };
 }
 
-/** A range for people: slots in a hash keyspace (if the bounds are whole slots), keys in a range keyspace. */
+/**
+ * Formats a range for display: as slots in a hash keyspace if the bounds are whole slots, or else as keys.
+ */
 export function rangeText(view: Pick<ShardView, 'partitioning' | 'startKey' | 'endKey'>): string {
   const start = Buffer.from(view.startKey, 'hex');
   const end = Buffer.from(view.endKey, 'hex');

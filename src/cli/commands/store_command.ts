@@ -48,7 +48,7 @@ function drainView(drain: GetDrainResponse) {
     leaders,
     replicas,
     bytes,
-    // Null: not measured for long enough.
+    // The rates are null until they have been measured for long enough.
     replicasPerS: measured ? replicasPerS : null,
     bytesPerS: measured ? bytesPerS : null,
     remainingMs: remainingMs ?? null,
@@ -73,7 +73,7 @@ interface DrainFlags {
   readonly wait?: boolean;
 }
 
-/** Of a store that is named by its id or its address. */
+/** Resolves a store id or address to a store id. */
 async function storeIdOf(admin: AdminClient, given: string): Promise<number> {
   if (/^[1-9]\d*$/.test(given)) return Number(given);
   const store = (await admin.listStores()).find(
@@ -88,7 +88,7 @@ async function isDrained(admin: AdminClient, storeId: number, leadersOnly: boole
   return leaders === 0 && (leadersOnly || replicas === 0);
 }
 
-/** After a drain has done its work. */
+/** Describes the next step after a completed drain. */
 function whatFollows(storeId: number, leadersOnly: boolean): string {
   const next = leadersOnly ? `later: skerry store drain ${storeId} --cancel` : `then: skerry store remove ${storeId}`;
   return `store ${storeId} may be stopped; ${next}`;

@@ -15,7 +15,7 @@ import { CommandError, exitCodes } from '../command_errors.js';
 import { keyPreviewBytesMax, losingShardsShownMax } from '../limits.js';
 import { bytesForPeople, printable, printJson, table, wantsJson, write, type Column } from '../output.js';
 
-/** `skerry store inspect DIR`: shows a stopped store's directory without changing a byte of it. */
+/** `skerry store inspect DIR` shows a stopped store's data directory without modifying it. */
 
 interface Inspected {
   readonly directory: string;
@@ -94,7 +94,7 @@ function contentLines({ content }: DecodedEntry): string[] {
   }
 }
 
-/** For JSON: keys as text or marked as base64. */
+/** Converts an entry for JSON, with keys as text or as base64. */
 function entryJson({ content, ...entry }: DecodedEntry): object {
   if (content.kind !== 'commands') return { ...entry, content };
   return { ...entry, content: { ...content, commands: content.commands.map(commandJson) } };
@@ -117,11 +117,11 @@ function engineView(directory: string) {
   } catch (error) {
     if (!hasCode(error, 'ENOENT')) throw error;
   }
-  // RocksDB writes into its directory whenever it opens it, even to read.
+  // Rows are not read, because RocksDB writes to its directory whenever it opens it, even for reading.
   return { files, bytes, rowsRead: false };
 }
 
-/** The damage to the log, as lines for people. */
+/** Describes any corruption of the log as human-readable lines. */
 function damageLines({ identityGood, tail, losses, damagedStretches, missing, groups }: LogReport): string[] {
   const lines: string[] = [];
   if (!identityGood) lines.push('the identity file of the Raft log is corrupt; the store rewrites it on startup');
@@ -175,7 +175,7 @@ async function printEntries(inspection: LogInspection, shardId: number, json: bo
   if (json) await write('\n]\n');
 }
 
-/** Only the row of one shard. @throws CommandError notFound if the log has no such shard */
+/** Filters the report to one shard. @throws CommandError notFound if the log has no such shard */
 function onlyShard(report: LogReport, shardId: number): LogReport {
   const groups = report.groups.filter((g) => g.groupId === shardId);
   if (groups.length === 0) throw new CommandError(exitCodes.notFound, `the Raft log has no shard ${shardId}`);
@@ -200,7 +200,7 @@ async function inspect(path: string, flags: InspectFlags): Promise<void> {
   try {
     const all = inspection.report;
     const raftLog = flags.shard === undefined ? all : onlyShard(all, flags.shard);
-    // If the store started meanwhile, the files that were read may not fit together.
+    // Check again: if the store has started meanwhile, the files that were read may be inconsistent.
     peekStoreDirectory(path);
     if (flags.entries === true && flags.shard !== undefined) await printEntries(inspection, flags.shard, json);
     else {
@@ -214,7 +214,7 @@ async function inspect(path: string, flags: InspectFlags): Promise<void> {
   }
 }
 
-/** Gives errors of the directory and of the log their exit codes. */
+/** Maps directory and Raft log errors to their exit codes. */
 function translated(error: unknown): unknown {
   if (error instanceof StoreDirectoryError) {
     const busy = error instanceof StoreDirectoryInUseError;

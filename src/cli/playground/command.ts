@@ -9,7 +9,7 @@ import { placementPort, playgroundStoresMax, redisPort, stopGraceMs } from './li
 import { type LocalCluster, startLocalCluster } from './local_cluster.js';
 import { tour } from './tour.js';
 
-/** The default engine has no binary for some systems on which people try things out. */
+/** Accept any engine, because the default one has no binary for some systems on which users try Skerry. */
 const engineFlags = ['--engine-kind', 'any'];
 
 interface PlaygroundFlags {
@@ -24,9 +24,9 @@ interface PlaygroundFlags {
 }
 
 /**
- * `skerry playground`: starts a real cluster on this machine, then shows it or runs a command with it. The
- * servers always end with the playground: after the command, on an error, on Ctrl-C, SIGTERM and SIGHUP, and
- * even after SIGKILL, because they stop when their standard input ends.
+ * `skerry playground` starts a real local cluster, and then gives a tour or runs a command against it. The
+ * servers always stop with the playground: after the command, on an error, on SIGINT, SIGTERM or SIGHUP, and
+ * even after SIGKILL, because they exit when their standard input closes.
  */
 export function playgroundCommand(): Command {
   return (
@@ -47,7 +47,7 @@ export function playgroundCommand(): Command {
       .option('--tls', 'encrypt all connections, using generated certificates')
       .option('--redis', 'also serve Redis clients; REDIS_URL points to the first store')
       .option('--quiet', 'do not print startup messages')
-      // The program takes an option of the same name for itself, wherever it stands.
+      // The root command consumes any option of the same name (--tls), wherever it appears.
       .action((_flags: unknown, command: Command) =>
         playground({ ...command.optsWithGlobals<PlaygroundFlags>(), tls: commonOptions(command).tls === true }),
       )
@@ -62,7 +62,7 @@ async function playground(flags: PlaygroundFlags): Promise<void> {
   const say = flags.quiet === true ? (): void => undefined : message;
   const stopping = new AbortController();
   const release = onStopSignal((signal) => {
-    // A second one ends this process at once; 'exit' handlers still run.
+    // A second signal exits immediately. 'exit' handlers still run.
     if (stopping.signal.aborted) process.exit(exitCodeOfSignal(signal));
     stopping.abort(signal);
   });

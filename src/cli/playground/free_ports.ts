@@ -1,8 +1,9 @@
 import { type AddressInfo, createServer, type Server } from 'node:net';
 
 /**
- * Different loopback ports that were free a moment ago. Another process may take one before its server does;
- * then the caller tries again with other ports. The first is the wanted one if it is free; 0: any.
+ * Returns distinct loopback ports that were free a moment ago. Another process may take one before the server
+ * does, in which case the caller retries with new ports. The first port is `wanted` if that is non-zero and
+ * free.
  */
 export async function freePorts(count: number, wanted = 0): Promise<number[]> {
   const servers: Server[] = [];

@@ -1,20 +1,20 @@
-/** Limits of the playground, and its port. */
+/** The limits and default ports of the playground. */
 
-/** The playground's port if it is free, as in the README. */
+/** The placement port, if it is free. The README uses it. */
 export const placementPort = 4_000;
 
-/** The same for `--redis`: the port of the first store. */
+/** The Redis port of the first store with `--redis`, if it is free. */
 export const redisPort = 6_379;
 
-/** Stores that the playground starts at most. */
+/** The maximum number of stores in a playground. */
 export const playgroundStoresMax = 32;
-/** How long a server may take until it is ready. Generous, for busy machines. */
+/** The startup timeout of a server. It is generous, to allow for busy machines. */
 export const readyMsMax = 180_000;
-/** How long a server may take to stop by itself before it is killed. */
+/** How long a server has to shut down gracefully before it is killed. */
 export const stopGraceMs = 5_000;
-/** How long a new keyspace may take until every shard has a leader and leaders are spread. */
+/** The timeout for all shards of a new keyspace to elect leaders and for those to be balanced. */
 export const keyspaceReadyMsMax = 300_000;
-/** How often placement is started with new ports if another process took one of them meanwhile. */
+/** How many times placement is started with new ports if another process has taken one of them. */
 export const portAttemptsMax = 3;
-/** Lines of a server's output that are shown when it does not start. */
+/** How many lines of a server's output are shown if it fails to start. */
 export const outputLinesShown = 20;

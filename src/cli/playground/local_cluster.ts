@@ -11,45 +11,45 @@ import { keyspaceReadyMsMax, portAttemptsMax } from './limits.js';
 import { ServerProcess } from './server_process.js';
 
 /**
- * A cluster of real server processes on this machine's loopback interface, with real data directories. The
- * playground, the process tests and the benchmarks use it.
+ * A cluster of real server processes on the loopback interface, with real data directories. The playground,
+ * the process tests and the benchmarks use it.
  *
  *     const cluster = await startLocalCluster({ stores: 3 });
  *     await cluster.createKeyspace('default', { shards: 16 });
  *     ... SkerryClient.connect({ placement: cluster.placementAddresses }) ...
  *     await cluster.stores[0].kill();          // SIGKILL
  *     await cluster.stores[0].start();         // same address, same data
- *     await cluster.stop();                    // everything ends; a temporary data directory is removed
+ *     await cluster.stop();                    // stops all servers, removes a temporary data directory
  */
 export interface LocalClusterOptions {
-  /** Default 3. */
+  /** The number of stores. Default: 3. */
   readonly stores?: number | undefined;
-  /** Default 1. */
+  /** The number of placement members. Default: 1. */
   readonly placements?: number | undefined;
-  /** Port of the first placement member, if it is free; default: any free one. */
+  /** The preferred port of the first placement member. Default: any free port. */
   readonly placementPort?: number | undefined;
-  /** The data directory, kept at the end. Default: a temporary one, removed by stop(). */
+  /** A data directory that is kept after stop(). By default, a temporary one is used and removed. */
   readonly dataDir?: string | undefined;
-  /** Servers and clients use TLS, with certificates that are made for it. */
+  /** If true, servers and clients use TLS with generated certificates. */
   readonly tls?: boolean | undefined;
-  /** Stores serve Redis clients, too. */
+  /** If true, stores also serve Redis clients. */
   readonly redis?: boolean | undefined;
-  /** Port at which the first store serves them, if it is free; default: any free one. */
+  /** The preferred Redis port of the first store. Default: any free port. */
   readonly redisPort?: number | undefined;
   /** Additional flags for every server of this kind. */
   readonly storeFlags?: readonly string[] | undefined;
   readonly placementFlags?: readonly string[] | undefined;
   /** Additional environment variables of every store. */
   readonly storeEnvironment?: Readonly<Record<string, string>> | undefined;
-  /** Asked at each start of a server: the folder of the package that runs. Default: this package. */
+  /** Returns the directory of the package to run, at each start of a server. Default: this package. */
   readonly root?: (() => string) | undefined;
   /** Called with a message for each step. */
   readonly onProgress?: ((message: string) => void) | undefined;
-  /** Aborts the start; servers that were started are stopped. */
+  /** Aborts the startup, and stops the servers that have already started. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Stored in a kept data directory, because placement members must keep their addresses. */
+/** Saved in the data directory, because placement members must keep their addresses across restarts. */
 const layout = z.object({ placementPorts: z.array(z.number()), stores: z.number() });
 type Layout = z.infer<typeof layout>;
 
@@ -89,7 +89,7 @@ export class LocalCluster {
     process.once('exit', this.#onExit);
   }
 
-  /** SIGKILL for every server, without waiting. */
+  /** Sends SIGKILL to every server without waiting. */
   killNow(): void {
     for (const server of [...this.stores, ...this.placements]) server.killNow();
   }
@@ -98,22 +98,22 @@ export class LocalCluster {
     return this.#placementPorts.map((port) => `127.0.0.1:${port}`);
   }
 
-  /** The link for browsers; empty: the package is not built whole. */
+  /** The dashboard URL, or an empty string if this build has no dashboard. */
   get dashboard(): string {
     return this.placements[0]?.ready.dashboard ?? '';
   }
 
-  /** In the format of SKERRY_PLACEMENT. */
+  /** The placement addresses in the format of SKERRY_PLACEMENT. */
   get placement(): string {
     return this.placementAddresses.join(',');
   }
 
-  /** Where its certificates are, with `tls`. */
+  /** The directory of the certificates, if `tls` is set. */
   get certificates(): string {
     return join(this.dataDir, 'certs');
   }
 
-  /** What a client needs to connect. */
+  /** The options that a client needs to connect. */
   get connection(): Pick<ConnectOptions, 'placement' | 'tls'> {
     const placement = this.placementAddresses;
     return this.#options.tls === true ? { placement, tls: this.#adminFiles } : { placement };
@@ -123,14 +123,14 @@ export class LocalCluster {
     return { ca: filesOf(this.certificates, 'ca').cert, ...filesOf(this.certificates, 'user-admin') };
   }
 
-  /** For Redis clients, a URL of each store that runs. */
+  /** The Redis URL of each running store. */
   get redisUrls(): string[] {
     const scheme = this.#options.tls === true ? 'rediss' : 'redis';
     const running = this.stores.filter((store) => store.running);
     return running.flatMap(({ ready }) => (ready.redis === undefined ? [] : [`${scheme}://${ready.redis}`]));
   }
 
-  /** The same for the command line. Empty variables hide those of another cluster. */
+  /** The connection settings as environment variables. Empty values override those of another cluster. */
   get environment(): Readonly<Record<string, string>> {
     const { ca = '', cert = '', key = '' } = this.#options.tls === true ? this.#adminFiles : {};
     const skerry = { SKERRY_PLACEMENT: this.placement, SKERRY_TLS_CA: ca, SKERRY_TLS_CERT: cert, SKERRY_TLS_KEY: key };
@@ -155,17 +155,17 @@ export class LocalCluster {
     }
     await this.#startPlacements(kept);
     const stores = Math.max(this.#options.stores ?? 3, kept?.stores ?? 0);
-    // One after the other, so that their ids are in the order of their names.
+    // Start them sequentially, so that their ids are in the order of their names.
     while (this.stores.length < stores) await this.#startStore();
     await this.#writeLayout();
     await this.#untilRegistered();
-    // Stores make it themselves, with three replicas.
+    // The stores would otherwise create this keyspace themselves, with three replicas.
     if (this.#options.redis === true && stores < 3) await this.createKeyspace('redis');
   }
 
   async #startPlacements(kept: Layout | null): Promise<void> {
     const count = kept?.placementPorts.length ?? this.#options.placements ?? 1;
-    // A single member may get a new address. Several know each other by their addresses.
+    // A single member can change its address. Several cannot, because they find each other by address.
     const mayMove = kept === null || count === 1;
     for (let attempt = 1; ; attempt++) {
       const keptPorts = attempt === 1 || !mayMove ? kept?.placementPorts : undefined;
@@ -218,7 +218,7 @@ export class LocalCluster {
       environment: this.#options.storeEnvironment,
       flags: (address) => [
         ...['--address', address ?? '127.0.0.1:0', '--placement', this.placement],
-        // Every store gets a host label of its own, as if it had its own machine.
+        // Every store gets its own host label, as if it ran on its own machine.
         ...['--data-dir', join(this.dataDir, name), '--labels', `host=h${number}`],
         ...['--metrics-address', '127.0.0.1:0', ...this.#tlsFlags('store')],
         ...(this.#options.redis === true ? ['--redis-address', `127.0.0.1:${redisPort}`] : []),
@@ -231,7 +231,7 @@ export class LocalCluster {
     return server;
   }
 
-  /** Adds a store with an empty data directory. Resolves when placement knows it. */
+  /** Adds a store with an empty data directory. Resolves once it has registered with placement. */
   async addStore(): Promise<ServerProcess> {
     const server = await this.#startStore();
     await this.#writeLayout();
@@ -253,7 +253,7 @@ export class LocalCluster {
     name: string,
     options: { shards?: number; splitKeys?: string[]; replicas?: number } = {},
   ): Promise<void> {
-    // One or two stores cannot form a majority of three replicas.
+    // Three replicas need three stores.
     const replicas = options.replicas ?? (this.stores.length < 3 ? 1 : 3);
     await this.withAdmin(async (admin) => {
       const existing = (await admin.listKeyspaces()).some((keyspace) => keyspace.name === name);
@@ -285,7 +285,7 @@ export class LocalCluster {
     await writeFile(join(this.dataDir, 'playground.json'), JSON.stringify(content));
   }
 
-  /** Asks every 100 ms until the answer is yes. */
+  /** Polls every 100 ms until the condition holds. */
   async #until(what: string, condition: () => Promise<boolean>): Promise<void> {
     const deadline = realNowMs() + keyspaceReadyMsMax;
     while (!(await condition())) {
@@ -306,7 +306,7 @@ export class LocalCluster {
   }
 }
 
-/** Every shard has a leader, and no store leads a tenth more than its share (or one more, for few shards). */
+/** Whether every shard has a leader, and each store's leader count is within 10% (at least 1) of the mean. */
 async function leadersAreSpread(admin: AdminClient, keyspace: string): Promise<boolean> {
   const leaders = new Map<number, number>();
   let shards = 0;

@@ -6,7 +6,7 @@ import { realTimers } from '../../base/real_time.js';
 import { outputLinesShown, readyMsMax, stopGraceMs } from './limits.js';
 import { packageRoot } from '../../config/package_root.js';
 
-/** The line of JSON with which a server says that it serves. */
+/** The JSON line that a server prints when it is ready. */
 const readyLine = z.object({
   event: z.literal('ready'),
   address: z.string(),
@@ -20,21 +20,21 @@ const readyLine = z.object({
 export type ReadyLine = z.infer<typeof readyLine>;
 
 export interface ServerSpec {
-  /** For people and for the name of the log file. */
+  /** The name used in messages and for the log file. */
   readonly name: string;
   readonly binary: 'skerry-store' | 'skerry-placement';
-  /** Flags for a start; `address` is the server's former address, if it ran before. */
+  /** Returns the flags for a start. `address` is the server's previous address, if it has run before. */
   readonly flags: (address: string | null) => readonly string[];
   readonly logFile: string;
-  /** Asked at each start: the folder of the package whose servers run. Default: this package. */
+  /** Returns the directory of the package to run, at each start. Default: this package. */
   readonly root?: (() => string) | undefined;
-  /** In addition to this process's own. */
+  /** Environment variables in addition to those of this process. */
   readonly environment?: Readonly<Record<string, string>> | undefined;
 }
 
 /**
- * One server as a child process. Its output goes to a log file. Its standard input is a pipe from this
- * process: when this process ends in any way, the pipe closes and the server stops (--exit-on-stdin-end).
+ * A server running as a child process, with its output in a log file. Its standard input is a pipe from this
+ * process. However this process exits, the pipe closes and the server stops (--exit-on-stdin-end).
  */
 export class ServerProcess {
   readonly name: string;
@@ -60,7 +60,7 @@ export class ServerProcess {
     return this.ready.address;
   }
 
-  /** 0: not running. */
+  /** The process id, or 0 if the server is not running. */
   get pid(): number {
     return this.#child?.pid ?? 0;
   }
@@ -69,7 +69,7 @@ export class ServerProcess {
     return this.#child !== null;
   }
 
-  /** Starts the server and waits until it is ready. @throws Error with the end of its output */
+  /** Starts the server and waits until it is ready. @throws Error with the last lines of its output */
   async start(): Promise<void> {
     if (this.#child !== null) throw new Error(`${this.name} runs already`);
     const root = this.#spec.root?.() ?? packageRoot;
@@ -94,7 +94,7 @@ export class ServerProcess {
         resolve();
       });
     });
-    // A server that has ended does not read its input. Its end is noticed elsewhere.
+    // Ignore pipe errors after the server has exited. The 'close' event handles the exit.
     child.stdin.on('error', () => undefined);
     this.#ready = await this.#untilReady(child, log);
   }
@@ -130,23 +130,23 @@ export class ServerProcess {
     });
   }
 
-  /** Sends a signal and resolves when the process is gone (for SIGSTOP and SIGCONT: at once). */
+  /** Sends a signal and waits for the process to exit. For SIGSTOP and SIGCONT, it resolves immediately. */
   async kill(signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     this.#child?.kill(signal);
     if (signal !== 'SIGSTOP' && signal !== 'SIGCONT') await this.#exited;
   }
 
-  /** For process exit, when nothing can be awaited. */
+  /** Sends SIGKILL without waiting, for use in an 'exit' handler. */
   killNow(): void {
     this.#child?.kill('SIGKILL');
   }
 
-  /** Asks the server to stop and, if it does not, kills it. */
+  /** Stops the server gracefully, and kills it after a grace period. */
   async stop(): Promise<void> {
     if (this.#child === null) return;
     const timer = realTimers.timeout(stopGraceMs, () => this.#child?.kill('SIGKILL'));
     this.#child.kill('SIGTERM');
-    // It may stand still.
+    // The process may be paused by SIGSTOP.
     this.#child.kill('SIGCONT');
     await this.#exited;
     timer.cancel();

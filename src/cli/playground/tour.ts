@@ -8,9 +8,7 @@ import { transferInFlightMax } from '../limits.js';
 import type { LocalCluster } from './local_cluster.js';
 import { keyOfCity, sampleCities } from './sample_cities.js';
 
-/**
- * Without a command the playground imports sample data, reads some, moves a replica, and says what to try.
- */
+/** The tour imports sample data, reads some of it back, moves a replica, and suggests commands to try. */
 export async function tour(cluster: LocalCluster, aborted: AbortSignal): Promise<void> {
   const client = await SkerryClient.connect({ ...cluster.connection, timeoutMs: 30_000 });
   const giveUp = (): void => client.close();
@@ -53,7 +51,7 @@ async function readSomeBack(client: SkerryClient): Promise<void> {
   await say(`  get ${key}\n    ${value?.toString('utf8') ?? 'no value'}`);
   let count = 0;
   let largest = { name: '', population: 0 };
-  // fullScan is for --shards, which makes a hash keyspace.
+  // fullScan is needed if --shards has created a hash keyspace.
   for await (const { value: row } of client.scan({ prefix: 'city/IS/', fullScan: true })) {
     count++;
     const city = JSON.parse(row.toString('utf8')) as { name: string; population: number };
@@ -115,7 +113,7 @@ async function movingTo(admin: AdminClient, target: number): Promise<{ before: S
 }
 
 function whatNext(cluster: LocalCluster): string {
-  // Redis clients of the playground talk to the first one.
+  // Suggest killing the second store, because Redis clients of the playground connect to the first.
   const victim = cluster.stores[1];
   const exports = Object.entries(cluster.environment)
     .filter(([, value]) => value !== '')

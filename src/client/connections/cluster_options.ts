@@ -7,17 +7,20 @@ import { timeoutMsDefault } from '../limits.js';
 import { createDial, type DialOptions } from './dialling.js';
 import { PlacementClient, type PlacementOptions } from './placement_client.js';
 
-/** What every client takes. */
+/** The options that all clients accept. */
 export interface ClusterOptions extends DialOptions {
-  /** Placement members as host:port, in a list or with commas. One that answers names the others. */
+  /**
+   * The addresses (host:port) of placement members, as an array or a comma-separated string. One reachable
+   * member is enough, because the client discovers the others from it.
+   */
   readonly placement: readonly string[] | string;
-  /** Says who asks, in a cluster that wants to know: see `skerry token create`. */
+  /** The access token, for a cluster that requires authentication. See `skerry token create`. */
   readonly token?: string | undefined;
-  /** Members of any other cluster are passed over. Default: the first member that answers decides. */
+  /** If set, members of other clusters are skipped. By default, the first member that responds is used. */
   readonly clusterId?: number | undefined;
-  /** The time of a call that names none; default 10 s. */
+  /** The default timeout of a call in milliseconds. Default: 10 s. */
   readonly timeoutMs?: number | undefined;
-  /** Clock, timers and randomness; for tests. */
+  /** Replaces the clock, timers and random source. Intended for tests. */
   readonly runtime?: Runtime | undefined;
 }
 
@@ -56,7 +59,7 @@ function addressesOf(placement: ClusterOptions['placement'] | undefined): string
   return addresses;
 }
 
-/** For a client that calls placement alone. */
+/** The connection of a client that only calls the placement service. */
 export interface PlacementConnection {
   readonly placement: PlacementClient;
   readonly runtime: Runtime;

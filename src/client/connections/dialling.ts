@@ -8,25 +8,25 @@ import { TlsFiles, TlsFilesError } from '../../tls/tls_files.js';
 import { dialFrames } from '../../transport/frames/frame_channel.js';
 import { invalidArgument } from '../errors.js';
 
-/** How operations travel to stores. */
+/** The transport protocol between the client and stores. */
 export type StoreProtocol = 'tcp' | 'grpc';
 
 /** `true` uses the CAs that Node.js trusts; `false` turns TLS off. Files are read again when they change. */
 export type ClientTls = boolean | ClientTlsOptions;
 
 export interface DialOptions {
-  /** For a cluster with TLS: `{ ca, cert, key }`, each a file or PEM text, or `true`. */
+  /** Enables TLS. Pass `true`, or `{ ca, cert, key }` with a file path or PEM text for each. */
   readonly tls?: ClientTls | undefined;
-  /** How servers are reached, instead of TCP and gRPC. For tests. */
+  /** Replaces the TCP and gRPC transports. Intended for tests. */
   readonly dial?: Dial | undefined;
 }
 
-/** How placement is reached. @throws SkerryError INVALID_ARGUMENT */
+/** Creates the dialer for placement members. @throws SkerryError INVALID_ARGUMENT */
 export function createDial({ dial, tls }: DialOptions, runtime: Runtime): Dial {
   return dial ?? dialGrpc(runtime, tlsOf(tls, runtime));
 }
 
-/** How stores are reached. @throws SkerryError INVALID_ARGUMENT */
+/** Creates the dialer for stores. @throws SkerryError INVALID_ARGUMENT */
 export function createStoreDial(
   { dial, tls, storeProtocol = 'tcp' }: DialOptions & { readonly storeProtocol?: StoreProtocol | undefined },
   runtime: Runtime,
@@ -42,7 +42,7 @@ export function createStoreDial(
   }
 }
 
-/** A client reads its options once for each kind of connection, and programs reconnect. */
+/** Deduplicates warnings, because the options are read for each kind of connection and by each new client. */
 const warned = new Set<string>();
 
 function warnOnce(message: string): void {
@@ -55,7 +55,8 @@ function tlsOf(tls: ClientTls | undefined, runtime: Runtime): TlsDialler | null 
   try {
     const options = checkClientTls(tls, warnOnce);
     if (options === null) return null;
-    // Changed files that cannot be used leave the old ones in use; the servers will say when these expire.
+    // If reloaded files are invalid, the previous ones stay in use. The error is ignored here, because the
+    // servers report it when the old certificate expires.
     const files = new TlsFiles(options, runtime, () => undefined);
     return new TlsDialler(files, 'any', options.servername ?? '');
   } catch (error) {

@@ -6,10 +6,10 @@ import { WatchOperation } from '../watch/watch_operation.js';
 
 const head = { shardId: 0, confVer: 0, version: 0, timeoutMs: 0, consistency: 0, allowForward: false };
 
-/** The open watches of one connection, by the ids of the operations that opened them. */
+/** The open watches of one connection, keyed by the ids of the operations that opened them. */
 export class OpenWatches {
   readonly #feeds = new Map<number, WatchFeed>();
-  /** What is to be said about them with the next frame. */
+  /** Control messages (flow-control credits and cancellations) to send with the next frame. */
   #words: WireOp[] = [];
   readonly #hasWords: () => void;
 
@@ -21,12 +21,12 @@ export class OpenWatches {
     return this.#words.length > 0;
   }
 
-  /** As many as fit a frame. */
+  /** Removes and returns as many control messages as fit into a frame. */
   takeWords(): WireOp[] {
     return this.#words.splice(0, batchOpsMax);
   }
 
-  /** The operation got its first answer, and this is the watch's. */
+  /** Registers a watch after the store has confirmed it in the first response to `operation`. */
   opened(id: number, operation: Operation): void {
     const allow = (results: number): void => this.#say(id, results);
     const close = (): void => {
@@ -37,11 +37,11 @@ export class OpenWatches {
     else this.#feeds.set(id, feed);
   }
 
-  /** A result for which no operation waits. @throws WireError */
+  /** Handles a result that belongs to no outstanding operation. @throws WireError */
   told(id: number, kind: ResultKind, body: Buffer): void {
     const feed = this.#feeds.get(id);
     if (kind === ResultKind.watch) {
-      // An operation that was given up has opened a watch after all.
+      // If the operation was abandoned but still opened a watch, cancel that watch.
       if (feed === undefined) this.#say(id, 0);
       else feed.told(body);
     } else if (feed !== undefined) {
@@ -50,7 +50,7 @@ export class OpenWatches {
     }
   }
 
-  /** The connection is lost. */
+  /** Ends all watches after the connection is lost. */
   endAll(): void {
     const feeds = [...this.#feeds.values()];
     this.#feeds.clear();

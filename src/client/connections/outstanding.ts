@@ -3,17 +3,18 @@ import { outstandingSlotsMax } from '../limits.js';
 import type { Operation } from '../router/operation.js';
 
 /**
- * The operations of one stream that wait for their answers, by id. An id combines a slot with the number of
- * its uses, so that a late answer is never taken for that of the slot's next operation. This is not a Map: a
- * Map that is constantly filled and emptied keeps its former tables linked, which moves every operation to
- * the garbage collector's old generation.
+ * The operations of one stream that are waiting for a response, keyed by id. An id combines a slot with its
+ * use count, so that a late response cannot be matched to the slot's next operation.
+ *
+ * This is not a Map because a Map that is constantly filled and emptied keeps its old tables linked, which
+ * promotes every operation to the garbage collector's old generation.
  */
 export class OutstandingOperations {
   readonly #operations: (Operation | null)[] = [];
   readonly #uses: number[] = [];
   readonly #free: number[] = [];
 
-  /** The id that the next put() gives. */
+  /** The id that the next put() will assign. */
   get nextId(): number {
     const slot = this.#free.at(-1) ?? this.#operations.length;
     return ((this.#uses[slot] ?? 0) + 1) * outstandingSlotsMax + slot;
@@ -26,7 +27,7 @@ export class OutstandingOperations {
     this.#uses[slot] = (this.#uses[slot] ?? 0) + 1;
   }
 
-  /** Removes and returns the operation with an id; null: none waits under this id any more. */
+  /** Removes and returns the operation with this id, or null if it is no longer outstanding. */
   take(id: number): Operation | null {
     const slot = id % outstandingSlotsMax;
     const operation = this.#operations[slot] ?? null;

@@ -15,16 +15,16 @@ import { routesPageMax, retryDelays } from '../limits.js';
 import { toSkerryError } from '../router/retry_table.js';
 import { PlacementMembers } from './placement_members.js';
 
-/** The calls of a client to the placement service. All of them may be repeated. */
+/** The client's calls to the placement service. All of them are safe to retry. */
 
 type Routes = Pick<ListRoutesResponse, 'routes' | 'stores'>;
 
 interface WatchHandlers {
-  /** initialDone: all routes that existed when the watch began have now arrived. */
+  /** `initialDone` is true once all routes that existed when the watch began have arrived. */
   changed(routes: readonly ShardRoute[], stores: readonly Store[], initialDone: boolean): void;
 }
 
-/** How placement is reached, and who asks. */
+/** The addresses, transport and credentials for the placement service. */
 export interface PlacementOptions {
   readonly addresses: readonly string[];
   readonly runtime: Runtime;
@@ -48,7 +48,7 @@ export class PlacementClient {
     this.#runtime = runtime;
   }
 
-  /** Finds the cluster. Waits until the deadline for one that is not bootstrapped yet. @throws SkerryError */
+  /** Finds the cluster, and waits until the deadline if it is not bootstrapped yet. @throws SkerryError */
   static async connect(
     { addresses, runtime, dial, token, clusterId }: PlacementOptions,
     deadlineMs: number,
@@ -89,7 +89,7 @@ export class PlacementClient {
     return keyspace;
   }
 
-  /** The routes of [startKey, endKey), open where empty, over all pages. */
+  /** Fetches all pages of the routes for [startKey, endKey). An empty bound means unbounded. */
   async listRoutes(keyspaceId: number, startKey: Buffer, endKey: Buffer, deadlineMs: number): Promise<Routes> {
     const all: Routes = { routes: [], stores: [] };
     let from: Uint8Array = startKey;
@@ -107,7 +107,7 @@ export class PlacementClient {
     }
   }
 
-  /** An id for a session, which is given out only once. One that is lost on the way is simply never used. */
+  /** Allocates a unique session id. If the response is lost, that id is simply never used. */
   async newSessionId(deadlineMs: number): Promise<number> {
     const { firstId } = await this.members.call(
       PlacementService.allocateIds,
@@ -117,7 +117,7 @@ export class PlacementClient {
     return firstId;
   }
 
-  /** Follows a keyspace's routes until close(). When a member fails, the next one is asked. */
+  /** Subscribes to a keyspace's routes until close(). If a member fails, it resubscribes at the next one. */
   watchRoutes(keyspaceId: number, handlers: WatchHandlers): void {
     let failures = 0;
     let timer: TimerHandle | null = null;
@@ -136,7 +136,7 @@ export class PlacementClient {
     const subscribe = (): void => {
       member = this.members.present;
       const request = { clusterId: this.clusterId, keyspaceId };
-      // A refusal ends the stream, as a broken connection does.
+      // An error response ends the stream, just like a lost connection.
       let refused: (() => void) | null = null;
       const frame = (response: WatchRoutesResponse): void => {
         if (response.error !== undefined) {
@@ -169,7 +169,7 @@ export class PlacementClient {
   }
 }
 
-/** Learns the cluster's id and members. If one cluster is wanted, members of others are passed over. */
+/** Discovers the cluster's id and members. If `wantedId` is set, members of other clusters are skipped. */
 async function findCluster(
   members: PlacementMembers,
   runtime: Runtime,

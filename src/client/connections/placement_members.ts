@@ -11,30 +11,30 @@ import { memberConnectMs, retryDelays } from '../limits.js';
 import { placementCallTimeoutMs } from '../../base/limits.js';
 import { classifyFailure, retryTable, toSkerryError } from '../router/retry_table.js';
 
-/** Every reply of the placement service carries its typed error like this. */
+/** The error field that every reply of the placement service has. */
 export interface TypedReply {
   readonly error?: ErrorReply | undefined;
 }
 
 export interface CallLimits {
-  /** On the runtime's monotonic clock. */
+  /** The deadline on the runtime's monotonic clock. */
   readonly deadlineMs: number;
-  /** True: the call may be repeated although an earlier attempt may have taken effect. */
+  /** Whether the call is safe to retry even if an earlier attempt may have been applied. */
   readonly repeatable: boolean;
-  /** How long one member may take. The default suits all calls that do not wait on purpose. */
+  /** The timeout of one attempt at one member. Only calls that wait for a change need to set it. */
   readonly attemptMs?: number;
 }
 
 /**
- * The members of the placement service. Any member answers, and forwards what only the leader can do. So a
- * call goes to the one that answered last, and to the next when that fails.
+ * Sends calls to the members of the placement service. Any member accepts calls and forwards those that need
+ * the leader. A call therefore goes to the member that responded last, and fails over to the next one.
  */
 export class PlacementMembers {
   readonly #runtime: Runtime;
   readonly #dial: Dial;
   readonly #rotation: MemberRotation;
   readonly #channels = new Map<string, RpcChannel>();
-  /** They say who asks. */
+  /** The authorization header, if there is a token. */
   readonly #headers: Headers;
   #closed = false;
 
@@ -54,7 +54,7 @@ export class PlacementMembers {
     return this.#rotation.present;
   }
 
-  /** Takes a new list of the members, and hangs up on those that are none any more. */
+  /** Updates the member list, and closes the connections to removed members. */
   learn(list: MemberList | undefined): void {
     if (list === undefined) return;
     this.#rotation.learn(list);
@@ -66,9 +66,9 @@ export class PlacementMembers {
   }
 
   /**
-   * Makes one call, trying one member after the other until one answers.
-   * @throws SkerryError the typed error, PLACEMENT_UNAVAILABLE at the deadline, or UNDETERMINED when a call
-   * was interrupted that must not be repeated.
+   * Makes one call, trying the members in turn until one responds.
+   * @throws SkerryError the error in the reply, PLACEMENT_UNAVAILABLE at the deadline, or UNDETERMINED if a
+   * call that is not safe to retry was interrupted.
    */
   async call<Request extends object, Reply extends TypedReply>(
     method: RpcMethod<Request, Reply>,
@@ -89,10 +89,10 @@ export class PlacementMembers {
         if (action !== 'rotate' && action !== 'backOff') throw toSkerryError(withKeyspaceName(error, request));
         reasons.set(address, error.message);
       } else {
-        // With little time left an attempt tells less than the one before it.
+        // An attempt with little time left fails for a less useful reason, so keep the earlier reason.
         if (remainingMs >= memberConnectMs || !reasons.has(address)) reasons.set(address, outcome.reason);
         if (outcome.written && !limits.repeatable) {
-          // The next call goes to another member: this one may not answer that either.
+          // Send the next call to another member, because this one may still be unresponsive.
           this.rotate(address);
           throw brokenOff(address, method.path, outcome.reason);
         }
@@ -133,7 +133,7 @@ export class PlacementMembers {
     }
   }
 
-  /** Opens a stream of replies at the present member. The caller calls rotate() when it ends badly. */
+  /** Opens a server stream at the current member. The caller must call rotate() if the stream fails. */
   async stream<Request, Reply>(
     method: RpcMethod<Request, Reply>,
     request: Request,
@@ -145,12 +145,12 @@ export class PlacementMembers {
     return channel.serverStream(method, request, handlers, this.#headers);
   }
 
-  /** This member failed: the next call goes to another. If several fail at one, only the first moves on. */
+  /** Moves on from a failed member. If several calls fail at the same member, only the first one rotates. */
   rotate(from: string): void {
     this.#rotation.leave(from);
   }
 
-  // A method of its own, because close() may have been called during an await.
+  // A method prevents type narrowing: close() may have been called during an await.
   #isClosed(): boolean {
     return this.#closed;
   }

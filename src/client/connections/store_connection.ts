@@ -25,19 +25,21 @@ interface StoreTarget {
   readonly clusterId: number;
   readonly storeId: number;
   readonly address: string;
-  /** By which the client identifies itself; undefined: it has none, or a certificate does it. */
+  /**
+   * The client's access token. It is undefined if the client is anonymous or authenticates by certificate.
+   */
   readonly token?: string | undefined;
 }
 
 /**
- * The one Batch stream to one store. Operations are collected during a turn of the event loop and sent
- * together at its end, in frames of bounded size, as long as the stream accepts more. Answers come in any
+ * The single Batch stream to one store. Operations are collected during one event loop iteration and then
+ * sent together in frames of bounded size, subject to the stream's backpressure. Responses arrive in any
  * order.
  *
- *   idle ─▶ connecting ─▶ open ─▶ (lost) ─▶ idle        closed: for good
+ *     idle ─▶ connecting ─▶ open ─▶ (lost) ─▶ idle        closed: final
  *
- * When the stream is lost, operations that were written to it may have taken effect. Those that were only
- * collected have not. The router decides what follows for both.
+ * When the stream is lost, operations that were written to it may have been applied, and those that were only
+ * queued have not. The router decides how to continue in both cases.
  */
 export class StoreConnection {
   readonly storeId: number;
@@ -50,10 +52,10 @@ export class StoreConnection {
   readonly #channel: StreamChannel;
   #state: State = 'idle';
   #stream: RpcStream<Buffer> | null = null;
-  /** Handed over and not written yet, in order. */
+  /** Operations that are queued but not yet written, in order. */
   #gathered: Operation[] = [];
   #flushPlanned = false;
-  /** False from a write() that pushed back until 'drain'. */
+  /** False from the time a write() signals backpressure until the stream drains. */
   #writable = true;
   readonly #outstanding = new OutstandingOperations();
   readonly #watches = new OpenWatches(() => this.#planFlush());
@@ -73,12 +75,12 @@ export class StoreConnection {
     this.#planFlush();
   }
 
-  /** Connects, unless the connection exists or is being made. */
+  /** Connects, unless the connection is already open or being established. */
   connect(): void {
     if (this.#state === 'idle') void this.#connect();
   }
 
-  /** The operation's answer is no longer needed. */
+  /** Stops waiting for the operation's response. */
   withdraw(operation: Operation): void {
     this.#outstanding.take(operation.id);
   }
@@ -122,7 +124,7 @@ export class StoreConnection {
       batch.push(operation);
       bytes += contentBytesOf(operation);
     }
-    // prepare() may have handed over more in the meantime.
+    // prepare() may have queued more operations during the loop.
     this.#gathered = taken === this.#gathered.length ? [] : this.#gathered.slice(taken);
     if (batch.length === 0) return;
     const frame = encodeBatchRequest(this.#clusterId, this.storeId, batch);
@@ -147,7 +149,7 @@ export class StoreConnection {
     this.#flush();
   }
 
-  // A method of its own, because the state may have changed during an await.
+  // A method prevents type narrowing: the state may have changed during an await.
   #isClosed(): boolean {
     return this.#state === 'closed';
   }
@@ -164,7 +166,7 @@ export class StoreConnection {
     });
     this.#stream = stream;
     this.#state = 'open';
-    // In a frame of its own: a store takes only small ones from a client that it does not know.
+    // The token goes in a separate frame, because a store accepts only small frames before authentication.
     this.#writable =
       this.#token === null || stream.write(encodeBatchRequest(this.#clusterId, this.storeId, [], this.#token));
   }
@@ -210,7 +212,10 @@ export class StoreConnection {
     }
   }
 
-  /** The store moved, or the client closes: what is outstanding fails as for a lost stream. */
+  /**
+   * Closes the connection because the store has a new address or the client is closing. Outstanding
+   * operations fail as if the stream were lost.
+   */
   close(): void {
     if (this.#state === 'closed') return;
     this.#state = 'closed';

@@ -10,7 +10,7 @@ export interface StoreTraffic extends Readonly<StoreConnection['stats']> {
   readonly address: string;
 }
 
-/** The connections to all stores that were needed so far, at the addresses that placement named last. */
+/** The connections to stores. They are opened on demand, at the latest addresses that placement reported. */
 export class StorePool {
   readonly #clusterId: number;
   readonly #token: string | undefined;
@@ -28,7 +28,7 @@ export class StorePool {
     this.#router = router;
   }
 
-  /** Learns addresses. A store with a new address is connected there from now on. */
+  /** Records store addresses. If an address has changed, the old connection is closed. */
   learn(stores: readonly Store[]): void {
     for (const { storeId, address } of stores) {
       if (address === '') continue;
@@ -46,7 +46,7 @@ export class StorePool {
     const connection = this.#connection(storeId);
     if (connection !== null) connection.send(operation);
     else {
-      // In the next turn: the router must not be called from within its own call.
+      // Deferred to the next tick, because the router is not reentrant.
       this.#runtime.nextTurn(() => {
         this.#router.stores.lost(storeId, this.#runtime.nowMs());
         this.#router.failed(operation, 'unreachable', `the address of store ${storeId} is not known`);

@@ -15,29 +15,40 @@ import { nameOf } from '../watch/watch_part.js';
 import { revisionNumber, type Revision, type Scope } from './entry.js';
 import { KeyCodec, type Key } from './key_codec.js';
 
-/** Of a write that makes an entry. */
+/** The expiry options of a write. */
 export interface Expiry {
-  /** The entry vanishes after so many milliseconds. Absent: a set value stays, a counter keeps its expiry. */
+  /**
+   * The entry's TTL in milliseconds. Without it, a set value never expires and a counter keeps its expiry.
+   */
   readonly expireIn?: number | undefined;
-  /** The entry vanishes with this lease instead. Name it in each write: one without it leaves the lease. */
+  /**
+   * Attaches the entry to a lease, instead of `expireIn`. Pass the lease with every write to the entry,
+   * because a write without it detaches the entry.
+   */
   readonly lease?: Lease | undefined;
 }
 
 export const expiryNames: ReadonlySet<string> = new Set(['expireIn', 'lease']);
 
-/** A lock or a term of office; or what another process was told of one. */
+/**
+ * Identifies a held lock or leadership term by its name and fencing token. It can be passed to another
+ * process.
+ */
 export interface Held {
-  /** As the lock itself says it: a tuple of the whole keyspace. */
+  /** The `name` of the lock: a tuple relative to the whole keyspace, not to a subspace. */
   readonly name: Key;
   readonly token: Revision;
 }
 
 export type CommitResult =
   | { readonly ok: true; readonly revision: Revision }
-  /** Nothing took effect: these keys did not have the revisions that were checked. */
+  /** Nothing was applied, because the checks on the keys in `conflicts` failed. */
   | { readonly ok: false; readonly conflicts: readonly Key[] };
 
-/** Writes that take effect together, or not at all. Nothing is sent before commit(). */
+/**
+ * Builds an atomic write: either all of its mutations are applied or none. Checks make it an optimistic
+ * transaction. Nothing is sent before commit().
+ */
 export class Atomic<V = unknown> {
   readonly #scope: Scope;
   readonly #checks: { key: Buffer; revision: number; named: Key }[] = [];
@@ -48,7 +59,10 @@ export class Atomic<V = unknown> {
     this.#scope = scope;
   }
 
-  /** Only if these keys still have these revisions; null: no entry. Takes what get() returned. */
+  /**
+   * Commits only if these keys still have these revisions. A null revision requires that the key does not
+   * exist. The entries that get() returns can be passed directly.
+   */
   check(...seen: readonly { readonly key: Key; readonly revision: Revision | null }[]): this {
     for (const entry of seen) {
       checkIsObject(entry, 'what get() returned');
@@ -58,7 +72,10 @@ export class Atomic<V = unknown> {
     return this;
   }
 
-  /** Only if this lock is still held when the store writes. If not, `conflicts` has its name. */
+  /**
+   * Commits only if the lock is still held. The store checks its fencing token when it applies the write. If
+   * the check fails, `conflicts` contains the lock's name.
+   */
   holding(held: Held): this {
     this.#checks.push({ ...checkOf(held), named: held.name });
     return this;
@@ -74,26 +91,26 @@ export class Atomic<V = unknown> {
     return this.#add({ type: 'delete', key: this.#scope.keys.encode(key) });
   }
 
-  /** Moves the expiry of an entry that is there, and keeps its revision. null: never. */
+  /** Sets the TTL of an existing entry without changing its revision. Null removes the expiry. */
   touch(key: Key, expireIn: number | null): this {
     const { expireInMs = null } = toExpiryOptions(expireIn ?? undefined);
     return this.#add({ type: 'touch', key: this.#scope.keys.encode(key), expireInMs });
   }
 
   /**
-   * Adds to a counter. Without an entry the number becomes the counter; so it does for min() and max(). All
-   * three must name the lease of a counter that has one: else it vanishes within its `ttl`.
+   * Adds to a counter. If the entry does not exist, sum(), min() and max() set it to the operand. If the
+   * counter has a lease, pass the lease to each of them, or the counter expires within the lease's `ttl`.
    */
   sum(key: Key, by: number | bigint, expiry?: Expiry): this {
     return this.#fold('sum', key, by, expiry);
   }
 
-  /** Lowers a counter to a number, if it is above. */
+  /** Sets a counter to the minimum of its value and `to`. */
   min(key: Key, to: number | bigint, expiry?: Expiry): this {
     return this.#fold('min', key, to, expiry);
   }
 
-  /** Raises a counter to a number, if it is below. */
+  /** Sets a counter to the maximum of its value and `to`. */
   max(key: Key, to: number | bigint, expiry?: Expiry): this {
     return this.#fold('max', key, to, expiry);
   }
@@ -124,7 +141,7 @@ export class Atomic<V = unknown> {
     return this;
   }
 
-  /** A failed check is a result, not an exception. */
+  /** Sends the write. A failed check resolves with `ok: false` instead of throwing. */
   async commit(options?: OperationOptions): Promise<CommitResult> {
     const answer = await this.write(false, options);
     if (answer.ok) return { ok: true, revision: revisionText(answer.revision) };
@@ -133,7 +150,7 @@ export class Atomic<V = unknown> {
     return { ok: false, conflicts };
   }
 
-  /** With `report`, the answer has what each mutation found. */
+  /** Like commit(), but returns the byte-level result. With `report`, it includes each mutation's result. */
   async write(report: boolean, options?: OperationOptions): Promise<WriteAnswer> {
     const begun: ((revision: number | null) => void)[] = [];
     let revision: number | null = null;
@@ -150,7 +167,7 @@ export class Atomic<V = unknown> {
   }
 }
 
-/** For the byte-level client: holds as long as the lock does. */
+/** Returns a check for the byte-level client that passes as long as the lock is held. */
 export function checkOf({ name, token }: Held): { readonly key: Buffer; readonly revision: number } {
   return { key: KeyCodec.whole.locks.encode(name), revision: revisionNumber(token) };
 }

@@ -1,9 +1,9 @@
 import { types } from 'node:util';
 import { deserialize, serialize } from 'node:v8';
 
-/** How values become bytes. The store keeps the tag beside the value, so that every reader knows. */
+/** Converts values to and from bytes. The tag is stored with each value, so readers can select the codec. */
 export interface Codec<T> {
-  /** 0 to 4 are those of `codecs`, up to 15 are kept for more of them. Your own have 16 to 255. */
+  /** Tags 0 to 4 belong to `codecs`, and 5 to 15 are reserved. Custom codecs use 16 to 255. */
   readonly tag: number;
   encode(value: T): Uint8Array;
   decode(bytes: Buffer): T;
@@ -30,14 +30,14 @@ const json: Codec<unknown> = {
 };
 
 /**
- * Throws for what JSON.stringify turns into something else without a word. A walk after it costs a fifth of
- * the encoding, a replacer as much again as all of it.
+ * Throws for values that JSON.stringify would silently change. A separate pass adds a fifth to the encoding
+ * time, whereas a replacer function would double it.
  */
 function refuseLosses(value: unknown): void {
   if (typeof value === 'number' && !Number.isFinite(value))
     throw new TypeError(`JSON cannot represent ${value}: use codecs.v8`);
   if (typeof value !== 'object' || value === null) return;
-  // It says itself what is kept of it, but for these two.
+  // An object with toJSON() controls its own encoding. Buffers and dates are still checked.
   if ('toJSON' in value && !Buffer.isBuffer(value) && !types.isDate(value)) return;
   if (Array.isArray(value)) {
     for (const item of value) refuseLosses(item);
@@ -69,11 +69,11 @@ const v8: Codec<unknown> = {
   decode: (stored): unknown => deserialize(asFormatOfHere(stored)),
 };
 
-/** V8 writes ff and the version of its format first. */
+/** The offset of the format version in V8's output, which starts with the byte ff. */
 const formatAt = 1;
 const formatOfHere = serialize(null)[formatAt];
 
-/** Format 16 differs from 15 only in buffers above 4 GiB, so a Node.js that knows 15 can read it. */
+/** Format 16 differs from 15 only for buffers above 4 GiB, so a Node.js that supports 15 can read it. */
 function asFormatOfHere(stored: Buffer): Buffer {
   if (formatOfHere !== 15 || stored[formatAt] !== 16) return stored;
   const copy = Buffer.from(stored);
@@ -91,16 +91,19 @@ const counter: Codec<bigint> = {
   decode: (stored) => stored.readBigInt64BE(),
 };
 
-/** The codecs that every client knows. */
+/** The built-in codecs, which every client can decode. */
 export const codecs = {
-  /** What JSON.stringify keeps; the default. */
+  /** Values that JSON can represent. This is the default codec. */
   json,
-  /** A Uint8Array as it is; comes back as a Buffer. */
+  /** A Uint8Array, stored unchanged and returned as a Buffer. */
   bytes,
-  /** A string in UTF-8. */
+  /** A string, stored as UTF-8. */
   text,
-  /** All that structuredClone takes: Map, Set, Date, bigint and cycles. Only Node.js reads it. */
+  /**
+   * Anything that structuredClone supports, including Map, Set, Date, bigint and cycles. Only Node.js clients
+   * can read it.
+   */
   v8,
-  /** A bigint of 64 bits, as increment() keeps it. */
+  /** A signed 64-bit bigint, in the format that increment() uses. */
   counter,
 } as const;

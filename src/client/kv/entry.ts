@@ -4,18 +4,21 @@ import type { LeaseHost } from '../locks/lease.js';
 import type { Key, KeyCodec } from './key_codec.js';
 import type { ValueCodec } from './value_codec.js';
 
-/** Of a write: 20 hex digits by its shard's clock. A key's later writes sort higher; a commit has one. */
+/**
+ * The version of a write: 20 hex digits from its shard's hybrid logical clock. Later writes to a key sort
+ * higher, and all writes of one commit share a revision.
+ */
 export type Revision = string;
 
 export interface Entry<T> {
   readonly key: Key;
   readonly value: T;
   readonly revision: Revision;
-  /** Milliseconds since the Unix epoch; null: never. */
+  /** The expiry time in milliseconds since the Unix epoch, or null if the entry never expires. */
   readonly expiresAt: number | null;
 }
 
-/** An entry, or none: `revision !== null` tells them apart, also for TypeScript. */
+/** An entry that may not exist. Test `revision !== null` to find out, which also narrows the type. */
 export type MaybeEntry<T> = Entry<T> | NoEntry;
 
 export interface NoEntry {
@@ -25,15 +28,15 @@ export interface NoEntry {
   readonly expiresAt: null;
 }
 
-/** What a Kv and all that it makes work with. */
+/** The context that a Kv shares with the objects that it creates. */
 export interface Scope extends LeaseHost {
   readonly keys: KeyCodec;
   readonly values: ValueCodec;
-  /** The time of a call that names none. */
+  /** The default timeout of a call. */
   readonly timeoutMs: number;
 }
 
-/** The entry, of the type that the caller expects: only a schema checks that. */
+/** Decodes an entry. The cast to T is unchecked unless there is a schema. */
 export function entryOf<T>({ values }: Scope, key: Key, stored: StoredEntry): Entry<T> {
   const { expiresAtMs, revision } = stored;
   const value = values.decode(stored) as T;
@@ -48,7 +51,7 @@ export function noEntry(key: Key): NoEntry {
   return { key, value: null, revision: null, expiresAt: null };
 }
 
-/** The number that the store knows a revision by; 0 stands for "no entry". */
+/** Converts a revision to the number that stores use. 0 stands for "no entry". */
 export function revisionNumber(revision: Revision | null): number {
   if (revision === null) return 0;
   const number = revisionOfText(revision);

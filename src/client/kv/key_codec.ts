@@ -2,25 +2,30 @@ import { keyBytesMax } from '../../base/limits.js';
 import { checkRange } from '../arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 
-/** A part of a tuple. Numbers may be fractions and infinite, not NaN; a bigint has at most 127 bytes. */
+/**
+ * A part of a tuple key. A number may be fractional or infinite, but not NaN. A bigint has at most 127 bytes.
+ */
 export type KeyPart = string | number | bigint | boolean | Uint8Array;
-/** A string, bytes or a tuple: `'a'`, its bytes and `['a']` are three keys. Bytes come back as Buffers. */
+/**
+ * A string, bytes or a tuple. `'a'`, its UTF-8 bytes and `['a']` are three different keys. Bytes are returned
+ * as Buffers.
+ */
 export type Key = string | Uint8Array | readonly KeyPart[];
 
-/** The keys with a prefix, from `start` on, below `end`. To leave a side open, omit its bound. */
+/** Selects keys by prefix and by the bounds [start, end). Omit a bound to leave that side open. */
 export interface KeyRange {
   /**
-   * A string or bytes: the keys of this kind that begin with it, itself included. A tuple: the longer tuples
-   * that begin with its parts, so `['user']` finds `['user', 7]` and not `['user']`.
+   * A string or byte prefix matches the keys of the same kind that begin with it, including itself. A tuple
+   * prefix matches only longer tuples, so `['user']` matches `['user', 7]` but not `['user']`.
    */
   readonly prefix?: Key | undefined;
   readonly start?: Key | undefined;
   readonly end?: Key | undefined;
-  /** In a hash keyspace: allows reading all of it for a prefix. See UserKeyRange. */
+  /** Allows a scan of a whole hash keyspace to find the keys with a prefix. See UserKeyRange. */
   readonly fullScan?: boolean | undefined;
 }
 
-/** A range of encoded keys, as the byte-level client takes it. */
+/** A range of encoded keys, in the form that the byte-level client accepts. */
 export interface EncodedRange {
   prefix: Buffer;
   start?: Buffer;
@@ -34,27 +39,28 @@ export function isInRange(key: Buffer, { prefix, start, end }: EncodedRange): bo
 }
 
 /**
- * Keys as bytes that sort as the keys do:
+ * The order-preserving key encoding:
  *
- *     string   its UTF-8, so that every other client finds it
+ *     string   its UTF-8, so that clients of other protocols can use the same key
  *     bytes    f8, the bytes
- *     tuple    f9, the parts, with 01 between them
- *     lock     fa, the tuple that it is named by (locks/lock.ts)
- *     place    fb, the same of those who wait for it
+ *     tuple    f9, the parts, separated by 01
+ *     lock     fa, the lock's name as a tuple (locks/lock.ts)
+ *     waiter   fb, the tuple of an entry in a lock's wait queue
  *
- * Only the first three are keys of users, and their ranges end before the others. UTF-8 has no byte above f4,
- * so strings come first, then bytes, then tuples. Tuples are compared part by part; one that ends sorts
- * before its continuations. The types of parts sort in this order:
+ * Only the first three are user keys, and user ranges end before the other two. UTF-8 has no byte above f4,
+ * so strings sort first, then bytes, then tuples. Tuples are compared part by part, and a tuple sorts before
+ * its extensions. The part types sort in this order:
  *
- *     bytes    01, the bytes with 00 as 00 ff, 00
- *     string   02, its UTF-8 with 00 as 00 ff, 00    (so strings sort by code points)
- *     number   03, IEEE 754 in 8 bytes, big endian; the sign bit inverted, of a negative number all bits
- *     bigint   04, 80 + n, its n bytes, big endian; of a negative one 80 - n, and the bits inverted
+ *     bytes    01, the bytes with 00 escaped as 00 ff, 00
+ *     string   02, its UTF-8 with 00 escaped as 00 ff, 00    (so strings sort by code point)
+ *     number   03, 8 bytes of big-endian IEEE 754 with the sign bit inverted (all bits if negative)
+ *     bigint   04, 80 + n, its n big-endian bytes (if negative: 80 - n, and the bits inverted)
  *     false    05
  *     true     06
  *
- * The order of types and FoundationDB's way with zero bytes are known from elsewhere. The numbers are not:
- * there 1.5 sorts after 2, and 2n comes back as 2.
+ * The order of the types follows existing tuple encodings, and the escaping of zero bytes follows
+ * FoundationDB. Numbers are encoded differently, because in FoundationDB's encoding 1.5 sorts after 2 and 2n
+ * is decoded as 2.
  */
 const bytesMark = 0xf8;
 const tupleMark = 0xf9;
@@ -70,14 +76,17 @@ const trueCode = 6;
 const bigintZero = 0x80;
 const bigintBytesMax = 127;
 
-/** Has room for a separator, a code and a number behind the longest key, where the length is checked. */
+/** The extra bytes hold a separator, a type code and a number, which are written before the length check. */
 const scratch = Buffer.alloc(keyBytesMax + 16);
 const noBytes = Buffer.alloc(0);
 const loneSurrogate = /\p{Surrogate}/u;
 
-/** The keys of a keyspace, or of a subspace: the tuples that begin with some parts, without these. */
+/**
+ * Encodes the keys of a keyspace or a subspace. A subspace consists of the tuples with a common prefix, which
+ * is added on encoding and removed on decoding.
+ */
 export class KeyCodec {
-  /** Empty for a whole keyspace; else a tuple's bytes with the separator that follows them. */
+  /** Empty for a whole keyspace. For a subspace, its encoded tuple prefix with a trailing separator. */
   readonly #root: Buffer;
 
   private constructor(root: Buffer) {
@@ -86,34 +95,34 @@ export class KeyCodec {
 
   static readonly whole: KeyCodec = new KeyCodec(noBytes);
 
-  /** The locks that are named by the tuples of this subspace. */
+  /** The codec for the names of this subspace's locks. */
   get locks(): KeyCodec {
     return new KeyCodec(rootBehind(this.#root, lockMark));
   }
 
-  /** The places of those who wait for a lock. Their hash tag keeps them together in a hash keyspace. */
+  /** The codec for a lock's wait queue. A hash tag keeps the queue in one shard of a hash keyspace. */
   placesFor(name: Key): KeyCodec {
     return new KeyCodec(rootBehind(this.#root, placeMark)).at(['{', ...partsOf(name), '}']);
   }
 
-  /** How the keys of a prefix begin: entries, locks, and places in line for these. Users need them all. */
+  /** Returns the encoded prefixes that a grant on `prefix` must cover: entries, locks and wait queues. */
   static reachOf(prefix: string | readonly KeyPart[]): Buffer[] {
     const { whole } = KeyCodec;
     const places = new KeyCodec(Buffer.of(placeMark));
     const entries = whole.#encodePrefix(prefix);
     const reach = [entries, whole.locks.#encodePrefix(prefix), places.at(['{']).#encodePrefix(prefix)];
-    // Those of a subspace.
+    // A tuple prefix also covers the wait queues of the subspace with that prefix.
     return typeof prefix === 'string' ? reach : [...reach, rootBehind(entries, placeMark)];
   }
 
-  /** The tuple or string of a prefix that reachOf() has made; null: it stands for locks. */
+  /** Decodes a result of reachOf() to its tuple or string. Returns null for a lock or wait queue prefix. */
   static prefixOf(reach: Buffer): Key | null {
     const mark = reach[0] ?? 0;
     if (mark >= lockMark) return null;
     return KeyCodec.whole.decode(mark === tupleMark ? reach.subarray(0, -1) : reach);
   }
 
-  /** Whether a key that lies in a range of this codec is one of its keys. */
+  /** Whether a key found in one of this codec's ranges belongs to it, and is not an internal lock key. */
   has(encoded: Buffer): boolean {
     return this.#root.length > 0 || (encoded[0] ?? 0) < lockMark;
   }
@@ -137,7 +146,10 @@ export class KeyCodec {
     return written(end - 1);
   }
 
-  /** Puts the subspace and the parts into `scratch`, each with a separator behind it. Returns their end. */
+  /**
+   * Writes the subspace prefix and the parts to `scratch`, each followed by a separator. Returns the end
+   * offset.
+   */
   #write(parts: readonly KeyPart[]): number {
     const isTuple: boolean = Array.isArray(parts);
     if (!isTuple)
@@ -155,7 +167,8 @@ export class KeyCodec {
   encodeRange(range: KeyRange): EncodedRange {
     checkRange(range);
     const { prefix, start, end, ...rest } = range;
-    // A hash keyspace has no order, and takes no bounds: has() finds what is no key there.
+    // The added end excludes lock keys. A prefix alone gets none, because a hash keyspace does not support
+    // bounds. In that case has() filters them out.
     const last = start !== undefined && this.#root.length === 0 ? { end: Buffer.of(lockMark) } : {};
     return {
       ...rest,
@@ -170,11 +183,11 @@ export class KeyCodec {
       throw invalidArgument('prefix', 'KEY_EMPTY', 'prefix must not be empty: omit it to select all keys');
     if (typeof prefix !== 'string' && !(prefix instanceof Uint8Array)) return written(this.#write(prefix));
     const encoded = this.encode(prefix);
-    // In a subspace a string is a part. Without its end it is the beginning of longer ones.
+    // In a subspace, a string is a tuple part. Dropping its terminator makes it match longer strings.
     return this.#root.length > 0 ? encoded.subarray(0, -1) : encoded;
   }
 
-  /** @throws SkerryError UNREADABLE: another program wrote this key. */
+  /** @throws SkerryError UNREADABLE if the key was not written in this encoding */
   decode(encoded: Buffer): Key {
     if (this.#root.length > 0) return new PartReader(encoded, this.#root.length).rest();
     if (encoded[0] === tupleMark) return new PartReader(encoded, 1).rest();
@@ -182,7 +195,7 @@ export class KeyCodec {
   }
 }
 
-/** Of the same subspace behind another mark. */
+/** Returns the same subspace prefix with a different leading byte. */
 function rootBehind(root: Buffer, mark: number): Buffer {
   return Buffer.concat([Buffer.of(mark), root.subarray(1)]);
 }
@@ -196,7 +209,7 @@ function written(end: number): Buffer {
   return Buffer.from(scratch.subarray(0, end));
 }
 
-/** Returns where the part ends. What does not fit is dropped, and the caller refuses a key of this length. */
+/** Returns the end offset of the part. Bytes that do not fit are dropped, and the caller rejects the key. */
 function writePart(part: KeyPart, start: number): number {
   let at = start;
   switch (typeof part) {
@@ -340,7 +353,7 @@ class PartReader {
 
 function textOf(bytes: Buffer, key: Buffer): string {
   const text = bytes.toString('utf8');
-  // Bytes that are no UTF-8 become this character. It may also be meant.
+  // Invalid UTF-8 decodes to U+FFFD, but a valid key can also contain that character.
   if (text.includes('\ufffd') && !Buffer.from(text, 'utf8').equals(bytes)) throw unreadable(key);
   return text;
 }
@@ -359,7 +372,7 @@ function tooLarge(): SkerryError {
 }
 
 function unreadable(key: Buffer): SkerryError {
-  // Messages end up in logs, where keys do not belong.
+  // The key is kept out of the message, because messages end up in logs.
   const message = 'a key (details.key) was written by another program: read it through kv.raw';
   return new SkerryError('UNREADABLE', message, { details: { key } });
 }

@@ -34,9 +34,9 @@ import { List, type ListOptions } from './list.js';
 import { ValueCodec, type Schema } from './value_codec.js';
 import { watch, type Changes, type KeyList, type KvWatchOptions } from './watch.js';
 
-/** Of connect(). Only `placement` must be there. */
+/** Options for `connect()`. Only `placement` is required. */
 export interface KvOptions<T> extends ConnectOptions {
-  /** How values are written; default: `codecs.json`. */
+  /** The codec that encodes values. Default: `codecs.json`. */
   readonly codec?: Codec<T> | undefined;
 }
 
@@ -46,15 +46,16 @@ const kvOptionNames: ReadonlySet<string> = new Set([...connectOptionNames, 'code
 const entryOptionNames: ReadonlySet<string> = new Set([...expiryNames, ...writeOptionNames]);
 const leaseOptionNames: ReadonlySet<string> = new Set(['ttl']);
 
-/** Options of a write that makes an entry. @throws SkerryError INVALID_ARGUMENT */
+/** Validates the options of a write. @throws SkerryError INVALID_ARGUMENT */
 function entryOptions(options: WriteOptions): WriteOptions {
   checkOptionNames(options, entryOptionNames);
   return options;
 }
 
 /**
- * Connects to a cluster. Resolves when it has found the keyspace. The process lives on until close().
- * @throws SkerryError PLACEMENT_UNAVAILABLE, KEYSPACE_NOT_FOUND, FAILED_PRECONDITION (no cluster yet),
+ * Connects to a cluster, and resolves once the keyspace is found. The connection keeps the process alive
+ * until close() is called.
+ * @throws SkerryError PLACEMENT_UNAVAILABLE, KEYSPACE_NOT_FOUND, FAILED_PRECONDITION (not bootstrapped),
  * INVALID_ARGUMENT
  */
 export async function connect<T = unknown>(kvOptions: KvOptions<T>): Promise<Kv<T>> {
@@ -67,11 +68,12 @@ export async function connect<T = unknown>(kvOptions: KvOptions<T>): Promise<Kv<
 }
 
 /**
- * The entries of a keyspace, or of a part of it. Values have the type V. Where that is unknown, a call may
- * name the type that it expects: `kv.get<User>(['user', 7])`.
+ * A typed view of a keyspace or a subspace. Values have the type V. If V is `unknown`, a call can state the
+ * type that it expects, as in `kv.get<User>(['user', 7])`. This is an unchecked cast unless typed() has set a
+ * schema.
  *
- * Every read and write takes `timeoutMs` and `signal`. All methods throw or reject with SkerryError only.
- * What the essay in ../index.ts promises for reads and writes holds here.
+ * Every read and write accepts `timeoutMs` and `signal`. Methods throw or reject only with SkerryError. The
+ * guarantees in the module overview (../index.ts) apply.
  */
 export class Kv<V = unknown> implements AsyncDisposable {
   readonly #scope: Scope;
@@ -80,7 +82,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
     this.#scope = scope;
   }
 
-  /** The byte-level client underneath. */
+  /** The underlying byte-level client. */
   get raw(): SkerryClient {
     return this.#scope.raw;
   }
@@ -90,13 +92,16 @@ export class Kv<V = unknown> implements AsyncDisposable {
     return this.#scope.runtime;
   }
 
-  /** Without an entry `value`, `revision` and `expiresAt` are null. */
+  /** Reads an entry. If the key does not exist, `value`, `revision` and `expiresAt` are null. */
   async get<T extends V = V>(key: Key, options?: ReadOptions): Promise<MaybeEntry<T>> {
     const { raw, keys } = this.#scope;
     return maybeEntryOf(this.#scope, key, await raw.getEntry(keys.encode(key), options));
   }
 
-  /** In the order of the keys. Those of one shard are of one point in time. */
+  /**
+   * Reads several entries, and returns them in the order of `wanted`. The keys of one shard are read from a
+   * consistent snapshot.
+   */
   async getMany<T extends V = V>(wanted: readonly Key[], options?: ReadOptions): Promise<MaybeEntry<T>[]> {
     const isList: boolean = Array.isArray(wanted);
     if (!isList) throw invalidArgument('keys', 'WRONG_TYPE', 'getMany() takes an array of keys');
@@ -106,7 +111,10 @@ export class Kv<V = unknown> implements AsyncDisposable {
     return wanted.map((key, i) => maybeEntryOf(this.#scope, key, found[i] ?? null));
   }
 
-  /** Resolves once the value is synced on a majority. Without `expireIn` the entry stays. */
+  /**
+   * Writes a value, and resolves with its revision once it is durable on a majority of the replicas. Without
+   * `expireIn` or `lease`, the entry never expires.
+   */
   async set(key: Key, value: V, options: WriteOptions = noOptions): Promise<Revision> {
     const { expireIn, lease, ...call } = entryOptions(options);
     const { raw, keys, values } = this.#scope;
@@ -121,7 +129,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
     return revisionText(revision);
   }
 
-  /** Sets the value if there is none; null: there is one. */
+  /** Writes a value only if the key does not exist. Resolves with the revision, or with null if it exists. */
   async create(key: Key, value: V, options: WriteOptions = noOptions): Promise<Revision | null> {
     const { expireIn, lease, ...call } = entryOptions(options);
     const result = await this.atomic().check(noEntry(key)).set(key, value, { expireIn, lease }).commit(call);
@@ -129,8 +137,9 @@ export class Kv<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Replaces a value by what `change` makes of it; null: no entry. `change` is called again if another write
-   * came between, until the time is over. Without `expireIn` the entry stays.
+   * Performs a read-modify-write with optimistic concurrency. `change` receives the current value, or null if
+   * there is none, and returns the new value, or null to delete the entry. After a conflicting write,
+   * `change` is called again, until the timeout. Without `expireIn` or `lease`, the new entry never expires.
    */
   async update<T extends V = V>(
     key: Key,
@@ -158,7 +167,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
       if (!result.ok) continue;
       if (value === null) return noEntry(key);
       const { revision, findings } = result;
-      // A store of cluster version 1 reports no expiry. There it follows from the revision.
+      // Stores at cluster version 1 do not report the expiry, so it is derived from the revision.
       const expiresAt =
         lifeMs === undefined ? null : (findings[0]?.expiresAtMs ?? Math.floor(revision / 1000) + lifeMs);
       return { key, value, revision: revisionText(revision), expiresAt };
@@ -166,8 +175,9 @@ export class Kv<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Adds to a counter and returns it. It begins at 0, and keeps its expiry unless a new one is named. If it
-   * has a lease, name that each time: else it leaves the lease, and vanishes within its `ttl`.
+   * Atomically adds to a counter and returns the new value. A missing counter starts at 0. The counter keeps
+   * its expiry unless a new one is given. If it has a lease, pass the lease each time, or the counter is
+   * detached and expires within the lease's `ttl`.
    */
   async increment(key: Key, by: number | bigint = 1, options: WriteOptions = noOptions): Promise<bigint> {
     const { expireIn, lease, ...call } = entryOptions(options);
@@ -175,12 +185,15 @@ export class Kv<V = unknown> implements AsyncDisposable {
     return codecs.counter.decode(must(findings[0], 'what the sum made').counter);
   }
 
-  /** Lets an entry expire after so many milliseconds from now; null: never. False: there is none. */
+  /**
+   * Sets an entry to expire `expireIn` milliseconds from now, or never if that is null. Resolves with false
+   * if the entry does not exist.
+   */
   async touch(key: Key, expireIn: number | null, options?: OperationOptions): Promise<boolean> {
     return this.#finds(this.atomic().touch(key, expireIn), options);
   }
 
-  /** False: there was no entry. */
+  /** Deletes an entry. Resolves with false if it did not exist. */
   async delete(key: Key, options?: OperationOptions): Promise<boolean> {
     return this.#finds(this.atomic().delete(key), options);
   }
@@ -196,86 +209,94 @@ export class Kv<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Deletes a range, one shard's part after the other, each as a whole. Nobody counts the entries. Await
-   * earlier writes first.
+   * Deletes a range, shard by shard. The deletion is atomic within each shard, and returns no count. It is
+   * not ordered with other writes, so await earlier writes first.
    */
   async deleteRange(range: KeyRange, options?: OperationOptions): Promise<void> {
     const { raw, keys, leases } = this.#scope;
     const encoded = keys.encodeRange(range);
-    // encodeRange() adds an end that protects the locks. It is no bound that the caller has named.
+    // encodeRange() adds an end that protects the locks. That end does not count as a bound from the caller.
     if (encoded.prefix.length === 0 && encoded.start?.length === 0 && range.end === undefined) throw unboundedError();
     const deleted = leases.beginDeletion((key) => isInRange(key, encoded));
     await raw.deleteRange(encoded, options);
     deleted();
   }
 
-  /** The entries of a range in the order of their keys; `{}`: all. They are read while you take them. */
+  /** Lists the entries of a range in key order. `{}` selects all. Pages are fetched as you iterate. */
   list<T extends V = V>(range: KeyRange, options: ListOptions = {}): List<T> {
     return new List(this.#scope, range, options);
   }
 
   /**
-   * Tells the present state of a key, of `{ keys }` or of a range, then every change. The last state of each
-   * key always comes, earlier ones may be left out. After the present state of a range an empty list comes.
-   * With `since`, for a single key, only what is newer. See docs/client.md.
+   * Watches a key, a list of keys (`{ keys }`) or a range. The watch delivers the current state and then the
+   * changes. It always delivers the latest state of each key, but may skip intermediate ones. For a range, an
+   * empty list marks the end of the initial state. For a single key, `since` skips everything up to that
+   * revision. See docs/client.md.
    */
   watch<T extends V = V>(what: Key | KeyList | KeyRange, options?: KvWatchOptions): Changes<T> {
     return watch<T>(this.#scope, what, options);
   }
 
-  /** Begins a write of several keys that takes effect as a whole. */
+  /** Starts an atomic write, which can span several keys and shards. */
   atomic(): Atomic<V> {
     return new Atomic(this.#scope);
   }
 
   /**
-   * The tuples that begin with these parts, without these parts: `kv.at('user').get([7])` is
-   * `kv.get(['user', 7])`. All keys are tuples there. A string or bytes stand for a tuple of one part, and
-   * come back as such.
+   * Returns the subspace of the tuples with this prefix. Its keys are relative to the prefix, so
+   * `kv.at('user').get([7])` equals `kv.get(['user', 7])`. All keys in a subspace are tuples. A string or
+   * bytes key is treated as a one-part tuple, and is returned as a tuple.
    */
   at(...prefix: KeyPart[]): Kv<V> {
     return new Kv({ ...this.#scope, keys: this.#scope.keys.at(prefix) });
   }
 
-  /** The same entries with values of one type: a Standard Schema checks them, or a codec writes them. */
+  /**
+   * Returns a typed view of the same entries. A Standard Schema validates the values; a codec encodes them.
+   */
   typed<T>(by: Schema<T> | Codec<T>): Kv<T> {
     return new Kv({ ...this.#scope, values: this.#scope.values.typed(by) });
   }
 
   /**
-   * Takes a lock: an entry with a name of its own, which only one can have. It is renewed in the background
-   * until it is released. Who began to wait first gets it first. See docs/client.md for what it promises.
-   * @throws SkerryError DEADLINE_EXCEEDED, ABORTED, CLIENT_OVERLOADED: too many wait for it
+   * Acquires a distributed lock. Locks have their own namespace, separate from keys. The lock is renewed in
+   * the background until it is released, and waiters acquire it in FIFO order. See docs/client.md for the
+   * guarantees.
+   * @throws SkerryError DEADLINE_EXCEEDED, ABORTED, or CLIENT_OVERLOADED if the wait queue is full
    */
   lock(name: Key, options?: LockOptions & { readonly wait?: true }): Promise<Lock>;
-  /** null: somebody else has it, or waits for it. */
+  /** With `wait: false`, resolves with null if another caller holds the lock or is waiting for it. */
   lock(name: Key, options: LockOptions): Promise<Lock | null>;
   lock(name: Key, options?: LockOptions): Promise<Lock | null> {
     return takeLock(this.#scope, name, options);
   }
 
   /**
-   * Stands for election: one item each time that this process is elected. A term ends when it is lost, with
-   * resign(), or when the next item is asked for. `signal` ends all of it.
+   * Campaigns in a leader election, and yields a term each time this process is elected. A term ends when
+   * leadership is lost, when resign() is called, or when the next term is requested. `signal` ends both the
+   * term and the campaign.
    */
   lead(name: Key, options?: TermOptions): AsyncGenerator<Term, void, undefined> {
     return terms(this.#scope, name, options);
   }
 
-  /** The locks and terms that are held, by name. To delete one takes it away from its holder. */
+  /** The held locks and leadership terms, keyed by name. Deleting one revokes it from its holder. */
   get locks(): Kv<LockRecord> {
     return new Kv({ ...this.#scope, keys: this.#scope.keys.locks, values: lockRecords });
   }
 
-  /** Entries that are written with it vanish when this process ends, or is cut off for `ttl` milliseconds. */
+  /**
+   * Creates a lease, which the client keeps renewing. Entries written with it expire after this process has
+   * exited or has been disconnected for `ttl` milliseconds.
+   */
   async lease(options: { readonly ttl: number }): Promise<Lease> {
     checkOptionNames(options, leaseOptionNames);
     return Promise.resolve(new Lease(this.#scope, validateTtl(options.ttl), 'the lease', 'many entries'));
   }
 
   /**
-   * Releases its locks and leases and ends the connection, also for what at() and typed() made of it. Whoever
-   * wants a new one meanwhile gets CLIENT_CLOSED.
+   * Releases all locks and leases and closes the connection, which views from at() and typed() share. While
+   * the client is closing, requests for new locks and leases fail with CLIENT_CLOSED.
    */
   async close(): Promise<void> {
     const { leases, raw } = this.#scope;

@@ -6,16 +6,21 @@ import { entryOf, type Entry, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
 
 export interface ListOptions extends ReadOptions {
-  /** Entries to read; default: all. */
+  /** The maximum number of entries. Default: all. */
   readonly limit?: number | undefined;
   readonly reverse?: boolean | undefined;
-  /** The cursor of an earlier list of the same range and direction. Empty or null: the first page. */
+  /**
+   * The cursor of an earlier list with the same range and direction. Empty or null selects the first page.
+   */
   readonly after?: string | null | undefined;
 }
 
 const listOptionNames: ReadonlySet<string> = new Set(['limit', 'reverse', 'after', ...readOptionNames]);
 
-/** Entries in the order of their keys, read a page at a time. Only each page is of one point in time. */
+/**
+ * Iterates over entries in key order, one page at a time. Each page is a consistent snapshot, but the list as
+ * a whole is not.
+ */
 export class List<T> implements AsyncIterable<Entry<T>> {
   readonly #scope: Scope;
   readonly #range: KeyRange;
@@ -29,7 +34,7 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     this.#cursor = options.after ?? undefined;
   }
 
-  /** The place behind the last entry that was taken, for `after`: text that fits into a URL. */
+  /** A URL-safe cursor for the last entry returned. Pass it as `after` to continue from there. */
   get cursor(): string | undefined {
     return this.#cursor;
   }
@@ -38,7 +43,7 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     for await (const row of this.#rows(false)) yield entryOf(this.#scope, this.#scope.keys.decode(row.key), row);
   }
 
-  /** The keys alone: values are not sent. */
+  /** Iterates over the keys only, without transferring the values. */
   async *keys(): AsyncGenerator<Key, void, undefined> {
     for await (const row of this.#rows(true)) yield this.#scope.keys.decode(row.key);
   }
@@ -49,7 +54,7 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     const { keys, raw } = this.#scope;
     const range = keys.encodeRange(this.#range);
     let left = limit === undefined ? Infinity : validatePositiveInteger(limit, 'limit');
-    // Without bounds, entries are read that do not count.
+    // An unbounded scan also returns lock keys, which must not count towards the limit.
     const isBounded = range.prefix.length > 0 || range.end !== undefined;
     const most = isBounded ? { limit } : { pageSize: Math.min(left, scanPageRowsDefault) };
     const fullScan = range.fullScan ?? false;

@@ -1,7 +1,7 @@
 import { invalidArgument, SkerryError } from '../errors.js';
 import { codecs, type Codec } from './codecs.js';
 
-/** A Standard Schema (standardschema.dev), as those of Zod, Valibot or ArkType. It must be synchronous. */
+/** A synchronous Standard Schema (standardschema.dev), such as one from Zod, Valibot or ArkType. */
 export interface Schema<T> {
   readonly '~standard': {
     readonly version: 1;
@@ -16,7 +16,7 @@ interface SchemaIssue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
 }
 
-/** A value as the store keeps it. */
+/** A value in its stored form. */
 interface StoredValue {
   readonly tag: number;
   readonly value: Buffer;
@@ -25,8 +25,8 @@ interface StoredValue {
 const builtIn: ReadonlyMap<number, Codec<unknown>> = new Map(Object.values(codecs).map((codec) => [codec.tag, codec]));
 
 /**
- * Values are written by one codec, and read by the one that their tag names, so that a change of codec leaves
- * old entries readable. A schema sees every value both ways.
+ * Encodes values with one codec, and decodes each value with the codec that its tag identifies. Old entries
+ * therefore stay readable after a change of codec. A schema validates values on both reads and writes.
  */
 export class ValueCodec {
   readonly #codec: Codec<unknown>;
@@ -41,7 +41,7 @@ export class ValueCodec {
     this.#schema = schema;
   }
 
-  /** The same for values of one type. */
+  /** Returns a copy that uses the given schema or codec. */
   typed(by: Schema<unknown> | Codec<unknown>): ValueCodec {
     return '~standard' in by ? new ValueCodec(this.#codec, by) : new ValueCodec(by, null);
   }
@@ -86,7 +86,7 @@ export class ValueCodec {
     const result = this.#schema['~standard'].validate(value);
     if (result instanceof Promise) {
       result.catch(() => undefined);
-      // Writes take effect in the order of the calls; waiting here would end that.
+      // Writes are applied in call order, and awaiting the schema here would break that guarantee.
       throw invalidArgument('schema', 'ASYNCHRONOUS', 'the schema must validate synchronously');
     }
     if (result.issues === undefined) return result.value;

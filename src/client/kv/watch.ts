@@ -12,21 +12,21 @@ import type { KeyChange } from '../watch/watch_part.js';
 import { entryOf, revisionNumber, type Entry, type Revision, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
 
-/** What happened to a key. */
+/** A watch event for one key. */
 export type Change<T> =
   | { readonly type: 'set'; readonly entry: Entry<T> }
-  /** There is no entry any more, or none was there in the first place. */
+  /** The entry was deleted, has expired, or did not exist when the watch began. */
   | { readonly type: Cause; readonly key: Key; readonly revision: Revision };
 
 export type Changes<T> = AsyncIterableIterator<readonly Change<T>[], undefined, undefined>;
 
-/** Several keys. An array by itself is one key: a tuple. */
+/** A list of keys. The wrapper is needed because a bare array is a single tuple key. */
 export interface KeyList {
   readonly keys: readonly Key[];
 }
 
 export interface KvWatchOptions extends Omit<WatchOptions, 'sinceRevision'> {
-  /** For a single key: the revision that a read or a write gave. */
+  /** Reports only changes newer than this revision, from an earlier read or write. Requires a single key. */
   readonly since?: Revision | undefined;
 }
 
@@ -47,14 +47,14 @@ export function watch<T>(
     for (;;) {
       const result = await changes.next();
       if (result.done === true) return result;
-      // A whole keyspace has locks, too.
+      // A watch on a whole keyspace also sees lock keys.
       const own = result.value.filter(({ key }) => scope.keys.has(key));
-      // An empty list says that the present state is complete: only the store's own may do so.
+      // An empty list marks the end of the initial state, so the filter must not produce one.
       if (own.length === 0 && result.value.length > 0) continue;
       try {
         return { done: false, value: own.map((change) => changeOf<T>(scope, change)) };
       } catch (error) {
-        // `for await` does not end an iterator that fails.
+        // `for await` does not call return() on an iterator that throws.
         await changes.return?.();
         throw error;
       }

@@ -2,17 +2,17 @@ import type { DelayWindow } from '../../base/delay_window.js';
 import { waitingOpBytes } from '../limits.js';
 import type { Operation } from '../router/operation.js';
 
-/** What an Admission counts. `apart`: in flight, but no store has it. */
+/** The fields that admission uses. `apart` marks an operation that is admitted but is not at any store. */
 type Admitted = Pick<Operation, 'bytes' | 'admitted' | 'apart' | 'done'>;
 
 /**
- * Bounds what a client has in flight, in operations (by a window that follows the time of answers) and in
- * bytes. Further operations wait in order, up to a limit in bytes; past that they are refused. An operation
- * larger than the whole limit is admitted when it is alone.
+ * Limits the operations that a client has in flight, by count (an adaptive window that follows latency) and
+ * by bytes. Further operations wait in a FIFO queue, and are rejected when the queue exceeds its byte limit.
+ * An operation larger than the whole byte limit is admitted when nothing else is in flight.
  *
- * The window counts only operations that a store has to answer. Operations that wait for a leader or for a
- * route are set apart, so that they do not hold up operations on sound shards. The largest possible window
- * bounds them.
+ * The window counts only operations that are waiting for a store's response. Operations that are waiting for
+ * a leader or a route are counted separately, so that they do not block operations on healthy shards. The
+ * maximum window size bounds them.
  */
 export class ClientAdmission<T extends Admitted> {
   readonly #window: DelayWindow;
@@ -69,14 +69,16 @@ export class ClientAdmission<T extends Admitted> {
     this.#waitingBytes -= item.bytes + waitingOpBytes;
   }
 
-  /** Counts an item without asking for room: it is a part of one that was admitted. */
+  /** Admits an item unconditionally, because it is a part of one that was already admitted. */
   add(item: T): void {
     item.admitted = true;
     this.#window.enter();
     this.#bytes += item.bytes;
   }
 
-  /** The item waits for a leader or a route; no store has it. */
+  /**
+   * Removes the item from the window while it is not at any store, for example while it waits for a route.
+   */
   stepAside(item: T): void {
     if (!item.admitted || item.apart) return;
     item.apart = true;
@@ -84,7 +86,7 @@ export class ClientAdmission<T extends Admitted> {
     this.#window.leave();
   }
 
-  /** The item goes to a store again. It needs no new room. */
+  /** Returns the item to the window when it is sent again, even if the window is full. */
   stepBack(item: T): void {
     if (!item.apart) return;
     item.apart = false;
@@ -92,7 +94,7 @@ export class ClientAdmission<T extends Admitted> {
     this.#window.enter();
   }
 
-  /** To be called once for each item that entered, when it is over. */
+  /** Must be called once for each item that entered, when it has finished. */
   leave(item: T): void {
     if (item.admitted) {
       item.admitted = false;
@@ -101,12 +103,12 @@ export class ClientAdmission<T extends Admitted> {
       item.apart = false;
       this.#bytes -= item.bytes;
     } else {
-      // It stays in the queue, marked done, until its turn comes.
+      // The item stays in the queue, marked as done, until next() skips it.
       this.#waitsNoMore(item);
     }
   }
 
-  /** Admits the next waiting item if there is room for it. null: none. */
+  /** Admits and returns the next queued item. Returns null if there is none or it does not fit. */
   next(): T | null {
     for (;;) {
       const item = this.#queue[this.#head];

@@ -19,18 +19,18 @@ import { ServiceTime } from './service_time.js';
 import { WaitingTime } from './waiting_time.js';
 
 /**
- * Under overload, refuses early what would be answered late:
+ * Client-side load shedding. Under overload, it rejects operations early if they would miss their deadline:
  *
- *     submit ─▶ would it wait too long?                      waiting_time
- *            ─▶ room, in a window that follows answer times  src/base/delay_window
- *            ─▶ has it time left?                            service_time
+ *     submit ─▶ would it be queued for too long?           waiting_time
+ *            ─▶ wait for a slot in the adaptive window     src/base/delay_window
+ *            ─▶ does it have enough time left?             service_time
  *            ─▶ send
- *     a store refuses ─▶ may it be asked again?              overload_budget
+ *     a store rejects it ─▶ is there retry budget left?    overload_budget
  */
 export class LoadControl {
-  /** Bounds what is in flight. */
+  /** Limits the operations in flight. */
   readonly window: DelayWindow;
-  /** Is to hear when operations wait for room. */
+  /** Must be notified when operations start and stop queueing. */
   readonly waiting = new WaitingTime();
   readonly #reads = new ServiceTime();
   readonly #writes = new ServiceTime();
@@ -47,10 +47,10 @@ export class LoadControl {
     });
   }
 
-  /** The reason why an operation should not wait behind so many others; null: it may wait. */
+  /** Returns an error if the operation would be queued for too long behind `waiting` others, or else null. */
   waitsTooLong(operation: Operation, waiting: number, nowMs: number): SkerryError | null {
     if (waiting < waitingOpsFree) return null;
-    // After the window has shrunk, the operations beyond it must end before others are admitted.
+    // After the window has shrunk, the excess operations must finish before others are admitted.
     const beyond = Math.max(0, this.window.ops - this.window.opsMax);
     const waitMs = this.waiting.expectedMs(waiting + beyond, nowMs) + this.#timeOf(operation).fastestMs(nowMs);
     const leftMs = operation.deadlineMs - nowMs;
@@ -58,14 +58,14 @@ export class LoadControl {
     return waitMs > allowedMs ? overloadedError('waitingMarginMs', waitMs) : null;
   }
 
-  /** Why an operation should not be sent: it has less time left than answers take. null: send it. */
+  /** Returns an error if the operation has less time left than a response takes, or else null. */
   comesTooLate(operation: Operation, nowMs: number): SkerryError | null {
     const leftMs = operation.deadlineMs - nowMs;
     const neededMs = Math.max(sendTimeMsMin, this.#timeOf(operation).fastestMs(nowMs));
     return leftMs < neededMs ? tooLateError(operation, leftMs, neededMs) : null;
   }
 
-  /** A store served the operation. */
+  /** Records a successful response. */
   served(operation: Operation, nowMs: number): void {
     this.waiting.answered(nowMs);
     this.window.observe(operation.writtenMs, nowMs);
@@ -73,7 +73,7 @@ export class LoadControl {
     this.#budgets.find(operation.storeId, operation instanceof WriteOperation, nowMs)?.served();
   }
 
-  /** The operation timed out. It counts like an answer that took this long. */
+  /** Records a timeout, which counts as a latency sample of that length. */
   expired(operation: Operation, nowMs: number): void {
     if (operation.written && nowMs - operation.writtenMs > serviceTargetMs) {
       this.window.observe(operation.writtenMs, nowMs);
@@ -81,8 +81,9 @@ export class LoadControl {
   }
 
   /**
-   * Call before each attempt. Returns the store's last refusal if it refuses too much; null: ask it. What may
-   * have taken effect is always sent: only an answer tells.
+   * Must be called before each attempt. Returns the store's last rejection if its retry budget is exhausted,
+   * or null if the attempt may be sent. A write that may have been applied is always sent, because only a
+   * response can resolve its outcome.
    */
   refusedBy(storeId: number, operation: Operation, nowMs: number): OverloadRefusal | null {
     const budget = this.#budgets.find(storeId, operation instanceof WriteOperation, nowMs);

@@ -1,17 +1,18 @@
 import { assert } from '../../base/assert.js';
 import { overloadMemoryMs, overloadTriesMax, overloadTriesPerSecond } from '../limits.js';
 
-/** What a store said when it refused an operation. */
+/** The details of a store's overload rejection. */
 export interface OverloadRefusal {
   readonly limit: string;
   readonly retryAfterMs: number;
 }
 
 /**
- * Limits the attempts at an overloaded store to about as many as it serves, so that refusing stays a bounded
- * part of its work.
- * Each attempt takes a token, an answer gives two. A few come with time, for a store that answers nothing.
- * Without a token an operation waits, as if it had been refused.
+ * A token bucket that limits the attempts at an overloaded store in proportion to its successes, so that
+ * rejecting requests remains a bounded share of its work.
+ *
+ * Each attempt takes one token, and each success returns two. The bucket also refills slowly over time, for a
+ * store that serves nothing. Without a token, an operation backs off as if the store had rejected it.
  */
 export class OverloadBudget {
   #tries: number = overloadTriesMax;
@@ -38,7 +39,7 @@ export class OverloadBudget {
     this.#refusedMs = nowMs;
   }
 
-  /** After this time without a refusal the store counts as healthy. */
+  /** Whether the last rejection is so old that the store counts as healthy again. */
   isOver(nowMs: number): boolean {
     return nowMs - this.#refusedMs >= overloadMemoryMs;
   }
@@ -52,7 +53,9 @@ export class OverloadBudget {
   }
 }
 
-/** Of the stores that refused something lately, which they do separately for reads and writes. */
+/**
+ * The budgets of recently overloaded stores. Stores limit reads and writes separately, so each has its own.
+ */
 export class OverloadBudgets {
   readonly #reads = new Map<number, OverloadBudget>();
   readonly #writes = new Map<number, OverloadBudget>();

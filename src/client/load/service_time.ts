@@ -1,9 +1,10 @@
 import { serviceSamplesMin, serviceWindowMs } from '../limits.js';
 
 /**
- * The shortest time that stores took lately for operations of one kind: with less left, one would only take a
- * store's time. Not the mean, since one store may be faster. Forgotten when few answers arrive, or a wrong
- * value could stop those that would correct it.
+ * Tracks the recent minimum latency of one kind of operation. Sending an operation with less time left would
+ * only waste a store's work. It uses the minimum instead of the mean because one store may be faster than the
+ * others. The value is discarded when there are few samples, because a wrong value could otherwise block the
+ * operations that would correct it.
  */
 export class ServiceTime {
   #sinceMs = -Infinity;
@@ -17,7 +18,7 @@ export class ServiceTime {
     if (tookMs < this.#fastestMs) this.#fastestMs = tookMs;
   }
 
-  /** Milliseconds; 0: not known. */
+  /** Returns the minimum latency in milliseconds, or 0 if it is unknown. */
   fastestMs(nowMs: number): number {
     this.#turn(nowMs);
     return Math.min(this.#lastFastestMs, this.#fastestMs);

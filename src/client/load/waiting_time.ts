@@ -1,24 +1,24 @@
 import { answerRateHalfLifeMs, answerRateIntervalMs } from '../limits.js';
 
 /**
- * Estimates how long an operation will wait for room: the number of answers that must come first, divided by
- * the rate at which stores answered lately.
+ * Estimates how long an operation will be queued: the number of responses that must arrive first, divided by
+ * the recent response rate.
  *
- * - The rate is measured only while operations wait. At other times it shows the demand, not what stores can
- *   do.
- * - The first measurement begins with the first answer. The time before it went into looking up routes and
- *   waking shards, or the caller's own event loop was busy.
- * - Until the rate is known, a burst is let in. The rate is forgotten when the load ends.
+ * - The rate is measured only while operations are queued. At other times it reflects demand, not the stores'
+ *   capacity.
+ * - The first measurement starts at the first response. The time before that is spent on route lookups, on
+ *   waking hibernating shards, or in the caller's own code.
+ * - Until the rate is known, a burst is accepted. The rate is discarded when the load ends.
  */
 export class WaitingTime {
-  /** Start of the present interval; null: nobody waits. */
+  /** The start of the current interval, or null if the queue is empty. */
   #sinceMs: number | null = null;
   #answers = 0;
-  /** Answers per millisecond; null: not known. */
+  /** Responses per millisecond, or null if unknown. */
   #rate: number | null = null;
-  /** True once the first answer of the first measurement has come. */
+  /** True once the first response of the first measurement has arrived. */
   #begun = false;
-  /** When the last waiting operation found room. */
+  /** When the queue last became empty. */
   #idleMs = -Infinity;
 
   begin(nowMs: number): void {
@@ -46,7 +46,7 @@ export class WaitingTime {
     this.#answers = 0;
   }
 
-  /** Milliseconds until this many answers have come; 0: not known. */
+  /** Returns the expected milliseconds until this many responses have arrived, or 0 if unknown. */
   expectedMs(answersBefore: number, nowMs: number): number {
     this.#turn(nowMs);
     return this.#rate === null ? 0 : answersBefore / this.#rate;

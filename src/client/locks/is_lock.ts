@@ -2,13 +2,14 @@ import { codecs } from '../kv/codecs.js';
 import { KeyCodec } from '../kv/key_codec.js';
 import type { KeyEntry } from '../skerry_client.js';
 
-/** How the record of a lock begins (lock.ts). */
+/** Matches the start of a lock record (lock.ts). */
 const owner = /^\{"owner":"[0-9a-f]{24}"/;
 const ownerBytes = 36;
 
 /**
- * Whether an entry is a lock, or a place in the line for one. These end with their holders, and are not
- * written anew. Other programs may have keys that begin as theirs do, so the rest must fit, too.
+ * Whether an entry is a lock or an entry in a lock's wait queue. Such entries end with their holders and must
+ * not be written back. Other programs may use keys with the same first byte, so the expiry, tag and value
+ * must match too.
  */
 export function isLock({ key, value, tag, expiresAtMs }: Omit<KeyEntry, 'revision'>): boolean {
   if (KeyCodec.whole.has(key) || expiresAtMs === 0 || tag !== codecs.json.tag) return false;

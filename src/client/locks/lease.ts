@@ -15,7 +15,7 @@ import type { ClientMutation } from '../mutations.js';
 import { closedError } from '../router/operation_errors.js';
 import { nameOf } from '../watch/watch_part.js';
 
-/** The monotonic clock stands still while the machine is suspended, the other one may be set. */
+/** A reading of both clocks. The monotonic clock stops during a suspend, and the wall clock can be set. */
 interface Moment {
   readonly nowMs: number;
   readonly wallMs: number;
@@ -24,13 +24,13 @@ interface Moment {
 interface LeasedEntry {
   readonly key: Buffer;
   readonly revision: number;
-  /** When the last write was sent that is known to have set its expiry. */
+  /** The send time of the last write that is known to have set the entry's expiry. */
   readonly sent: Moment;
 }
 
-/** Those that a connection keeps alive, to be released at its end. */
+/** The leases that a client keeps alive. They are released when it closes. */
 export class OpenLeases extends Set<Lease> {
-  /** The client is closing: no lease begins any more. */
+  /** True once the client is closing. No new lease can then be created. */
   isClosed = false;
   /** The lease of each leased key. Locks are not listed, because deleting a lock must abort its holder. */
   readonly byKey = new Map<string, Lease>();
@@ -42,7 +42,7 @@ export class OpenLeases extends Set<Lease> {
     this.byKey.get(name)?.forget(name, revision);
   }
 
-  /** Call the result when the deletion of the keys that `includes` selects has succeeded. */
+  /** Returns a function to call once the keys that `includes` selects have been deleted. */
   beginDeletion(includes: (key: Buffer) => boolean): () => void {
     const entries = [...new Set(this.byKey.values())].flatMap((lease) => lease.entries);
     const deleted = entries.filter(({ key }) => includes(key));
@@ -50,7 +50,7 @@ export class OpenLeases extends Set<Lease> {
   }
 }
 
-/** What leases work with. */
+/** The dependencies of a lease. */
 export interface LeaseHost {
   readonly raw: SkerryClient;
   readonly runtime: Runtime;
@@ -58,27 +58,28 @@ export interface LeaseHost {
 }
 
 /**
- * Entries that live as long as this process keeps them: they expire soon after it has ended, or was cut off
+ * Keeps entries alive by renewing their TTL. They expire soon after this process exits or is disconnected
  * (INV-57).
  *
- *   write sent ├── renewal ── renewal ── ... ──┤ signal           ┤ ttl: the entry is gone for all
- *              0          1/4        2/4          3/4
+ *     write sent ├── renewal ── renewal ── ... ──┤ signal fires     ┤ ttl: the entry expires
+ *                0          1/4        2/4          3/4
  *
- * A renewal counts from when it was sent, so the store's time always ends later than the time here. The last
- * quarter is the margin for the cluster time, which may run slightly fast while a store adjusts its clock.
+ * The holder measures the TTL from the time that it sent a renewal, so the lease always ends here before it
+ * ends at the store. The last quarter is the margin for the cluster time, which may run slightly fast while a
+ * store adjusts its clock.
  *
- * After a stall of the event loop no timer has run yet when other code goes on. So the signal looks at the
- * clock whenever somebody looks at the signal. A machine that was suspended shows in the wall clock. Who sets
- * that clock forward ends leases, too.
+ * After an event loop stall, other code can run before the overdue timers. The signal therefore checks the
+ * clock whenever it is read. A suspend of the machine is detected through the wall clock, so setting that
+ * clock forward also ends leases.
  *
- * Each renewal is a small write for each entry, with a check of its revision. Those of one shard share a
- * frame and an entry of its log.
+ * A renewal is one small write per entry, conditional on the entry's revision. The writes for one shard share
+ * a frame and a Raft log entry.
  */
 export class Lease implements AsyncDisposable {
-  /** Milliseconds that the entries live without this process. */
+  /** How many milliseconds the entries live without a renewal. */
   readonly ttl: number;
   readonly #host: LeaseHost;
-  /** Names it in errors. */
+  /** Describes the lease in error messages. */
   readonly #title: string;
   readonly #endsWithEntry: boolean;
   readonly #entries = new Map<string, LeasedEntry>();
@@ -92,12 +93,15 @@ export class Lease implements AsyncDisposable {
   #isOver = false;
   /** Why the last renewal failed. It becomes the cause of the signal's reason. */
   #failure: SkerryError | undefined;
-  /** No entry was renewed before it. */
+  /** A lower bound for the last renewal time of every entry. */
   #oldest: Moment = never;
   readonly #renewals: TimerHandle;
   #end: TimerHandle | null = null;
 
-  /** A lease on `one entry` ends when somebody deletes or replaces that. Of many, it leaves the lease. */
+  /**
+   * A lease on `one entry` ends when that entry is deleted or replaced. A lease on `many entries` only drops
+   * the entry.
+   */
   constructor(host: LeaseHost, ttl: number, title: string, on: 'one entry' | 'many entries') {
     if (host.leases.isClosed) throw closedError();
     this.#host = host;
@@ -118,17 +122,18 @@ export class Lease implements AsyncDisposable {
     });
   }
 
-  /** Aborted before the first entry can have expired, and when the lease is released. */
+  /** Aborted when the lease is lost, before any of its entries can have expired, or when it is released. */
   get signal(): AbortSignal {
     this.#look();
     return this.#over.signal;
   }
 
   /**
-   * A write is sent that sets entries with the expiry of this lease. Call the result when it is over, with
-   * its revision, or null if it failed: an entry that is there in spite of that expires by itself. One that
-   * came after the lease ended is deleted, and the client's close() waits for that.
-   * @throws SkerryError FAILED_PRECONDITION: the lease is over; INVALID_ARGUMENT: it is full
+   * Registers a write that attaches these keys to the lease. When the write finishes, call the returned
+   * function with its revision, or with null if it failed. An entry that a failed write created anyway
+   * expires by itself. An entry whose write completes after the lease has ended is deleted, and the client's
+   * close() waits for that.
+   * @throws SkerryError FAILED_PRECONDITION if the lease has ended; INVALID_ARGUMENT if it is full
    */
   begin(keys: readonly Buffer[]): (revision: number | null) => void {
     const title = this.#title;
@@ -186,7 +191,7 @@ export class Lease implements AsyncDisposable {
     if (!this.#counts(name)) this.#size--;
   }
 
-  /** Ends the lease. Resolves when its entries are gone, or are left to expire since no store answers. */
+  /** Ends the lease and deletes its entries. If no store responds, the entries are left to expire. */
   async release(): Promise<void> {
     const entries = [...this.#entries.values()];
     this.#finish('was released');
@@ -210,7 +215,7 @@ export class Lease implements AsyncDisposable {
       this.#oldest = earliest([this.#oldest, entry.sent]);
       this.#armEnd();
     }
-    // The answer took long.
+    // The response was slow, so a renewal is already due.
     if (this.#since(entry.sent) >= this.ttl * leaseRenewalShare) void this.#renew(entry);
   }
 
@@ -236,7 +241,7 @@ export class Lease implements AsyncDisposable {
     else this.forget(nameOf(key));
   }
 
-  /** Whether the entry was still there; null: not known, or not any more. */
+  /** Returns whether the entry still had its revision, or null if the write failed. */
   async #write(entry: LeasedEntry, mutation: ClientMutation, leftMs: number): Promise<boolean | null> {
     const timeoutMs = Math.max(1, Math.ceil(leftMs));
     try {
@@ -249,7 +254,7 @@ export class Lease implements AsyncDisposable {
     }
   }
 
-  /** Whether the lease is over. It ends now if an entry may expire soon. */
+  /** Returns whether the lease has ended. It ends the lease first if an entry is close to expiring. */
   #look(): boolean {
     if (this.#isOver || this.#leftMs() > 0) return this.#isOver;
     this.#oldest = earliest([...this.#entries.values()].map(({ sent }) => sent));
@@ -277,7 +282,7 @@ export class Lease implements AsyncDisposable {
     });
   }
 
-  /** Milliseconds until the lease is over, or more if an entry was renewed. */
+  /** A lower bound for the milliseconds until the lease ends. Renewals may have extended it. */
   #leftMs(): number {
     return this.ttl * leaseHeldShare - this.#since(this.#oldest);
   }
@@ -295,7 +300,7 @@ export class Lease implements AsyncDisposable {
 
 const never: Moment = { nowMs: Infinity, wallMs: Infinity };
 
-/** By each clock. */
+/** Returns the minimum of each clock separately. */
 function earliest(moments: readonly Moment[]): Moment {
   return moments.reduce((a, b) => ({ nowMs: Math.min(a.nowMs, b.nowMs), wallMs: Math.min(a.wallMs, b.wallMs) }), never);
 }

@@ -12,30 +12,33 @@ import { ValueCodec } from '../kv/value_codec.js';
 import { lockLineMax, lockTtlMsDefault, retryDelays } from '../limits.js';
 import { Lease, validateTtl } from './lease.js';
 
-/** The entry of a lock. */
+/** The stored value of a lock. */
 export interface LockRecord {
-  /** The call that took it. */
+  /** A random id of the call that acquired the lock. */
   readonly owner: string;
   readonly value?: unknown;
 }
 
 export interface TermOptions extends Pick<OperationOptions, 'signal'> {
-  /** How long it outlives a holder that has died, milliseconds; default 15,000. */
+  /** The time in milliseconds after which the lock expires if its holder crashes. Default: 15,000. */
   readonly ttl?: number | undefined;
-  /** For others to read, as JSON: see Kv.locks. */
+  /** A JSON value that other clients can read through Kv.locks. */
   readonly value?: unknown;
 }
 
 export interface LockOptions extends TermOptions {
-  /** False: do not wait for a lock that is taken. */
+  /** If false, the call resolves with null instead of waiting for a lock that is held. */
   readonly wait?: boolean | undefined;
-  /** Default: it waits as long as it takes. */
+  /** How long to wait for the lock, in milliseconds. By default, the call waits indefinitely. */
   readonly timeoutMs?: number | undefined;
 }
 
 const lockOptionNames: ReadonlySet<string> = new Set(['ttl', 'value', 'wait', 'timeoutMs', 'signal']);
 
-/** A lock that was taken. It is renewed in the background until it is released, or lost. */
+/**
+ * An acquired lock. It is renewed in the background until it is released or lost. `token` is its fencing
+ * token.
+ */
 export class Lock implements Held, AsyncDisposable {
   readonly name: Key;
   readonly token: Revision;
@@ -48,14 +51,14 @@ export class Lock implements Held, AsyncDisposable {
   }
 
   /**
-   * Aborted before anybody else can have the lock, also when it is released. After this process stood still,
-   * `signal.aborted` is right at once, while listeners may hear of it a little later.
+   * Aborted when the lock is released or lost, before another client can acquire it. After a pause of this
+   * process, `signal.aborted` is correct immediately, but listeners may be called slightly later.
    */
   get signal(): AbortSignal {
     return this.#lease.signal;
   }
 
-  /** Resolves when others can take the lock, or when that could not be found out: then it expires. */
+  /** Releases the lock. If no store confirms the release, the call still resolves and the lock expires. */
   release(): Promise<void> {
     return this.#lease.release();
   }
@@ -65,11 +68,11 @@ export class Lock implements Held, AsyncDisposable {
   }
 }
 
-/** A term of office: this process alone leads until the signal fires. */
+/** A leadership term. This process is the only leader until the signal fires. */
 export interface Term extends Held {
-  /** As that of a lock. */
+  /** Aborted when the term ends. It behaves like the signal of a lock. */
   readonly signal: AbortSignal;
-  /** Lets others lead. This process may be elected again when the next term is asked for. */
+  /** Gives up leadership. This process may be elected again when it requests the next term. */
   resign(): Promise<void>;
 }
 
@@ -78,16 +81,16 @@ const wholeLocks = KeyCodec.whole.locks;
 const signals = new Signals<Candidate>((candidate, reason) => candidate.stop(abortedBy(reason)));
 
 /**
- * Takes a lock. null: it is taken, and the caller does not wait.
+ * Acquires a lock. Resolves with null if the lock is unavailable and the caller does not wait.
  *
- * A lock is an entry that only one can create, because there must be none before. Its revision is the token.
- * Who finds it taken takes a place in the line: an entry of its own, whose revision says when it came.
- * Everybody waits for the one right ahead to leave, and the first one for the lock itself. So a release wakes
- * up one waiter, and who came first is served first. A new caller looks at the line before it tries, so each
- * overtakes once at most. A waiter that dies holds up the others until its place has expired.
+ * A lock is an entry that is created only if it does not exist, and its revision is the fencing token. A
+ * caller that finds the lock held joins the wait queue by writing an entry of its own. The queue is ordered
+ * by revision. Each waiter watches its predecessor, and the first one watches the lock itself, so a release
+ * wakes only one waiter and the order is FIFO. A new caller checks the queue before it tries the lock, so it
+ * can overtake a waiter at most once. A crashed waiter blocks those behind it until its entry expires.
  *
- * @throws SkerryError DEADLINE_EXCEEDED, ABORTED, INVALID_ARGUMENT, CLIENT_OVERLOADED (the line is full). In
- * each case the lock is not held, or ends within its ttl.
+ * @throws SkerryError DEADLINE_EXCEEDED, ABORTED, INVALID_ARGUMENT, CLIENT_OVERLOADED (the queue is full). In
+ * each case the lock is not held, or expires within its TTL.
  */
 export async function takeLock(scope: Scope, name: Key, options: LockOptions = noOptions): Promise<Lock | null> {
   checkOptionNames(options, lockOptionNames);
@@ -111,7 +114,7 @@ export async function takeLock(scope: Scope, name: Key, options: LockOptions = n
   return scope.raw.track(run());
 }
 
-/** Stands for election again and again. */
+/** Campaigns repeatedly, and yields each term that it wins. */
 export async function* terms(
   scope: Scope,
   name: Key,
@@ -147,15 +150,15 @@ function tooLate(name: Key): SkerryError {
   return new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true });
 }
 
-/** In the line. */
+/** An entry in a lock's wait queue. */
 interface Place {
   readonly key: Buffer;
   readonly revision: number;
 }
 
-/** One call that wants the lock. */
+/** One call that is trying to acquire the lock. */
 class Candidate {
-  /** Stops following the caller's signal. */
+  /** Stops listening to the caller's signal. */
   detach: (() => void) | null = null;
   readonly #name: Key;
   readonly #locks: Scope;
@@ -164,11 +167,11 @@ class Candidate {
   readonly #title: string;
   readonly #record: LockRecord;
   readonly #over = new AbortController();
-  /** Lives as long as its place in the line; null: it has none. */
+  /** The lease on this call's wait queue entry, or null if it is not queued. */
   #place: Lease | null = null;
-  /** The wait for a change, which the end of the place ends. */
+  /** The watch that this call is waiting on. It is closed if the queue entry is lost. */
   #watch: AsyncIterator<unknown> | null = null;
-  /** A write without an answer may have taken the lock. */
+  /** True if a write with an unknown outcome may have acquired the lock. */
   #isUnsure = false;
 
   constructor(scope: Scope, name: Key, ttlMs: number, value: unknown) {
@@ -184,7 +187,7 @@ class Candidate {
     this.#ttlMs = ttlMs;
     this.#title = `the lock ${String(name)}`;
     this.#record = { owner: digits.join(''), value };
-    // A name that is too long is refused now, not when somebody has to wait.
+    // Reject a name that is too long for the wait queue now, not only when the lock is contended.
     this.#line.keys.encode(this.#record.owner);
   }
 
@@ -196,7 +199,7 @@ class Candidate {
     const { runtime } = this.#locks;
     for (let failures = 0; ;) {
       try {
-        // Else it would wait for its own lock to expire.
+        // Without the undo, this call would wait for its own lock to expire.
         if (this.#isUnsure) await this.#undo({ signal: this.#over.signal });
         const ahead = await this.#ahead();
         if (this.#place !== null) await this.#wait(ahead);
@@ -212,14 +215,16 @@ class Candidate {
     }
   }
 
-  /** Makes way for others, in the background. */
+  /**
+   * Removes this call's queue entry, and any lock that it may have acquired unknowingly, in the background.
+   */
   leave(): void {
     this.detach?.();
     void this.#place?.release();
     if (this.#isUnsure) this.#locks.raw.track(this.#undo()).catch(leftToExpire);
   }
 
-  /** The place right ahead, or the last one if this call has none. null: nobody is ahead. */
+  /** Returns this call's predecessor, or the last waiter if it is not queued, or null if there is none. */
   async #ahead(): Promise<Place | null> {
     const { raw, keys } = this.#line;
     const own = keys.encode(this.#record.owner);
@@ -230,7 +235,7 @@ class Candidate {
     const at = line.findIndex(({ key }) => key.equals(own));
     if (at === -1 && line.length >= lockLineMax) {
       const message = `${line.length} calls are already waiting for ${this.#title}`;
-      // The caller may try again, this call does not.
+      // The error is retryable for the caller, but this call stops.
       this.stop(new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details: { limit: 'lockLineMax' } }));
       this.#over.signal.throwIfAborted();
     }
@@ -249,7 +254,7 @@ class Candidate {
       await new Atomic(this.#line).set(owner, this.#record, { lease }).commit({ signal: this.#over.signal });
     } catch (error) {
       void lease.release();
-      // The place may be there all the same, and would hold up others until it expires.
+      // The entry may have been written anyway, and would block other waiters until it expires.
       const { raw, keys } = this.#line;
       raw.track(raw.delete(keys.encode(owner))).catch(leftToExpire);
       throw error;
@@ -257,8 +262,8 @@ class Candidate {
   }
 
   /**
-   * Resolves when whoever is ahead has left, when there is no lock, or when this call's place is lost: then
-   * it takes another one, at the end of the line.
+   * Resolves when the predecessor has left, when the lock is free, or when this call's queue entry is lost.
+   * In the last case, the call rejoins at the end of the queue.
    */
   async #wait(ahead: Place | null): Promise<void> {
     const { raw, keys } = this.#locks;
@@ -285,7 +290,7 @@ class Candidate {
     return null;
   }
 
-  /** Ends a lock that this call may have taken. It is known by the owner in its record. */
+  /** Releases a lock that this call may have acquired. The owner id in the record identifies it. */
   async #undo(options: OperationOptions = noOptions): Promise<void> {
     const { raw, keys, values } = this.#locks;
     await raw.compareAndSwap(keys.encode(this.#name), values.encode(this.#record).value, null, options);

@@ -8,28 +8,29 @@ import { type Operation, WriteOperation } from './operation.js';
 import { overloadedError } from './operation_errors.js';
 import type { RouterLimits } from './router_port.js';
 
-/** What the admissionControl asks of the router behind it. */
+/** The router's callbacks for admission control. */
 interface Inside {
-  /** The operation has its room and its turn. */
+  /** Starts an operation that has an in-flight slot and, if it is a write, heads the queues of its keys. */
   start(operation: Operation): void;
   fail(operation: Operation, error: SkerryError): void;
 }
 
 /**
- * Who may go to a store now. An operation needs room, and writes to one key go one after the other.
+ * Client-side admission control. It limits the operations in flight, and sends writes to the same key one at
+ * a time.
  *
- *   enter() ─▶ room ─▶ turn ─▶ start ... leave() ─▶ letIn()
+ *     enter() ─▶ in-flight slot ─▶ per-key queue ─▶ start ... leave() ─▶ letIn()
  */
 export class AdmissionControl {
   readonly #inside: Inside;
   readonly #runtime: Pick<Runtime, 'nowMs'>;
   readonly #load: LoadControl;
-  /** Ends each operation at its deadline. */
+  /** Times out each operation at its deadline. */
   readonly #wheel: TimingWheel<Operation>;
-  /** Who has room. The router says when an operation waits for something else than a store's answer. */
+  /** Tracks the in-flight slots. The router reports when an operation waits for anything but a response. */
   readonly admission: ClientAdmission<Operation>;
   readonly #turns = new KeyQueues<WriteOperation>();
-  /** True while waiting operations are admitted. Who ends meanwhile leaves its room to the same loop. */
+  /** True while letIn() runs. Slots that are freed meanwhile are filled by the same loop. */
   #lettingIn = false;
 
   constructor(
@@ -46,7 +47,7 @@ export class AdmissionControl {
     this.admission = new ClientAdmission(load.window, inFlightBytes, waitingBytes, waitingOps);
   }
 
-  /** Admits an operation or lets it wait. Returns an error if neither is possible. */
+  /** Admits or queues an operation. Returns an error if neither is possible. */
   enter(operation: Operation): SkerryError | null {
     const nowMs = this.#runtime.nowMs();
     const refusal = this.#load.waitsTooLong(operation, this.admission.waiting, nowMs);
@@ -60,41 +61,41 @@ export class AdmissionControl {
     return null;
   }
 
-  /** Ends an operation that has too little time left. False: it has enough. */
+  /** Fails the operation and returns true if it has too little time left. */
   endsTooLate(operation: Operation, nowMs: number): boolean {
     const error = this.#load.comesTooLate(operation, nowMs);
     if (error !== null) this.#inside.fail(operation, error);
     return error !== null;
   }
 
-  /** An operation that needs no room of its own: it is a part of one that has some. */
+  /** Admits a part of an already admitted operation, without waiting for a slot. */
   add(part: Operation): void {
     this.admission.add(part);
     this.#wheel.add(part, part.deadlineMs);
   }
 
-  /** Parts take the whole write's place in the turns of its keys. */
+  /** Replaces a write by its parts in the queues of its keys. */
   divide(whole: WriteOperation, groups: readonly (readonly number[])[], parts: readonly WriteOperation[]): void {
     if (whole.takesTurns) this.#turns.divide(whole, groups, parts);
   }
 
-  /** The writes that wait behind one at its key. */
+  /** Returns the writes that are queued behind this one for its key. */
   behind(write: WriteOperation): Iterable<WriteOperation> {
     return this.#turns.behind(write);
   }
 
-  /** Later writes to its keys may go. */
+  /** Removes a write from the queues of its keys, so that later writes can start. */
   endTurn(write: WriteOperation): void {
     this.#turns.leave(write);
   }
 
-  /** The operation is over, and leaves its room and its turn. letIn() follows. */
+  /** Frees a finished operation's slot and queue positions. The caller must then call letIn(). */
   leave(operation: Operation): void {
     if (operation instanceof WriteOperation && !operation.isCoordinated) this.#turns.leave(operation);
     this.admission.leave(operation);
   }
 
-  /** Starts waiting operations that have their turn and room. Those past their deadline end instead. */
+  /** Starts the queued operations that can run now. Those with too little time left fail instead. */
   letIn(): void {
     if (this.#lettingIn) return;
     this.#lettingIn = true;
@@ -111,7 +112,7 @@ export class AdmissionControl {
     if (this.admission.waiting === 0) this.#load.waiting.end(nowMs);
   }
 
-  /** Waiting operations do not start any more when others end. */
+  /** Stops starting queued operations. */
   close(): void {
     this.#lettingIn = true;
   }

@@ -6,7 +6,7 @@ import { SkerryError } from '../errors.js';
 import { type Operation, type OperationInit, type WriteConditions, WriteOperation } from './operation.js';
 import { batchGetOperation } from './repeatable_operations.js';
 
-/** Operations on many keys: each shard gets its part, and the results are combined. */
+/** The context of a multi-key operation, which is split by shard and whose results are then combined. */
 export interface BatchContext {
   readonly core: ClientCore;
   readonly consistency: number;
@@ -25,7 +25,7 @@ export function itemOf<T>(core: ClientCore, key: Buffer, content: T, bytes = key
   return { encodedKey: core.encodedKey(key), bytes, content };
 }
 
-/** Groups of items that each fit into one command. */
+/** Splits the items into chunks that each fit into one command. */
 function* chunksOf<T>(items: readonly BatchItem<T>[]): Generator<BatchItem<T>[]> {
   let chunk: BatchItem<T>[] = [];
   let bytes = 0;
@@ -41,13 +41,13 @@ function* chunksOf<T>(items: readonly BatchItem<T>[]): Generator<BatchItem<T>[]>
   if (chunk.length > 0) yield chunk;
 }
 
-/** An operation that was made, and is not submitted yet. */
+/** An operation that has been created but not yet submitted, and its result. */
 export interface BatchPart<R> {
   readonly operation: Operation;
   readonly result: Promise<R>;
 }
 
-/** Makes an operation that can be replaced by parts, each in one shard. */
+/** Creates an operation that the router can split into one part per shard. */
 export function divisible<R, Whole extends Operation>(
   { core, signal }: BatchContext,
   create: (resolve: (result: R | Promise<R>) => void, reject: (error: SkerryError) => void) => Whole,
@@ -70,7 +70,7 @@ export function divisible<R, Whole extends Operation>(
   return { operation: must<Operation>(made, 'the promise has made its operation'), result };
 }
 
-/** The items of each group, as `start` begins them. */
+/** Returns a function that creates one part for each group of items by calling `start`. */
 function partsBy<T, R>(
   start: (context: BatchContext, items: readonly BatchItem<T>[]) => BatchPart<R>,
   context: BatchContext,
@@ -82,7 +82,7 @@ function partsBy<T, R>(
 }
 
 function startRead(context: BatchContext, items: readonly BatchItem<Buffer>[]): BatchPart<readonly KeyRow[]> {
-  /** If the values are too large for one answer, the rest is requested again. */
+  /** Requests the remaining keys if the values did not fit into one response. */
   const goOn = async (rows: readonly KeyRow[], keysRead: number): Promise<readonly KeyRow[]> => {
     const rest = startRead(context, items.slice(keysRead));
     context.core.submit(rest.operation, context.signal);
@@ -143,7 +143,10 @@ function moreKeysOf(items: readonly BatchItem<unknown>[]): Buffer[] {
   return items.slice(1).map((i) => i.encodedKey);
 }
 
-/** The results, if all parts took effect. Otherwise the error never claims more certainty than there is. */
+/**
+ * Returns the results if all parts succeeded. Throws UNDETERMINED if only some did, or if any outcome is
+ * unknown.
+ */
 export function resultsOf<R>(outcomes: readonly PromiseSettledResult<R>[]): R[] {
   const results = outcomes.flatMap((o) => (o.status === 'fulfilled' ? [o.value] : []));
   const reasons = outcomes.flatMap((o) => (o.status === 'rejected' ? [o.reason as unknown] : []));
@@ -162,7 +165,7 @@ export function resultsOf<R>(outcomes: readonly PromiseSettledResult<R>[]): R[] 
 
 function combineWrites(outcomes: readonly PromiseSettledResult<WriteResult>[]): WriteResult {
   resultsOf(outcomes);
-  // Each shard's part has a revision of its own.
+  // There is no single revision, because each shard's part has its own.
   return { applied: true, current: null, revision: 0, failedChecks: [], findings: [] };
 }
 
@@ -172,14 +175,14 @@ export async function batchGet(context: BatchContext, items: readonly BatchItem<
   return combineReads(await Promise.allSettled(parts.map((p) => p.result)));
 }
 
-/** Writes each shard's part as a whole. */
+/** Writes a batch that is atomic within each shard, but not across shards. */
 export async function batchWrite(context: BatchContext, items: readonly BatchItem<Mutation>[]): Promise<WriteResult> {
   const parts = [...chunksOf(items)].map((chunk) => startWrite(context, chunk));
   for (const { operation } of parts) context.core.submit(operation, context.signal);
   return combineWrites(await Promise.allSettled(parts.map((p) => p.result)));
 }
 
-/** Writes all or nothing, by a transaction if need be. The mutations' items come first, then the checks'. */
+/** Writes atomically, by two-phase commit if necessary. `items` lists the mutations, then the checks. */
 export function atomicWrite(
   context: BatchContext,
   items: readonly BatchItem<Mutation | null>[],

@@ -3,43 +3,47 @@ import { keyTurnSlots } from '../limits.js';
 
 const slotMask = keyTurnSlots - 1;
 
-/** A write's place in the queue of one key. Only the queue uses the fields without a comment. */
+/** A write's node in the queue of one key. All fields except `key` and `holder` are private to the queue. */
 export interface KeyPlace {
-  /** Encoded. */
+  /** The encoded key. */
   readonly key: Buffer;
-  /** The write that has the place. */
+  /** The write that owns this node. */
   readonly holder: QueuedWrite;
-  /** -1: in no queue. */
+  /** The hash of the key, or -1 if the node is not in a queue. */
   keyHash: number;
-  /** The first place of the next key in the same slot. */
+  /** The head node of the next key in the same hash slot. */
   nextKey: KeyPlace | null;
-  /** The place ahead in the queue. For the first place of a key: the last place. */
+  /** The previous node in the queue. In the head node, it points to the tail. */
   ahead: KeyPlace | null;
   behind: KeyPlace | null;
 }
 
-/** A write is its own place for its first key, so that a write to one key costs no further object. */
+/** A write is itself the node for its first key, so that a single-key write needs no extra allocation. */
 export interface QueuedWrite extends KeyPlace {
   readonly moreKeys: readonly Buffer[];
   moreKeyPlaces: readonly KeyPlace[] | null;
-  /** In how many queues another write is ahead of it. */
+  /** The number of queues in which another write is ahead of this one. */
   turnsMissing: number;
 }
 
 /**
- * The order of a client's writes to one key: each begins when those before it are over. So no later write can
- * overtake an earlier one, even if an attempt pauses, is redirected, or is lost and arrives late.
+ * Orders a client's writes to the same key: each starts only when the earlier ones have finished. A later
+ * write therefore cannot overtake an earlier one, even if an attempt backs off, is redirected, or is delayed
+ * in the network.
  *
- * A hash table of queues, linked through the writes themselves. A write joins the queues of all of its keys
- * at once, so writes never deadlock.
+ * This is a hash table of intrusive linked lists. A write joins the queues of all its keys in one step, so
+ * writes cannot deadlock.
  */
 export class KeyQueues<T extends QueuedWrite> {
-  /** The first places of the keys, by slot. */
+  /** The head nodes of the queues, by hash slot. */
   readonly #firsts: (KeyPlace | null)[] = new Array<KeyPlace | null>(keyTurnSlots).fill(null);
-  /** Waiting writes whose turn has come. They have no key in common, so they may start in any order. */
+  /** Queued writes that can start now. They share no key, so they may start in any order. */
   readonly #ready: T[] = [];
 
-  /** Queues a write. False: an earlier one has one of its keys; next() returns it when its turn has come. */
+  /**
+   * Queues a write. Returns false if it must wait for an earlier write, in which case next() returns it
+   * later.
+   */
   enter(write: T): boolean {
     this.#queue(write);
     if (write.moreKeys.length > 0) {
@@ -49,24 +53,24 @@ export class KeyQueues<T extends QueuedWrite> {
     return write.turnsMissing === 0;
   }
 
-  /** The next waiting write whose turn has come; null: none. */
+  /** Returns the next queued write that can start, or null. */
   next(): T | null {
     return this.#ready.pop() ?? null;
   }
 
-  /** The writes that wait behind one at its first key, in their order. */
+  /** Yields the writes that are queued behind this one for its first key, in order. */
   *behind(write: T): Generator<T, void> {
     for (let place = write.behind; place !== null; place = place.behind) yield place.holder as T;
   }
 
-  /** A write is over and can no longer take effect. Idempotent. */
+  /** Removes a write that has finished and can no longer be applied. The call is idempotent. */
   leave(write: T): void {
     this.#unqueue(write);
     for (const place of write.moreKeyPlaces ?? []) this.#unqueue(place);
     write.moreKeyPlaces = null;
   }
 
-  /** Replaces a write whose turn it is by its parts. Each group has indexes into [key, ...moreKeys]. */
+  /** Replaces a started write by its parts. Each group contains indexes into [key, ...moreKeys]. */
   divide(write: T, groups: readonly (readonly number[])[], parts: readonly T[]): void {
     assert(write.turnsMissing === 0, 'a write is divided when it is under way');
     const places = [write, ...(write.moreKeyPlaces ?? [])];
@@ -93,7 +97,7 @@ export class KeyQueues<T extends QueuedWrite> {
       this.#firsts[slot] = place;
       return;
     }
-    // An atomic batch may name a key twice.
+    // An atomic batch may contain the same key twice.
     if (last.holder === place.holder) return;
     place.keyHash = hash;
     last.behind = place;
@@ -117,7 +121,7 @@ export class KeyQueues<T extends QueuedWrite> {
     clear(place);
   }
 
-  /** Replaces the first place of a key by another place, by the next one in the queue, or by nothing. */
+  /** Replaces the head node of a key by a new node, by its successor, or by nothing. */
   #replaceFirst(place: KeyPlace, by: KeyPlace | null): void {
     const { keyHash, nextKey, ahead, behind } = place;
     const slot = keyHash & slotMask;
@@ -156,7 +160,7 @@ function clear(place: KeyPlace): void {
   place.behind = null;
 }
 
-/** FNV-1a, folded to the bits of a small integer without a sign. */
+/** FNV-1a, folded to 30 bits so that the result is a non-negative small integer in V8. */
 function hashOf(key: Buffer): number {
   let hash = 0x811c9dc5;
   for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ (key[i] ?? 0), 0x01000193);

@@ -18,24 +18,24 @@ import type { CachedShard, ShardCache } from './shard_cache.js';
 import type { WheelEntry } from '../../base/timing_wheel.js';
 
 /**
- * One operation from the caller's call to its answer, over all attempts. To cost only one object and one
- * promise, it is also the wire's BatchOp, the timing wheel's entry, the session's write and its key's place
- * in the order of writes.
+ * An Operation represents one call from submission to completion, across all attempts. To allocate only one
+ * object and one promise per call, it also serves as the wire message (BatchOp), the timing wheel entry, the
+ * session's record of the write, and the node in the per-key queue.
  *
- *   waiting ─▶ routing ⇄ sent ─▶ done
- *                 ▲         │
- *                 └ resting ┘
+ *     waiting ─▶ routing ⇄ sent ─▶ done
+ *                   ▲         │
+ *                   └ resting ┘
  *
- *   waiting   for room in flight, for the session's id, or for an earlier write of its key
- *   routing   for a look-up of its key
- *   resting   a pause before the next attempt
+ *     waiting   for an in-flight slot, the session id, or an earlier write to its key
+ *     routing   waiting for a route lookup
+ *     resting   backing off before the next attempt
  *
- * A write that takes effect as a whole, and whose keys are in several shards, is `coordinated` instead of
- * sent: a transaction carries it out (src/client/transactions).
+ * An atomic write whose keys span shards is `coordinated` instead of `sent`, and uses two-phase commit
+ * (src/client/transactions).
  */
 type OperationState = 'waiting' | 'routing' | 'resting' | 'sent' | 'coordinated' | 'done';
 
-/** What went wrong with the last attempt; becomes the cause of the final error. */
+/** The failure of the last attempt. It becomes the cause of the final error. */
 export interface LastFailure {
   readonly kind: FailureKind;
   readonly storeId: number;
@@ -47,10 +47,10 @@ const noSequences: readonly number[] = [];
 const noBody: Buffer = Buffer.alloc(0);
 
 export interface OperationInit {
-  /** Encoded key by which the operation is routed. */
+  /** The encoded key by which the operation is routed. */
   readonly key: Buffer;
   readonly consistency: number;
-  /** On the runtime's monotonic clock. */
+  /** The deadline on the runtime's monotonic clock. */
   readonly deadlineMs: number;
   /** Key and value bytes, for the limit on bytes in flight. */
   readonly bytes: number;
@@ -60,7 +60,7 @@ export interface OperationInit {
 export abstract class Operation implements WireOp, WheelEntry {
   abstract readonly kind: OpKind;
 
-  // For the wire; filled in for each attempt.
+  // Wire fields, which are set for each attempt.
   id = 0;
   shardId = 0;
   confVer = 0;
@@ -70,7 +70,7 @@ export abstract class Operation implements WireOp, WheelEntry {
   readonly allowForward = false;
   body: Buffer = noBody;
 
-  // For the timing wheel.
+  // Timing wheel fields.
   wheelNext: WheelEntry | null = null;
   wheelPrevious: WheelEntry | null = null;
   dueTick = -1;
@@ -84,29 +84,29 @@ export abstract class Operation implements WireOp, WheelEntry {
   /** True while it counts as in flight. */
   admitted = false;
   apart = false;
-  /** Attempts so far. */
+  /** The number of attempts so far. */
   attempts = 0;
-  /** The route of the present attempt. */
+  /** The route of the current attempt. */
   shard: CachedShard | null = null;
   storeId = 0;
-  /** True from the moment that the attempt's bytes were given to a stream until its answer. */
+  /** True from the time the attempt is written to a stream until its response arrives. */
   written = false;
-  /** When the present attempt was written, on the runtime's monotonic clock. */
+  /** When the current attempt was written, on the runtime's monotonic clock. */
   writtenMs = 0;
-  /** True once an attempt ended without certainty that it had no effect. Never goes back. */
+  /** True once an attempt has ended with an unknown outcome. */
   maybeApplied = false;
-  /** Pauses so far. */
+  /** The number of backoffs so far. */
   pauses = 0;
-  /** Attempts since the last pause. */
+  /** The number of attempts since the last backoff. */
   attemptsSincePause = 0;
-  /** True: look the route up after the pause, even if a route is known. */
+  /** Whether to look up the route after the backoff, even if one is cached. */
   wantsLookUp = false;
   lastFailure: LastFailure | null = null;
-  /** Stops following the caller's signal. */
+  /** Stops listening to the caller's signal. */
   detach: (() => void) | null = null;
   /**
-   * Makes the parts that replace this operation when its keys are in several shards. Each group has its shard
-   * and indexes into [key, ...moreKeys]. null: it takes effect as a whole, or not at all.
+   * Creates the parts that replace this operation if its keys span shards. Each group belongs to one shard
+   * and contains indexes into [key, ...moreKeys]. It is null for an operation that must not be split.
    */
   divide: ((groups: readonly (readonly number[])[], shards: readonly CachedShard[]) => Operation[]) | null = null;
 
@@ -118,7 +118,7 @@ export abstract class Operation implements WireOp, WheelEntry {
     this.reject = init.reject;
   }
 
-  /** True for a step of a transaction: when it meets a lock it fails, because it has locks itself. */
+  /** True for a transaction step. It fails on a lock conflict instead of waiting, because it holds locks. */
   readonly givesWay: boolean = false;
 
   /** Encoded keys besides `key`. The operation is sent whole only if all keys are in one shard. */
@@ -128,31 +128,31 @@ export abstract class Operation implements WireOp, WheelEntry {
     return this.state === 'done';
   }
 
-  /** The shard to ask; null: not known. */
+  /** Returns the target shard, or null if it is not in the cache. */
   locate(cache: ShardCache): CachedShard | null {
     return cache.find(this.key);
   }
 
-  /** Fills `body` for the present attempt. */
+  /** Sets `body` for the current attempt. */
   abstract encode(session: Session): void;
 
-  /** Passes the result to the caller. False: the result has the wrong kind. @throws WireError */
+  /** Passes the result to the caller. Returns false if the result has the wrong kind. @throws WireError */
   abstract accept(kind: ResultKind, body: Buffer): boolean;
 }
 
-/** What a write has besides its mutations. */
+/** The fields of a write command other than its mutations and session data. */
 export type WriteConditions = Pick<WriteCommand, 'checks' | 'report' | 'transaction' | 'rangeEnd' | 'after'>;
 const noConditions: WriteConditions = Object.freeze({});
 
-/** A small value is copied, so that it does not keep its whole frame in memory. */
+/** Copies a small value, so that it does not keep its whole frame in memory. */
 export function detached(value: Buffer): Buffer {
   return value.length * 2 >= value.buffer.byteLength ? value : Buffer.from(value);
 }
 
-/** The writes that are sent along with one attempt of a write: see write_run.ts. */
+/** The writes that are sent together with one attempt of an earlier write. See write_run.ts. */
 export interface AttemptRun {
   readonly followers: readonly WriteOperation[];
-  /** From the store's answer: the revisions of the followers that took effect. */
+  /** The revisions of the followers that were applied, from the store's response. */
   revisions: readonly number[];
   end(isUncertain: boolean): void;
   separate(): void;
@@ -162,7 +162,7 @@ export class WriteOperation extends Operation implements SequencedWrite, QueuedW
   readonly kind = OpKind.write;
   sequence = 0;
   partOf: readonly number[] = noSequences;
-  /** The shard for which it was numbered. */
+  /** The shard for which the sequence number was assigned. */
   sequenceShardId = 0;
   place: WritePlace | null = null;
   morePlaces: WritePlace[] | null = null;
@@ -178,17 +178,20 @@ export class WriteOperation extends Operation implements SequencedWrite, QueuedW
   run: AttemptRun | null = null;
   /** True while it is in flight in the run of an earlier write. */
   isFollowing = false;
-  /** True: it begins no run. */
+  /** If true, this write does not start a run. */
   isSentAlone = false;
-  /** It waits for the client's earlier writes to its keys. */
+  /** Whether it waits for the client's earlier writes to its keys. */
   readonly takesTurns: boolean = true;
-  /** Begins a transaction for a write with keys in several shards: groups as for divide. null: it fails. */
+  /**
+   * Starts two-phase commit if the keys span shards. The groups are as for `divide`. If it is null, such a
+   * write fails.
+   */
   coordinate: ((groups: readonly (readonly number[])[]) => void) | null = null;
-  /** While a transaction carries it out, it keeps its turn, even if its caller already has an error. */
+  /** True during two-phase commit. The write keeps its queue positions even if its caller has an error. */
   isCoordinated = false;
   readonly #mutations: readonly Mutation[];
   readonly #conditions: WriteConditions;
-  /** Passes the result to the caller. It need not come from a store's answer to this operation. */
+  /** Passes the result to the caller. The result may also come from a transaction or a write run. */
   readonly settle: (result: WriteResult) => void;
 
   constructor(
@@ -248,17 +251,20 @@ export class WriteOperation extends Operation implements SequencedWrite, QueuedW
 }
 
 /**
- * Deletes encoded keys from `key` up to a bound. The first shard that it is sent to fixes its end: further
- * attempts delete just that range, in parts if the shard was split.
+ * Deletes the encoded keys from `key` up to a bound. The first attempt clamps the range to the end of its
+ * shard. Retries delete exactly that range, in parts if the shard has split.
  */
 export class DeleteRangeOperation extends WriteOperation {
-  /** The keys of a range are not known. */
+  /** A range deletion joins no per-key queues, because its keys are unknown. */
   override readonly takesTurns = false;
   #end: Buffer;
-  /** Where the range ends as it was asked for, if it was cut. */
+  /** The end of the range as requested, if it was clamped. */
   #rangeEnd: Buffer | null = null;
 
-  /** `end` empty: the keyspace's. `whole`: do not cut the range. `resolve` gets the end that it came to. */
+  /**
+   * An empty `end` means the end of the keyspace. With `whole`, the range is not clamped. `resolve` receives
+   * the end of the range that was deleted.
+   */
   constructor(init: OperationInit, end: Buffer, whole: boolean, resolve: (end: Buffer) => void) {
     super(init, whole ? [lastKeyBelow(end)] : noKeys, [], () => resolve(this.#end));
     this.#end = end;
@@ -272,7 +278,7 @@ export class DeleteRangeOperation extends WriteOperation {
     return [{ kind: 'deleteRange', key: this.key, end: this.#end }];
   }
 
-  /** The store has to know all of the range, to judge whether the user may delete it. */
+  /** The store needs the whole requested range to authorize the deletion. */
   protected override get conditions(): WriteConditions {
     return this.#rangeEnd === null ? super.conditions : { rangeEnd: this.#rangeEnd };
   }

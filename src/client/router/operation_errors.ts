@@ -4,9 +4,9 @@ import { type LastFailure, type Operation, WriteOperation } from './operation.js
 import type { OverloadRefusal } from '../load/overload_budget.js';
 import { retryTable } from './retry_table.js';
 
-/** The errors that a caller gets for an operation that did not succeed. */
+/** Builds the errors that callers receive for failed operations. */
 
-/** Without a stack: it would only show the router, and takes 30 times as long as the rest. */
+/** Omits the stack trace, which would show only the router and costs 30 times as much as the rest. */
 function withoutStack(make: () => SkerryError): SkerryError {
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = 0;
@@ -17,7 +17,7 @@ function withoutStack(make: () => SkerryError): SkerryError {
   }
 }
 
-/** True when an attempt of a write was sent and its outcome is not certain. */
+/** Whether an attempt of a write was sent and its outcome is unknown. */
 export function isUncertain(operation: Operation): boolean {
   if (!(operation instanceof WriteOperation)) return false;
   return operation.maybeApplied || operation.written || operation.isFollowing;
@@ -41,7 +41,9 @@ const waitedFor: Readonly<Record<Operation['state'], string>> = {
   done: 'it had already finished',
 };
 
-/** The operation timed out, or is about to. The error says as much about its effect as is known. */
+/**
+ * Builds the error for an operation that has timed out or is about to. It says whether the outcome is known.
+ */
 function outOfTime(operation: Operation, what: string): SkerryError {
   const uncertain = isUncertain(operation);
   const fate = uncertain ? 'the write may or may not take effect' : 'it did not take effect';
@@ -61,7 +63,7 @@ export function deadlineError(operation: Operation): SkerryError {
   return outOfTime(operation, `timed out after ${operation.attempts} attempts: ${waitedFor[operation.state]}${last}`);
 }
 
-/** The operation has less time left than an answer takes now, so it is not sent (again). */
+/** The error for an operation that is not sent or retried, because a response would arrive too late. */
 export function tooLateError(operation: Operation, leftMs: number, neededMs: number): SkerryError {
   const left = Math.max(0, Math.round(leftMs));
   return outOfTime(
@@ -70,7 +72,7 @@ export function tooLateError(operation: Operation, leftMs: number, neededMs: num
   );
 }
 
-/** For abort() and close(). details.maybeApplied: a write may have taken effect. */
+/** The error for abort() and close(). details.maybeApplied says whether a write may have been applied. */
 export function givenUpError(
   operation: Operation,
   code: 'ABORTED' | 'CLIENT_CLOSED',
@@ -80,7 +82,7 @@ export function givenUpError(
   return new SkerryError(code, message, { cause, details: { maybeApplied: isUncertain(operation) } });
 }
 
-/** The retry table says "fail" for the last attempt. */
+/** The error for a failure that the retry table does not retry. */
 export function finalError(
   operation: Operation,
   code: SkerryErrorCode,
@@ -90,7 +92,7 @@ export function finalError(
   const details = reply === null ? {} : detailsOf(reply);
   const text = message === '' ? code : message;
   const error = new SkerryError(code, text, { details });
-  // An invalid request was not applied by an earlier attempt either, unless only a store's clock made it one.
+  // Earlier attempts of an invalid request were rejected too, unless its validity depends on a store's clock.
   const isNever = code === 'INVALID_ARGUMENT' && details['reason'] !== 'REVISION_TOO_LATE';
   if (!isUncertain(operation) || code === 'UNDETERMINED' || isNever) return error;
   return new SkerryError('UNDETERMINED', `an earlier attempt may have taken effect; then: ${text}`, {
@@ -99,7 +101,7 @@ export function finalError(
   });
 }
 
-/** An operation that takes effect as a whole in one shard, and whose keys are in several. */
+/** The error for an operation that must run in a single shard, but whose keys span several. */
 export function keysInSeveralShardsError(operation: Operation): SkerryError {
   const error = new SkerryError('INVALID_ARGUMENT', 'the keys now span several shards', {
     details: { field: 'mutations', reason: 'KEYS_IN_SEVERAL_SHARDS' },
@@ -110,7 +112,7 @@ export function keysInSeveralShardsError(operation: Operation): SkerryError {
   });
 }
 
-/** A store is overloaded; the operation did not take effect. */
+/** The error for an operation that an overloaded store did not apply. */
 export function busyError(operation: Operation, { limit, retryAfterMs }: OverloadRefusal): SkerryError {
   const cause =
     limit === 'clock_unverified'
@@ -125,7 +127,7 @@ export function closedError(): SkerryError {
   return new SkerryError('CLIENT_CLOSED', 'the client was closed');
 }
 
-/** Too many writes to the shard ended without an answer and may still take effect; nothing was sent. */
+/** The error for a write that is not sent, because too many abandoned writes to its shard may still apply. */
 export function heldUpError(): SkerryError {
   const message =
     'too many writes to this shard got no response while an older write with a longer timeout is still ' +
@@ -134,7 +136,7 @@ export function heldUpError(): SkerryError {
   return withoutStack(() => new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details }));
 }
 
-/** Too many operations wait in this client to start this one in time; nothing was sent. */
+/** The error for an operation that is not sent, because too many others are queued in this client. */
 export function overloadedError(
   limit: 'waitingBytesMax' | 'waitingOpsMax' | 'waitingMarginMs',
   waitMs: number,

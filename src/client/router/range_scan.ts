@@ -11,7 +11,7 @@ const noKey: Buffer = Buffer.alloc(0);
 interface ScanRequest extends KeyBounds {
   /** The user key after which the scan continues. */
   readonly after?: Buffer | undefined;
-  /** Infinity: all. */
+  /** The maximum number of rows, or Infinity. */
   readonly limit: number;
   readonly reverse: boolean;
   readonly keysOnly: boolean;
@@ -23,8 +23,8 @@ interface ScanRequest extends KeyBounds {
 }
 
 /**
- * Reads shards in the order of their encoded keys, a page at a time. The next one is fetched while the caller
- * uses this one. Only each page is of one point in time.
+ * Scans shards in the order of their encoded keys, one page at a time, and prefetches the next page. Each
+ * page is a consistent snapshot, but the scan as a whole is not.
  */
 export async function* scanRows(core: ClientCore, request: ScanRequest): AsyncGenerator<KeyRow, void, undefined> {
   const { partitioning } = core.keyspace;
@@ -39,14 +39,18 @@ export async function* scanRows(core: ClientCore, request: ScanRequest): AsyncGe
     remaining -= page.rows.length;
     range = remaining > 0 ? rangeAfter(page, range, request.reverse) : null;
     pending = range === null ? null : fetchPage(core, request, range, remaining);
-    // It may fail while the caller uses this page, or stops: nobody awaits it then.
+    // Avoid an unhandled rejection if the prefetch fails before it is awaited, or after the caller has
+    // stopped.
     pending?.catch(() => undefined);
-    // Copies: a view would keep the whole page in memory for as long as one row is used.
+    // Rows are copied, because a view would keep the whole page in memory while any row is in use.
     for (const row of page.rows) yield { key: Buffer.from(row.key), row: Buffer.from(row.row) };
   }
 }
 
-/** A cursor may come from an untrusted source, so it only ever narrows the range. null: nothing is left. */
+/**
+ * A cursor may come from an untrusted source, so it can only narrow the range. Returns null if nothing is
+ * left.
+ */
 function rangeAfterKey({ startKey, endKey }: KeySpan, last: Buffer, reverse: boolean): KeySpan | null {
   if (reverse) {
     if (last.compare(startKey) <= 0) return null;
@@ -57,7 +61,7 @@ function rangeAfterKey({ startKey, endKey }: KeySpan, last: Buffer, reverse: boo
   return { startKey: next.compare(startKey) > 0 ? next : startKey, endKey };
 }
 
-/** The part of the keyspace that a scan reads; null: nothing. */
+/** Returns the span of encoded keys that a scan reads, or null if it is empty. */
 export function encodedRange(partitioning: number, { start, end, prefix, fullScan }: KeyBounds): KeySpan | null {
   if (partitioning === partitioningHash) {
     if (start.length > 0 || end.length > 0) {
@@ -65,7 +69,7 @@ export function encodedRange(partitioning: number, { start, end, prefix, fullSca
         'a hash keyspace is unordered and does not support start or end; scan by prefix, or use an ordered keyspace';
       throw invalidArgument(start.length > 0 ? 'start' : 'end', 'NEEDS_RANGE_KEYSPACE', message);
     }
-    // A prefix with a whole hash tag names the token of all of its keys.
+    // All keys whose prefix contains a complete hash tag have the same hash token.
     if (!hasHashTag(prefix)) {
       if (prefix.length === 0 || fullScan) return { startKey: noKey, endKey: noKey };
       const message =
@@ -82,13 +86,13 @@ export function encodedRange(partitioning: number, { start, end, prefix, fullSca
   return endKey.length > 0 && startKey.compare(endKey) >= 0 ? null : { startKey, endKey };
 }
 
-/** All keys with this prefix have one token. */
+/** Whether the prefix contains a complete hash tag, so that all of its keys have the same hash token. */
 export function hasHashTag(prefix: Buffer): boolean {
   const open = prefix.indexOf('{');
   return open !== -1 && prefix.indexOf('}', open + 1) > open + 1;
 }
 
-/** What every page of a scan has in common. */
+/** The parameters that all pages of a scan share. */
 type PageRequest = Omit<ScanRequest, 'start' | 'end' | 'fullScan' | 'limit' | 'after'>;
 
 export function fetchPage(
@@ -107,7 +111,7 @@ export function fetchPage(
   });
 }
 
-/** The rest of a range after a page of it; null: nothing. */
+/** Returns the part of the range that remains after a page, or null if the scan is complete. */
 export function rangeAfter(page: ScanPage, range: KeySpan, reverse: boolean): KeySpan | null {
   const { startKey, endKey } = range;
   if (reverse) {

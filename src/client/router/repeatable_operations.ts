@@ -18,13 +18,13 @@ import {
 import { detached, Operation, type OperationInit } from './operation.js';
 import type { CachedShard, ShardCache } from './shard_cache.js';
 
-/** An operation that may be repeated, so that it needs no session. All of its attempts have one body. */
+/** An idempotent operation, which needs no session. All of its attempts send the same body. */
 export class RepeatableOperation extends Operation {
   readonly kind: OpKind;
   readonly #answer: ResultKind;
   readonly #resolve: (body: Buffer) => void;
 
-  /** `resolve` gets the content of an answer of this kind. It may throw WireError. */
+  /** `resolve` receives the body of a response of kind `answer`. It may throw WireError. */
   constructor(init: OperationInit, kind: OpKind, body: Buffer, answer: ResultKind, resolve: (body: Buffer) => void) {
     super(init);
     this.kind = kind;
@@ -34,7 +34,7 @@ export class RepeatableOperation extends Operation {
   }
 
   override encode(): void {
-    // It has its body.
+    // The constructor has already set the body.
   }
 
   override accept(kind: ResultKind, body: Buffer): boolean {
@@ -44,7 +44,7 @@ export class RepeatableOperation extends Operation {
   }
 }
 
-/** `resolve` gets the key's row (row_codec.ts). */
+/** `resolve` receives the key's encoded row (row_codec.ts). */
 export function getOperation(init: OperationInit, userKey: Buffer, resolve: (row: Buffer | null) => void): Operation {
   return new RepeatableOperation(init, OpKind.get, userKey, ResultKind.get, (body) => {
     const row = decodeValueResult(body);
@@ -64,7 +64,7 @@ export function copyOperation(init: OperationInit, op: CopyOp, resolve: (page: C
   );
 }
 
-/** `resolve` is told how many keys the answer is about, from the first one on. */
+/** `resolve` also receives the number of leading keys that the response covers. */
 export function batchGetOperation(
   init: OperationInit,
   userKeys: readonly Buffer[],

@@ -2,25 +2,25 @@ import type { Error as ErrorReply } from '../../gen/skerry/v1/error.js';
 import { detailsOf, SkerryError, type SkerryErrorCode } from '../errors.js';
 
 /**
- * The one table that decides what follows a failed attempt. Rows are the typed errors of error.proto and
- * three failures that only a client sees.
+ * The retry policy for all failed attempts. There is one row for each error type in error.proto, and three
+ * for failures that only the client sees.
  *
- *   redirect   ask the leader that the answer names; back off when it names none
- *   refresh    the route was wrong: use the routes in the answer, or look the route up, and ask again
- *   backOff    ask again later
- *   rotate     ask another placement member
- *   fail       give the caller the row's code
+ *     redirect   retry at the leader that the response names, or back off if it names none
+ *     refresh    the route was stale: update it from the response or by a lookup, and retry
+ *     backOff    retry after a delay
+ *     rotate     retry at another placement member
+ *     fail       return the row's code to the caller
  *
- * `certain` false: the attempt may have taken effect. Such a write is only ever repeated with its session
- * and sequence, and ends as UNDETERMINED, never as DEADLINE_EXCEEDED.
+ * If `certain` is false, the attempt may have been applied. Such a write is retried only with the same
+ * session and sequence number. If it times out, it fails with UNDETERMINED, never with DEADLINE_EXCEEDED.
  */
 export type FailureKind =
   | NonNullable<ErrorReply['detail']>['$case']
-  /** The stream broke after the operation had been written to it. */
+  /** The stream was lost after the operation had been written to it. */
   | 'connectionLost'
   /** The store could not be reached; the operation was not written to any stream. */
   | 'unreachable'
-  /** An error without a detail that this client knows. */
+  /** An error of a type that this client does not know. */
   | 'unknown';
 
 type RetryAction = 'redirect' | 'refresh' | 'backOff' | 'rotate' | 'fail';
@@ -41,17 +41,17 @@ export const retryTable: Readonly<Record<FailureKind, RetryRule>> = Object.freez
   keyNotInShard: rule('refresh', true, 'STALE_ROUTE'),
   storeNotMatch: rule('refresh', true, 'STALE_ROUTE'),
   serverIsBusy: rule('backOff', true, 'SERVER_BUSY'),
-  // The router also has the lock looked into.
+  // A transaction step fails instead of backing off (Operation.givesWay).
   keyLocked: rule('backOff', true, 'KEY_LOCKED'),
   diskFull: rule('backOff', true, 'DISK_FULL'),
-  // The deadline passed on the store's clock first; it proposed nothing.
+  // The deadline passed on the store's clock first, and the store proposed nothing.
   deadlineExceeded: rule('backOff', true, 'DEADLINE_EXCEEDED'),
   undetermined: rule('redirect', false, 'UNDETERMINED'),
   connectionLost: rule('refresh', false, 'STORE_UNAVAILABLE'),
   unreachable: rule('refresh', true, 'STORE_UNAVAILABLE'),
   placementUnavailable: rule('rotate', true, 'PLACEMENT_UNAVAILABLE'),
-  // The shard forgot the session before a retry: an earlier attempt may have taken effect. If none can have,
-  // the router tries again with a new sequence.
+  // The shard no longer has the deduplication state for this write, so an earlier attempt may have been
+  // applied. If that is impossible, the router retries with a new sequence number.
   sessionExpired: rule('fail', false, 'UNDETERMINED'),
   clusterMismatch: rule('fail', true, 'CLUSTER_MISMATCH'),
   invalidArgument: rule('fail', true, 'INVALID_ARGUMENT'),
@@ -65,13 +65,13 @@ export const retryTable: Readonly<Record<FailureKind, RetryRule>> = Object.freez
   unknown: rule('fail', false, 'INTERNAL'),
 });
 
-/** The row for a typed error. An error that only a newer server knows has the row `unknown`. */
+/** Returns the row for an error reply. Error types from newer servers map to `unknown`. */
 export function classifyFailure(reply: ErrorReply): FailureKind {
   const kind = reply.detail?.$case;
   return kind !== undefined && kind in retryTable ? kind : 'unknown';
 }
 
-/** The typed error of a reply as the caller sees it; used where no further attempt follows. */
+/** Converts an error reply to the caller's error, when no retry follows. */
 export function toSkerryError(reply: ErrorReply): SkerryError {
   const { code, action } = retryTable[classifyFailure(reply)];
   return new SkerryError(code, reply.message === '' ? code : reply.message, {

@@ -4,13 +4,13 @@ import type { Operation } from './operation.js';
 const noKey: Buffer = Buffer.alloc(0);
 const justAfter: Buffer = Buffer.from([0]);
 
-/** Operations that wait for routes, by one look-up at a time. Who arrives meanwhile shares the next. */
+/** Batches route lookups. One lookup runs at a time, and operations that arrive meanwhile share the next. */
 export class RouteLookups {
   readonly #ask: (startKey: Buffer, endKey: Buffer) => void;
   #next = new Set<Operation>();
   #now = new Set<Operation>();
   #underWay = false;
-  /** Look-ups begun so far. */
+  /** The number of lookups started so far. */
   count = 0;
 
   constructor(ask: (startKey: Buffer, endKey: Buffer) => void) {
@@ -27,14 +27,16 @@ export class RouteLookups {
     this.#now.delete(operation);
   }
 
-  /** The running look-up is over. @returns the operations that waited for it. goOn() must follow. */
+  /**
+   * Ends the running lookup and returns the operations that waited for it. The caller must then call goOn().
+   */
   done(): Operation[] {
     assert(this.#underWay, 'a look-up is under way');
     this.#underWay = false;
     return [...this.#now];
   }
 
-  /** Begins the next look-up if operations wait and none is running. */
+  /** Starts the next lookup if operations are waiting and no lookup is running. */
   goOn(): void {
     if (this.#underWay || this.#next.size === 0) return;
     this.#underWay = true;
@@ -46,7 +48,7 @@ export class RouteLookups {
   }
 }
 
-/** The range from the lowest key to the highest. */
+/** Returns the range that covers all keys of the operations. */
 function rangeOf(operations: Iterable<Operation>): { startKey: Buffer; endKey: Buffer } {
   let low: Buffer | null = null;
   let high = noKey;
@@ -56,7 +58,7 @@ function rangeOf(operations: Iterable<Operation>): { startKey: Buffer; endKey: B
       if (k.compare(high) > 0) high = k;
     }
   }
-  // A reverse scan is routed by its upper bound. An empty one is the end: all routes may be needed.
+  // A reverse scan has an empty routing key and is located by its upper bound, so it may need any route.
   if (low === null || low.length === 0) return { startKey: noKey, endKey: noKey };
   return { startKey: low, endKey: Buffer.concat([high, justAfter]) };
 }

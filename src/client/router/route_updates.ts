@@ -6,7 +6,7 @@ import type { ShardCache } from './shard_cache.js';
 import type { SessionWrites } from './session_writes.js';
 import type { StoreChoice } from './store_choice.js';
 
-/** Updates the cache by what a failed attempt says about routes. */
+/** Updates the route cache from a failed attempt. */
 export function learnRoutes(
   cache: ShardCache,
   writes: SessionWrites,
@@ -31,7 +31,7 @@ export function learnRoutes(
   }
 }
 
-/** True when the failure brought news that make an immediate retry worthwhile. */
+/** Whether the failure yielded a new route or leader, so that an immediate retry is worthwhile. */
 export function mayGoOnAtOnce(
   cache: ShardCache,
   stores: StoreChoice,
@@ -48,7 +48,7 @@ export function mayGoOnAtOnce(
   return leader !== 0 && leader !== operation.storeId && !stores.isLost(leader);
 }
 
-/** True when the answer names a leader that is not among the known replicas: the route is old. */
+/** Whether the response names a leader that is not a known replica, which means that the route is stale. */
 export function namesStranger(operation: Operation, reply: ErrorReply | null): boolean {
   const named = reply?.detail?.$case === 'notLeader' ? reply.detail.value.leaderStoreId : 0;
   return named !== 0 && operation.shard?.replicas.some((r) => r.storeId === named) === false;

@@ -33,17 +33,17 @@ import { WriteRun } from './write_run.js';
 import { TimingWheel } from '../../base/timing_wheel.js';
 
 /**
- * The router decides everything about an operation between its submission and its answer: where it goes, what
- * follows a failure, when it is retried, when it ends. It is a state machine without I/O, promises or timers:
- * its methods are called, and it calls its port. The port is the shell (client_core.ts) or a simulator.
+ * The router manages an operation from submission to completion: it chooses the store, handles failures,
+ * schedules retries and enforces the deadline. It is a state machine without I/O, promises or timers. Events
+ * arrive as method calls, and it acts through a RouterPort, which client_core.ts or a simulator implements.
  *
- *   submit ─▶ admission ─▶ turn ─▶ dispatch ─▶ port.send ─▶ answered / failed ─▶ learn ─▶ retry table
- *                                     │                                            ─▶ dispatch, rest or fail
- *                                     └ no route: port.lookUp ─▶ routesArrived
+ *     submit ─▶ admission ─▶ key queue ─▶ dispatch ─▶ port.send ─▶ answered / failed ─▶ update routes
+ *                                            │           ─▶ retry table ─▶ dispatch, back off or fail
+ *                                            └ no route: port.lookUp ─▶ lookUpDone
  */
 export class Router {
   readonly cache: ShardCache;
-  /** Hears of each store whether it can be reached. */
+  /** Connections report here whether their store is reachable. */
   readonly stores: StoreChoice;
   readonly #keyspace: Keyspace;
   readonly #port: RouterPort;
@@ -52,7 +52,7 @@ export class Router {
   readonly #admissionControl: AdmissionControl;
   readonly #writes: SessionWrites;
   readonly #wheel: TimingWheel<Operation>;
-  /** Half of the places in flight: the rest is for shards that answer. */
+  /** Abandoned writes may use half of the in-flight slots. The rest is kept for shards that respond. */
   readonly #abandonedMax: number;
   readonly #routeLookups: RouteLookups;
   #closed = false;
@@ -80,7 +80,7 @@ export class Router {
     this.#routeLookups = new RouteLookups((startKey, endKey) => port.lookUp(startKey, endKey));
   }
 
-  /** Operations that are not done. While there are any, advance() must be called every tick. */
+  /** The number of unfinished operations. While there are any, advance() must be called on every tick. */
   get pending(): number {
     return this.#wheel.size;
   }
@@ -112,7 +112,7 @@ export class Router {
     return this.#writes.session;
   }
 
-  /** Requests the session's id, unless a request is running. */
+  /** Requests a session id, unless a request is already in flight. */
   openSession(): void {
     this.#writes.open();
   }
@@ -121,12 +121,12 @@ export class Router {
     for (const operation of this.#writes.opened(sessionId)) if (!operation.done) this.#start(operation);
   }
 
-  /** No session could be opened. The writes that wait for it fail; the next write requests one again. */
+  /** Fails the writes that are waiting for a session that could not be opened. The next write tries again. */
   sessionRefused(error: SkerryError): void {
     for (const operation of this.#writes.opened(null)) if (!operation.done) this.#fail(operation, error);
   }
 
-  /** Sends the operation to the store that should serve it now, or looks its route up first. */
+  /** Sends the operation to the store that should serve it, or looks up its route first. */
   #dispatch(operation: Operation): void {
     const shard = operation.locate(this.cache);
     if (shard === null) {
@@ -166,7 +166,7 @@ export class Router {
     this.#port.send(storeId, operation);
   }
 
-  /** The keys are in several shards: one part per shard replaces the operation. */
+  /** Replaces an operation whose keys span shards by one part per shard, or by a transaction. */
   #divide(operation: Operation): void {
     const groups = this.cache.group([operation.key, ...operation.moreKeys]);
     if (groups === null) {
@@ -186,32 +186,34 @@ export class Router {
     }
     for (const part of parts) {
       if (operation instanceof WriteOperation && part instanceof WriteOperation && operation.maybeApplied) {
-        // Both shards of a split remember whether the whole took effect, so each can tell for its part.
+        // Both halves of a split inherit the deduplication state of the original write, so each can check its
+        // part.
         part.partOf = [...operation.partOf, operation.sequence];
         part.maybeApplied = true;
         this.session.number(part);
       }
       this.#admissionControl.add(part);
-      // An abort that ends several batches may give this one its turn first: then its parts are over already.
+      // If one signal aborts several batches, this one can start before its abort is processed. Its parts are
+      // then already done.
       if (part.done) this.#finish(part);
       else this.#dispatch(part);
     }
-    // This comes last: until the parts have their places, the whole operation keeps the shards' floors from
-    // rising.
+    // This must come last: until the parts are registered in the session, the original operation holds back
+    // the shards' low watermarks.
     this.#finish(operation);
   }
 
-  /** Leaves a write to a transaction, which ends with goOn() or concluded(). */
+  /** Hands a write over to two-phase commit, which later calls goOn() or concluded(). */
   #coordinate(write: WriteOperation, groups: readonly (readonly number[])[]): void {
     this.#writes.renumber(write);
     write.state = 'coordinated';
     write.isCoordinated = true;
-    // Its steps take the room at the stores.
+    // The transaction's steps count towards the window instead.
     this.#admissionControl.admission.stepAside(write);
     write.coordinate?.(groups);
   }
 
-  /** Submits a step of a transaction. It needs no room of its own: the write that it belongs to has some. */
+  /** Submits a transaction step. It bypasses the admission queue, because its write was already admitted. */
   submitStep(step: Operation): void {
     if (this.#closed) {
       step.state = 'done';
@@ -222,7 +224,9 @@ export class Router {
     this.#start(step);
   }
 
-  /** A transaction ended without effect: its write tries again, if there is time. */
+  /**
+   * Retries a write whose transaction was rolled back, unless the write has already timed out or was aborted.
+   */
   goOn(write: WriteOperation): void {
     if (write.done) this.concluded(write);
     else {
@@ -231,7 +235,9 @@ export class Router {
     }
   }
 
-  /** A transaction is over, and its write makes room. `error`: for its caller, unless it was told before. */
+  /**
+   * Finishes a write whose transaction has ended. `error` goes to the caller, unless it already has a result.
+   */
   concluded(write: WriteOperation, error?: SkerryError): void {
     write.isCoordinated = false;
     if (write.done) {
@@ -244,8 +250,8 @@ export class Router {
   }
 
   /**
-   * Fills in the wire's fields when a connection is about to write the operation. False: do not write it. It
-   * is over, or its route has changed and it was sent elsewhere.
+   * Sets the wire fields when a connection is about to write the operation. Returns false if it must not be
+   * written, because it has finished or because its route changed and it was dispatched again.
    */
   prepare(operation: Operation, id: number, nowMs: number): boolean {
     if (operation.state !== 'sent') return false;
@@ -270,7 +276,7 @@ export class Router {
     return true;
   }
 
-  /** A store's answer to the present attempt. */
+  /** Handles a store's response to the current attempt. */
   answered(operation: Operation, kind: ResultKind, body: Buffer): void {
     if (operation.state !== 'sent') return;
     operation.written = false;
@@ -293,7 +299,7 @@ export class Router {
     else this.#handle(operation, classifyFailure(reply), reply, reply.message);
   }
 
-  /** Completes the writes that took effect in the run of a served operation. */
+  /** Completes the writes that were applied in the same run as a successful operation. */
   #finishFollowers(operation: Operation): void {
     const run = takeRun(operation);
     if (run === null) return;
@@ -309,7 +315,7 @@ export class Router {
     run.end(false);
   }
 
-  /** The attempt has no answer: the connection broke or could not be opened. */
+  /** Handles an attempt that gets no response because the connection was lost or could not be opened. */
   failed(operation: Operation, kind: 'connectionLost' | 'unreachable', message: string): void {
     if (operation.state !== 'sent') return;
     operation.written = false;
@@ -330,8 +336,8 @@ export class Router {
     const run = takeRun(operation);
     run?.end(!certain);
     if (kind === 'sessionExpired' && operation instanceof WriteOperation && !operation.maybeApplied) {
-      // No attempt can have taken effect, but the shard has forgotten the sequence: too many later writes
-      // took effect meanwhile. A new sequence helps.
+      // No attempt can have been applied, but the shard has evicted the sequence number because too many
+      // later writes were applied meanwhile. Retry with a new one.
       this.#writes.renumber(operation);
       this.#rest(operation, 0, false);
       return;
@@ -366,7 +372,7 @@ export class Router {
     }
   }
 
-  /** Pauses before another attempt. `wantsLookUp`: looks the route up again first. */
+  /** Backs off before the next attempt. With `wantsLookUp`, the route is looked up again before the retry. */
   #rest(operation: Operation, atLeastMs: number, wantsLookUp: boolean): void {
     const pauseMs = Math.max(atLeastMs, backoffMs(operation.pauses, retryDelays, this.#runtime.random()));
     operation.pauses++;
@@ -375,14 +381,16 @@ export class Router {
     operation.state = 'resting';
     this.#wheel.remove(operation);
     this.#wheel.add(operation, Math.min(this.#runtime.nowMs() + pauseMs, operation.deadlineMs));
-    // An operation that a busy store asked to return still counts as that store's load. One that waits for a
-    // leader or a route is no store's load.
+    // An operation that a busy store asked to retry later stays in the window, because it is still load on
+    // that store. One that is waiting for a leader or a route leaves the window.
     if (atLeastMs > 0) return;
     this.#admissionControl.admission.stepAside(operation);
     this.#admissionControl.letIn();
   }
 
-  /** The store has too much to do: another attempt when it says, if there is time for that. */
+  /**
+   * Retries after the overloaded store's retry delay, or fails the operation if there is no time for that.
+   */
   #waitForStore(operation: Operation, refusal: OverloadRefusal): void {
     if (operation.maybeApplied || this.#runtime.nowMs() + refusal.retryAfterMs < operation.deadlineMs) {
       this.#rest(operation, refusal.retryAfterMs, false);
@@ -391,9 +399,9 @@ export class Router {
     this.#refuse(operation, busyError(operation, refusal));
   }
 
-  /** Ends an operation that had no effect and can be tried again. */
+  /** Fails an operation that had no effect and that the caller may retry. */
   #refuse(operation: Operation, error: SkerryError): void {
-    // A caller that tries again at once must not keep the answers from being read.
+    // Deferred, so that a caller that retries immediately cannot starve the reading of responses.
     this.#port.nextTurn(() => operation.reject(error));
     this.#finish(operation);
   }
@@ -408,8 +416,8 @@ export class Router {
   }
 
   /**
-   * Ends a look-up. Operations without a route try again after a pause. `problem`: why there is no answer.
-   * The routes known before may still be right.
+   * Completes a lookup. Operations that still have no route back off and retry, with `problem` as the
+   * recorded reason. If the lookup failed, the cached routes are still used, because they may be correct.
    */
   lookUpDone(routes: readonly ShardRoute[], problem = 'the placement service knows no shard for the key yet'): void {
     this.applyRoutes(routes);
@@ -424,7 +432,9 @@ export class Router {
     this.#routeLookups.goOn();
   }
 
-  /** As lookUpDone, but final: a new keyspace of the same name is a different one. */
+  /**
+   * Completes a lookup by failing its operations. A new keyspace with the same name is a different keyspace.
+   */
   keyspaceDropped(message: string): void {
     const text = `${message}; the keyspace was dropped: reconnect if it has been recreated`;
     for (const operation of this.#routeLookups.done()) {
@@ -433,15 +443,15 @@ export class Router {
     this.#routeLookups.goOn();
   }
 
-  /** Takes routes that were looked up or pushed. */
+  /** Adds routes from a lookup or a push to the cache. */
   applyRoutes(routes: readonly ShardRoute[]): void {
     for (const route of routes) this.#writes.displaced(this.cache.applyRoute(route));
   }
 
   /**
-   * Advances the time: resumes operations after their pause and ends those past their deadline. Call it only
-   * after all answers that had arrived by `nowMs` were passed to answered(); otherwise an operation would
-   * time out although it has an answer.
+   * Advances the time, which resumes operations after their backoff and fails those past their deadline. Call
+   * it only after all responses that arrived by `nowMs` have been passed to answered(). Otherwise an
+   * operation could time out although its response has arrived.
    */
   advance(nowMs: number): void {
     this.#wheel.advance(nowMs, (operation) => {
@@ -455,7 +465,7 @@ export class Router {
       if (operation.wantsLookUp) this.#lookUp(operation);
       else this.#dispatch(operation);
     });
-    // New routes may have ended an abandoned write, and with it the wait of the next one.
+    // New routes may have released an abandoned write, which unblocks the next write to its key.
     this.#admissionControl.letIn();
   }
 
@@ -481,8 +491,8 @@ export class Router {
   }
 
   /**
-   * `isOpen`: the write was abandoned, but may still arrive at a store. It keeps its room and its turn until
-   * it can no longer take effect.
+   * `isOpen` means that the write was abandoned but may still reach a store. It then keeps its in-flight slot
+   * and its queue positions until it can no longer be applied.
    */
   #finish(operation: Operation, isOpen = false): void {
     if (operation.written) this.#port.withdraw(operation.storeId, operation);

@@ -1,30 +1,33 @@
 import type { Operation } from './operation.js';
 import type { FailureKind } from './retry_table.js';
 
-/** The calls that the router makes to its shell. */
+/** The I/O that the router needs from its host. */
 export interface RouterPort {
-  /** To a store's connection, which calls prepare() when it writes it, then answered() or failed(). */
+  /** Queues the operation on a store's connection, which calls prepare() and then answered() or failed(). */
   send(storeId: number, operation: Operation): void;
-  /** Unless that has begun. stores.connected() or stores.lost() follows, but not within the call. */
+  /** Starts connecting, if necessary. stores.connected() or stores.lost() is called asynchronously. */
   connect(storeId: number): void;
-  /** The operation is over: an answer that still arrives is ignored. */
+  /** Withdraws a finished operation, so that a late response is ignored. */
   withdraw(storeId: number, operation: Operation): void;
-  /** One at a time. Empty keys are open. lookUpDone() or keyspaceDropped() follows, not within the call. */
+  /**
+   * Looks up the routes of a range, in which an empty key means unbounded. Only one lookup runs at a time.
+   * lookUpDone() or keyspaceDropped() is called asynchronously.
+   */
   lookUp(startKey: Buffer, endKey: Buffer): void;
-  /** Requests a session id. sessionOpened() or sessionRefused() must follow. One at a time. */
+  /** Requests a session id, one request at a time. sessionOpened() or sessionRefused() must follow. */
   openSession(): void;
-  /** In the next turn of the event loop: a caller that retries at once must not block the loop. */
+  /** Runs `fn` on the next tick, so that a caller that retries immediately cannot block the event loop. */
   nextTurn(fn: () => void): void;
 }
 
 export interface RouterStats {
   readonly inFlight: number;
   readonly waiting: number;
-  /** Attempts beyond the first of each operation. */
+  /** The number of attempts, excluding the first of each operation. */
   readonly retries: number;
   /** Route lookups that were sent to placement. */
   readonly lookUps: number;
-  /** Failures by their row in the retry table. */
+  /** The number of failed attempts, by row of the retry table. */
   readonly failures: Readonly<Partial<Record<FailureKind, number>>>;
 }
 

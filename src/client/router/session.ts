@@ -1,38 +1,42 @@
 import { assert } from '../../base/assert.js';
 
 /**
- * A client's session. It numbers writes, and tells each shard which of them it may forget.
+ * The client side of request deduplication. A session assigns sequence numbers to writes, and tells each
+ * shard which of them it can forget.
  *
- * Every write has one sequence for all of its attempts. A shard applies each sequence of a session once, and
- * must remember it while a retry may come. So each request tells the shard a floor: the smallest outstanding
- * sequence among the writes whose keys are in that shard now, including waiting ones. Below the floor no
- * retry comes. Floors are per shard, so that a waiting write does not hold back other shards. After a split
- * or merge the writes concerned are placed again by the new ranges.
+ * A write keeps its sequence number across retries. A shard applies each sequence number of a session once,
+ * and must remember it as long as a retry is possible. Each request therefore carries a low watermark: the
+ * smallest outstanding sequence number among the writes whose keys are currently in that shard, including
+ * writes that are waiting to retry. No retry is sent below the watermark. Watermarks are per shard, so that a
+ * stuck write does not hold back other shards. After a split or merge, the affected writes are reassigned by
+ * the new ranges.
  *
- * A write that was sent and got no answer, and whose keys a split separates, goes on in parts. Each part has
- * a sequence of its own, and names that of the whole, which may have taken effect before. So it keeps the
- * floor below both.
+ * If a split separates the keys of a write with an unknown outcome, the write continues in parts. Each part
+ * has its own sequence number and also carries that of the original, which may already have been applied. A
+ * part holds the watermark at or below both.
  *
- * A write that was abandoned without an answer may still be in a socket or a log. It does not keep the floor
- * from rising, but it is over only when its shard's floor has passed it: from then on the shard refuses it,
- * however late it arrives.
+ * A write that was abandoned without a response may still be in a socket buffer or a Raft log. It does not
+ * hold back the watermark, but it is finished only when the watermark has passed it. From then on, the shard
+ * rejects it however late it arrives.
  */
 
-/** A write as its session sees it. */
+/** The fields of a write that the session uses. */
 export interface SequencedWrite {
-  /** 0: not numbered yet. */
+  /** The sequence number, or 0 if none is assigned yet. */
   sequence: number;
-  /** Sequences of the whole writes of which it is a part, ascending. */
+  /** The sequence numbers of the writes that this one was split from, in ascending order. */
   partOf: readonly number[];
-  /** Its place in the shard that has its key. Only the session uses this field and the next ones. */
+  /**
+   * Its node in the list of its key's shard. This field and the following ones are private to the session.
+   */
   place: WritePlace | null;
-  /** Further places: in other shards that have its keys, and with the sequence of the whole for a part. */
+  /** Its nodes in the lists of other shards and, for a part, those with the original's sequence number. */
   morePlaces: WritePlace[] | null;
-  /** True: its caller got UNDETERMINED, and no further attempt follows. */
+  /** True if the write was abandoned with an unknown outcome and will not be retried. */
   givenUp: boolean;
 }
 
-/** A write's place in one shard's list, which is sorted by sequence. */
+/** A node in one shard's list of outstanding writes, which is sorted by sequence number. */
 export interface WritePlace {
   readonly write: SequencedWrite;
   readonly sequence: number;
@@ -44,14 +48,14 @@ export interface WritePlace {
 class OutstandingList {
   first: WritePlace | null = null;
   last: WritePlace | null = null;
-  /** Places of abandoned writes. */
+  /** The number of nodes that belong to abandoned writes. */
   abandoned = 0;
-  /** True: its shard's range has changed, and the writes in the list are placed again. */
+  /** True once the shard's range has changed and the writes in this list are being reassigned. */
   isDropped = false;
 
   insert(write: SequencedWrite, sequence: number): WritePlace {
     const place: WritePlace = { write, sequence, list: this, previous: this.last, next: null };
-    // New writes go to the end; only writes that are placed again walk.
+    // New writes are appended. Only reassigned writes have to search the list.
     while (place.previous !== null && place.previous.sequence > sequence) {
       place.next = place.previous;
       place.previous = place.previous.previous;
@@ -70,25 +74,25 @@ class OutstandingList {
     else place.previous.next = place.next;
     if (place.next === null) this.last = place.previous;
     else place.next.previous = place.previous;
-    // Unlinked, so that an old place does not keep later ones from being garbage collected early.
+    // Clear the links, so that an old node does not keep later ones from being garbage collected early.
     place.previous = null;
     place.next = null;
   }
 }
 
-/** Stands for the unknown shard of keys without a known route. */
+/** The placeholder shard id for keys without a known route. */
 const noShardId = 0;
 
 export class Session {
-  /** 0 until the cluster has given an id. */
+  /** The session id, or 0 until the cluster has assigned one. */
   #id = 0;
   #nextSequence = 1;
   readonly #shards = new Map<number, OutstandingList>();
-  /** Abandoned writes that are not over. */
+  /** The number of abandoned writes that may still be applied. */
   #abandoned = 0;
   readonly #over: (write: SequencedWrite) => void;
 
-  /** `over` is called, within a call to this session, when an abandoned write can no longer take effect. */
+  /** `over` is called synchronously when an abandoned write can no longer be applied. */
   constructor(over: (write: SequencedWrite) => void) {
     this.#over = over;
   }
@@ -102,13 +106,13 @@ export class Session {
     this.#id = id;
   }
 
-  /** Gives a write its sequence, once. */
+  /** Assigns the next sequence number to a write that has none. */
   number(write: SequencedWrite): void {
     assert(write.sequence === 0, 'a write is numbered once');
     write.sequence = this.#nextSequence++;
   }
 
-  /** Says in which shard all keys of a numbered write are now. Replaces its former place. */
+  /** Assigns a numbered write to the shard that contains all its keys, replacing any earlier assignment. */
   placeIn(write: SequencedWrite, shardId: number): void {
     const { place, morePlaces } = write;
     write.place = null;
@@ -117,7 +121,7 @@ export class Session {
     this.#leave(place, morePlaces);
   }
 
-  /** As placeIn for keys of several shards; null for each key whose shard is not known. */
+  /** Like placeIn(), for keys in several shards. A null id stands for a key whose shard is unknown. */
   placeAmong(write: SequencedWrite, shardIds: Iterable<number | null>): void {
     const { place, morePlaces } = write;
     write.place = null;
@@ -141,7 +145,7 @@ export class Session {
     if (oldest !== undefined) (write.morePlaces ??= []).push(list.insert(write, oldest));
   }
 
-  /** The write has been answered, or replaced by its parts. Idempotent. */
+  /** Removes a write that has a response or was replaced by its parts. The call is idempotent. */
   remove(write: SequencedWrite): void {
     const { place, morePlaces } = write;
     write.place = null;
@@ -149,7 +153,9 @@ export class Session {
     this.#leave(place, morePlaces);
   }
 
-  /** Removes former places. Called last, so that a write that only moves always limits a floor. */
+  /**
+   * Removes a write's old nodes. It is called last, so that a moving write holds the watermark throughout.
+   */
   #leave(place: WritePlace | null, morePlaces: readonly WritePlace[] | null): void {
     if (place === null) return;
     place.list.remove(place);
@@ -158,7 +164,7 @@ export class Session {
     for (const { list } of morePlaces ?? []) this.#pass(list);
   }
 
-  /** The write has no answer and will not be retried. */
+  /** Abandons a write that has no response and will not be retried. */
   giveUp(write: SequencedWrite): void {
     write.givenUp = true;
     if (write.place === null) {
@@ -170,7 +176,10 @@ export class Session {
     this.#passAll(write);
   }
 
-  /** True: so many writes are abandoned, some in this shard, since an older one is still tried. */
+  /**
+   * Whether there are too many abandoned writes, some of them in this shard. They accumulate while an older
+   * write is still being retried and holds back the watermark.
+   */
   isHeldUp(shardId: number, abandonedMax: number): boolean {
     return this.#abandoned >= abandonedMax && (this.#shards.get(shardId)?.abandoned ?? 0) > 0;
   }
@@ -179,7 +188,7 @@ export class Session {
     for (const { list } of placesOf(write)) this.#pass(list);
   }
 
-  /** Removes the writes from a shard's list that its floor has passed. */
+  /** Removes the abandoned writes that the watermark has passed from a shard's list. */
   #pass(list: OutstandingList): void {
     if (list.isDropped) return;
     for (let first = list.first; first?.write.givenUp === true; first = list.first) {
@@ -194,14 +203,14 @@ export class Session {
     }
   }
 
-  /** The floor: every lower sequence for keys of this shard was answered or abandoned. */
+  /** Returns the low watermark. Every earlier write to this shard has a response or was abandoned. */
   ackedBelow(shardId: number): number {
     return this.#shards.get(shardId)?.first?.sequence ?? this.#nextSequence;
   }
 
   /**
-   * The writes to place again after these shards changed, and those without a known shard. Abandoned ones
-   * come last, when those that limit the floors have their places.
+   * Returns the writes to reassign after these shards have changed, plus those without a known shard.
+   * Abandoned writes come last, so that the writes that hold back the watermarks are reassigned first.
    */
   displace(shardIds: readonly number[]): SequencedWrite[] {
     const writes = new Set<SequencedWrite>();

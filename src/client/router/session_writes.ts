@@ -2,7 +2,10 @@ import { type Operation, WriteOperation } from './operation.js';
 import { Session, type SequencedWrite } from './session.js';
 import type { CachedShard, ShardCache } from './shard_cache.js';
 
-/** Writes wait for the session's id, are numbered when sent, and keep their places while shards change. */
+/**
+ * Connects writes to the session. It holds them until there is a session id, numbers them when they are sent,
+ * and reassigns them when shards change.
+ */
 export class SessionWrites {
   readonly session: Session;
   readonly #cache: ShardCache;
@@ -10,21 +13,21 @@ export class SessionWrites {
   readonly #waiting = new Set<Operation>();
   #opening = false;
 
-  /** `request` asks for an id. `over`: see Session. */
+  /** `request` requests a session id. For `over`, see Session. */
   constructor(cache: ShardCache, request: () => void, over: (write: SequencedWrite) => void) {
     this.session = new Session(over);
     this.#cache = cache;
     this.#request = request;
   }
 
-  /** Requests the session's id, unless a request is running. */
+  /** Requests a session id, unless a request is already in flight. */
   open(): void {
     if (this.#opening) return;
     this.#opening = true;
     this.#request();
   }
 
-  /** True: it is a write, and waits until the session has an id. */
+  /** Holds the operation and returns true if it is a write and the session has no id yet. */
   waits(operation: Operation): boolean {
     if (!(operation instanceof WriteOperation) || this.session.id !== 0) return false;
     this.#waiting.add(operation);
@@ -32,7 +35,7 @@ export class SessionWrites {
     return true;
   }
 
-  /** The request has ended, with or without an id. Returns the operations that waited for it. */
+  /** Completes the request, with a null id if it failed. Returns the operations that were waiting for it. */
   opened(sessionId: number | null): Operation[] {
     this.#opening = false;
     if (sessionId !== null) this.session.open(sessionId);
@@ -41,20 +44,20 @@ export class SessionWrites {
     return waited;
   }
 
-  /** The operation is over. */
+  /** Stops holding an operation that has finished. */
   forget(operation: Operation): void {
     this.#waiting.delete(operation);
   }
 
-  /** The write gets a new sequence when it is sent again. Only if no attempt can have taken effect. */
+  /** Makes the write take a new sequence number when it is resent. No attempt may have been applied. */
   renumber(write: WriteOperation): void {
     this.session.remove(write);
     write.sequence = 0;
   }
 
   /**
-   * Numbers a write for its shard. In another shard than before it gets a new sequence, unless it may have
-   * taken effect: that shard's floor may be above the old one.
+   * Numbers a write and assigns it to its shard. If the shard has changed, its low watermark may be above the
+   * old sequence number, so the write gets a new one unless it may already have been applied.
    */
   settleIn(write: WriteOperation, shardId: number): void {
     if (write.sequence > 0 && write.sequenceShardId !== shardId && !write.maybeApplied) this.renumber(write);
@@ -63,7 +66,7 @@ export class SessionWrites {
     this.session.placeIn(write, shardId);
   }
 
-  /** Ranges changed: the writes concerned now belong to other shards, and so do their floors. */
+  /** Reassigns the writes of shards whose ranges have changed. */
   displaced(shards: readonly (CachedShard | null)[] | null): void {
     if (shards === null) return;
     const shardIds = shards.flatMap((s) => (s === null ? [] : [s.shardId]));

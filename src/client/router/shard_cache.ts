@@ -3,9 +3,9 @@ import { isBelow, rangesOverlap } from '../../base/encoded_key.js';
 import { ReplicaRole, type Shard, type ShardRoute } from '../../gen/skerry/v1/meta.js';
 
 /**
- * A keyspace's shards as sorted, disjoint ranges of encoded keys, and their leaders. News come from look-ups,
- * pushed changes and typed errors, in any order, so an older epoch or term never replaces a newer one. A gap
- * means that the route must be looked up.
+ * The route cache: a keyspace's shards as sorted, disjoint ranges of encoded keys, with their leaders.
+ * Updates come from lookups, pushed changes and error responses in any order, so an older epoch or term never
+ * replaces a newer one. A key in a gap between the ranges needs a lookup.
  */
 interface CachedReplica {
   readonly storeId: number;
@@ -16,18 +16,18 @@ interface CachedReplica {
 export interface CachedShard {
   readonly shardId: number;
   readonly startKey: Buffer;
-  /** Empty: the end of the keyspace. */
+  /** The exclusive end. An empty key means the end of the keyspace. */
   readonly endKey: Buffer;
   readonly confVer: number;
   readonly version: number;
   readonly replicas: readonly CachedReplica[];
-  /** 0: not known. */
+  /** The leader's store, or 0 if it is unknown. */
   leaderStoreId: number;
   /** The highest known term of this shard. */
   term: number;
 }
 
-/** The first six bytes of a key as a number, so that most comparisons of a search are between numbers. */
+/** Returns the first six bytes of a key as a number, so that the binary search mostly compares numbers. */
 function prefixOf(key: Buffer): number {
   if (key.length >= 6) return key.readUIntBE(0, 6);
   let value = 0;
@@ -37,7 +37,7 @@ function prefixOf(key: Buffer): number {
 
 export class ShardCache {
   readonly #keyspaceId: number;
-  /** Sorted by startKey; disjoint. */
+  /** Disjoint shards, sorted by startKey. */
   readonly #shards: CachedShard[] = [];
   readonly #prefixes: number[] = [];
   readonly #byId = new Map<number, CachedShard>();
@@ -54,14 +54,14 @@ export class ShardCache {
     return this.#byId.get(shardId) ?? null;
   }
 
-  /** The shard that holds an encoded key; null: not known. */
+  /** Returns the shard that contains an encoded key, or null if it is not cached. */
   find(key: Buffer): CachedShard | null {
     const shard = this.#shards[this.#lastAtOrBefore(key)];
     if (shard === undefined) return null;
     return shard.endKey.length === 0 || isBelow(key, shard.endKey) ? shard : null;
   }
 
-  /** The places of encoded keys by the shard that holds them; null: not all are known. */
+  /** Groups the indexes of encoded keys by shard. Returns null if any key's shard is not cached. */
   group(keys: readonly Buffer[]): Map<CachedShard, number[]> | null {
     const groups = new Map<CachedShard, number[]>();
     for (const [at, key] of keys.entries()) {
@@ -74,7 +74,10 @@ export class ShardCache {
     return groups;
   }
 
-  /** The shard that holds the keys just below a bound (empty: the end of the keyspace); null: not known. */
+  /**
+   * Returns the shard with the keys just below `bound`, or null if it is not cached. An empty bound means the
+   * end of the keyspace.
+   */
   findBelow(bound: Buffer): CachedShard | null {
     if (bound.length === 0) {
       const last = this.#shards.at(-1);
@@ -87,7 +90,7 @@ export class ShardCache {
     return shard.endKey.length === 0 || bound.compare(shard.endKey) <= 0 ? shard : null;
   }
 
-  /** Index of the last shard whose startKey <= key; -1: none. */
+  /** Returns the index of the last shard whose startKey <= key, or -1. */
   #lastAtOrBefore(key: Buffer): number {
     const prefix = prefixOf(key);
     const prefixes = this.#prefixes;
@@ -108,7 +111,7 @@ export class ShardCache {
     return start !== undefined && !isBelow(key, start);
   }
 
-  /** Learns a shard. Returns the former state of all whose range changed; null: the news was old. */
+  /** Caches a shard. Returns the previous entries whose range changed, or null if the update is stale. */
   applyShard(shard: Shard): CachedShard[] | null {
     const epoch = shard.epoch;
     if (epoch === undefined || shard.keyspaceId !== this.#keyspaceId) return null;
@@ -118,11 +121,11 @@ export class ShardCache {
     const displaced: CachedShard[] = [];
     for (const other of this.#shards.slice(from, to)) {
       if (other === known) continue;
-      // Splits and merges raise the version of every shard that they touch.
+      // A split or merge increases the version of every shard involved.
       if (other.version >= epoch.version) return null;
       displaced.push(other);
     }
-    // A split leaves the leader where it was, most likely. A wrong guess costs one redirect.
+    // After a split, the leader is most likely on the same store. A wrong guess costs one redirect.
     const fresh = cachedShardOf(shard, known, known ?? displaced[0]);
     if (known !== undefined && !sameRange(known, fresh)) displaced.push(known);
     this.#replace(known, displaced, fresh);
@@ -164,7 +167,7 @@ export class ShardCache {
     this.#byId.delete(shard.shardId);
   }
 
-  /** Learns a shard and its leader. As applyShard. If only the leader is new, no range changes. */
+  /** Like applyShard(), but also records the leader. A change of leader alone displaces no shard. */
   applyRoute(route: ShardRoute): CachedShard[] | null {
     if (route.shard === undefined) return null;
     const displaced = this.applyShard(route.shard);
@@ -172,7 +175,10 @@ export class ShardCache {
     return displaced;
   }
 
-  /** A term has only one leader, so news of the known term only fills in a missing leader. */
+  /**
+   * Records a leader. A term has only one leader, so an update for the known term only fills in a missing
+   * one.
+   */
   applyLeader(shardId: number, leaderStoreId: number, term: number): boolean {
     const shard = this.#byId.get(shardId);
     if (shard === undefined || term < shard.term) return false;
@@ -186,13 +192,13 @@ export class ShardCache {
     return true;
   }
 
-  /** Forgets that a store leads: it said that it does not, or it cannot be reached. */
+  /** Clears the cached leader if it is this store, which has denied being the leader or is unreachable. */
   denyLeader(shardId: number, storeId: number): void {
     const shard = this.#byId.get(shardId);
     if (shard !== undefined && shard.leaderStoreId === storeId) shard.leaderStoreId = 0;
   }
 
-  /** Forgets a shard, so that its next use looks it up. Returns the forgotten shard. */
+  /** Evicts and returns a shard, so that its next use triggers a lookup. */
   forget(shardId: number): CachedShard | null {
     const shard = this.#byId.get(shardId);
     if (shard === undefined) return null;
@@ -200,7 +206,7 @@ export class ShardCache {
     return shard;
   }
 
-  /** Sorted, disjoint and consistent; called by tests after every step. */
+  /** Asserts that the cache is sorted, disjoint and consistent. Tests call it after every step. */
   checkInvariants(): void {
     assert(this.#shards.length === this.#byId.size, 'as many shards by range as by id');
     assert(this.#prefixes.length === this.#shards.length, 'one prefix for each shard');
@@ -228,7 +234,7 @@ function cachedShardOf(shard: Shard, known: CachedShard | undefined, parent: Cac
   const leader = parent?.leaderStoreId ?? 0;
   return {
     shardId: shard.shardId,
-    // Copies: a view would keep the whole frame in memory for as long as the route is cached.
+    // The keys are copied, because a view would keep the whole frame in memory while the route is cached.
     startKey: Buffer.from(shard.startKey),
     endKey: Buffer.from(shard.endKey),
     confVer: shard.epoch?.confVer ?? 0,

@@ -3,42 +3,44 @@ import { reconnectFirstMs, reconnectMaxMs } from '../limits.js';
 import type { Operation } from './operation.js';
 import type { CachedShard } from './shard_cache.js';
 
-/** What the choice depends on. Each attempt asks the next replica; `storeId` was asked last. */
+/**
+ * The inputs of the choice. Each attempt tries the next replica. `storeId` is the store that was tried last.
+ */
 type Choosing = Pick<Operation, 'consistency' | 'attempts' | 'storeId'>;
 
 /** The state of the connection to a store. */
 interface Contact {
   connected: boolean;
-  /** Between two attempts to connect; 0: it has never been lost, or has answered since. */
+  /** The reconnect backoff, or 0 if the store was never lost or has responded since. */
   delayMs: number;
-  /** No attempt before. */
+  /** The earliest time of the next attempt to connect. */
   retryMs: number;
 }
 
 /**
- * Chooses the store to ask. Writes and linearizable reads go to the leader; while none is known, to one voter
- * after the other. Reads that any replica may serve are spread over the connected stores.
+ * Chooses the store for an attempt. Writes and linearizable reads go to the leader, or to each voter in turn
+ * while the leader is unknown. Follower and stale reads are balanced over the connected stores.
  *
- * No operation is used to test whether a lost store is back: if packets vanish, it would wait for seconds.
- * Instead, a lost store is connected in the background when an operation could use it. Until then it gets
- * operations only if there is no other store.
+ * Operations are not used to probe an unreachable store, because they would wait for seconds if packets are
+ * dropped. Instead, the client reconnects in the background when an operation could have used the store.
+ * Until then, the store is chosen only if there is no alternative.
  */
 export class StoreChoice {
   readonly #contacts = new Map<number, Contact>();
   readonly #connect: (storeId: number) => void;
   #turn = 0;
 
-  /** `connect` begins to connect, unless it has. connected() or lost() follows, not within the call. */
+  /** `connect` starts connecting, if necessary. It must call connected() or lost() asynchronously. */
   constructor(connect: (storeId: number) => void) {
     this.#connect = connect;
   }
 
-  /** The store cannot be reached: others are asked until it is connected. Its operations fail afterwards. */
+  /** Marks a store as unreachable until it reconnects. Call this before failing its operations. */
   lost(storeId: number, nowMs: number): void {
     const before = this.#contacts.get(storeId);
     const isFirst = before === undefined || before.delayMs === 0;
     const delayMs = isFirst ? reconnectFirstMs : Math.min(reconnectMaxMs, before.delayMs * 2);
-    // Only the connection may be broken: the store may still run.
+    // Reconnect immediately the first time, because the store may still be running.
     const retryMs = isFirst && before?.connected === true ? nowMs : nowMs + delayMs;
     this.#contacts.set(storeId, { connected: false, delayMs, retryMs });
   }
@@ -49,30 +51,30 @@ export class StoreChoice {
     else contact.connected = true;
   }
 
-  /** The store serves. If it is lost again, the delays begin anew. */
+  /** Records a response from the store, which resets its reconnect backoff. */
   answered(storeId: number): void {
     const contact = this.#contacts.get(storeId);
     if (contact !== undefined) contact.delayMs = 0;
   }
 
-  /** The store has another address: forget what was known about the old one. */
+  /** Discards the state of a store whose address has changed. */
   moved(storeId: number): void {
     this.#contacts.delete(storeId);
   }
 
-  /** The store was lost and is not connected again. */
+  /** Whether the store was lost and has not reconnected. */
   isLost(storeId: number): boolean {
     const contact = this.#contacts.get(storeId);
     return contact !== undefined && !contact.connected && contact.delayMs > 0;
   }
 
-  /** The store to ask; 0: the shard has no replica that may serve this. */
+  /** Returns the store to try, or 0 if no replica of the shard can serve the operation. */
   choose(shard: CachedShard, operation: Choosing, nowMs: number): number {
     const { consistency } = operation;
     const wantsLeader = consistency !== consistencyFollower && consistency !== consistencyStale;
     const leader = shard.leaderStoreId;
     if (wantsLeader && leader !== 0 && !this.isLost(leader)) return leader;
-    // A search for the leader continues after the store that was asked last.
+    // A search for the leader continues after the store that was tried last.
     const start = wantsLeader ? operation.attempts : this.#turn++;
     const { replicas } = shard;
     let best = 0;
@@ -100,7 +102,7 @@ export class StoreChoice {
     this.#connect(storeId);
   }
 
-  /** True when a voter other than the last one can be asked at once. */
+  /** Whether a voter other than the last one tried is available for an immediate retry. */
   hasOther(shard: CachedShard, operation: Choosing): boolean {
     return shard.replicas.some((r) => r.voter && r.storeId !== operation.storeId && !this.isLost(r.storeId));
   }

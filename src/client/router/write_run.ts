@@ -4,12 +4,12 @@ import type { AttemptRun, WriteOperation } from './operation.js';
 import type { SessionWrites } from './session_writes.js';
 
 /**
- * The sets and deletes that wait behind a write at its key, sent along with one attempt of that write.
- * Otherwise each of them would take a Raft round. The store applies each with its own sequence and revision
- * (docs/protocol.md, "Write runs").
+ * A write run batches the sets and deletes that are queued behind a write to the same key, and sends them
+ * with one attempt of that write. Otherwise each would need its own Raft round. The store applies each with
+ * its own sequence number and revision (docs/protocol.md, "Write runs").
  *
- * The followers keep their places in the key's queue, their deadlines and their signals. Whichever of them
- * an attempt does not complete is sent later, like any waiting write.
+ * These followers keep their queue positions, deadlines and signals. Any that the attempt does not complete
+ * are sent later, like other queued writes.
  */
 export class WriteRun implements AttemptRun {
   readonly followers: readonly WriteOperation[];
@@ -22,8 +22,8 @@ export class WriteRun implements AttemptRun {
   }
 
   /**
-   * Numbers and encodes the writes that can follow `first`; null: there are none. Call it before `first` is
-   * encoded.
+   * Numbers and encodes the writes that can follow `first`. Returns null if there are none. Call it before
+   * `first` is encoded.
    */
   static begin(
     first: WriteOperation,
@@ -33,7 +33,8 @@ export class WriteRun implements AttemptRun {
   ): WriteRun | null {
     const followers = followersOf(first, queued, nowMs);
     if (followers.length === 0) return null;
-    // A first attempt has consecutive sequences, so a shard's floor cannot expire only a part of the run.
+    // A first attempt uses consecutive sequence numbers, so a shard's watermark cannot expire only a part of
+    // the run.
     if (!first.maybeApplied) writes.renumber(first);
     for (const write of [first, ...followers]) writes.settleIn(write, first.shardId);
     for (const follower of followers) {
@@ -45,7 +46,7 @@ export class WriteRun implements AttemptRun {
     return new WriteRun(followers, writes);
   }
 
-  /** Ends the attempt for the followers that are not done. `isUncertain`: it may have taken effect. */
+  /** Ends the attempt for the unfinished followers. `isUncertain` means that it may have been applied. */
   end(isUncertain: boolean): void {
     for (const follower of this.followers) {
       follower.isFollowing = false;
@@ -56,8 +57,9 @@ export class WriteRun implements AttemptRun {
   }
 
   /**
-   * The store ignores followers, as older releases do, or it has rejected the first write. Sending them along
-   * with each other again would cost a quadratic number of bytes.
+   * Stops the followers from forming another run, because the store ignores followers (as older releases do)
+   * or has rejected the first write. Resending them together each time would cost a quadratic number of
+   * bytes.
    */
   separate(): void {
     for (const follower of this.followers) follower.isSentAlone = true;
@@ -71,9 +73,9 @@ function followersOf(first: WriteOperation, queued: Iterable<WriteOperation>, no
   for (const write of queued) {
     bytes += write.bytes + writeFramingBytesMax;
     if (followers.length === followingWritesMax || bytes > writeRunBytesMax) break;
-    // An abandoned write may still arrive, so later ones wait until the shard's floor has passed it.
+    // An abandoned write may still arrive, so later ones wait until the shard's watermark has passed it.
     if (write.done || !write.isPlain || write.deadlineMs <= nowMs) break;
-    // A shard may expire a retry and apply a first attempt, so a run has only one of the two kinds.
+    // A shard may reject a retry as expired but apply a first attempt, so a run never mixes the two.
     if (write.maybeApplied !== first.maybeApplied) break;
     followers.push(write);
   }

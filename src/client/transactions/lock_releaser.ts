@@ -9,22 +9,22 @@ interface Wanted {
 }
 
 /**
- * Ends the locks and records of this client's transactions, together for each turn of the event loop. What
- * fails here is done by the store that leads the shard.
+ * Resolves the locks and deletes the records of this client's transactions, in one batch per tick. If that
+ * fails, the shard's leader cleans them up later.
  */
 export class LockReleaser {
   readonly #port: TransactionPort;
   #wanted: Wanted[] = [];
-  /** Records whose transactions are settled. There is no hurry, so they go in batches. */
+  /** The records of resolved transactions. Deleting them is not urgent, so it is batched. */
   #forgotten: Settlement[] = [];
-  /** Transactions under way, and what they leave to be settled. */
+  /** Transactions in progress and their pending cleanup. */
   readonly #unfinished = new Set<Promise<unknown>>();
 
   constructor(port: TransactionPort) {
     this.#port = port;
   }
 
-  /** Resolves when the keys are settled, or with false when that did not work. */
+  /** Resolves the locks on these keys. Returns false if that failed. */
   settle(id: TransactionId, keys: readonly Buffer[], revision: number): Promise<boolean> {
     if (keys.length === 0) return Promise.resolve(true);
     const settled = new Promise<boolean>((done) => {
@@ -57,16 +57,16 @@ export class LockReleaser {
     return settle(this.#port, settlements, this.#port.runtime.nowMs() + settleTimeoutMs);
   }
 
-  /** Resolves when nothing of this client's transactions is left at the stores, or after settleWaitMs. */
+  /** Waits until this client's transactions have left no locks or records, for at most settleWaitMs. */
   async settled(): Promise<void> {
     const finish = async (): Promise<void> => {
-      // What ends may leave something to be settled.
+      // A transaction that finishes can add cleanup work.
       while (this.#unfinished.size > 0) await Promise.allSettled(this.#unfinished);
     };
     await within(this.#port.runtime, settleWaitMs, finish());
   }
 
-  /** settled() waits for it. */
+  /** Makes settled() wait for `work`. */
   async track<T>(work: Promise<T>): Promise<T> {
     this.#unfinished.add(work);
     try {
@@ -76,7 +76,7 @@ export class LockReleaser {
     }
   }
 
-  /** Settles a committed transaction and then its record. */
+  /** Resolves the locks of a committed transaction, and then deletes its record. */
   finish(id: TransactionId, primaryKey: Buffer, keys: readonly Buffer[], revision: number): Promise<void> {
     return this.track(this.#finish(id, primaryKey, keys, revision));
   }

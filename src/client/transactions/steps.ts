@@ -6,18 +6,18 @@ import { consistencyLinearizable } from '../router/consistency.js';
 import { type Operation, type OperationInit, WriteOperation } from '../router/operation.js';
 import { RepeatableOperation } from '../router/repeatable_operations.js';
 
-/** The steps of a transaction as operations; docs/protocol.md has their order. */
+/** The steps of two-phase commit, as router operations. docs/protocol.md describes their order. */
 
 /** What a transaction needs from its client. */
 export interface TransactionPort {
   readonly runtime: Runtime;
-  /** Of the client's session, which is open before a write is sent. */
+  /** The id of the client's session, which is open before any write is sent. */
   readonly sessionId: number;
   encodedKey(userKey: Buffer): Buffer;
   submitStep(step: Operation): void;
-  /** The transaction had no effect: its write tries again. */
+  /** Retries the write after its transaction was rolled back. */
   goOn(write: WriteOperation): void;
-  /** The transaction is over. `error`: what its caller is told, if it has not been told of an end yet. */
+  /** Finishes the write. `error` goes to the caller, unless it already has a result. */
   concluded(write: WriteOperation, error?: SkerryError): void;
 }
 
@@ -27,14 +27,14 @@ export function encodeStep(step: ProtocolStep): Buffer {
   return Buffer.from(TransactionStep.encode({ step }).finish());
 }
 
-/** Prepares or commits. Like every write it has a session, so it takes effect once. */
+/** A prepare or commit step. Like every write, it is deduplicated by the session. */
 export class LockingStep extends WriteOperation {
-  /** The write that it belongs to has the turn. */
+  /** The parent write already heads the per-key queues. */
   override readonly takesTurns = false;
   override readonly givesWay = true;
 }
 
-/** The write that a step belongs to counts its bytes. */
+/** A step has a size of 0, because its parent write accounts for the bytes. */
 export function stepInit(key: Buffer, deadlineMs: number, reject: OperationInit['reject']): OperationInit {
   return { key, consistency: consistencyLinearizable, deadlineMs, bytes: 0, reject };
 }
@@ -51,7 +51,7 @@ function repeatable(
   );
 }
 
-/** Settles some keys, whichever shards they are in. */
+/** Resolves the locks on some keys, which may be in any number of shards. */
 export function settle(port: TransactionPort, settlements: readonly Settlement[], deadlineMs: number): Promise<void> {
   return new Promise((resolve, reject) => {
     port.submitStep(settleStep(port, settlements, deadlineMs, resolve, reject));
@@ -82,14 +82,14 @@ function settleStep(
   return step;
 }
 
-/** What became of a transaction. */
+/** The outcome of a transaction. */
 type TransactionStatus =
   | { readonly kind: 'committed'; readonly revision: number; readonly keys: readonly Buffer[] }
-  /** It has no record, and can never be committed any more. */
+  /** The transaction has no commit record and can no longer commit. */
   | { readonly kind: 'undone' }
   | { readonly kind: 'open' };
 
-/** Asks the primary shard. `revision`: of a lock of the transaction. */
+/** Gets a transaction's status from its primary shard. `revision` is the revision of one of its locks. */
 export async function checkTransactionStatus(
   port: TransactionPort,
   id: TransactionId,
@@ -103,7 +103,7 @@ export async function checkTransactionStatus(
   });
   if (!result.applied) return { kind: 'open' };
   if (result.revision === 0) return { kind: 'undone' };
-  // Copies, because these are views of the frame.
+  // The keys are copied, because they are views into the frame.
   const keys = (result.lockedKeys ?? []).map((key) => Buffer.from(key));
   return { kind: 'committed', revision: result.revision, keys };
 }

@@ -17,31 +17,31 @@ import {
 } from './steps.js';
 
 /**
- * Carries out writes whose keys are in several shards, as a whole and at one moment (INV-49).
+ * The two-phase commit coordinator, which makes writes across shards atomic (INV-49).
  *
- *   prepare on all shards but one ─▶ commit on that one ─▶ the caller has its answer ─▶ settle
- *            │ a check fails, or a lock is in the way   │
- *            └──────────── undo what is prepared ◀──────┘ then answer, or pause and begin anew
+ *     prepare on the secondary shards ─▶ commit on the primary ─▶ reply to the caller ─▶ resolve the locks
+ *              │ failed check or lock conflict     │
+ *              └──────────── roll back ◀───────────┘ then reply, or back off and retry
  *
- * The shard with the most mutations is the primary one: its commit is the decision. A transaction never waits
- * while it has locks, so no two wait for each other.
+ * The shard with the most mutations is the primary, and its commit is the commit point. A transaction never
+ * waits for a lock while it holds locks, so deadlocks are impossible.
  *
- * One that only reads prepares on all shards, reads, and undoes everything.
+ * A read-only transaction prepares on all shards, reads, and then rolls back.
  */
 
-/** What a write consists of, key by key as in [key, ...moreKeys] of its operation: mutations, then checks. */
+/** The content of a write. The operation's [key, ...moreKeys] lists the mutations' keys, then the checks'. */
 interface WriteContent {
   readonly mutations: readonly Mutation[];
   readonly checks: readonly Check[];
   readonly report: boolean;
-  /** Of a transaction that only reads: runs while its keys are locked. */
+  /** The read of a read-only transaction, which runs while its keys are locked. */
   readonly whileLocked?: (() => Promise<void>) | undefined;
 }
 
-/** What one shard gets of it, with the places in the whole. */
+/** One shard's part of a write, with the indexes of its mutations and checks in the whole write. */
 interface Part extends WriteContent {
   readonly keys: readonly Buffer[];
-  /** Those of them that it changes, and those that it only checks. */
+  /** The keys that this part writes, and those that it only checks. */
   readonly writtenKeys: readonly Buffer[];
   readonly checkedKeys: readonly Buffer[];
   readonly mutationPlaces: readonly number[];
@@ -51,7 +51,9 @@ interface Part extends WriteContent {
 type Outcome =
   | { readonly kind: 'answered'; readonly result: WriteResult }
   | { readonly kind: 'failed'; readonly error: SkerryError }
-  /** It had no effect, and may be tried again. `clock`: the primary shard's, if it refused the commit. */
+  /**
+   * The attempt had no effect and can be retried. If the primary rejected the commit, `clock` is its clock.
+   */
   | { readonly kind: 'again'; readonly clock: number };
 
 const again: Outcome = Object.freeze({ kind: 'again', clock: 0 });
@@ -70,7 +72,10 @@ export class Transactions {
     this.#locks = locks;
   }
 
-  /** Lets transactions carry a write out, as often as it takes. Its revision is greater than `after`. */
+  /**
+   * Makes `write` use two-phase commit if its keys span shards, retrying on lock conflicts until its
+   * deadline. The commit revision is greater than `after`.
+   */
   allow(write: WriteOperation, content: WriteContent, after = 0): void {
     let attempts = 0;
     let clock = after;
@@ -116,7 +121,7 @@ function partOf({ mutations, checks, report }: WriteContent, group: readonly num
   };
 }
 
-/** One transaction, from its locks to its end. */
+/** One attempt of a transaction, from prepare to commit or rollback. */
 class Attempt {
   readonly #port: TransactionPort;
   readonly #locks: LockReleaser;
@@ -126,10 +131,10 @@ class Attempt {
   readonly #primary: Part;
   readonly #primaryKey: Buffer;
   readonly #others: readonly Part[];
-  /** Of the others. Nobody needs to know how it ended for keys that are only checked. */
+  /** The keys written in the secondary shards. Keys that are only checked do not depend on the outcome. */
   readonly #writtenKeys: readonly Buffer[];
   readonly #whileLocked: WriteContent['whileLocked'];
-  /** The last step that was sent to shards with a part: the commit, once there is one. */
+  /** The last prepare or commit step that was sent. */
   #lastStep: LockingStep | null = null;
 
   constructor(
@@ -168,7 +173,10 @@ class Attempt {
     return this.#whileLocked === undefined ? this.#commit(results) : this.#hold(this.#whileLocked, results);
   }
 
-  /** Until others may end the transaction, its locks are all there. */
+  /**
+   * Runs the read of a read-only transaction. If the transaction is still open afterwards, no lock resolver
+   * can have removed its locks, so the read is consistent.
+   */
   async #hold(whileLocked: () => Promise<void>, prepared: readonly WriteResult[]): Promise<Outcome> {
     const revision = Math.min(...prepared.map((one) => one.revision));
     try {
@@ -206,7 +214,7 @@ class Attempt {
     return this.#undone(refusal([{ part: this.#primary, result }]));
   }
 
-  /** Nobody waits for the locks to go: who meets one waits a moment at the store. */
+  /** The locks are resolved in the background. A request that hits one waits briefly at the store. */
   #committed(results: readonly WriteResult[], revision: number): Outcome {
     const keys = this.#writtenKeys;
     if (keys.length > 0) void this.#locks.finish(this.#id, this.#primaryKey, keys, revision);
@@ -222,10 +230,12 @@ class Attempt {
   }
 
   /**
-   * The answer to the commit was lost. The primary shard knows, and it decides after a while at the latest.
-   * It is asked until the caller was told of an end. Meanwhile the write keeps its turn, so that it cannot
-   * overtake a later one to its keys. From then on the stores keep the order: the primary shard refuses the
-   * commit if it comes later than the next write, and the other keys are locked until their stores know.
+   * Determines the outcome after the response to the commit was lost. The primary shard knows it, or decides
+   * it after a timeout. This method polls the primary until the write is abandoned. Meanwhile the write stays
+   * in its per-key queues, so that it cannot be applied after a later write to its keys.
+   *
+   * After that, the stores preserve the order: the primary rejects a commit that arrives after the next
+   * write, and the other keys stay locked until their stores learn the outcome.
    */
   async #findOut(earliest: number, prepared: readonly WriteResult[], error: unknown): Promise<Outcome> {
     const unknown = { kind: 'failed', error: error as SkerryError } as const;
@@ -237,7 +247,7 @@ class Attempt {
         const fate = await checkTransactionStatus(this.#port, this.#id, this.#primaryKey, earliest, deadlineMs);
         if (fate.kind === 'committed') {
           const outcome = this.#committed(prepared, fate.revision);
-          // What the primary shard found is lost.
+          // The results of the primary's mutations were lost with the response.
           return this.#primary.report && this.#primary.mutations.length > 0 ? unknown : outcome;
         }
         // There is no record, but there may have been one that a store has resolved. The read locks are
@@ -251,12 +261,12 @@ class Attempt {
     return unknown;
   }
 
-  /** The caller was told of an end, and the shard's floor has passed the commit (Session). */
+  /** Whether the caller has an error and the shard's low watermark has passed the commit (see Session). */
   #isAbandoned(): boolean {
     return this.#write.done && this.#lastStep?.place === null;
   }
 
-  /** Sends a shard its part. Rejects with a SkerryError. */
+  /** Sends one part to its shard. Rejects with a SkerryError. */
   #send({ keys, mutations, checks, report }: Part, step: ProtocolStep): Promise<WriteResult> {
     const { deadlineMs } = this.#write;
     const [key = this.#write.key, ...moreKeys] = keys.map((one) => this.#port.encodedKey(one));
@@ -268,7 +278,7 @@ class Attempt {
     });
   }
 
-  /** Gives the locks back. The next attempt must not meet them; a caller need not wait for that. */
+  /** Rolls back the locks. Only a retry waits for that, because it would conflict with them. */
   async #undone(outcome: Outcome, checkedRevision = 0): Promise<Outcome> {
     const settled = this.#settleOthers(checkedRevision);
     if (outcome.kind === 'again') await settled;
@@ -280,8 +290,8 @@ class Attempt {
   }
 
   /**
-   * Releases the read locks. Their shards pass `revision`, so a later write of a checked key gets a higher
-   * revision than the transaction that read it.
+   * Releases the read locks. Their shards advance their clocks past `revision`, so a later write of a checked
+   * key gets a higher revision than the transaction that read it.
    */
   #settleChecked(revision: number): Promise<boolean> {
     const keys = this.#others.flatMap(({ checkedKeys }) => checkedKeys);
@@ -289,7 +299,7 @@ class Attempt {
   }
 }
 
-/** Checks failed, or a swap found another value. */
+/** Builds the outcome for failed checks or a failed compare-and-swap. */
 function refusal(refused: readonly { readonly part: Part; readonly result: WriteResult }[]): Outcome {
   const failedChecks = refused
     .flatMap(({ part, result }) => result.failedChecks.flatMap((at) => part.checkPlaces[at] ?? []))
@@ -298,15 +308,15 @@ function refusal(refused: readonly { readonly part: Part; readonly result: Write
   return { kind: 'answered', result: { applied: false, current, revision: 0, failedChecks, findings: [] } };
 }
 
-/** What follows an error after which nothing took effect. */
+/** Decides whether to retry after an error that left nothing applied. */
 function outcomeOf(error: unknown): Outcome {
   if (!(error instanceof SkerryError)) throw error;
   const { code, details } = error;
   const comesAgain =
     code === 'KEY_LOCKED' ||
-    // A split or a merge came in between.
+    // A split or merge happened during the transaction.
     details['reason'] === 'KEYS_IN_SEVERAL_SHARDS' ||
-    // A prepare step without an answer: nothing was committed.
+    // A prepare step got no response, so nothing was committed.
     code === 'UNDETERMINED';
   return comesAgain ? again : { kind: 'failed', error };
 }

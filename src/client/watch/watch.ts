@@ -13,10 +13,10 @@ import { type KeyChange, nameOf, type PartHost, WatchPart } from './watch_part.j
 type WatchSubject =
   | {
       readonly keys: readonly Buffer[];
-      /** Tell only what is newer; null: all. */
+      /** Reports only changes newer than this revision, or everything if it is null. */
       readonly sinceRevision: number | null;
     }
-  /** Encoded bounds, and with what the user keys begin. */
+  /** A span of encoded keys, and the prefix that the user keys must have. */
   | { readonly span: KeySpan; readonly prefix: Buffer };
 
 type Next = IteratorResult<readonly KeyChange[], undefined>;
@@ -25,19 +25,19 @@ const noPrefix: Buffer = Buffer.alloc(0);
 const over: Next = Object.freeze({ done: true, value: undefined });
 
 /**
- * The changes of some keys, over all shards concerned:
+ * A watch on keys or a range, which may span any number of shards:
  *
- *   WatchPart, one for each key or shard ─▶ put() ─▶ next() ─▶ consumer
+ *     WatchPart, one per key or shard ─▶ put() ─▶ next() ─▶ consumer
  *
- * A part goes on only when the consumer has taken what it told. So a consumer that stands still holds up the
- * stores, which merge what changes meanwhile, and memory stays bounded on both sides. It begins with the
- * first next().
+ * A part continues only after the consumer has taken its changes. A slow consumer therefore applies
+ * backpressure to the stores, which coalesce changes meanwhile, and memory stays bounded on both sides. The
+ * watch starts with the first next().
  */
 export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefined, undefined>, PartHost {
   readonly core: ClientCore;
   readonly prefix: Buffer;
   readonly waitTimeoutMs: number;
-  /** Stops following the caller's signal. */
+  /** Stops listening to the caller's signal. */
   detach: (() => void) | null = null;
   #listen: (() => void) | null = null;
   readonly #subject: WatchSubject;
@@ -48,13 +48,13 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   /** Called when the consumer takes the changes. */
   #putters: (() => void)[] = [];
   #feeds: WatchFeed[] = [];
-  /** Parts that have yet to tell their present state. */
+  /** The number of parts that have not yet delivered their initial state. */
   #unready = 0;
-  /** The empty list that follows the present state was given, is to be given, or its time has yet to come. */
+  /** The state of the empty list that marks the end of the initial state: delivered, due, or not yet due. */
   #end: 'given' | 'due' | 'later' = 'later';
   #isOver = false;
   #failure: SkerryError | null = null;
-  /** Calls of next() that wait. */
+  /** The pending calls of next(). */
   readonly #calls: { readonly resolve: (result: Next) => void; readonly reject: (error: Error) => void }[] = [];
   #servesSoon = false;
   #reading = 0;
@@ -75,7 +75,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
     return this;
   }
 
-  /** Aborts the watch when the signal fires. It listens from the first next() on. */
+  /** Aborts the watch when the signal fires. The listener is added on the first next(). */
   follow(signal: AbortSignal, signals: Signals<Watch>): void {
     this.#listen = () => {
       if (signal.aborted) this.abort(signal.reason);
@@ -95,7 +95,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
     });
   }
 
-  /** Ends the watch, also while a next() waits. */
+  /** Ends the watch, even while a next() is pending. */
   return(): Promise<Next> {
     this.#stop();
     return Promise.resolve({ done: true, value: undefined });
@@ -172,7 +172,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
       return subject.keys.map((key) => {
         const startKey = this.core.encodedKey(key);
         const span = { startKey, endKey: Buffer.concat([startKey, Buffer.alloc(1)]) };
-        // As if an entry had been told, so that its absence is told, too.
+        // Pretend that an entry was already reported, so that a missing key produces an event too.
         return new WatchPart(this, span, key, new Map([[nameOf(key), subject.sinceRevision ?? 0]]));
       });
     }
@@ -200,14 +200,14 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
     for (const change of changes) this.#changes.push(change);
     if (this.#calls.length === 0 || this.#servesSoon) return;
     this.#servesSoon = true;
-    // What came in one frame is told together.
+    // Deferred, so that the changes from one frame are delivered together.
     inMicrotask(() => {
       this.#servesSoon = false;
       this.#serve();
     });
   }
 
-  /** Answers the calls of next() that can be answered. */
+  /** Settles as many pending calls of next() as possible. */
   #serve(): void {
     for (let call = this.#calls[0]; call !== undefined; call = this.#calls[0]) {
       const failure = this.#failure;
@@ -241,7 +241,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   }
 }
 
-/** Checks what a caller wants to watch. @throws SkerryError INVALID_ARGUMENT */
+/** Validates the caller's keys or range. @throws SkerryError INVALID_ARGUMENT */
 export function subjectOf(
   what: KeyLike | readonly KeyLike[] | UserKeyRange,
   sinceRevision: number | undefined,

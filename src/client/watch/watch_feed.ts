@@ -1,20 +1,23 @@
 import { decodeWatchResult, type KeyRow, type WatchResult } from '../../wire/kv_codec.js';
 import { watchWindow } from '../limits.js';
 
-/** The way back to the store that serves an open watch. */
+/** The control channel to the store that serves an open watch. */
 export interface WatchConnection {
-  /** Allows the store so many more results. */
+  /** Grants the store credit for this many more results. */
   allow(results: number): void;
   close(): void;
 }
 
-/** What a store tells about an open watch. At most watchWindow results come before the first taken(). */
+/**
+ * The stream of results of an open watch, with credit-based flow control. At most watchWindow results arrive
+ * before the first taken().
+ */
 export class WatchFeed {
   readonly #line: WatchConnection;
-  /** Results for which nobody has asked yet. */
+  /** Results that have not been consumed yet. */
   readonly #results: WatchResult[] = [];
   #taken = 0;
-  /** The store will tell nothing more. */
+  /** True once the store will send no more results. */
   isOver = false;
   #follower: { readonly tell: (result: WatchResult) => void; readonly end: (since: number | null) => void } | null =
     null;
@@ -31,24 +34,24 @@ export class WatchFeed {
     this.#deliver();
   }
 
-  /** The store ended the watch, or the connection is lost. */
+  /** Ends the feed because the store ended the watch or the connection was lost. */
   end(): void {
     this.isOver = true;
     this.#deliver();
   }
 
-  /** The client wants to hear no more. */
+  /** Cancels the watch from the client's side. */
   close(): void {
     if (!this.isOver) this.#line.close();
     this.end();
   }
 
-  /** The next result, if it is here. */
+  /** Returns the next buffered result, or null. */
   shift(): WatchResult | null {
     return this.#results.shift() ?? null;
   }
 
-  /** The consumer has a result: the store may send another one. */
+  /** Records that the consumer has taken a result. Credit is returned to the store in batches. */
   taken(): void {
     this.#taken++;
     if (this.isOver || this.#taken * 2 < watchWindow) return;
@@ -56,7 +59,10 @@ export class WatchFeed {
     this.#taken = 0;
   }
 
-  /** Passes on results. Resolves with the revision since which all come, after a gap; null: the end. */
+  /**
+   * Passes results to `tell`. If the store dropped changes, resolves with the revision from which the feed is
+   * complete again. Resolves with null when the feed ends.
+   */
   follow(tell: (result: WatchResult) => void): Promise<number | null> {
     return new Promise((end) => {
       this.#follower = { tell, end };
@@ -77,7 +83,7 @@ export class WatchFeed {
   }
 }
 
-/** Views would keep whole frames in memory. */
+/** Copies a row, because a view would keep its whole frame in memory. */
 export function copyOf({ key, row }: KeyRow): KeyRow {
   return { key: Buffer.from(key), row: Buffer.from(row) };
 }

@@ -8,13 +8,13 @@ import { WatchFeed, type WatchConnection } from './watch_feed.js';
 /** A watch that a store has opened. */
 export interface OpenedWatch {
   readonly feed: WatchFeed;
-  /** All later changes will be told. */
+  /** The feed delivers all changes after this revision. */
   readonly sinceRevision: number;
-  /** It covers the part of the range that lies in here. */
+  /** The watch covers only the part of the range that lies in this shard. */
   readonly shard: CachedShard;
 }
 
-/** Over for the router with its first answer. What follows goes from the connection to the feed. */
+/** Opens a watch. The router finishes it on the first response, and later results go directly to the feed. */
 export class WatchOperation extends RepeatableOperation {
   readonly #resolve: (opened: OpenedWatch) => void;
   #sinceRevision: number | null = null;
@@ -27,7 +27,7 @@ export class WatchOperation extends RepeatableOperation {
     this.#resolve = resolve;
   }
 
-  /** Called by the connection after the first answer. null: nobody wants the watch any more. */
+  /** Called by the connection after the first response. Returns null if the watch is no longer wanted. */
   open(line: WatchConnection): WatchFeed | null {
     if (this.#sinceRevision === null || this.shard === null) return null;
     const feed = new WatchFeed(line);

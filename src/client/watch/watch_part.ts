@@ -17,58 +17,58 @@ import { type OpenedWatch, WatchOperation } from './watch_operation.js';
 /** One change of a key. */
 export type KeyChange =
   | ({ readonly type: 'set'; readonly key: Buffer } & DecodedRow)
-  /** There is no entry any more, or none was there in the first place. */
+  /** The entry was deleted, has expired, or did not exist when the watch began. */
   | { readonly type: Cause; readonly key: Buffer; readonly revision: number };
 
-/** What all parts of a watch share. */
+/** The interface through which the parts of a watch reach the watch. */
 export interface PartHost {
   readonly core: ClientCore;
-  /** User keys must begin with it. */
+  /** The prefix that user keys must have. */
   readonly prefix: Buffer;
-  /** Fires when the watch is over. */
+  /** Fires when the watch ends. */
   readonly signal: AbortSignal;
-  /** How long a part may be out of reach, milliseconds. */
+  /** How many milliseconds a part may be unreachable. */
   readonly waitTimeoutMs: number;
   /** Resolves once the consumer has taken the changes. */
   put(changes: readonly KeyChange[]): Promise<void>;
-  /** As put, and says to the feed when they are taken. */
+  /** Like put(), but notifies the feed when the consumer has taken the changes. */
   tell(changes: readonly KeyChange[], feed: WatchFeed): void;
-  /** Reads rows when it is this part's turn. */
+  /** Runs `read` within the limit on concurrent scans. */
   inTurn<Result>(read: () => Promise<Result>): Promise<Result>;
-  /** The part has told its present state for the first time. */
+  /** Reports that a part has delivered its initial state. */
   ready(): void;
-  /** The rest of a part belongs to another shard. */
+  /** Adds and starts a part, for the remainder of a range that belongs to another shard. */
   divide(part: WatchPart): void;
-  /** The part that begins with this key. */
+  /** Returns the part that starts at this key. */
   partAt(startKey: Buffer): WatchPart | undefined;
-  /** Another part has taken its place. */
+  /** Removes a part that another part has absorbed. */
   drop(part: WatchPart): void;
   fail(error: unknown): void;
 }
 
 /**
- * The part of a watch that lies in one shard. It opens a watch there, reads the rows, and then hears of the
- * changes; again and again, because shards get other leaders and ranges.
+ * The part of a watch that lies in one shard. It opens a watch on the shard, scans the current rows, and then
+ * receives changes. It repeats this whenever the shard's leader or range changes.
  *
- * It remembers which entries it has told about, with their revisions. So it tells nothing twice and nothing
- * old, and finds out which entries are gone when it reads again.
+ * It remembers the revision of every entry that it has reported. This lets it suppress duplicate and stale
+ * events, and detect deleted entries when it scans again.
  *
- * A split divides a part. After a merge, a part that opens its watch again takes over those behind it that
- * lie in the same shard.
+ * A shard split divides a part. After a merge, a part that reopens its watch absorbs the following parts that
+ * are now in the same shard.
  */
 export class WatchPart {
   readonly #host: PartHost;
   #span: KeySpan;
-  /** Not null: the span is this user key alone. */
+  /** The user key if this part watches a single key, or else null. */
   readonly #key: Buffer | null;
-  /** Revisions by user key. */
+  /** The last reported revision of each user key. */
   readonly #known: Map<string, number>;
-  /** Present states that it has yet to tell for the first time: its own, and those of parts it took over. */
+  /** The number of initial states still to deliver: its own, and those of the parts that it absorbed. */
   #unready = 1;
-  /** The watch is over, or another part has taken this one's place: it tells nothing more. */
+  /** True once the watch has ended or another part has absorbed this one. It then reports nothing more. */
   #isStopped = false;
   #feed: WatchFeed | null = null;
-  /** When it last knew the present state. */
+  /** When this part was last known to be up to date. */
   #reachedMs: number;
 
   constructor(host: PartHost, span: KeySpan, key: Buffer | null, known: Map<string, number>) {
@@ -83,7 +83,7 @@ export class WatchPart {
     return this.#span.startKey;
   }
 
-  /** Never rejects. */
+  /** Runs the part until it is stopped. The promise never rejects. */
   async run(): Promise<void> {
     const { core, waitTimeoutMs } = this.#host;
     let failures = 0;
@@ -137,7 +137,10 @@ export class WatchPart {
     };
   }
 
-  /** The shard ends here. False: the watch that was opened is not that of this part any more. */
+  /**
+   * Fits the part to a shard that ends at `end`. Returns false if the opened watch no longer matches the
+   * part.
+   */
   #fitInto(end: Buffer): boolean {
     if (this.#isStopped || this.#takeOver(end)) return false;
     this.#cutAt(end);
@@ -145,13 +148,13 @@ export class WatchPart {
   }
 
   /**
-   * Takes the place of the parts behind it that end no later than the shard. What they have told is known, so
-   * it goes on as each of them would after a lost connection: it reads all rows again.
+   * Absorbs the following parts that end within the shard. It inherits their reported revisions and rescans
+   * all rows, as each of them would after a lost connection.
    */
   #takeOver(end: Buffer): boolean {
     const { endKey } = this.#span;
     if (this.#key !== null || endKey.length === 0) return false;
-    // What comes next lies in another shard: no need to look for it.
+    // The next part is in another shard, so there is no need to search for it.
     if (end.length > 0 && endKey.compare(end) >= 0) return false;
     const next = this.#host.partAt(endKey);
     if (next === undefined) return false;
@@ -165,7 +168,7 @@ export class WatchPart {
     return true;
   }
 
-  /** The shard ends here: what lies behind becomes a part of its own. */
+  /** Moves the keys from `end` onwards, which are in another shard, into a new part. */
   #cutAt(end: Buffer): void {
     const { startKey, endKey } = this.#span;
     if (end.length === 0 || (endKey.length > 0 && end.compare(endKey) >= 0)) return;
@@ -202,9 +205,11 @@ export class WatchPart {
   }
 
   /**
-   * Reads all rows and tells what is new. Changes that come meanwhile are told between two pages, never while
-   * one is on its way: such a page may be older than they are. Returns the revision since which changes come
-   * if some were dropped meanwhile, so that the rows must be read again.
+   * Scans all rows and reports the new ones. Changes that arrive meanwhile are reported between pages, never
+   * while a page is in flight, because that page may be older than they are.
+   *
+   * If the store dropped changes meanwhile, returns the revision from which the feed is complete again, and
+   * the rows must be rescanned. Otherwise returns null.
    */
   async #read(feed: WatchFeed, since: number): Promise<number | null> {
     const unseen = new Set(this.#known.keys());
@@ -221,11 +226,11 @@ export class WatchPart {
       }
       await this.#host.put(changes);
     }
-    // Whoever took this part's place tells what is gone.
+    // The part that absorbed this one reports the deletions.
     if (this.#isStopped) return null;
     const gone: KeyChange[] = [];
     for (const name of unseen) {
-      // If it was deleted only after that revision, all that is known is: later than its last write.
+      // The exact revision of the deletion is unknown, but it is higher than that of the entry's last write.
       const revision = Math.max(since, (this.#known.get(name) ?? 0) + 1);
       this.#known.delete(name);
       gone.push({ type: 'delete', key: Buffer.from(name, 'latin1'), revision });
@@ -244,7 +249,8 @@ export class WatchPart {
       yield row === null ? [] : [{ key, row }];
       return;
     }
-    // Most of what it knows is unchanged: heads are enough, and values are read only where they are new.
+    // On a rescan most entries are unchanged, so read only the row headers, and fetch values for new
+    // revisions.
     const keysOnly = this.#known.size > 0;
     const request = {
       prefix,
@@ -262,7 +268,9 @@ export class WatchPart {
     }
   }
 
-  /** Gives those heads their values that are news. An entry that is gone by now is left out. */
+  /**
+   * Fetches the values for the row headers with new revisions. Entries deleted in the meantime are omitted.
+   */
   async #withValues(heads: readonly KeyRow[]): Promise<readonly KeyRow[]> {
     const { core, signal } = this.#host;
     const isNews = ({ key, row }: KeyRow): boolean => revisionOf(row) > (this.#known.get(nameOf(key)) ?? 0);
@@ -274,7 +282,7 @@ export class WatchPart {
     return [...heads.filter((head) => !isNews(head)), ...(await batchGet(context, items))];
   }
 
-  /** What the consumer does not know yet. */
+  /** Returns the changes that have not been reported yet, and records them as reported. */
   #newsOf(rows: readonly KeyRow[]): KeyChange[] {
     const news: KeyChange[] = [];
     for (const { key, row } of rows) {
@@ -292,7 +300,7 @@ export class WatchPart {
   }
 }
 
-/** latin1 maps each byte string to a JavaScript string of its own. */
+/** Converts a key for use in a Map. latin1 maps each byte string to a distinct JavaScript string. */
 export function nameOf(key: Buffer): string {
   return key.toString('latin1');
 }
