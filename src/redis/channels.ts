@@ -1,7 +1,7 @@
 import { Pattern } from './glob.js';
 import { Push, type Reply } from './protocol/reply.js';
 
-/** Who hears what: of one channel, of all whose names match a pattern, or of one of SSUBSCRIBE's. */
+/** The kinds of subscription: to a channel, to a pattern of channels, or to a shard channel (SSUBSCRIBE). */
 export const audiences = ['channel', 'pattern', 'shard'] as const;
 export type Audience = (typeof audiences)[number];
 
@@ -9,16 +9,16 @@ export interface Subscriber {
   push(message: Reply): void;
 }
 
-/** What the clients of one store listen to. Messages are not kept: who is not there misses them. */
+/** The Pub/Sub subscriptions of one store's clients. Messages are not stored for absent subscribers. */
 export class Channels {
-  /** By name in latin1. */
+  /** Keyed by the channel name or pattern in latin1. */
   private readonly subscribers: Readonly<Record<Audience, Map<string, Set<Subscriber>>>> = {
     channel: new Map(),
     pattern: new Map(),
     shard: new Map(),
   };
 
-  /** By name. */
+  /** The compiled patterns, keyed by their text. */
   private readonly patterns = new Map<string, Pattern>();
 
   /** @throws RedisError if a pattern is too long */
@@ -39,7 +39,7 @@ export class Channels {
     if (audience === 'pattern') this.patterns.delete(key);
   }
 
-  /** Returns how many have got the message. */
+  /** Returns the number of deliveries. */
   deliver(audience: Exclude<Audience, 'pattern'>, channel: Buffer, message: Buffer): number {
     const kind = audience === 'shard' ? 'smessage' : 'message';
     const listening = this.subscribers[audience].get(channel.toString('latin1')) ?? [];
@@ -53,7 +53,7 @@ export class Channels {
     return all.length;
   }
 
-  /** In latin1. */
+  /** Returns the subscribed channels or patterns in latin1. */
   names(audience: Audience): string[] {
     return [...this.subscribers[audience].keys()];
   }

@@ -20,55 +20,56 @@ import { bytesOf, type Request, RequestParser } from './protocol/request_parser.
 import { errorOf } from './slot_queues.js';
 import { waitElsewhere } from './waiters.js';
 
-/** The socket of a connection, as far as it is needed. */
+/** The part of a socket that a connection uses. */
 export interface Wire {
-  /** Bytes that were written and that the system has not taken yet. */
+  /** The number of written bytes that are still buffered in this process. */
   readonly writableLength: number;
   write(bytes: Buffer): boolean;
   pause(): void;
   resume(): void;
-  /** Closes it once everything is sent. */
+  /** Closes the socket after all data has been sent. */
   end(): void;
   destroy(): void;
 }
 
-/** A place in the order of the replies. */
+/** An entry in the queue of replies, which are sent in request order. */
 interface Answer {
   protocol: number;
-  /** Of the request, and of its reply once it is known. */
+  /** The size of the request, plus that of the reply once it is known. */
   bytes: number;
-  /** Undefined: it is not known yet. */
+  /** undefined until the reply is known. */
   reply: Reply | undefined;
-  /** Starts a request that runs alone, once its answer is the next one. */
+  /** Starts an exclusive request when this entry reaches the front of the queue. */
   begin: (() => void) | null;
 }
 
 /**
- * One client. Its requests are answered in their order. Those on keys of different slots may run at the same
- * time; a request that concerns more than keys runs once all before it are answered, and alone.
+ * A client connection. Replies are sent in request order. Pipelined requests for different slots may run
+ * concurrently. An exclusive request, such as EXEC, SCAN or a blocking command, starts after all earlier
+ * requests have their replies, and later requests wait for it.
  */
 export class Connection extends RedisSession {
   private readonly wire: Wire;
   private readonly parser = new RequestParser(() => {
-    // What came just before may sign it in.
+    // An AUTH earlier in the same chunk may authenticate the client.
     this.goOn();
     this.rights();
   });
   private readonly writer = new ReplyWriter();
   private answers: Answer[] = [];
   private unansweredBytes = 0;
-  /** Requests that have arrived and wait: for one that runs alone, or for the client to read its answers. */
+  /** Received requests that wait for an exclusive request to finish, or for the client to read replies. */
   private held: Request[] = [];
-  /** What is wrong with the request after those. Nothing more can be read. */
+  /** The protocol error that follows the held requests. No further input is parsed. */
   private malformed: RedisError | null = null;
   private runsAlone = false;
   private isPaused = false;
   private willFlush = false;
   private isEnded = false;
-  /** Reads no more. */
+  /** True once the connection accepts no more requests. */
   private isOver = false;
   private isGone = false;
-  /** Not null: a request waits for an element. */
+  /** Cancels the blocked command, if there is one. */
   private leave: (() => void) | null = null;
 
   constructor(front: Front, id: number, wire: Wire, identity: Identity) {
@@ -78,7 +79,7 @@ export class Connection extends RedisSession {
 
   receive(chunk: Buffer): void {
     if (this.isOver || this.malformed !== null) return;
-    // What is answered at once leaves at once.
+    // Replies that are available synchronously are flushed before this method returns.
     const isPlanned = this.willFlush;
     this.willFlush = true;
     try {
@@ -91,14 +92,14 @@ export class Connection extends RedisSession {
     if (!isPlanned) this.flush();
   }
 
-  /** The client sends no more. What it has sent takes effect, but it waits for no element. */
+  /** Handles the end of the client's input. Received requests still run, but none of them may block. */
   ended(): void {
     this.isEnded = true;
     if (this.leave !== null) this.wire.destroy();
     else this.goOn();
   }
 
-  /** The client is gone. */
+  /** Handles the close of the socket. */
   closed(): void {
     this.isOver = true;
     this.isGone = true;
@@ -110,12 +111,12 @@ export class Connection extends RedisSession {
 
   finish(): void {
     this.isOver = true;
-    // What waits and what still arrives is passed over.
+    // Held requests and further input are discarded.
     this.goOn();
     this.flushSoon();
   }
 
-  /** Messages come before answers that are not known yet. */
+  /** Queues a Pub/Sub message ahead of the replies that are still pending. */
   push(message: Reply): void {
     const mayListen = this.mayListen();
     if (this.wire.writableLength > unreadBytesMax || !mayListen) {
@@ -135,7 +136,7 @@ export class Connection extends RedisSession {
     this.closed();
   }
 
-  /** Handles what waits, also when the client has read what kept it waiting. */
+  /** Handles the held requests and applies backpressure. It is also called when the socket drains. */
   goOn(): void {
     let taken = 0;
     for (let request = this.held[0]; request !== undefined && this.mayGoOn(); request = this.held[taken]) {
@@ -148,8 +149,9 @@ export class Connection extends RedisSession {
       if (this.malformed !== null) this.settle(this.place([]), this.malformed);
       this.finish();
     }
-    // Who waits for an element is read on for a while: only so the end of that client is noticed. Otherwise
-    // the end must come after all that is held, which would be lost.
+    // While a command is blocked, keep reading up to a limit, because that is the only way to notice a
+    // disconnect. Otherwise pause at once, so that the end of the input cannot overtake held requests and
+    // lose them.
     const isFull = this.leave === null ? this.held.length > 0 : heldBytesOf(this.held) > heldBytesMax;
     if (isFull === this.isPaused) return;
     this.isPaused = isFull;
@@ -168,7 +170,7 @@ export class Connection extends RedisSession {
     const name = wordOf(request[0]);
     try {
       if (this.isListening && !listenersMay.test(name)) throw notWhileListening(name);
-      // In a transaction, what can be part of it is.
+      // Inside MULTI, prefer the variant of a command that can be part of a transaction.
       const isPart = this.transaction !== null && this.front.commands[name] !== undefined;
       const session = isPart ? undefined : sessionCommands[name];
       if (session !== undefined) this.runSession(name, session, args, answer);
@@ -199,7 +201,7 @@ export class Connection extends RedisSession {
       if (keys.length > awaitedKeysMax)
         throw new RedisError(`ERR a client can block on at most ${awaitedKeysMax} keys`);
       const take: Waiting['take'] = (...found) => {
-        // Its grants may have been taken away while it waited.
+        // The client's grants may have been revoked while it was blocked.
         this.judge(name, command, keys);
         return waiting.take(...found);
       };
@@ -217,20 +219,24 @@ export class Connection extends RedisSession {
     });
   }
 
-  /** Until EXEC. @throws RedisError */
+  /**
+   * Queues a command until EXEC.
+   * @throws RedisError
+   */
   private keep(transaction: OpenTransaction, part: TransactionPart, answer: Answer): void {
     transaction.bytes += answer.bytes;
     if (transaction.bytes > transactionBytesMax) {
       throw new RedisError(`ERR a transaction can have at most ${transactionBytesMax} bytes; split it into several`);
     }
-    // Copies: views would keep all that arrived together with them.
+    // Copy the arguments, because a view would retain the whole received chunk.
     if (!transaction.isBroken) transaction.commands.push({ ...part, args: part.args.map((arg) => Buffer.from(arg)) });
     this.settle(answer, queued);
   }
 
   /**
-   * Sends a client of a Redis Cluster to the store that leads the slot; of a divided one, its keys. While
-   * nobody is known to lead it, this store does the work: a shard that moves costs clients time, no errors.
+   * Redirects a Redis Cluster client to the store that leads the slot. If the slot spans shards, the shard
+   * with its key rows counts. While the leader is unknown, this store serves the request, so a moving shard
+   * causes delays but no errors.
    * @throws RedisError MOVED
    */
   private redirect([slot, other]: readonly number[]): void {
@@ -259,20 +265,20 @@ export class Connection extends RedisSession {
       return;
     }
     const reply = run();
-    // HELLO changes the protocol of its own answer, too.
+    // HELLO also changes the protocol of its own reply.
     answer.protocol = this.protocol;
     if (reply instanceof Promise) void reply.catch(errorOf).then((settled) => this.settle(answer, settled));
     else this.settle(answer, reply);
   }
 
-  /** Runs something once all before it are answered. Later requests wait for it. */
+  /** Runs an exclusive request once all earlier ones have their replies. Later requests wait for it. */
   private alone(answer: Answer, run: () => Reply | Promise<Reply>): void {
     this.runsAlone = true;
     answer.begin = () => void this.runAlone(answer, run);
     this.flush();
   }
 
-  /** `begin` returns what ends the waiting when the client goes. */
+  /** Runs a blocking command. `begin` returns a function that cancels it when the client disconnects. */
   private async waitFor(begin: (settle: (reply: Reply) => void) => () => void): Promise<Reply> {
     try {
       return await new Promise((settle) => {
@@ -291,7 +297,7 @@ export class Connection extends RedisSession {
     if (this.isGone) return;
     try {
       const result = run();
-      // Messages must not overtake the answer to SUBSCRIBE.
+      // Avoid a needless await, so that messages cannot overtake the reply to SUBSCRIBE.
       reply = result instanceof Promise ? await result : result;
     } catch (error) {
       reply = errorOf(error);
@@ -328,7 +334,7 @@ export class Connection extends RedisSession {
     if (answer === this.answers[0]) this.flushSoon();
   }
 
-  /** Answers of one turn leave together. */
+  /** Batches the replies of one event-loop task into one flush. */
   private flushSoon(): void {
     if (this.willFlush) return;
     this.willFlush = true;
@@ -362,7 +368,7 @@ function heldBytesOf(requests: readonly Request[]): number {
   return requests.reduce((sum, request) => sum + bytesOf(request), 0);
 }
 
-/** About: of its values, which are what can be large. */
+/** Estimates the size of a reply from its values, the only parts that can be large. */
 function replyBytesOf(reply: Reply): number {
   if (Buffer.isBuffer(reply)) return reply.length;
   const content = reply instanceof Shaped ? reply.content : reply;
@@ -370,7 +376,7 @@ function replyBytesOf(reply: Reply): number {
   return parts.reduce<number>((sum, one) => sum + replyBytesOf(one), 0);
 }
 
-/** What clients may send that listen to channels in RESP2. */
+/** The commands that a subscribed RESP2 client may send. */
 const listenersMay = /^([PS]?(UN)?SUBSCRIBE|PING|QUIT|RESET)$/;
 
 function notWhileListening(name: string): RedisError {

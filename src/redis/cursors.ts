@@ -1,25 +1,25 @@
 import { cursorsMax } from './limits.js';
 
-/** Cursors are integers that every client can hold. The part above this has the slot. */
+/** A cursor is `slot * serials + serial`, which is small enough for every client's integer type. */
 const serials = 2 ** 32;
 
-/** Where a walk goes on. */
+/** The position at which a scan continues. */
 export interface Place {
   readonly slot: number;
-  /** The row to go on with; null: the beginning of the slot, or of the collection. */
+  /** The next row, or null for the start of the slot. */
   readonly row: Buffer | null;
 }
 
 /**
- * The cursors of SCAN and its relatives. A cursor names a slot. Where in the slot the walk has been is
- * remembered here; who comes with a cursor that another store gave, or that is forgotten, begins the slot
- * anew. So it is told some elements twice, which Redis allows, and misses none.
+ * The cursors of SCAN. A cursor encodes a slot, and this class remembers the position within the slot. If a
+ * cursor comes from another store or has been evicted, the scan restarts at the beginning of its slot. It may
+ * then return keys twice, which Redis allows, but it misses none.
  */
 export class Cursors {
   private readonly rows = new Map<number, Buffer>();
   private serial = 0;
 
-  /** The cursor for a place; `0` stands for the beginning and for the end. */
+  /** Returns a cursor for a position. It is never `0`, which marks the start and the end of a scan. */
   to({ slot, row }: Place): string {
     this.serial = (this.serial % (serials - 1)) + 1;
     const cursor = slot * serials + this.serial;
@@ -31,7 +31,7 @@ export class Cursors {
     return String(cursor);
   }
 
-  /** Null: it is no cursor. */
+  /** Returns null if the text is not a valid cursor. */
   placeOf(text: Buffer): Place | null {
     const cursor = /^\d{1,16}$/.test(text.toString('latin1')) ? Number(text.toString('latin1')) : NaN;
     if (!Number.isSafeInteger(cursor)) return null;

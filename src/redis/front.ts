@@ -17,14 +17,14 @@ import type { Scripts } from './scripts/scripts.js';
 import type { SlotQueues } from './slot_queues.js';
 import type { BlockedClients } from './waiters.js';
 
-/** What all connections of a store's Redis port share. */
+/** The state that all connections to a store's Redis port share. */
 export interface Front {
   readonly runtime: Runtime;
   readonly logger: Logger;
-  /** Of the keyspace that holds the keys. */
+  /** A client of the keyspace that holds the Redis data. */
   readonly client: SkerryClient;
   readonly keyspaceId: number;
-  /** Those on keys, by name. */
+  /** The commands on keys, by name. */
   readonly commands: Commands;
   readonly scripts: Scripts;
   readonly queues: SlotQueues;
@@ -34,11 +34,11 @@ export interface Front {
   readonly channels: Channels;
   readonly peers: Peers;
   readonly connections: ReadonlyMap<RedisSession, unknown>;
-  /** As in a Redis Cluster: clients are sent to the store that leads a slot. */
+  /** Whether clients are redirected to the store that leads a slot, as in Redis Cluster. */
   readonly redirects: boolean;
-  /** When the port was opened, milliseconds since the Unix epoch. */
+  /** The time at which the port opened, in milliseconds since the Unix epoch. */
   readonly sinceMs: number;
-  /** What a caller may do, by the rules of this moment. */
+  /** Authenticates a caller and returns its current permissions. */
   readonly admit: (caller: Credentials) => Admission;
 }
 
@@ -48,16 +48,16 @@ export interface TransactionPart {
   readonly args: Request;
 }
 
-/** Commands between MULTI and EXEC. */
+/** The commands queued between MULTI and EXEC. */
 export interface OpenTransaction {
   readonly commands: TransactionPart[];
-  /** Of the arguments. */
+  /** The total size of the queued requests. */
   bytes: number;
-  /** A command was refused: EXEC will not run. */
+  /** True if a command was rejected, which makes EXEC fail. */
   isBroken: boolean;
 }
 
-/** A connection as commands see it (connection.ts), and what its client may do. */
+/** The state and permissions of a connection, as commands see them. connection.ts adds the I/O. */
 export abstract class RedisSession implements RedisCaller {
   readonly front: Front;
   readonly id: number;
@@ -67,7 +67,7 @@ export abstract class RedisSession implements RedisCaller {
   /** RESP2 or RESP3. */
   protocol = 2;
   transaction: OpenTransaction | null = null;
-  /** Revisions of watched keys; 0: there was none. */
+  /** The revisions of the watched keys, with 0 for a key that did not exist. */
   readonly watched = new Map<string, { readonly key: Buffer; readonly revision: number }>();
   readonly subscriptions = {
     channel: new Map<string, Buffer>(),
@@ -76,7 +76,7 @@ export abstract class RedisSession implements RedisCaller {
   };
   credentials: Credentials;
   private readonly identity: Identity;
-  /** By what its subscriptions were judged last. */
+  /** The credentials and permissions against which the subscriptions were last authorized. */
   private listensWith: { readonly credentials: Credentials; readonly rights: Rights | null };
 
   constructor(front: Front, id: number, identity: Identity) {
@@ -88,19 +88,19 @@ export abstract class RedisSession implements RedisCaller {
     this.listensWith = { credentials: this.credentials, rights: null };
   }
 
-  /** Sends what nobody has asked for. A client that does not read is cut off. */
+  /** Sends a Pub/Sub message. A client that does not read its messages is disconnected. */
   abstract push(message: Reply): void;
 
-  /** Reads no more, and closes the connection once everything is answered. */
+  /** Stops reading requests and closes the connection after the last reply. */
   abstract finish(): void;
 
-  /** Who speaks RESP2 and listens to channels can do little else: answers and messages look the same. */
+  /** True for a subscribed RESP2 client. It may send few commands, because replies look like messages. */
   get isListening(): boolean {
     const { channel, pattern, shard } = this.subscriptions;
     return this.protocol === 2 && channel.size + pattern.size + shard.size > 0;
   }
 
-  /** As after connecting. */
+  /** Restores the state of a new connection. */
   reset(): void {
     this.name = '';
     this.protocol = 2;
@@ -118,7 +118,10 @@ export abstract class RedisSession implements RedisCaller {
     }
   }
 
-  /** Null: it may do everything. @throws RedisError NOAUTH */
+  /**
+   * Returns the client's permissions, or null if it is unrestricted.
+   * @throws RedisError NOAUTH
+   */
   rights(): KeyspaceRights | null {
     const { error, rights } = this.front.admit(this.credentials);
     if (error !== undefined) throw new RedisError('NOAUTH Authentication required.');
@@ -138,7 +141,7 @@ export abstract class RedisSession implements RedisCaller {
     );
   }
 
-  /** @throws RedisError NOPERM unless it may do this with all keys */
+  /** @throws RedisError NOPERM unless the client has this grant for the whole keyspace */
   judgeAll(grant: 'read' | 'write'): void {
     const rights = this.rights();
     if (rights !== null && !rights[grant].isAll) {
@@ -146,12 +149,12 @@ export abstract class RedisSession implements RedisCaller {
     }
   }
 
-  /** Whether the rules of this moment allow all its subscriptions. */
+  /** Returns whether the current permissions allow all of the client's subscriptions. */
   protected mayListen(): boolean {
     const { credentials, subscriptions, listensWith } = this;
     const { error, rights } = this.front.admit(credentials);
     if (error !== undefined) return false;
-    // They are another object once the rules have changed. Until then there is nothing to judge.
+    // A change of permissions creates a new object, so the same object needs no second check.
     if (rights === null || (rights === listensWith.rights && credentials === listensWith.credentials)) return true;
     this.listensWith = { credentials, rights };
     const { read } = rights.in(this.front.keyspaceId);
@@ -159,7 +162,7 @@ export abstract class RedisSession implements RedisCaller {
     return names.every((name) => read.has(name)) && (subscriptions.pattern.size === 0 || read.isAll);
   }
 
-  /** Runs something on the slots of these keys, sharing its write with nobody. */
+  /** Runs a task on the slots of these keys, without batching it with other commands. */
   onKeys(keys: readonly Buffer[], run: (found: Keys) => Reply | Promise<Reply>): Promise<Reply> {
     return new Promise((settle) => {
       this.front.queues.submit({ keys: [], slots: slotsOf(keys), isAlone: true, run, settle });
@@ -167,16 +170,18 @@ export abstract class RedisSession implements RedisCaller {
   }
 }
 
-/** A command that is about the connection or the server, or about all keys. */
+/** A command about the connection, the server or the whole keyspace. */
 export interface SessionCommand {
   readonly arity: number;
-  /** Also for those who have not said who they are. */
+  /** True if unauthenticated clients may run it. */
   readonly isOpen?: boolean;
-  /** Between MULTI and EXEC it runs at once, or with EXEC. Others are refused there. */
+  /** Whether it runs immediately inside MULTI or is queued until EXEC. If unset, it is rejected there. */
   readonly inTransaction?: 'now' | 'queued';
-  /** Runs once all earlier requests of the connection are answered, and later ones wait for it. */
+  /**
+   * True if it is exclusive: it waits for all earlier requests of the connection, and later ones wait for it.
+   */
   readonly isAlone?: boolean;
-  /** What the caller must be allowed to do with all keys. */
+  /** The grant that the caller needs for the whole keyspace. */
   readonly access?: 'read' | 'write';
   readonly run: (session: RedisSession, args: Request) => Reply | Promise<Reply>;
 }

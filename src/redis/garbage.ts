@@ -10,9 +10,9 @@ import { garbageMax, scannedRowsMax, sweepIntervalMs, sweepPauseFactor } from '.
 const retryDelays: DelayBounds = { firstMs: 100, maxMs: 10_000 };
 
 /**
- * Removes the elements of collections that are gone, one collection after the other. Nobody reads them any
- * more, so nobody waits for it, and nothing is lost when the store ends before: one store looks for such
- * elements from time to time.
+ * Removes the elements of deleted collections in the background, one collection at a time. The elements are
+ * unreachable, so no client waits for this. If the store exits first, the periodic sweep that one of the
+ * stores runs finds the orphaned elements.
  */
 export class Garbage {
   private readonly client: SkerryClient;
@@ -30,7 +30,7 @@ export class Garbage {
     this.logger = logger;
   }
 
-  /** mayStart: whether it is this store that looks for elements without a collection. */
+  /** Starts the periodic sweep. `mayStart` returns whether this store is responsible for it. */
   start(mayStart: () => boolean): void {
     this.timer = this.runtime.every(sweepIntervalMs, () => {
       if (!this.isSweeping && mayStart()) void this.sweep();
@@ -80,9 +80,9 @@ export class Garbage {
   }
 }
 
-/** A collection as its elements tell of it. */
+/** A collection, as inferred from its element rows. */
 interface Found {
-  /** What their rows begin with. */
+  /** The prefix of the element rows. */
   readonly elements: Buffer;
   readonly generation: Buffer;
   readonly keyRow: Buffer;
@@ -92,11 +92,11 @@ interface Found {
 const end = areaOf(slots, 0);
 
 /**
- * One step of a walk over all collections, from a row on. It removes elements whose collection is gone and
- * whom no command has removed: it has expired, or a SET has put a string in its place. Of a large collection
- * only the first rows are looked at. If it is gone, `remove` gets what its elements begin with.
+ * Runs one step of the sweep over all collections, starting at `start`. It removes the orphaned elements of
+ * collections that expired or were overwritten by SET. Only the first rows of a large collection are read. If
+ * that collection is orphaned, its prefix is passed to `remove`.
  *
- * Null: the walk is over. Else: where it goes on.
+ * Returns the row at which to continue, or null if the sweep is complete.
  */
 export async function sweepStep(
   client: SkerryClient,
@@ -105,11 +105,11 @@ export async function sweepStep(
 ): Promise<Buffer | null> {
   const { found, next } = await collectionsFrom(client, start);
   if (found.length === 0) return next;
-  // A generation that is gone never comes back. So it is enough that the heads are read after the elements.
+  // A deleted generation never returns, so it is enough to read the metadata after the elements.
   const heads = await client.getEntries(found.map((one) => one.keyRow));
   const gone = found.filter(({ elements, generation, rows: [first] }, at) => {
     const head = heads[at] ?? null;
-    // A mark: this collection is being made (data/draft.ts).
+    // A marker row means that this collection is still being written (data/draft.ts).
     if (first?.length === elements.length) return false;
     return head?.tag !== headTag || !decodeHead(head.value).generation.equals(generation);
   });
@@ -127,7 +127,7 @@ async function collectionsFrom(
   const found: Found[] = [];
   const range = { start, end, keysOnly: true, limit: scannedRowsMax, pageSize: scannedRowsMax };
   for await (const { key: row } of client.scan(range)) {
-    // The keys of a slot come before its elements.
+    // The key rows of a slot come before its element rows.
     if (keyOfRow(row) !== null) return { found, next: areaOf(slotOfRow(row), 1) };
     const { key, generation } = collectionOfRow(row);
     const elements = elementsOf(key, generation);

@@ -2,23 +2,24 @@ import { patternBytesMax } from './limits.js';
 import { RedisError } from './protocol/reply.js';
 
 /**
- * A pattern of Redis: `*`, `?`, `[a-z]`, `[^a-z]`, and `\` before a character that stands for itself.
+ * A Redis glob pattern: `*`, `?`, `[a-z]`, `[^a-z]`, and `\` to escape a character.
  *
- * It follows all places of the pattern at once, 32 in a word, so no pattern takes long (Baeza-Yates and
- * Gonnet, "A New Approach to Text Searching", 1992). A name costs a step for each of its bytes and each word.
+ * Matching is bit-parallel: it tracks all positions in the pattern simultaneously, 32 per word, so it never
+ * backtracks (Baeza-Yates and Gonnet, "A New Approach to Text Searching", 1992). It takes one step per byte
+ * of the name and word of the pattern.
  */
 export class Pattern {
-  /** For each byte and word: the places in the pattern that the byte fits. */
+  /** For each byte value and word, the positions in the pattern that the byte matches. */
   private readonly fits: Uint32Array;
-  /** Places where a star takes any bytes. */
+  /** The positions at which a star matches any bytes. */
   private readonly stars: Uint32Array;
   private readonly words: number;
-  /** The place behind the last one. */
+  /** The accepting position. */
   private readonly end: number;
-  /** Places that the bytes so far lead to. */
+  /** The positions that are reachable with the input so far. */
   private readonly reached: Uint32Array;
 
-  /** @throws RedisError if it is too long */
+  /** @throws RedisError if the pattern is too long */
   constructor(pattern: Buffer) {
     if (pattern.length > patternBytesMax)
       throw new RedisError(`ERR a pattern can have at most ${patternBytesMax} bytes`);
@@ -57,7 +58,7 @@ export class Pattern {
     return has(reached, this.end);
   }
 
-  /** Reads what stands for one byte. Returns where the next part begins. */
+  /** Parses a part of the pattern that matches one byte. Returns the offset of the next part. */
   private read(text: string, at: number, place: number): number {
     const first = text[at];
     if (first === '?') {
@@ -78,7 +79,7 @@ export class Pattern {
   }
 }
 
-/** The bytes between brackets. Without the second one they go on to the end. */
+/** Parses a character class. Without a closing bracket it extends to the end of the pattern. */
 function readClass(text: string, at: number): { readonly bytes: ReadonlySet<number>; readonly next: number } {
   const bytes = new Set<number>();
   while (at < text.length && text[at] !== ']') {

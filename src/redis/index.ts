@@ -1,31 +1,31 @@
 /**
- * Redis's protocol, on a port of every store. What is written through it is as durable as everything else in
- * the cluster, and reads are linearizable.
+ * The Redis frontend, which serves the Redis protocol on a port of every store. Writes are as durable as all
+ * other writes in the cluster, and reads are linearizable.
  *
- *     socket ─▶ Connection ─▶ SlotQueues ─▶ command ─▶ Keys ─▶ Draft ─▶ SkerryClient ─▶ shards' leaders
+ *     socket ─▶ Connection ─▶ SlotQueues ─▶ command ─▶ Keys ─▶ Draft ─▶ SkerryClient ─▶ shard leaders
  *               protocol/     one queue      commands/   types   reads, and one atomic write
  *               order of      for each slot
  *               the replies
  *
- * This is a client of the cluster like any other: it adds encodings, no storage of its own. Any store serves
- * any key. A store answers fastest for the slots whose shards it leads.
+ * The frontend is an ordinary client of the cluster. It maps Redis types to rows and has no storage of its
+ * own. Commands run as optimistic transactions and are retried after a conflict. Any store serves any key,
+ * and is fastest for the slots whose shards it leads.
  *
- * Most commands are on one row, and have a short way as long as no other on their slot is under way: GET and
- * its like are answered at once if the store has the row in memory, and SETs that arrive together are one
- * write.
+ * Most commands touch one row and take a fast path if their slot is idle. GET and similar commands reply
+ * immediately if the store has the row in memory, and concurrent SETs are batched into one write per shard.
  *
- * - protocol/: RESP2 and RESP3: what arrives and what is answered.
- * - data/: how keys and their elements lie in the keyspace (rows.ts), and what commands see of them.
- * - commands/: one file for each type, as functions on Keys. session.ts has those that are not about keys.
- * - scripts/: Lua, in threads of its own. Scripts call the same commands.
- * - channels.ts, peers.ts: messages between clients, and the way to those of other stores.
- * - waiters.ts: clients that wait until a collection has elements.
+ * - protocol/: parses requests and encodes replies in RESP2 and RESP3.
+ * - data/: the row layout (rows.ts) and the data types that commands use.
+ * - commands/: one file per type, with functions on Keys. session.ts lists the commands that are not on keys.
+ * - scripts/: runs Lua in worker threads. Scripts call the same commands.
+ * - channels.ts, peers.ts: Pub/Sub, and the forwarding of messages to other stores.
+ * - waiters.ts: clients that are blocked until a collection has elements.
  *
- * What holds:
- * - A command takes effect as a whole, exactly once, or not at all, also over several slots.
- * - An answer comes after a majority has synced what it tells of.
- * - Commands of one connection are answered in their order. Those for one slot also run in it. Two that are
- *   sent without waiting, for different slots, may run at the same time.
+ * Guarantees:
+ * - A command is applied atomically and at most once, even across slots.
+ * - A reply is sent only after a majority has synced the data that it reflects.
+ * - The replies of a connection are in request order. Commands for the same slot also run in that order.
+ *   Pipelined commands for different slots may run concurrently.
  */
 export { RedisServer } from './redis_server.js';
 export type { RedisServerOptions } from './redis_server.js';

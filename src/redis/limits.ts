@@ -2,104 +2,110 @@ import { availableParallelism } from 'node:os';
 import { assert } from '../base/assert.js';
 import { commandOpsMax, keyBytesMax, valueBytesMax } from '../base/limits.js';
 
-/** Limits of the Redis front. */
+/** The limits of the Redis frontend. */
 
-/** Arguments of one request, and bytes of one of them: a value. */
+/** The number of arguments in a request, and the size of one argument. */
 export const argumentsMax = 1024 * 1024;
 export const argumentBytesMax: number = valueBytesMax;
-/** A line without an end, and all that one request takes: bytes, and argumentOverheadBytes each. */
+/** The size of an unterminated line, and of a request including argumentOverheadBytes per argument. */
 export const inlineBytesMax = 64 * 1024;
 export const requestBytesMax = 64 * 1024 * 1024;
 /**
- * For clients that have not signed in: arguments of one request, bytes of one of them, and bytes of answers
- * that wait for the client to read them. Past that it is cut off.
+ * Limits for unauthenticated clients: the number of arguments in a request, the size of one argument, and the
+ * size of unread replies. A client that exceeds one is disconnected.
  */
 export const unauthenticatedArgumentsMax = 10;
 export const unauthenticatedArgumentBytesMax = 16 * 1024;
 export const unauthenticatedUnreadBytesMax = 1024 * 1024;
-/** Requests of one connection that wait for their answers. Then no more are read from it. */
+/** The pending requests of one connection. At this limit the store stops reading from it. */
 export const pipelineMax = 4_096;
-/** Bytes of those requests, likewise: one more request may come on top. */
+/** The same limit in bytes. It can be exceeded by one request. */
 export const unansweredBytesMax = 32 * 1024 * 1024;
-/** Bytes of requests of one connection that wait to begin. Past it nothing more is read. */
+/** The size of the requests queued behind a blocked command. Above it the store stops reading. */
 export const heldBytesMax = 1024 * 1024;
-/** Bytes of the commands between MULTI and EXEC. A write takes much less. */
+/** The size of the commands between MULTI and EXEC. The limit of one write is much lower. */
 export const transactionBytesMax = 64 * 1024 * 1024;
-/** What an argument takes beside its bytes, about: Node.js has an object for it. */
+/** The approximate memory overhead of an argument's Buffer object. */
 export const argumentOverheadBytes = 100;
-/** Bytes of a pattern, and of a channel's name. */
+/** The size of a pattern or channel name. */
 export const patternBytesMax = 2 * 1024;
-/** What one connection listens to. Each message is compared with all patterns; one takes up to 65 KiB. */
+/**
+ * The subscriptions of one connection. Each message is matched against every pattern, and a compiled pattern
+ * takes up to 65 KiB.
+ */
 export const subscriptionsMax = { channel: 10_000, pattern: 1_000, shard: 10_000 };
-/** How long the commands of a transaction run before others of the store have a turn. */
+/** How long a transaction's commands run before they yield to the event loop. */
 export const transactionTurnMs = 20;
-/** Keys that one connection watches (WATCH). EXEC reads them all. */
+/** The keys that one connection can WATCH. EXEC reads all of them. */
 export const watchedKeysMax = 4_096;
-/** Keys that one client waits for at a time (BLPOP): each is a watch in the cluster. */
+/** The keys that one client can block on (BLPOP). Each needs a watch in the cluster. */
 export const awaitedKeysMax = 1_000;
-/** Bytes of replies that wait for a client to read them. One more than that cuts it off. */
+/** The size of a client's unread replies. Above it the client is disconnected. */
 export const unreadRepliesMax: number = 256 * 1024 * 1024;
-/** Bytes that wait for a client to read them. Past it a subscriber is cut off. */
+/** The size of a client's unsent output. Above it requests are held and a subscriber is disconnected. */
 export const unreadBytesMax = 32 * 1024 * 1024;
-/** What one command keeps of all that it reads, for its answer or to write it elsewhere. */
+/** The data that one command retains from its reads, for its reply or to write it elsewhere. */
 export const keptBytesMax: number = 256 * 1024 * 1024;
-/** Commands that share a write, if they are for the same slot. */
+/** The commands for one slot that are batched into one write. */
 export const sharedCommandsMax = 128;
-/** How often commands are run again because another store has changed a key under them. */
+/** The attempts of a command that conflicts with writes from other stores. */
 export const conflictsMax = 64;
-/** A key's row has its slot and two bytes in front. An element's row has the key, and 11 bytes more. */
+/** A key row has a prefix of 4 bytes, including the slot. An element row has 10 more around the key. */
 export const redisKeyBytesMax: number = keyBytesMax - 4;
-/** Rows of elements that one command changes. They are one write, with the rows of its keys. */
+/** The element rows that one command can change. They must fit into one write with the key rows. */
 export const elementsChangedMax: number = commandOpsMax - 96;
-/** Rows of elements of a collection that one command makes anew. They are written before its key is. */
+/** The element rows of a collection that one command creates. They are written ahead of the key. */
 export const elementsMadeMax = 200_000;
-/** How long that may take. */
+/** The time limit for writing those rows ahead. */
 export const makingMsMax = 10 * 60_000;
-/** Elements out of which one is drawn by lot, at the least; Redis looks at fewer. */
+/** The minimum pool from which a random element is picked. Redis samples fewer. */
 export const randomPoolMin = 128;
-/** Elements that one command draws, if it may draw them more than once. */
+/** The random elements that one command can return if repeats are allowed. */
 export const randomRepeatsMax = 1024 * 1024;
-/** Clients of a store that wait for elements at a time (BLPOP). Each key that they wait for is watched. */
+/** The blocked clients (BLPOP) of one store. Each key that they block on is watched. */
 export const waitersMax = 10_000;
-/** How long a server that closes goes on with what has begun. */
+/** How long a closing server waits for requests in progress. */
 export const closeGraceMs = 5_000;
-/** A timer of Node.js takes no longer time: 24 days. */
+/** The longest delay of a Node.js timer, about 24 days. */
 export const waitingMsMax: number = 2 ** 31 - 1;
-/** What a script may take: instructions of Lua's machine, some seconds; and memory beside its arguments. */
+/** A script's Lua instructions, which take a few seconds, and its memory excluding the arguments. */
 export const scriptInstructionsMax = 200_000_000;
 export const scriptBytesMax: number = 64 * 1024 * 1024;
-/** Functions of one library. */
+/** The functions in one library. */
 export const libraryFunctionsMax = 1_000;
-/** How long a script may do one thing, a search in a text, say. Then its thread is ended. */
+/**
+ * How long a script may run without calling a command, for example inside one string search. Then its thread
+ * is terminated.
+ */
 export const scriptSilenceMs = 10_000;
-/** How long a script may take altogether. Then its next command ends it. */
+/** The total run time of a script. It is checked whenever the script calls a command. */
 export const scriptMsMax = 30_000;
 /**
- * Scripts of a store that run at a time. Each has a thread, which sleeps while the script reads. More threads
- * than processors only get into each other's way.
+ * The scripts that run concurrently on a store. Each has a thread, which blocks while the script reads. More
+ * threads than processors only add contention.
  */
 export const scriptThreadsMax: number = Math.max(2, Math.min(availableParallelism(), 8));
-/** Scripts that a store remembers for EVALSHA, and their bytes. Loaded ones are in the keyspace, too. */
+/** The number and total size of the scripts cached for EVALSHA. Loaded scripts are also in the keyspace. */
 export const scriptsKnownMax = 1_000;
 export const scriptsKnownBytesMax: number = 64 * 1024 * 1024;
-/** What one script may log. Further lines are left out. */
+/** The lines that one script can log. Further lines are dropped. */
 export const scriptLogsMax = 1_000;
-/** Shards that the keyspace begins with. They are split and merged by their load and size. */
+/** The initial number of shards in the keyspace. They later split and merge by load and size. */
 export const shardsFirst = 16;
-/** Places of walks (SCAN) that are remembered; each has a row's key. */
+/** The SCAN positions that a store remembers. Each holds a row key. */
 export const cursorsMax = 10_000;
-/** Rows that one step of a walk reads. */
+/** The rows that one step of a scan reads. */
 export const scannedRowsMax = 1_000;
-/** Elements that are looked up at a time to compare collections, in all of them together. */
+/** The elements looked up at a time in an intersection or difference, across all its collections. */
 export const lookedUpMax = 100_000;
-/** How long a store counts as up for Redis clients after its last word, and how often it speaks. */
+/** The TTL of a store's registration as a Redis node, and the interval at which it is renewed. */
 export const nodeLifeMs = 30_000;
 export const nodeRenewalMs = 10_000;
-/** How long a store waits for another that it passes a message to, and leaves one alone that failed. */
+/** The timeout for forwarding a message to another store, and the backoff after a failure. */
 export const peerTimeoutMs = 3_000;
-/** Ranges of elements that wait to be deleted after their keys are gone. The sweep finds what is past it. */
+/** The deleted collections that are queued for garbage collection. The sweep finds any excess. */
 export const garbageMax = 10_000;
-/** How often elements of expired keys are looked for, and how much longer it rests than it works. */
+/** The interval of the sweep for orphaned elements, and the ratio of its pauses to its work. */
 export const sweepIntervalMs = 10 * 60_000;
 export const sweepPauseFactor = 9;
 

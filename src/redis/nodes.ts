@@ -11,8 +11,8 @@ export interface Node {
 }
 
 /**
- * The stores that serve Redis clients. Each keeps an entry of its own in the keyspace, which expires after
- * the store, and all follow these entries.
+ * Tracks the stores that serve Redis clients. Each store renews its own entry in the keyspace, which expires
+ * when the store stops, and watches the entries of the others.
  */
 export class Nodes {
   readonly own: Node;
@@ -42,25 +42,25 @@ export class Nodes {
     this.stopping.abort();
   }
 
-  /** Null: the store is not up, or serves no Redis clients. */
+  /** Returns null if the store is down or does not serve Redis clients. */
   addressOf(storeId: number): string | null {
     return this.addresses.get(storeId) ?? null;
   }
 
-  /** By store, ascending. */
+  /** Returns the nodes in ascending order of store id. */
   all(): Node[] {
     const found = [...this.addresses].map(([storeId, address]) => ({ storeId, address }));
     return found.sort((a, b) => a.storeId - b.storeId);
   }
 
-  /** One of them does what needs to be done once. For a moment two may think that it is theirs. */
+  /** True for the store that runs the cluster-wide work. Two stores may briefly both return true. */
   isFirst(): boolean {
     return this.all()[0]?.storeId === this.own.storeId;
   }
 
   private renew(): void {
     const { storeId, address } = this.own;
-    // A renewal that fails is made up for by the next: an entry outlives two of them.
+    // The next renewal makes up for a failed one, because the TTL covers more than two intervals.
     this.client
       .set(nodeRow(storeId), address, { expireInMs: nodeLifeMs, timeoutMs: nodeRenewalMs })
       .catch((err: unknown) => this.logger.debug({ err }, 'failed to announce the Redis address of this store'));

@@ -6,10 +6,10 @@ import { dial } from '../transport/port/host_port.js';
 import { peerTimeoutMs, unreadBytesMax } from './limits.js';
 import type { Nodes } from './nodes.js';
 
-/** What stores send to each other's Redis ports. Its answer is a status with JSON. */
+/** The internal command that stores send to each other's Redis ports. Its reply is a status with JSON. */
 export const peerCommand = 'SKERRY.PEER';
 
-/** A connection to another store's Redis port. Answers come in the order of the questions. */
+/** A connection to another store's Redis port. Replies arrive in request order. */
 class Link {
   private readonly socket: Socket;
   private readonly runtime: Runtime;
@@ -32,7 +32,7 @@ class Link {
     });
   }
 
-  /** Null: there was no answer. */
+  /** Resolves to null if there is no reply. */
   ask(request: Buffer): Promise<unknown> {
     if (this.socket.writableLength > unreadBytesMax) this.close();
     if (this.isOver) return Promise.resolve(null);
@@ -48,7 +48,7 @@ class Link {
     this.socket.destroy();
   }
 
-  /** Nobody waits long for a store that stands still. */
+  /** Restarts the timeout that closes the connection to an unresponsive store. */
   private listen(): void {
     this.timer = this.waiting.length === 0 ? null : this.runtime.after(peerTimeoutMs, () => this.close());
   }
@@ -74,15 +74,15 @@ class Link {
 }
 
 /**
- * The other stores that serve Redis clients. What passes here is not kept: a store that does not answer in
- * time misses it, and is left alone for as long.
+ * Connections to the other stores that serve Redis clients. Delivery is best effort: a store that does not
+ * reply within peerTimeoutMs misses the message and is skipped for the same time.
  */
 export class Peers {
   private readonly nodes: Pick<Nodes, 'own' | 'all'>;
   private readonly tls: TlsDialler | null;
   private readonly runtime: Runtime;
   private readonly logger: Logger;
-  /** By address. */
+  /** Keyed by address. */
   private readonly links = new Map<string, Link>();
   private readonly lostAtMs = new Map<string, number>();
   private isClosed = false;
@@ -94,7 +94,7 @@ export class Peers {
     this.logger = logger;
   }
 
-  /** The answers of all that can be reached. */
+  /** Sends a request to all other stores and returns the replies of those that are reachable. */
   async ask(words: readonly (string | Buffer)[]): Promise<unknown[]> {
     const own = this.nodes.own.storeId;
     const others = this.nodes.all().filter(({ storeId }) => storeId !== own);

@@ -26,15 +26,15 @@ import { SlotQueues } from './slot_queues.js';
 import { BlockedClients } from './waiters.js';
 
 export interface RedisServerOptions {
-  /** host:port; port 0: a free one. */
+  /** The host:port to listen on. Port 0 picks a free port. */
   readonly address: string;
   readonly tls: ServerTls | null;
-  /** How the cluster is reached, and the keyspace of the keys. It is created if there is none. */
+  /** How to reach the cluster, and the keyspace for the Redis data. It is created if it does not exist. */
   readonly cluster: KeyspaceOptions;
   readonly storeId: number;
-  /** host:port that clients dial; port 0: that of the address. */
+  /** The host:port that clients connect to. Port 0 stands for the listening port. */
   readonly advertiseAddress: string;
-  /** Answer MOVED, as a Redis Cluster does, for slots that other stores lead. */
+  /** Whether to reply MOVED for slots that other stores lead, as Redis Cluster does. */
   readonly redirects: boolean;
   readonly admit: (caller: Credentials) => Admission;
   /** Expiry times are computed with its wall clock, which must be the cluster time. */
@@ -45,14 +45,15 @@ export interface RedisServerOptions {
 }
 
 /**
- * A store's port for Redis clients. They may connect at once, and are answered once the cluster can be used.
+ * A store's Redis listener. Clients can connect immediately, and their requests wait until the cluster is
+ * usable.
  */
 export class RedisServer {
   private readonly options: RedisServerOptions;
   private readonly server: SocketServer;
   private readonly keyspace: KeyspaceOpener;
   private readonly front: Promise<Front>;
-  /** What ends with the server, once it has begun. */
+  /** Functions that stop the components that open() has started. */
   private readonly endings: (() => void)[] = [];
   private readonly connections = new Map<Connection, Socket>();
   private waiters: BlockedClients | null = null;
@@ -82,8 +83,9 @@ export class RedisServer {
   }
 
   /**
-   * Answers what has begun, within closeGraceMs: clients would repeat a write whose connection broke, though
-   * it took effect. Then they have lingerMs to read that and to close: a reset could overtake the answers.
+   * Waits up to closeGraceMs for requests in progress, because clients would retry an applied write if its
+   * connection broke. Clients then have lingerMs to read the replies and close, because a TCP reset could
+   * overtake the replies.
    */
   async close(): Promise<void> {
     const { runtime } = this.options;

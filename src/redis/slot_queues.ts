@@ -14,23 +14,23 @@ interface SingleRow {
   readonly args: Request;
 }
 
-/** A row that takes the place of another one, whatever that was. */
+/** A blind write of one row. */
 interface Put {
   readonly key: Buffer;
   readonly row: RedisRow;
-  /** Called once. Null: it is durable. */
+  /** Called once, with null if the write is durable. */
   readonly done: (error: SkerryError | null) => void;
 }
 
-/** A command, or several that take effect together. */
+/** A command, or several commands that are applied atomically. */
 export interface Task {
-  /** Keys that it will look at, if that is known: they are read at once. */
+  /** The keys that the task is known to read. They are prefetched. */
   readonly keys: readonly Buffer[];
   readonly slots: readonly number[];
-  /** It shares no write with others. */
+  /** True if the task must not be batched with others. */
   readonly isAlone?: boolean;
   readonly run: (keys: Keys) => Reply | Promise<Reply>;
-  /** It is a command on one row, that of its first argument. */
+  /** Set for a command on the single row of its first argument, which may take the fast path. */
   readonly single?: SingleRow | undefined;
   /** Called once. */
   readonly settle: (reply: Reply) => void;
@@ -39,20 +39,20 @@ export interface Task {
 export interface SlotQueuesOptions {
   readonly client: SkerryClient;
   readonly runtime: Runtime;
-  /** Gets the elements of collections that are gone. */
+  /** Receives the element prefixes of deleted collections. */
   readonly discard: (elements: Buffer) => void;
 }
 
 /**
- * Runs the commands of a store's Redis clients. Those on one slot run one after the other in the order of
- * their arrival, those on different slots at the same time.
+ * Schedules the commands of a store's Redis clients. Commands for one slot run in arrival order, and commands
+ * for different slots run concurrently.
  *
- * While a slot waits for the cluster, further commands for it gather. They then run together: each sees what
- * those before it have done, one write carries out the changes of all, and they are answered once it is
- * durable. So a counter that a thousand clients increment takes a few writes, not a thousand.
+ * While a slot waits for the cluster, further commands for it queue up and then run as one batch. Each sees
+ * the effects of the earlier ones, one write commits them all, and they reply once it is durable. A counter
+ * that a thousand clients increment therefore takes only a few writes.
  *
- * Other stores may work on the same keys. The write takes effect only if no key has changed since it was
- * read; else everything runs again.
+ * Conflicts with other stores are handled by optimistic concurrency control: the write commits only if no key
+ * has changed since it was read. Otherwise the batch runs again.
  */
 export class SlotQueues {
   private readonly options: SlotQueuesOptions;
@@ -76,7 +76,7 @@ export class SlotQueues {
     this.start(first);
   }
 
-  /** Takes the short way of a command on one row, if the slot is free. Errors take the long one. */
+  /** Tries the fast path for a single-row command on an idle slot. Errors fall back to the normal path. */
   private runNow({ command: { look, put }, args }: SingleRow, slot: number, settle: Task['settle']): boolean {
     const [key] = args;
     if (key === undefined || key.length > redisKeyBytesMax || this.busy.has(slot) || this.waiting.has(slot))
@@ -109,9 +109,9 @@ export class SlotQueues {
   }
 
   /**
-   * Most commands that write depend on nothing, as SET, and come many at a time, each for another slot. Those
-   * of one pass are one write for each shard, which costs little more than one of them alone. A shard that
-   * cannot be written keeps no other waiting. They have different keys, since each keeps its slot busy.
+   * Sends the blind writes of one event-loop task as one batch per shard, which costs little more than a
+   * single write. An unavailable shard does not delay the others. The keys are distinct, because each write
+   * keeps its slot busy.
    */
   private sendPuts(): void {
     const { client } = this.options;
@@ -131,13 +131,13 @@ export class SlotQueues {
     }
   }
 
-  /** Starts what may run now on a slot. */
+  /** Starts the next task or batch on a slot, if it can run. */
   private start(slot: number): void {
     const queue = this.waiting.get(slot);
     const first = queue?.[0];
     if (queue === undefined || first === undefined || this.busy.has(slot)) return;
     if (runsAlone(first)) {
-      // It needs all of its slots, and is the next one everywhere in the end: tasks join all queues at once.
+      // The task needs all its slots. It cannot deadlock, because a task joins all its queues atomically.
       const isNext = (one: number): boolean => !this.busy.has(one) && this.waiting.get(one)?.[0] === first;
       if (first.slots.every(isNext)) this.runOn(first.slots, [first]);
       return;
@@ -169,25 +169,25 @@ export class SlotQueues {
       }
       return tasks.map(() => new RedisError('TRYAGAIN too many conflicts with concurrent writes to these keys'));
     } catch (error) {
-      // One of them asks for too much.
+      // The batch, or one of its tasks, exceeds a limit.
       const isTooMuch = error instanceof SkerryError ? error.code === 'INVALID_ARGUMENT' : error instanceof RedisError;
       return isTooMuch && tasks.length > 1 ? this.runEach(tasks) : tasks.map(() => errorOf(error));
     }
   }
 
-  /** One of them fails, and the others are not to blame. None has taken effect yet. */
+  /** Runs the tasks of an uncommitted batch one by one, so that a failing task does not fail the others. */
   private async runEach(tasks: readonly Task[]): Promise<Reply[]> {
     const replies: Reply[] = [];
     for (const task of tasks) replies.push(...(await this.run([task])));
     return replies;
   }
 
-  /** Null: another store has changed one of the keys. */
+  /** Returns null if another store has changed one of the keys. */
   private async attempt(tasks: readonly Task[]): Promise<Reply[] | null> {
     const { client, runtime, discard } = this.options;
     const draft = new Draft(client, discard);
     const keys = new Keys(draft, runtime);
-    // A key that is too long is refused when its command asks for it.
+    // Skip oversized keys here. They are rejected when their command accesses them.
     const wanted = tasks.flatMap((task) => task.keys).filter(({ length }) => length <= redisKeyBytesMax);
     if (wanted.length > 0) await keys.prepare(wanted);
     const replies: Reply[] = [];
@@ -213,7 +213,7 @@ function runsAlone({ slots, isAlone = false }: Task): boolean {
   return isAlone || slots.length > 1;
 }
 
-/** What a client is told when the cluster could not do it. */
+/** Converts any error to an error reply. */
 export function errorOf(error: unknown): RedisError {
   if (error instanceof RedisError) return error;
   if (!(error instanceof SkerryError)) return new RedisError(`ERR internal error: ${String(error)}`);

@@ -9,48 +9,48 @@ import { RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
 import { errorOf, type SlotQueues } from './slot_queues.js';
 
-/** In place of an answer: the store ends, and the client is to wait at another one. */
+/** Used in place of a reply when the store shuts down, so that the client reconnects to another store. */
 export const waitElsewhere = new RedisError('UNBLOCKED this store is shutting down');
 
-/** A client that waits for an element. */
+/** A blocked client. */
 interface Waiter {
   readonly waiting: Waiting;
   args: Request;
-  /** Rows of the keys that may get one. */
+  /** The rows of the keys that it blocks on. */
   readonly rows: readonly Buffer[];
   readonly slots: readonly number[];
   readonly settle: (reply: Reply) => void;
   timer: TimerHandle | null;
-  /** Its time is over. If it is about to get an element, that is still its answer. */
+  /** True after the timeout. An attempt that is in progress can still return an element. */
   isExpired: boolean;
-  /** It is looking for an element right now; `again`: there may be more since it began. */
+  /** True while an attempt is in progress. `again` is set if elements may have arrived since it began. */
   isTrying: boolean;
   again: boolean;
   isOver: boolean;
-  /** The attempt in which it has taken something; whether that counts is known later. */
+  /** The batch in which it has taken an element. That batch may still fail to commit. */
   takenIn: Keys | null;
 }
 
-/** The clients of one key, those first that came first. */
+/** The clients that block on one key, in arrival order. */
 interface Place {
   readonly row: Buffer;
   readonly waiters: Set<Waiter>;
-  /** Null: nobody has found it empty yet. */
+  /** null until an attempt has found the key empty. */
   watch: AbortController | null;
 }
 
 /**
- * Clients that wait until a collection has elements (BLPOP and its relatives). The cluster's watch tells how
- * many there are, and so many clients try to take one, in the order in which they came. The clients of one
- * store are served in this order. Clients of several stores that wait for one key are served in any order.
+ * The clients that are blocked until a collection has elements (BLPOP and similar commands). A watch on the
+ * key reports the number of elements, and that many clients try to take one. The clients of one store are
+ * served in arrival order. There is no order between the clients of different stores.
  */
 export class BlockedClients {
   private readonly client: SkerryClient;
   private readonly queues: SlotQueues;
   private readonly runtime: Runtime;
-  /** By row in latin1. */
+  /** Keyed by the row key in latin1. */
   private readonly places = new Map<string, Place>();
-  /** Clients that wait. */
+  /** The number of blocked clients. */
   count = 0;
   private isClosed = false;
 
@@ -61,7 +61,8 @@ export class BlockedClients {
   }
 
   /**
-   * Runs a command that waits. `settle` is called once. Returns what ends the waiting: the client is gone.
+   * Runs a blocking command. `settle` is called once. Returns a function that cancels the command when the
+   * client disconnects.
    * @throws RedisError
    */
   wait(waiting: Waiting, args: Request, keys: readonly Buffer[], settle: Waiter['settle']): () => void {
@@ -80,14 +81,14 @@ export class BlockedClients {
     };
     const waiter: Waiter = { waiting, args, rows, slots: slotsOf(keys), settle, ...state };
     this.count++;
-    // It waits before it looks for the first time, so that no element comes in between.
+    // Register the client before the first attempt, so that it cannot miss an element.
     for (const row of rows) this.placeOf(row).waiters.add(waiter);
     this.attempt(waiter, true);
     if (timeoutMs > 0) waiter.timer = this.runtime.after(Math.min(timeoutMs, waitingMsMax), () => this.expire(waiter));
     return () => this.end(waiter, waiting.nothing);
   }
 
-  /** Nobody waits any more. Who is about to get an element still gets it. */
+  /** Unblocks all clients. An attempt that is in progress can still return an element. */
   close(): void {
     this.isClosed = true;
     for (const { waiters } of [...this.places.values()]) for (const waiter of [...waiters]) this.expire(waiter);
@@ -109,7 +110,7 @@ export class BlockedClients {
         place.watch?.abort();
         this.places.delete(nameOf(place.row));
       }
-      // What it was called for may still be there.
+      // The element that woke this client may still be there for the next one.
       const isLeft = waiter.isTrying || waiter.rows.length > 1 || reply instanceof RedisError;
       const [next] = isLeft ? waitersFor(place, waiter.waiting.type) : [];
       if (next !== undefined) this.retry(next);
@@ -123,7 +124,7 @@ export class BlockedClients {
     this.queues.submit({
       keys: [],
       slots: waiter.slots,
-      // Who is gone takes nothing.
+      // A disconnected client must not take an element.
       run: (keys) => (waiter.isOver ? nothing : this.take(keys, waiter, isFirst)),
       settle: (reply) => {
         waiter.isTrying = false;
@@ -138,7 +139,7 @@ export class BlockedClients {
     });
   }
 
-  /** The client has gone while its element was being taken. */
+  /** Puts an element back if the client disconnected while it was being taken. */
   private giveBack({ waiting: { giveBack }, slots, args }: Waiter, reply: Reply): void {
     if (giveBack === undefined) return;
     const run = async (keys: Keys): Promise<null> => {
@@ -152,7 +153,7 @@ export class BlockedClients {
     const { type, sources, take, nothing, isShared = false, begin } = waiter.waiting;
     if (isFirst && begin !== undefined) waiter.args = await begin(keys, waiter.args);
     for (const source of sources(waiter.args)) {
-      // The key may have become one of another type meanwhile: then it waits on, as in Redis.
+      // If the key now has another type, the client stays blocked, as in Redis.
       if (!isFirst && (await keys.type(source)) !== type) continue;
       if (!isShared && !this.isNext(waiter, source, keys)) continue;
       const reply = await take(keys, source, waiter.args);
@@ -163,7 +164,7 @@ export class BlockedClients {
     return nothing;
   }
 
-  /** Everybody who has waited longer for an element of this key has got one. */
+  /** Returns whether all clients that have waited longer for this key have taken an element in this batch. */
   private isNext(waiter: Waiter, source: Buffer, keys: Keys): boolean {
     for (const one of this.places.get(nameOf(keyRow(source)))?.waiters ?? []) {
       if (one === waiter) break;
@@ -188,7 +189,9 @@ export class BlockedClients {
     return rows.flatMap((row) => this.places.get(nameOf(row)) ?? []);
   }
 
-  /** The watch begins with what is there, so nothing is missed that came since somebody looked. */
+  /**
+   * Watches a key. The watch starts with the current value, so no change since the last attempt is missed.
+   */
   private async follow(place: Place): Promise<void> {
     const { row } = place;
     const watch = new AbortController();
@@ -205,7 +208,7 @@ export class BlockedClients {
     } catch (error) {
       if (watch.signal.aborted) return;
       const waiters = [...place.waiters];
-      // All of them go, so none is the next one here.
+      // All clients fail, so keep end() from retrying the next one.
       place.waiters.clear();
       for (const waiter of waiters) this.end(waiter, errorOf(error));
     }

@@ -1,42 +1,48 @@
 import { partitioningHash } from '../base/encoded_key.js';
 import { AdminClient, connect, type ConnectOptions, type Kv, type KvOptions, SkerryClient } from '../client/index.js';
 
-/** A store of a cluster for tests. */
+/** A store of a test cluster. */
 export interface ClusterStore {
-  /** The id that the cluster knows it by: 1 for the first. */
+  /** The id of the store in the cluster. The first store has id 1. */
   readonly id: number;
-  /** Its process ends at once, as with SIGKILL. Its disk stays. */
+  /** Kills the store's process immediately, as SIGKILL does. The data on its disk is kept. */
   kill(): Promise<void>;
-  /** Its process stands still, as with SIGSTOP: connections stay open, and nothing is answered. */
+  /** Pauses the store's process, as SIGSTOP does. Its connections stay open, but it does not respond. */
   stall(): Promise<void>;
-  /** It runs again, after kill() or stall(). Resolves when it serves. */
+  /** Restarts the store after `kill()` or resumes it after `stall()`. Resolves when it serves requests. */
   start(): Promise<void>;
 }
 
-/** Begins with the first key that there can be, since none is empty. */
+/** Starts at the smallest possible key, a single zero byte. Keys cannot be empty. */
 const allKeys = { start: Buffer.alloc(1) };
 
-/** A hash keyspace has no ranges. */
+/** Deletes the keys one by one, because a hash keyspace does not support range deletes. */
 async function deleteEach(client: SkerryClient): Promise<void> {
   const deletions: Promise<unknown>[] = [];
   for await (const { key } of client.scan({ fullScan: true })) deletions.push(client.delete(key));
   await Promise.all(deletions);
 }
 
-/** What clusters for tests have in common, whether they run in this process or not. */
+/** The common API of in-process and multi-process test clusters. */
 export abstract class Cluster implements AsyncDisposable {
   readonly #clients = new Set<Kv>();
 
-  /** In the order of their ids. */
+  /** The stores, ordered by id. */
   abstract readonly stores: readonly ClusterStore[];
 
-  /** For the code under test: what its own `connect()` needs. AdminClient and SkerryClient take it, too. */
+  /**
+   * The options that the code under test passes to its own `connect()`. `AdminClient` and `SkerryClient`
+   * accept them too.
+   */
   abstract get connection(): ConnectOptions;
 
-  /** Ends everything, as `await using` does. Clients of `connect()` are closed. */
+  /** Stops the cluster and closes the clients that `connect()` created. `await using` calls this method. */
   abstract stop(): Promise<void>;
 
-  /** A client, by default of the keyspace `default`. @throws SkerryError as the client's `connect()` */
+  /**
+   * Connects a client. It uses the keyspace `default` unless the options name another one.
+   * @throws SkerryError for the same reasons as the client's `connect()`
+   */
   async connect<T = unknown>(options: Partial<KvOptions<T>> = {}): Promise<Kv<T>> {
     const kv = await connect<T>({ ...this.connection, ...options });
     this.#clients.add(kv);
@@ -44,8 +50,8 @@ export abstract class Cluster implements AsyncDisposable {
   }
 
   /**
-   * For the next test: every store runs, and all keyspaces are empty. Clients stay connected. They lose the
-   * locks that they still hold.
+   * Resets the cluster for the next test: starts every store and empties all keyspaces. Clients stay
+   * connected, but lose the locks that they still hold.
    * @throws SkerryError
    */
   async clear(): Promise<void> {
@@ -65,7 +71,7 @@ export abstract class Cluster implements AsyncDisposable {
     return this.stop();
   }
 
-  /** At once: what they still wait for fails with CLIENT_CLOSED. */
+  /** Closes the clients immediately. Their pending operations fail with CLIENT_CLOSED. */
   protected async closeClients(): Promise<void> {
     const clients = [...this.#clients];
     this.#clients.clear();

@@ -2,25 +2,26 @@ import { ProcessCluster, type ProcessClusterOptions } from './process_cluster.js
 import { TestCluster, type TestClusterOptions } from './test_cluster.js';
 
 /**
- * A whole cluster for the tests of an application: `skerry/testing`.
+ * Starts a complete cluster for the tests of an application. Import it from `skerry/testing`.
  *
  *     const cluster = await startCluster(); // call cluster.stop() at the end
  *     const kv = await cluster.connect();
  *     await kv.set('greeting', 'hello', { expireIn: 60_000 });
- *     cluster.partition([1], [2, 3]);          // store 1 is alone
+ *     cluster.partition([1], [2, 3]);          // isolates store 1
  *     await cluster.advance(60_000);           // the entry has expired
  *
- * Three stores and a placement member run in this process. They are the real servers with all of their code,
- * down to the engine, the disk, the network and the clock. These four are simulated, as in our own tests:
+ * By default, three stores and one placement member run in this process. They run the real server code. Only
+ * the storage engine, the disk, the network and the clock are simulated, as in Skerry's own tests:
  *
- *     TestCluster        what users see
- *       LiveClock        simulated/: time that goes on by itself and can jump, disks, networks
- *       MachineCluster   machines/: a disk and a process each, which can be killed, stalled and started
+ *     TestCluster        the public API
+ *       LiveClock        simulated/: a clock that follows real time and can skip ahead, disks, networks
+ *       MachineCluster   machines/: each has a disk and a process that can be killed, paused and restarted
  *
- * Several clusters in one process or in many know nothing of each other. ProcessCluster has the same methods
- * for servers in processes of their own, but for those that need a simulated world.
+ * Clusters are independent of each other, in one process or in several. With `processes: true` the result is
+ * a ProcessCluster, which runs each server in its own process. It has the same methods, except those that
+ * need a simulated network or clock.
  *
- * docs/testing-your-app.md is for users.
+ * See docs/testing-your-app.md for a guide.
  */
 export function startCluster(options?: TestClusterOptions): Promise<TestCluster>;
 export function startCluster(options: ProcessClusterOptions): Promise<ProcessCluster>;

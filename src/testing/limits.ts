@@ -1,19 +1,19 @@
-/** Stores of a cluster: more show nothing that fewer do not. */
+/** The maximum number of stores. A larger cluster shows no behavior that a smaller one does not. */
 export const storesMax = 9;
-/** Of each server's disk: the memory of the process ends before it is full. */
+/** The size of each server's disk. The process runs out of memory before the disk is full. */
 export const diskBytes = 2 ** 40;
-/** One advance(). Everything that happens in between is carried out, so it costs time. */
+/** The maximum of one advance(). The events in between are executed, so a long advance takes real time. */
 export const advanceMsMax = 366 * 24 * 3_600_000;
-/** How long a packet travels. Not 0: a loop of calls would hold up all that happens later. */
+/** The network latency. With zero latency, a loop of calls would starve all later events. */
 export const packetMs = 0.01;
-/** A live clock does now what falls due within this time, since real timers wait for 1 ms at least. */
+/** A live clock fires timers up to this much early, because real timers wait for at least 1 ms. */
 export const earlyMs = 2;
 /**
- * How late timers may be, as in any busy process. After a jump, or a stop in a debugger, the clock makes up
- * for the time event by event.
+ * How late timers may fire, as in any busy process. If the clock falls further behind, after a jump or a
+ * pause in a debugger, it catches up event by event.
  */
 export const lateMs = 200;
-/** At the beginning and at the end of a long jump everything happens, for so long. */
+/** The servers run normally for this long at the start and at the end of a long jump. */
 export const jumpEdgeMs = 3_000;
-/** In between the servers are awake so long when a client wants something. */
+/** In between they are suspended, and run for this long whenever a client's timer is due. */
 export const awakeMs = 50;

@@ -7,13 +7,16 @@ import { storesMax } from './limits.js';
 
 export interface ProcessClusterOptions {
   readonly processes: true;
-  /** Default 3. */
+  /** The number of stores. The default is 3. */
   readonly stores?: number | undefined;
-  /** Of the keyspace `default`; by default it is ordered and has one shard. */
+  /** Options for the keyspace `default`. By default it is ordered and has one shard. */
   readonly keyspace?: CreateKeyspaceOptions | undefined;
 }
 
-/** Servers as processes, with RocksDB, in real time. It takes seconds to start. Nobody cuts its network. */
+/**
+ * A test cluster whose servers run as separate processes, with RocksDB and in real time. It takes seconds to
+ * start and cannot simulate network partitions.
+ */
 export class ProcessCluster extends Cluster {
   readonly stores: readonly ClusterStore[];
   readonly #cluster: LocalCluster;
@@ -24,7 +27,10 @@ export class ProcessCluster extends Cluster {
     this.stores = cluster.stores.map((server) => storeOf(server));
   }
 
-  /** @throws SkerryError INVALID_ARGUMENT; Error with the last lines of a server that did not start */
+  /**
+   * @throws SkerryError INVALID_ARGUMENT
+   * @throws Error with the last output lines of a server that failed to start
+   */
   static async start({ stores = 3, keyspace }: ProcessClusterOptions): Promise<ProcessCluster> {
     validatePositiveInteger(stores, 'stores', storesMax);
     const cluster = await startLocalCluster({ stores });

@@ -12,33 +12,37 @@ import { LiveClock } from './simulated/live_clock.js';
 import { VirtualRuntime } from './simulated/virtual_runtime.js';
 
 export interface TestClusterOptions {
-  /** True: servers in processes of their own, see ProcessCluster. */
+  /** Pass true to run the servers as separate processes instead. See ProcessCluster. */
   readonly processes?: false | undefined;
-  /** Default 3. */
+  /** The number of stores. The default is 3. */
   readonly stores?: number | undefined;
-  /** Of the keyspace `default`; by default it is ordered and has one shard. */
+  /** Options for the keyspace `default`. By default it is ordered and has one shard. */
   readonly keyspace?: CreateKeyspaceOptions | undefined;
   /**
-   * Decides what is left to chance in the cluster, such as who is elected, but not when your code calls: a
-   * positive integer below 2^32. By default each cluster draws its own: see `cluster.seed`.
+   * Seeds the random choices of the cluster, such as which replica is elected. It does not control the timing
+   * of your own calls. It must be a positive integer below 2^32. By default each cluster picks a random seed,
+   * which is available as `cluster.seed`.
    */
   readonly seed?: number | undefined;
 }
 
-/** A side of a partition: stores by their ids, the placement service, or the clients of this process. */
+/** A member of a partition group: a store id, the placement service, or all clients in this process. */
 export type PartitionMember = number | 'placement' | 'clients';
 
-/** All clients of this process have this name on the network. */
+/** The network name that all clients in this process share. */
 const clientsName = 'clients';
 
-/** The servers' code in this process. Clock, network and disk are simulated, without ports and files. */
+/**
+ * A test cluster that runs the real server code in this process. The clock, network and disks are simulated,
+ * so it needs no ports or files.
+ */
 export class TestCluster extends Cluster {
   readonly seed: number;
   readonly stores: readonly TestStore[];
   readonly #clock: LiveClock;
   readonly #cluster: MachineCluster;
   readonly #clients: ClientRuntime;
-  /** A server ended itself without being told to. */
+  /** The error of the first server that exited unexpectedly. */
   #broken: Error | null = null;
 
   private constructor(clock: LiveClock, seed: number, stores: number) {
@@ -69,7 +73,7 @@ export class TestCluster extends Cluster {
 
   async #begin(keyspace: CreateKeyspaceOptions): Promise<void> {
     const { placements, stores } = this.#cluster;
-    // One after the other, so that their ids are in order.
+    // Boot the machines one at a time, so that their ids are assigned in order.
     for (const machine of [...placements, ...stores]) {
       machine.boot();
       await this.#clock.resolve(machine.booted());
@@ -86,9 +90,9 @@ export class TestCluster extends Cluster {
   }
 
   /**
-   * Cuts the network between groups: `partition([1], [2, 3])` leaves store 1 alone. Who is in no group
-   * reaches everybody: name `'clients'` or `'placement'` to put them on a side. Replaces an earlier
-   * partition.
+   * Cuts the network between the groups: `partition([1], [2, 3])` isolates store 1 from stores 2 and 3. A
+   * member that is in no group can still reach all others, so name `'clients'` or `'placement'` to put them
+   * on one side. The call replaces any earlier partition.
    * @throws SkerryError INVALID_ARGUMENT
    */
   partition(...groups: readonly (readonly PartitionMember[])[]): void {
@@ -108,14 +112,14 @@ export class TestCluster extends Cluster {
     }
   }
 
-  /** Ends the partition. */
+  /** Removes the network partition. */
   heal(): void {
     this.#cluster.net.healAll();
   }
 
   /**
-   * Moves the time of the cluster and its clients ahead, in ms. Resolves when all has happened that falls due
-   * until then: entries expire, leases run out, operations reach their deadlines.
+   * Advances the time of the cluster and its clients by `ms` milliseconds. Resolves after everything that is
+   * due in that time has happened: entries and leases expire, and operations reach their deadlines.
    * @throws SkerryError INVALID_ARGUMENT
    */
   async advance(ms: number): Promise<void> {
@@ -133,7 +137,7 @@ export class TestCluster extends Cluster {
     }
   }
 
-  /** Long jumps are nearly all ticks of servers. So these sleep while no client wants anything. */
+  /** Suspends the servers while time passes. Otherwise their ticks would dominate the cost of a long jump. */
   async #whileSuspended(passTime: () => Promise<void> | void): Promise<void> {
     const { net, stores, placements } = this.#cluster;
     const servers = [net, ...stores, ...placements].flatMap(({ runtime }) => runtime ?? []);
@@ -148,11 +152,14 @@ export class TestCluster extends Cluster {
     return super.clear();
   }
 
-  /** @throws SkerryError INTERNAL: a server ended itself meanwhile, which is a fault of Skerry */
+  /**
+   * Stops the cluster and closes the clients that `connect()` created.
+   * @throws SkerryError INTERNAL if a server exited unexpectedly during the test, which is a bug in Skerry
+   */
   async stop(): Promise<void> {
     await this.closeClients();
     for (const machine of [...this.#cluster.stores, ...this.#cluster.placements]) machine.kill();
-    // Clients that the test made itself may still wait for a deadline.
+    // Clients that the test created itself may still be waiting for a deadline.
     this.#clock.unref();
     if (this.#broken === null) return;
     const message = `a simulated server exited unexpectedly; please report this with the seed ${this.seed}`;
@@ -169,11 +176,11 @@ export class TestCluster extends Cluster {
   }
 }
 
-/** The clients' view of the clock; it knows when they want something next. */
+/** The runtime of the clients. It tracks when their next timer is due. */
 class ClientRuntime extends VirtualRuntime {
   readonly #dueMs = new Set<{ readonly atMs: number }>();
 
-  /** Until a client's next timer; Infinity: they have none. */
+  /** Returns the time until the next client timer, or Infinity if there is none. */
   idleMs(): number {
     return [...this.#dueMs].reduce((first, { atMs }) => Math.min(first, atMs), Infinity) - this.nowMs();
   }
@@ -205,7 +212,7 @@ class TestStore implements ClusterStore {
     return this.#machine.storeId;
   }
 
-  /** @internal The process that runs now, for a server that shares it. */
+  /** @internal The running store, for a frontend that shares its process. */
   get ownStore(): OwnStore | undefined {
     return this.#machine.store?.kv;
   }

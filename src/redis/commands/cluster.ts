@@ -8,16 +8,16 @@ import { argument, wordOf } from './command.js';
 import { parseIntegerArgument } from './numbers.js';
 import { linesOf } from './server.js';
 
-/** Slots that follow each other and have the same stores. */
+/** Consecutive slots that are on the same stores. */
 interface SlotRange {
   readonly first: number;
   readonly last: number;
-  /** 0: not known. */
+  /** 0 if the leader is unknown. */
   readonly leader: number;
   readonly followers: readonly number[];
 }
 
-/** Which stores have which slots. A shard that begins within a slot has it only if its keys are there. */
+/** Maps slot ranges to stores. A slot that spans shards belongs to the shard where its key rows start. */
 function slotRanges(shards: readonly KnownShard[]): SlotRange[] {
   const ranges: SlotRange[] = [];
   const firsts = shards.map(({ startKey }) => firstSlotOf(startKey));
@@ -34,16 +34,16 @@ function slotRanges(shards: readonly KnownShard[]): SlotRange[] {
   return ranges;
 }
 
-/** The first slot whose keys lie at or after a row. */
+/** Returns the first slot whose key rows start at or after `startKey`. */
 function firstSlotOf(startKey: Buffer): number {
   const first = areaOf(0, 0);
   if (startKey.compare(first) <= 0) return 0;
-  // A shard may begin with a part of a row. Zeros make it as long as one.
+  // A shard's start key may be shorter than a slot prefix, so pad it with zeros.
   const slot = slotOfRow(Buffer.concat([startKey], first.length));
   return startKey.compare(areaOf(slot, 0)) <= 0 ? slot : slot + 1;
 }
 
-/** A Redis Cluster names its nodes by 40 hex digits. */
+/** A Redis Cluster node id has 40 hex digits. */
 function nodeIdOf(storeId: number): string {
   return storeId.toString(16).padStart(40, '0');
 }
@@ -61,7 +61,7 @@ function nodeOf(front: Front, storeId: number): NodeView | null {
   return { storeId, host: address.slice(0, colon).replace(/^\[|\]$/g, ''), port: Number(address.slice(colon + 1)) };
 }
 
-/** The nodes of a range, its leader first. Where that is not known, this store serves the slots, too. */
+/** Returns the nodes of a range, leader first. If the leader's address is unknown, this store stands in. */
 function nodesOf(front: Front, { leader, followers }: SlotRange): NodeView[] {
   const first = nodeOf(front, leader) ?? nodeOf(front, front.nodes.own.storeId);
   const others = followers.filter((id) => id !== first?.storeId).map((id) => nodeOf(front, id));
@@ -97,7 +97,7 @@ function listShards({ front }: RedisSession): Reply {
   });
 }
 
-/** As lines of text. Every store is a master of the slots that it leads. */
+/** CLUSTER NODES. Every store appears as the master of the slots that it leads. */
 function listNodes({ front }: RedisSession): Reply {
   const ranges = slotRanges(front.client.shards()).map((range) => ({ ...range, node: nodesOf(front, range)[0] }));
   const lines = front.nodes.all().map(({ storeId }) => {
@@ -148,7 +148,7 @@ const subcommands: Readonly<Record<string, SessionCommand['run']>> = {
   GETKEYSINSLOT: keysInSlot,
 };
 
-/** What clients of a Redis Cluster ask to route themselves. Slots are ranges of the keyspace's shards. */
+/** The commands that Redis Cluster clients use for routing. Each shard of the keyspace is a slot range. */
 export const clusterCommands: SessionCommands = {
   CLUSTER: {
     arity: -2,
@@ -162,7 +162,7 @@ export const clusterCommands: SessionCommands = {
       );
     },
   },
-  // Every store serves every slot, and never something old.
+  // These are no-ops: every store serves every slot and never returns stale data.
   READONLY: { arity: 1, run: () => ok },
   READWRITE: { arity: 1, run: () => ok },
   ASKING: { arity: 1, run: () => ok },

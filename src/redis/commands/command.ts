@@ -5,79 +5,93 @@ import { type noArray, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { integerWithin } from './numbers.js';
 
-/** A command on keys. It runs alone on their slots, and takes effect as a whole or not at all. */
+/** A command that operates on keys. It is atomic and has exclusive use of the keys' slots on this store. */
 export interface RedisCommand {
-  /** Arguments, with the name of the command; negative: at least so many. */
+  /** The number of arguments, including the command name. A negative arity -n means at least n. */
   readonly arity: number;
-  /** Which arguments are keys; the name does not count. */
+  /** The positions of the keys among the arguments, not counting the command name. */
   readonly keys: KeyPlaces | ((args: Request) => readonly Buffer[]);
-  /** What the caller must be allowed to do with them. */
+  /** The permission that the caller needs for these keys. */
   readonly access: 'read' | 'write' | 'both';
-  /** Most calls do not need what the keys have, so it is not read in advance. */
+  /** True if most calls do not need the current values, so the keys are not prefetched. */
   readonly isBlind?: boolean;
   /**
-   * `args` are without the name. May run several times, when others have changed its keys meanwhile.
-   * @throws RedisError; then it has changed nothing
+   * Executes the command. `args` excludes the name. It may run again after a conflict with a concurrent
+   * write.
+   * @throws RedisError, in which case the command changes nothing
    */
   readonly run: (keys: Keys, args: Request, caller: RedisCaller) => Reply | Promise<Reply>;
-  /** The same for a command that looks at nothing but the row of its one key. */
+  /** The fast path for a command that only reads the row of its single key. */
   readonly look?: Look;
   /**
-   * The same for one that answers OK: what takes the place of its key's row, whatever that has. Null: this
-   * call does more. @throws RedisError
+   * The fast path for a blind write that replies OK. Returns the row that replaces the key's row, or null if
+   * this call needs `run`.
+   * @throws RedisError
    */
   readonly put?: (args: Request, nowMs: number) => RedisRow | null;
-  /** Outside of transactions and scripts it waits until there is something for it. */
+  /** Set for a blocking command. It never blocks inside a transaction or script. */
   readonly waiting?: Waiting;
 }
 
-/** What a row has lasts until something else happens, and so does a reply that is a part of it. */
+/** The row's buffers are only valid until the next event, and so is a reply that refers to them. */
 type Look = (row: RedisRow | null, args: Request, nowMs: number) => Reply;
 
-/** A command that looks at nothing but the row of its key, the first argument. */
+/** Defines a command that only reads the row of the key in its first argument. */
 export function looking(arity: number, look: Look): RedisCommand {
   const run: RedisCommand['run'] = async (keys, args) => look(await keys.row(argument(args, 0)), args, keys.nowMs);
   return { arity, keys: firstIsKey, access: 'read', look, run };
 }
 
-/** A command on one key, its first argument. */
+/** Defines a command whose only key is its first argument. */
 export function onKey(access: RedisCommand['access'], arity: number, run: RedisCommand['run']): RedisCommand {
   return { arity, keys: firstIsKey, access, run };
 }
 
-/** Who runs a command. */
+/** The client that runs a command. */
 export interface RedisCaller {
-  /** @throws RedisError NOPERM */
+  /**
+   * Checks that the client may run the command on these keys.
+   * @throws RedisError NOPERM
+   */
   judge(name: string, command: Pick<RedisCommand, 'access'>, keys: readonly Buffer[]): void;
 }
 
-/** What a command waits for: a collection with elements that it can take. */
+/** Describes how a blocking command waits for a collection to have elements. */
 export interface Waiting {
   readonly type: CollectionType;
-  /** The keys of which one must have some. @throws RedisError */
+  /**
+   * Returns the keys to wait for. An element in any one of them is enough.
+   * @throws RedisError
+   */
   readonly sources: (args: Request) => readonly Buffer[];
-  /** Null: this one has nothing. @throws RedisError */
+  /**
+   * Takes elements from `source`. Returns null if it is empty.
+   * @throws RedisError
+   */
   readonly take: (keys: Keys, source: Buffer, args: Request) => Promise<Reply>;
-  /** Undoes take() after its answer has come too late: the client was gone. Absent: nothing would be lost. */
+  /** Undoes take() if the client disconnected before the reply. Omit it if nothing would be lost. */
   readonly giveBack?: ((keys: Keys, reply: Reply, args: Request) => Promise<void>) | undefined;
-  /** The answer when the time is over. */
+  /** The reply on timeout. */
   readonly nothing: null | typeof noArray;
-  /** 0: for ever. Null: this call does not wait. @throws RedisError */
+  /**
+   * Returns the timeout: 0 to wait forever, or null if this call does not block.
+   * @throws RedisError
+   */
   readonly timeoutMs: (args: Request) => number | null;
-  /** It takes nothing away, so all who wait are served. */
+  /** True if the command removes nothing, so that one element unblocks all waiting clients. */
   readonly isShared?: boolean;
-  /** Arguments that mean the present state become what that is when the waiting begins. */
+  /** Resolves arguments that refer to the current state, such as XREAD's `$`, when the wait begins. */
   readonly begin?: (keys: Keys, args: Request) => Promise<Request>;
 }
 
 export interface KeyPlaces {
   readonly first: number;
-  /** Negative: from the end. */
+  /** A negative position counts from the end. */
   readonly last: number;
   readonly step: number;
 }
 
-/** In place of an argument that the arity promises. */
+/** The default for destructuring an argument whose presence the arity check guarantees. */
 export const none: Buffer = Buffer.alloc(0);
 
 export type Commands = Readonly<Record<string, RedisCommand>>;
@@ -87,7 +101,7 @@ export const firstIsKey: KeyPlaces = { first: 0, last: 0, step: 1 };
 export const allAreKeys: KeyPlaces = { first: 0, last: -1, step: 1 };
 export const firstTwoAreKeys: KeyPlaces = { first: 0, last: 1, step: 1 };
 
-/** For commands that say how many keys follow. `at`: where the number stands. */
+/** Extracts the keys of a command with a `numkeys` argument at position `at`. */
 export function countedKeys(at: number): (args: Request) => readonly Buffer[] {
   return (args) => {
     const count = integerWithin(argument(args, at), 1, 'ERR numkeys should be greater than 0');
@@ -106,14 +120,14 @@ export function keysOf({ keys }: RedisCommand, args: Request): readonly Buffer[]
   return found;
 }
 
-/** An argument that the arity promises. */
+/** Returns a required argument, or throws a syntax error if it is missing. */
 export function argument(args: Request, at: number): Buffer {
   const found = args[at];
   if (found === undefined) throw new RedisError('ERR syntax error');
   return found;
 }
 
-/** A name or an option, which clients write in any case. */
+/** Converts a command name or option to upper case, because they are case-insensitive. */
 export function wordOf(text = none): string {
   return text.toString('latin1').toUpperCase();
 }

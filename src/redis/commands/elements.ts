@@ -8,7 +8,7 @@ import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, looking, none, onKey, wordOf } from './command.js';
 import { int64Max, parseInt64Argument, parseIntegerArgument, integerWithin } from './numbers.js';
 
-/** What commands on collections have in common. */
+/** Code shared by the commands on collections. */
 
 /** LLEN, HLEN, SCARD, ZCARD and XLEN. */
 export function sizeOf(type: CollectionType): RedisCommand {
@@ -25,19 +25,19 @@ export function removing(type: 'hash' | 'set'): RedisCommand {
   });
 }
 
-/** Which keys or elements are wanted. */
+/** A filter for keys or elements. */
 export interface Wanted {
   readonly pattern: Pattern | null;
   readonly type: string | null;
 }
 
 interface ScanOptions extends Wanted {
-  /** How many are looked at. */
+  /** The number of keys or elements to examine. */
   readonly count: number;
   readonly hasValues: boolean;
 }
 
-/** The options of SCAN and its relatives, and one that not all of them have. */
+/** Parses the options of the SCAN family. `special` is an extra option that this command accepts. */
 export function scanOptions(args: Request, special?: 'TYPE' | 'NOVALUES'): ScanOptions {
   let [pattern, type, count, hasValues]: [Pattern | null, string | null, number, boolean] = [null, null, 10, true];
   for (let at = 0; at < args.length; at++) {
@@ -57,8 +57,8 @@ export function scanOptions(args: Request, special?: 'TYPE' | 'NOVALUES'): ScanO
 }
 
 /**
- * HSCAN, SSCAN and ZSCAN. A cursor is the hash of the next element (data/dictionary.ts): every store knows
- * how to go on with it. Elements with the same hash come together.
+ * HSCAN, SSCAN and ZSCAN. The cursor is the hash of the next element (data/dictionary.ts), so any store can
+ * continue the scan. Elements with the same hash are returned in the same reply.
  */
 export function scanning(type: CollectionType, replyOf: (element: Element) => readonly Reply[]): RedisCommand {
   return onKey('read', -3, async (keys, [key = none, cursor = none, ...options]) => {
@@ -81,7 +81,7 @@ export function scanning(type: CollectionType, replyOf: (element: Element) => re
   });
 }
 
-/** Null: behind all elements. */
+/** Parses a cursor. Returns null if it is past all elements. */
 function cursorOf(text: Buffer): number | null {
   const digits = text.toString('latin1');
   if (!/^\d{1,20}$/.test(digits) || BigInt(digits) >= 2n ** 64n) throw new RedisError('ERR invalid cursor');
@@ -89,8 +89,8 @@ function cursorOf(text: Buffer): number | null {
 }
 
 /**
- * HRANDFIELD, SRANDMEMBER and ZRANDMEMBER: `key [count [option]]`. With the option, which sets do not have,
- * `valueOf` gives what stands behind a name.
+ * HRANDFIELD, SRANDMEMBER and ZRANDMEMBER: `key [count [option]]`. If the option is given, `valueOf` returns
+ * the value or score that follows each name. Sets have no such option.
  */
 export function drawing(
   type: CollectionType,
@@ -105,15 +105,15 @@ export function drawing(
     const elements = await Dictionary.open(keys, key, type);
     const found = await elements.sample(draw?.count ?? 1, draw?.hasRepeats ?? false);
     if (draw === null) return found[0]?.name ?? null;
-    // Each repetition has a place in the reply.
+    // Each repetition takes memory in the reply.
     if (draw.hasRepeats) for (const { name, value } of found) elements.keep(name, hasValues ? value.length : 0);
     return hasValues ? new Couples(found.map((one) => [one.name, valueOf(one)])) : found.map(({ name }) => name);
   });
 }
 
 /**
- * How many elements are to be drawn. Negative: any of them more than once. partsEach: of an element in the
- * reply.
+ * Parses the number of random elements. A negative count allows repeats. `partsEach` is the number of reply
+ * items per element.
  */
 function drawOf(text: Buffer, partsEach: 1 | 2): { readonly count: number; readonly hasRepeats: boolean } {
   const given = parseInt64Argument(text);
@@ -127,7 +127,7 @@ function drawOf(text: Buffer, partsEach: 1 | 2): { readonly count: number; reado
   throw new RedisError(`ERR value is out of range, at most ${randomRepeatsMax} elements can be drawn with repeats`);
 }
 
-/** `LIMIT count`, or nothing: as far as to count. */
+/** Parses an optional `LIMIT count`. Returns Infinity if there is no limit. */
 export function limitOf(options: Request): number {
   let limit = 0;
   for (let at = 0; at < options.length; at += 2) {

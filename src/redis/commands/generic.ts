@@ -27,7 +27,7 @@ async function countKeys(keys: Keys, args: Request): Promise<Reply> {
   return found.filter((row) => row !== null).length;
 }
 
-/** unitMs: of the time that is given; `isLength`: it counts from now on. */
+/** `unitMs` is the unit of the time argument. With `isLength` the time is relative to now. */
 function expire(name: string, unitMs: number, isLength: boolean): RedisCommand {
   return onKey('write', -3, async (keys, args) => {
     const [key = none, time = none, ...flags] = args;
@@ -65,7 +65,7 @@ function conditionOf(flags: Request): Condition {
   return (present, next) => found.every((condition) => condition(present, next));
 }
 
-/** How long a key lives, or when it ends. -1: for ever, -2: there is none. */
+/** Replies with a key's TTL or expiry time: -1 if it does not expire, and -2 if it does not exist. */
 function timeToLive(unitMs: number, isLength: boolean): RedisCommand {
   return looking(2, (row, _args, nowMs) => {
     if (row === null) return -2;
@@ -75,7 +75,7 @@ function timeToLive(unitMs: number, isLength: boolean): RedisCommand {
   });
 }
 
-/** Copies a key of any type. The elements of a collection are written anew, so their number is limited. */
+/** Copies a key of any type. A collection's elements are rewritten, so their number is limited. */
 async function copyKey(keys: Keys, from: Buffer, to: Buffer): Promise<void> {
   const row = await keys.row(from);
   if (row === null) return;

@@ -10,7 +10,7 @@ const zero = Buffer.from('0');
 
 const open = (keys: Keys, key: Buffer): Promise<Dictionary> => Dictionary.open(keys, key, 'hash');
 
-/** HSET and its older form. */
+/** HSET and its older form HMSET. */
 function setFields(name: string, replyOf: (added: number) => Reply): RedisCommand {
   return onKey('both', -4, async (keys, [key = none, ...rest]) => {
     if (rest.length % 2 !== 0) throw new RedisError(`ERR wrong number of arguments for '${name}' command`);
@@ -76,7 +76,7 @@ async function incrementByFloat(keys: Keys, args: Request): Promise<Reply> {
   });
 }
 
-/** All fields, as HGETALL, HKEYS and HVALS show them. */
+/** HGETALL, HKEYS and HVALS. */
 function listFields(replyOf: (fields: readonly Element[]) => Reply, keysOnly = false): RedisCommand {
   return onKey('read', 2, async (keys, [key = none]) => replyOf(await (await open(keys, key)).all(keysOnly)));
 }

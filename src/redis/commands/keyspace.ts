@@ -12,7 +12,10 @@ import { scanOptions, type Wanted } from './elements.js';
 const any: Wanted = { pattern: null, type: null };
 const end = areaOf(slots, 0);
 
-/** Keys from a row on, in the order of their slots. Elements of collections are passed over. */
+/**
+ * Scans the keys from `start` in slot order, skipping the elements of collections. `key` is null for a key
+ * that does not match the filter.
+ */
 async function* keysFrom(
   { client }: Front,
   start: Buffer,
@@ -65,7 +68,7 @@ async function countKeys({ front }: RedisSession): Promise<Reply> {
   return count;
 }
 
-/** The next key after a random slot. Keys after empty slots come more often than others. */
+/** Returns the first key at or after a random slot. This favors keys that follow empty slots. */
 async function randomKey({ front }: RedisSession): Promise<Reply> {
   const slot = Math.floor(front.runtime.random() * slots);
   for (const start of [areaOf(slot, 0), areaOf(0, 0)]) {
@@ -74,7 +77,7 @@ async function randomKey({ front }: RedisSession): Promise<Reply> {
   return null;
 }
 
-/** One shard after the other; what is written meanwhile may stay. */
+/** Deletes shard by shard, not atomically. Concurrent writes may survive. */
 async function flush({ front }: RedisSession): Promise<Reply> {
   await front.client.deleteRange({ start: areaOf(0, 0), end });
   return ok;
@@ -82,7 +85,7 @@ async function flush({ front }: RedisSession): Promise<Reply> {
 
 const all = { isAlone: true, access: 'read' } as const;
 
-/** Commands that concern all keys. They need the grant for the whole keyspace. */
+/** The commands on all keys. They require a grant for the whole keyspace. */
 export const keyspaceCommands: SessionCommands = {
   SCAN: { ...all, arity: -2, run: scan },
   KEYS: { ...all, arity: 2, run: listKeys },

@@ -17,7 +17,7 @@ function push(side: Side, onlyIfThere: boolean): RedisCommand {
   });
 }
 
-/** Null: there is no such list. */
+/** Returns null if the list does not exist. */
 async function take(keys: Keys, key: Buffer, side: Side, count: number): Promise<Buffer[] | null> {
   const list = await RedisList.open(keys, key);
   if (list.size === 0) return null;
@@ -50,7 +50,7 @@ function sideOf(word: string): Side {
   throw syntaxError();
 }
 
-/** Takes an element from one list and adds it to another, or to the same. */
+/** Moves an element from one list to another, which may be the same list. */
 function move(arity: number, sides: (args: Request) => readonly [Side, Side], isWaiting: boolean): RedisCommand {
   return taking({
     arity,
@@ -93,7 +93,7 @@ async function trim(keys: Keys, [key = none, start = none, end = none]: Request)
   return ok;
 }
 
-/** The place of an index, which counts from the end when it is negative; null: there is none. */
+/** Resolves an index, which counts from the end if negative. Returns null if it is out of range. */
 function placeOf(list: RedisList, index: Buffer): number | null {
   if (list.size === 0) return null;
   const given = parseIntegerArgument(index);
@@ -129,7 +129,7 @@ async function insert(keys: Keys, [key = none, where = none, pivot = none, value
   return list.size;
 }
 
-/** Count 0: all; negative: from the end. */
+/** LREM. A count of 0 removes all matches, and a negative count searches from the end. */
 async function remove(keys: Keys, [key = none, wanted = none, value = none]: Request): Promise<Reply> {
   const count = parseIntegerArgument(wanted);
   const list = await RedisList.open(keys, key);
@@ -143,9 +143,9 @@ async function remove(keys: Keys, [key = none, wanted = none, value = none]: Req
 
 interface Search {
   readonly count: number;
-  /** Matches that do not count yet. */
+  /** The number of matches to skip. */
   readonly skipped?: number;
-  /** Elements that are looked at. */
+  /** The maximum number of elements to compare. */
   readonly compared?: number;
   readonly isReverse?: boolean;
 }

@@ -6,7 +6,7 @@ export const int64Max: bigint = 2n ** 63n - 1n;
 const int64Text = /^(0|-?[1-9]\d{0,18})$/;
 const notAFloat = 'ERR value is not a valid float';
 
-/** The nearest integer of 64 bits. */
+/** Clamps a value to the range of a signed 64-bit integer. */
 export function int64Within(value: bigint): bigint {
   return value < int64Min ? int64Min : value > int64Max ? int64Max : value;
 }
@@ -16,8 +16,8 @@ export function isInt64(value: bigint): boolean {
 }
 
 /**
- * A signed integer of 64 bits as Redis reads it: no spaces, no plus sign, no leading zeros.
- * @throws RedisError with this text if it is none
+ * Parses a signed 64-bit integer as Redis does: no spaces, plus sign or leading zeros.
+ * @throws RedisError with the message `problem` if the text is invalid
  */
 export function parseInt64Argument(text: Buffer, problem = 'ERR value is not an integer or out of range'): bigint {
   const digits = text.toString('latin1');
@@ -26,20 +26,23 @@ export function parseInt64Argument(text: Buffer, problem = 'ERR value is not an 
   throw new RedisError(problem);
 }
 
-/** @throws RedisError when 64 bits do not hold it */
+/** @throws RedisError if the sum overflows 64 bits */
 export function sumOfInt64(value: bigint, by: bigint): bigint {
   if (isInt64(value + by)) return value + by;
   throw new RedisError('ERR increment or decrement would overflow');
 }
 
-/** An integer that fits a number; larger ones of 64 bits become the nearest that does. */
+/** Parses a 64-bit integer and clamps it to the range of safe integers. */
 export function parseIntegerArgument(text: Buffer): number {
   const value = parseInt64Argument(text);
   const max = BigInt(Number.MAX_SAFE_INTEGER);
   return Number(value > max ? max : value < -max ? -max : value);
 }
 
-/** An integer from `from` on. @throws RedisError with this text if it is none */
+/**
+ * Parses an integer that must be at least `from`.
+ * @throws RedisError with the message `problem` otherwise
+ */
 export function integerWithin(text: Buffer, from: number, problem: string): number {
   const digits = text.toString('latin1');
   const value = int64Text.test(digits) ? Number(digits) : NaN;
@@ -47,12 +50,12 @@ export function integerWithin(text: Buffer, from: number, problem: string): numb
   throw new RedisError(problem);
 }
 
-/** How many elements to take. */
+/** Parses a non-negative element count. */
 export function countOf(text: Buffer): number {
   return integerWithin(text, 0, 'ERR value is out of range, must be positive');
 }
 
-/** Places count from the end when they are negative; both are included. */
+/** Parses an inclusive index range. Negative indexes count from the end. */
 export function partOf(
   start: Buffer,
   end: Buffer,
@@ -65,7 +68,7 @@ export function partOf(
   };
 }
 
-/** @throws RedisError with this text if it is none, also for NaN */
+/** @throws RedisError with the message `problem` if the text is not a float, or is NaN */
 export function parseFloatArgument(text: Buffer, problem = notAFloat): number {
   const written = text.toString('latin1').toLowerCase();
   const infinite = /^([+-]?)inf(inity)?$/.exec(written);
@@ -75,19 +78,19 @@ export function parseFloatArgument(text: Buffer, problem = notAFloat): number {
   throw new RedisError(problem);
 }
 
-/** Longer numbers are none for Redis, either. */
+/** Redis rejects longer numbers too. */
 const decimalCharactersMax = 5 * 1024 - 1;
 const decimalPlacesMax = 17;
 
-/** A number as it was written: so many units of 10 to the power of -places. */
+/** An exact decimal number with the value `units` × 10^-`places`. */
 interface Decimal {
   readonly units: bigint;
   readonly places: number;
 }
 
 /**
- * The sum of two numbers that are written in decimal, with at most 17 places. It is exact, where Redis has
- * the 80 bits of its processor: 0.1 and 0.2 make 0.3 here and there.
+ * Adds two decimal numbers exactly and rounds the sum to 17 decimal places. Redis uses 80-bit floats instead.
+ * In both, 0.1 + 0.2 gives 0.3.
  * @throws RedisError unless both are finite numbers
  */
 export function sumOfDecimals(one: Buffer, other: Buffer): Buffer {
@@ -114,7 +117,7 @@ function decimalOf(text: Buffer): Decimal {
   return places >= 0 ? { units, places } : { units: units * 10n ** BigInt(-places), places: 0 };
 }
 
-/** How times are given: whether in seconds, and whether from now on. */
+/** The unit of each expiry option, and whether its time is relative to now. */
 const units: Readonly<Record<string, { readonly ms: number; readonly isLength: boolean }>> = {
   EX: { ms: 1000, isLength: true },
   PX: { ms: 1, isLength: true },
@@ -123,7 +126,8 @@ const units: Readonly<Record<string, { readonly ms: number; readonly isLength: b
 };
 
 /**
- * The time that an option of SET or GETEX names, milliseconds since the Unix epoch. `name`: of the command.
+ * Converts an expiry option of SET or GETEX to milliseconds since the Unix epoch. `name` is the command name
+ * for error messages.
  * @throws RedisError
  */
 export function expiryOption(option: string, text: Buffer, nowMs: number, name: string): number {
@@ -134,11 +138,11 @@ export function expiryOption(option: string, text: Buffer, nowMs: number, name: 
   return computeAbsoluteExpiry(given, unit.ms, unit.isLength ? nowMs : 0, name);
 }
 
-/** @throws RedisError when there is no such time */
+/** @throws RedisError if the time is out of range */
 export function computeAbsoluteExpiry(given: number, unitMs: number, fromMs: number, name: string): number {
   const expiresAtMs = fromMs + given * unitMs;
   if (Math.abs(expiresAtMs) > expiresAtMsMax) throw invalidExpiry(name);
-  // 0 stands for "never".
+  // 0 would mean that the key never expires.
   return Math.max(expiresAtMs, 1);
 }
 

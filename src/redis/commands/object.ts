@@ -7,10 +7,10 @@ import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, none, wordOf } from './command.js';
 import { parseInt64Argument, parseIntegerArgument } from './numbers.js';
 
-/** From these sizes on Redis, as it is delivered, stores elements and bytes in another way. */
+/** Above these sizes, Redis with its default configuration switches to another encoding. */
 const packedElementsMax = 128;
 const embeddedBytesMax = 44;
-/** Elements that MEMORY USAGE looks at. */
+/** The default number of elements that MEMORY USAGE samples. */
 const samplesDefault = 5;
 
 const largeEncodings: Readonly<Record<Exclude<KeyType, 'string'>, string>> = {
@@ -21,7 +21,7 @@ const largeEncodings: Readonly<Record<Exclude<KeyType, 'string'>, string>> = {
   stream: 'stream',
 };
 
-/** What Redis would most likely say: here the bytes of all types lie in rows. */
+/** Returns the encoding that Redis would most likely report. Skerry stores all types as rows. */
 function encodingOf(row: RedisRow): string {
   const type = typeOf(row);
   if (type === 'stream') return type;
@@ -34,14 +34,14 @@ function encodingOf(row: RedisRow): string {
   }
 }
 
-/** What OBJECT tells of a key. */
+/** The subcommands of OBJECT. */
 const facts: Readonly<Record<string, (row: RedisRow) => Reply>> = {
   ENCODING: encodingOf,
   REFCOUNT: () => 1,
   IDLETIME: () => 0,
 };
 
-/** OBJECT: what tools ask of a key's representation. */
+/** OBJECT, which tools use to inspect the representation of a key. */
 export const object: RedisCommand = {
   arity: -2,
   keys: (args) => {
@@ -58,7 +58,9 @@ export const object: RedisCommand = {
   },
 };
 
-/** MEMORY USAGE: bytes of a key's rows. Those of a collection are told from its first elements. */
+/**
+ * MEMORY USAGE returns the size of a key's rows. For a collection it extrapolates from the first elements.
+ */
 export const memory: RedisCommand = {
   arity: -3,
   keys: (args) => [argument(args, 1)],
@@ -75,7 +77,7 @@ export const memory: RedisCommand = {
   },
 };
 
-/** 0 asks for all, but there is a limit. */
+/** SAMPLES 0 asks for all elements, but the number is capped. */
 function samplesOf([option, count, ...more]: Request): number {
   if (option === undefined) return samplesDefault;
   if (wordOf(option) !== 'SAMPLES' || count === undefined || more.length > 0) throw syntaxError();

@@ -9,13 +9,13 @@ import { argument, type RedisCommand, type Commands, none, onKey, wordOf } from 
 
 type Where = Exclude<Audience, 'pattern'>;
 
-/** @throws RedisError if one is too long */
+/** @throws RedisError if a name is too long */
 function checkNames(names: Request): void {
   if (names.every(({ length }) => length <= patternBytesMax)) return;
   throw new RedisError(`ERR channels and patterns can have at most ${patternBytesMax} bytes`);
 }
 
-/** Sends a message to the clients of all stores. Returns how many got it. */
+/** Sends a message to the subscribers on all stores. Returns the number of receivers. */
 async function publish(channels: Channels, peers: Peers, where: Where, [channel = none, message = none]: Request) {
   const here = channels.deliver(where, channel, message);
   const elsewhere = await peers.ask(['PUBLISH', where, channel, message]);
@@ -23,8 +23,8 @@ async function publish(channels: Channels, peers: Peers, where: Where, [channel 
 }
 
 /**
- * PUBLISH in transactions and scripts. The message goes out once their changes are durable, so the answer
- * counts this store's clients only.
+ * PUBLISH in transactions and scripts. The message is sent only after their changes are durable, so the reply
+ * counts only this store's subscribers.
  */
 export function publishingWithin(channels: Channels, peers: Peers): Commands {
   const publishing = (where: Where): RedisCommand =>
@@ -47,7 +47,7 @@ function publishing(where: Where): SessionCommand {
   };
 }
 
-/** SSUBSCRIBE counts by itself. */
+/** Returns the subscription count for a reply. Shard channels are counted separately. */
 function countOf({ subscriptions }: RedisSession, audience: Audience): number {
   return audience === 'shard' ? subscriptions.shard.size : subscriptions.channel.size + subscriptions.pattern.size;
 }
@@ -76,7 +76,7 @@ function subscribing(word: string, audience: Audience): SessionCommand {
   };
 }
 
-/** Without names: all. */
+/** Without arguments, the command removes all subscriptions of its kind. */
 function unsubscribing(word: string, audience: Audience): SessionCommand {
   return {
     arity: -1,
@@ -132,7 +132,7 @@ async function lookAround(session: RedisSession, [verb, ...args]: Request): Prom
   }
 }
 
-/** What other stores ask; it gives nothing that their callers may not have. */
+/** Handles a request from another store. That store checks the permissions of its own client. */
 function answerPeer(session: RedisSession, [verb, where, ...args]: Request): Reply {
   if (session.rights() !== null) throw new RedisError(`NOPERM ${peerCommand} is reserved for stores`);
   const { channels } = session.front;
@@ -151,7 +151,7 @@ function answerPeer(session: RedisSession, [verb, where, ...args]: Request): Rep
   }
 }
 
-/** Messages between clients of any stores. They are not kept: who is not there misses them, as in Redis. */
+/** Pub/Sub between the clients of all stores. As in Redis, messages are not stored for absent subscribers. */
 export const publishingCommands: SessionCommands = {
   PUBLISH: publishing('channel'),
   SPUBLISH: publishing('shard'),

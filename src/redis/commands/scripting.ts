@@ -18,7 +18,7 @@ async function script(session: RedisSession, [verb, ...args]: Request): Promise<
     await scripts.flush();
     return ok;
   }
-  // A script that runs too long is ended by the store.
+  // SCRIPT KILL is not needed, because the store terminates a script that runs too long.
   if (word === 'KILL') throw new RedisError('NOTBUSY No scripts in execution right now.');
   if (word === 'LOAD' || word === 'EXISTS') throw syntaxError();
   throw new RedisError(`ERR unknown subcommand '${word.slice(0, 128)}'. Try LOAD, EXISTS or FLUSH.`);

@@ -4,10 +4,10 @@ import type { Request } from '../protocol/request_parser.js';
 import type { RedisSession, SessionCommands } from '../front.js';
 import { argument, type RedisCommand, keysOf, wordOf } from './command.js';
 
-/** The version of Redis whose commands are served; clients look at it. */
+/** The Redis version whose commands are implemented. Clients check it. */
 export const redisVersion = '7.2.0';
 
-/** Facts as INFO shows them. */
+/** Formats fields as the `name:value` lines of INFO. */
 export function linesOf(facts: Readonly<Record<string, string | number>>): string {
   const lines = Object.entries(facts).map(([name, value]) => `${name}:${value}\r\n`);
   return lines.join('');
@@ -34,7 +34,7 @@ function info({ front }: RedisSession, sections: Request): Reply {
   return new Verbatim(shown.map(([title, lines]) => `# ${title}\r\n${linesOf(lines)}`).join('\r\n'));
 }
 
-/** What clients look up. Nothing of it can be changed: settings of a store are in its configuration. */
+/** The settings that clients query with CONFIG GET. They are read-only. */
 const settings: Readonly<Record<string, string>> = {
   appendonly: 'yes',
   appendfsync: 'always',
@@ -58,7 +58,7 @@ function config(_connection: RedisSession, [verb, ...patterns]: Request): Reply 
   throw new RedisError('ERR CONFIG cannot change settings; change them in the configuration of the store');
 }
 
-/** Name, arity, flags, first key, last key, step, as COMMAND has them. */
+/** Describes a command in the format of COMMAND: name, arity, flags, first key, last key and step. */
 function describe(name: string, { arity, access, keys }: RedisCommand): Reply {
   const flags = [access === 'read' ? 'readonly' : 'write', ...(typeof keys === 'function' ? ['movablekeys'] : [])];
   const { first, last, step } = typeof keys === 'function' ? { first: -1, last: -1, step: 0 } : keys;
@@ -115,7 +115,7 @@ function client(session: RedisSession, [verb, ...args]: Request): Reply {
     case 'LIST':
       session.judgeAll('read');
       return [...session.front.connections.keys()].map(describeClient).join('');
-    // What a client says of itself, or asks of a memory that there is not here.
+    // These are no-ops: client library information is not recorded, and there is no eviction.
     case 'SETINFO':
     case 'NO-EVICT':
     case 'NO-TOUCH':
@@ -125,12 +125,12 @@ function client(session: RedisSession, [verb, ...args]: Request): Reply {
   }
 }
 
-/** Commands that are about the server and its connections. */
+/** The commands about the server and its connections. */
 export const serverCommands: SessionCommands = {
   INFO: { arity: -1, run: info },
   CONFIG: { arity: -2, run: config },
   COMMAND: { arity: -1, run: command },
   CLIENT: { arity: -2, inTransaction: 'queued', run: client },
-  // Whoever has been answered has the majority of three replicas: its own and one other, at the least.
+  // An acknowledged write is already on a majority, so with three replicas at least one follower has it.
   WAIT: { arity: 3, run: () => 1 },
 };

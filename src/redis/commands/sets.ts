@@ -22,7 +22,7 @@ async function contain(keys: Keys, [key = none, ...names]: Request): Promise<num
   return found.map((value) => (value === null ? 0 : 1));
 }
 
-/** Draws elements by lot and removes them. */
+/** SPOP removes and returns random members. */
 async function pop(keys: Keys, [key = none, count, more]: Request): Promise<Reply> {
   if (more !== undefined) throw syntaxError();
   const wanted = count === undefined ? 1 : countOf(count);
@@ -71,7 +71,7 @@ function show(combine: Combine, arity = -2): RedisCommand {
   };
 }
 
-/** Replaces whatever was there, also by nothing. */
+/** Overwrites the destination key. An empty result deletes it. */
 function store(combine: Combine): RedisCommand {
   return {
     arity: -3,

@@ -12,9 +12,9 @@ interface SortOptions {
   readonly isAlphabetic: boolean;
   readonly isDescending: boolean;
   readonly from: number;
-  /** Negative: all. */
+  /** A negative count means all elements. */
   readonly count: number;
-  /** How often each element is in the reply. */
+  /** How many times each element appears in the reply (once per `GET #`). */
   readonly copies: number;
   readonly target: Buffer | null;
 }
@@ -41,12 +41,12 @@ function sortOptionsOf(options: Request, mayStore: boolean): SortOptions {
   return { isSorted, isAlphabetic, isDescending, from, count, copies: copies || 1, target };
 }
 
-/** Keys that a pattern names may be anywhere, and nobody has allowed them. A Redis Cluster refuses them. */
+/** A pattern could name keys in any slot, without a permission check. Redis Cluster rejects it too. */
 function withKeys(option: string): RedisError {
   return new RedisError(`ERR ${option} option of SORT denied in cluster mode.`);
 }
 
-/** Elements in the order that they have by themselves. */
+/** Returns the elements in the collection's own order. */
 async function elementsOf(keys: Keys, key: Buffer): Promise<Buffer[]> {
   switch (await keys.type(key)) {
     case null:

@@ -10,7 +10,7 @@ import { parseFloatArgument, parseIntegerArgument } from './numbers.js';
 import { storeScored } from './sorted_ranges.js';
 import { scoredReply } from './sorted_sets.js';
 
-/** Of two scores of an element one is made. */
+/** Combines two scores of the same element. */
 type Aggregate = (one: number, other: number) => number;
 
 const sum: Aggregate = (one, other) => one + other || 0;
@@ -21,13 +21,13 @@ const aggregates: Readonly<Record<string, Aggregate>> = {
 };
 
 interface Combining {
-  /** One for each key. */
+  /** One weight per source key. */
   readonly weights: readonly number[];
   readonly aggregate: Aggregate;
   readonly hasScores: boolean;
 }
 
-/** The keys of `numkeys key [key ...]`, which stand after so many others. */
+/** Extracts the keys of `numkeys key [key ...]`, where `numkeys` is at position `at`. */
 function keysAfter(at: number, name: string): (args: Request) => readonly Buffer[] {
   return (args) => {
     const count = parseIntegerArgument(argument(args, at));
@@ -58,7 +58,7 @@ function combiningOf(options: Request, keys: number, isWeighed: boolean, isStore
   return { weights, aggregate, hasScores };
 }
 
-/** ZUNION and its like; with a target, which comes first, ZUNIONSTORE and its like. */
+/** ZUNION, ZINTER and ZDIFF. With `hasTarget`, their STORE variants, whose first key is the destination. */
 function combining(name: string, combine: Combine, hasTarget: boolean): RedisCommand {
   const at = hasTarget ? 1 : 0;
   const keysOf = keysAfter(at, name);

@@ -6,13 +6,13 @@ import { argument, type RedisCommand, type Commands, firstTwoAreKeys, none, onKe
 import { parseFloatArgument, parseIntegerArgument, partOf } from './numbers.js';
 import { removeScored, scoredReply } from './sorted_sets.js';
 
-/** By what elements are chosen. */
+/** The criterion by which a range selects elements. */
 type Order = 'rank' | 'score' | 'name';
 
-/** Which elements of a set are wanted. */
+/** A selection of elements from a sorted set. */
 interface Choice {
   readonly reverse: boolean;
-  /** Null: by rank, and then `slice` says which. */
+  /** null for a range by rank, which `slice` alone selects. */
   readonly part: ((set: SortedSet) => Part | Promise<Part>) | null;
   readonly slice: (size: number) => { readonly from: number; readonly count: number };
 }
@@ -38,14 +38,14 @@ const wholeSlice: Choice['slice'] = () => ({ from: 0, count: Infinity });
 const openMark = 0x28;
 const closedMark = 0x5b;
 
-/** `1.5`, `(1.5`, `-inf`: where a range by score begins or, with isMax, ends. */
+/** Parses a score bound such as `1.5`, `(1.5` or `-inf`. With `isMax` it is the upper bound. */
 function scorePlace(text: Buffer, isMax: boolean): Buffer {
   const isOpen = text[0] === openMark;
   const score = parseFloatArgument(isOpen ? text.subarray(1) : text, 'ERR min or max is not a float');
   return isOpen === isMax ? placeOf(score) : afterScore(score);
 }
 
-/** `-`, `+`, `[name`, `(name`. Null: behind all names. */
+/** Parses a lexicographic bound: `-`, `+`, `[name` or `(name`. Returns null for `+`. */
 function namePlace(text: Buffer, isMax: boolean): Buffer | null {
   const name = text.subarray(1);
   if (text.equals(Buffer.from('-'))) return none;
@@ -62,8 +62,8 @@ async function choose(set: SortedSet, { reverse, part, slice }: Choice): Promise
 }
 
 /**
- * `min max` with the options of ZRANGE. What the name of a command says of the order and the direction, as
- * ZREVRANGEBYSCORE does, cannot be said by options.
+ * Parses `min max` and the options of ZRANGE. If the command name fixes the order or direction, as
+ * ZREVRANGEBYSCORE does, the corresponding options are rejected.
  */
 function rangeOf(
   args: Request,
@@ -104,7 +104,7 @@ function range(order?: Order, reverse?: boolean): RedisCommand {
   });
 }
 
-/** Replaces whatever was there. Answers the number of elements. */
+/** Overwrites `key` with a sorted set. Returns the number of elements. */
 export async function storeScored(keys: Keys, key: Buffer, elements: readonly Scored[]): Promise<number> {
   const made = new SortedSet(keys, keys.newCollection(key, 'zset'));
   for (const { name, score } of elements) made.setScore(name, score, null);

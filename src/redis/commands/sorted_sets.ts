@@ -13,7 +13,7 @@ export function scoredReply(elements: readonly Scored[], hasScores: boolean): Re
   return new Couples(elements.map(({ name, score }) => [name, new Double(score)]));
 }
 
-/** What ZADD was asked for beside the elements. */
+/** The parsed flags and elements of ZADD. */
 interface AddOptions {
   readonly words: ReadonlySet<string>;
   readonly elements: readonly Scored[];
@@ -48,7 +48,7 @@ function addOptionsOf(args: Request): AddOptions {
   return { words, elements };
 }
 
-/** Null: the options refuse it. */
+/** Returns the new score, or null if the flags prevent the update. */
 function newScore(words: ReadonlySet<string>, given: number, old: number | null): number | null {
   if (old === null) return words.has('XX') ? null : given;
   if (words.has('NX')) return null;
@@ -60,7 +60,7 @@ function newScore(words: ReadonlySet<string>, given: number, old: number | null)
 async function addElements(keys: Keys, key: Buffer, { words, elements }: AddOptions): Promise<Reply> {
   const set = await SortedSet.open(keys, key);
   const scores = await set.scores(elements.map(({ name }) => name));
-  /** An element may come more than once. */
+  /** Tracks the current scores, because the arguments may repeat an element. */
   const present = new Map(elements.map(({ name }, at) => [name.toString('latin1'), scores[at] ?? null]));
   let [added, updated, last] = [0, 0, null as number | null];
   for (const { name, score: given } of elements) {
@@ -91,7 +91,7 @@ async function removeNamed(keys: Keys, [key = none, ...names]: Request): Promise
   return found.length;
 }
 
-/** Removes elements that are there. Whoever takes all removes the key, whatever its size. */
+/** Removes elements that are known to exist. Removing all of them deletes the key, regardless of its size. */
 export async function removeScored(keys: Keys, set: SortedSet, elements: readonly Scored[]): Promise<void> {
   if (elements.length === 0) return;
   if (elements.length === set.size) await keys.delete(set.head.key);
@@ -102,7 +102,7 @@ export async function removeScored(keys: Keys, set: SortedSet, elements: readonl
   }
 }
 
-/** Goes on as a new collection: what one write removes has a limit. */
+/** Copies the remaining elements to a new collection, because one write can delete only so many rows. */
 async function keepOthers(keys: Keys, set: SortedSet, removed: readonly Scored[]): Promise<void> {
   const { key, expiresAtMs } = set.head;
   const names = new Set(removed.map(({ name }) => name.toString('latin1')));
@@ -119,7 +119,7 @@ async function scoresOf(keys: Keys, [key = none, ...names]: Request): Promise<(D
   return scores.map((score) => (score === null ? null : new Double(score)));
 }
 
-/** ZRANK and ZREVRANK: cost as much as reading the elements before that one. */
+/** ZRANK and ZREVRANK. They scan all elements that precede the given one. */
 function rank(reverse: boolean): RedisCommand {
   return onKey('read', -3, async (keys, [key = none, name = none, option, more]) => {
     const hasScore = wordOf(option) === 'WITHSCORE';
@@ -132,7 +132,7 @@ function rank(reverse: boolean): RedisCommand {
   });
 }
 
-/** Takes elements from an end; null: there is no such key. */
+/** Pops elements from one end. Returns null if the key does not exist. */
 async function take(keys: Keys, key: Buffer, reverse: boolean, count: number): Promise<Scored[] | null> {
   const set = await SortedSet.open(keys, key);
   if (set.size === 0) return null;
@@ -163,7 +163,7 @@ const popping: Popping = {
       const score = parts[at + 1];
       return name instanceof Buffer && score instanceof Double ? [{ name, score: score.content }] : [];
     });
-    // Who has come back meanwhile keeps its new score.
+    // An element that was added again in the meantime keeps its new score.
     await addElements(keys, key, { words: new Set(['NX']), elements });
   },
 };

@@ -11,7 +11,7 @@ const partMax = lastId.serial;
 
 const invalidId = (): RedisError => new RedisError('ERR Invalid stream ID specified as stream command argument');
 
-/** `serial`: what stands for a part that is left out. */
+/** Parses an entry id. `serial` is the default for an omitted sequence number. */
 function idOf(text: string, serial: bigint): StreamId {
   const match = /^(\d{1,20})(?:-(\d{1,20}))?$/.exec(text);
   const id =
@@ -23,7 +23,7 @@ function idOf(text: string, serial: bigint): StreamId {
 const textOf = ({ ms, serial }: StreamId): string => `${ms}-${serial}`;
 const replyOf = ({ id, fields }: StreamEntry): Reply => [textOf(id), fields];
 
-/** The id of a new entry: `*`, `1526919030474-*`, or a whole one. */
+/** Returns the id of a new entry. `text` is `*`, `1526919030474-*` or a complete id. */
 function nextId(text: string, last: StreamId | null, nowMs: number): StreamId {
   if (last !== null && !isLess(last, lastId)) {
     throw new RedisError('ERR The stream has exhausted the last possible ID, unable to add more items');
@@ -40,13 +40,16 @@ function nextId(text: string, last: StreamId | null, nowMs: number): StreamId {
   throw new RedisError('ERR The ID specified in XADD is equal or smaller than the target stream top item');
 }
 
-/** What is to remain of a stream. */
+/** The part of a stream that trimming keeps. */
 interface Trimming {
   readonly length: number | null;
   readonly from: StreamId | null;
 }
 
-/** `MAXLEN | MINID [= | ~] threshold [LIMIT count]`, and where it ends. A rough threshold is kept exactly. */
+/**
+ * Parses `MAXLEN | MINID [= | ~] threshold [LIMIT count]` and returns the position after it. An approximate
+ * threshold is treated as exact.
+ */
 function trimmingAt(args: Request, begin: number): { readonly trimming: Trimming; readonly end: number } {
   const word = wordOf(argument(args, begin));
   let at = begin + 1;
@@ -95,7 +98,7 @@ async function add(keys: Keys, args: Request): Promise<Reply> {
   return textOf(id);
 }
 
-/** `-`, `+`, and `(` before an id that is not included. */
+/** Parses a range bound: `-`, `+` or an id. A leading `(` makes the id exclusive. */
 function boundOf(text: string, isStart: boolean): StreamId {
   if (text === '-') return firstId;
   if (text === '+') return lastId;
@@ -134,7 +137,7 @@ async function entriesOf(
   return found;
 }
 
-/** Changes a stream that is there. */
+/** Modifies an existing stream and saves it if anything changed. */
 async function change(keys: Keys, key: Buffer, how: (stream: Stream) => Promise<number>): Promise<number> {
   const stream = await Stream.open(keys, key);
   const changed = await how(stream);
@@ -144,7 +147,7 @@ async function change(keys: Keys, key: Buffer, how: (stream: Stream) => Promise<
 
 interface Reading {
   readonly count: number;
-  /** How long to wait for entries, 0: for ever; null: not at all. */
+  /** How long to block: 0 means forever, and null means not at all. */
   readonly blockMs: number | null;
   readonly names: Request;
   readonly ids: Request;
@@ -170,7 +173,7 @@ function readingOf(args: Request): Reading {
   throw new RedisError("ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.");
 }
 
-/** `$` is the greatest id that is there. */
+/** Replaces each `$` with the stream's current last id. */
 async function withLastIds(keys: Keys, args: Request): Promise<Request> {
   const { names, ids } = readingOf(args);
   const found = ids.map(async (id, at) => {
@@ -195,7 +198,7 @@ async function read(keys: Keys, args: Request): Promise<Reply> {
   return found.length === 0 ? noArray : new Entries(found);
 }
 
-/** Streams, as far as programs use them as a log of events: there are no groups of consumers. */
+/** The stream commands for using a stream as an event log. Consumer groups are not supported. */
 export const streamCommands: Commands = {
   XADD: onKey('both', -5, add),
   XLEN: sizeOf('stream'),

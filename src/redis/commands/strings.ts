@@ -16,7 +16,7 @@ import {
 
 const zero = Buffer.from('0');
 
-/** What SET was asked for beside key and value. */
+/** The parsed options of SET. */
 interface SetOptions {
   readonly condition: 'NX' | 'XX' | null;
   readonly returnsOld: boolean;
@@ -41,7 +41,7 @@ function setOptionsOf(args: Request, nowMs: number): SetOptions {
   return { condition, returnsOld, keepsExpiry, expiresAtMs };
 }
 
-/** SET as most use it. */
+/** The fast path for a plain SET, with or without an expiry. */
 function putOf(args: Request, nowMs: number): RedisRow | null {
   const { condition, returnsOld, keepsExpiry, expiresAtMs } = setOptionsOf(args, nowMs);
   const hasPassed = expiresAtMs !== 0 && expiresAtMs <= nowMs;
@@ -61,7 +61,7 @@ async function set(keys: Keys, args: Request): Promise<Reply> {
   return isRefused ? null : ok;
 }
 
-/** A time that has passed leaves no key. */
+/** Sets the key, or deletes it if the expiry time has already passed. */
 async function put(keys: Keys, key: Buffer, value: Buffer, expiresAtMs: number): Promise<void> {
   if (expiresAtMs !== 0 && expiresAtMs <= keys.nowMs) await keys.delete(key);
   else keys.setString(key, value, expiresAtMs);
@@ -102,7 +102,7 @@ async function incrementByFloat(keys: Keys, [key = none, by = none]: Request): P
   return change(keys, key, (old) => sumOfDecimals(old?.value ?? zero, by));
 }
 
-/** Unlike in lists, an end before the first byte means the first byte. */
+/** Unlike in LRANGE, an end before the first byte is clamped to the first byte. */
 const getRange = looking(4, (row, [, start = none, end = none]) => {
   const [first, last] = [parseIntegerArgument(start), parseIntegerArgument(end)];
   const value = stringOf(row)?.value ?? none;

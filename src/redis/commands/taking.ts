@@ -5,17 +5,17 @@ import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Waiting, wordOf } from './command.js';
 import { parseFloatArgument, integerWithin } from './numbers.js';
 
-/** How a command takes elements from the first of several collections that has some. */
+/** Describes a command that takes elements from the first non-empty one of several collections. */
 export interface Taking
   extends Pick<Waiting, 'type' | 'sources' | 'take' | 'giveBack'>, Partial<Pick<Waiting, 'nothing'>> {
   readonly arity: number;
-  /** All keys that it touches; without it, the sources. */
+  /** All keys that the command touches. The default is the sources. */
   readonly keys?: RedisCommand['keys'];
-  /** Where the time stands for which it waits for an element. Without it, it does not wait. */
+  /** Returns the position of the timeout argument. Omit it for a non-blocking command. */
   readonly timeoutAt?: (args: Request) => number;
 }
 
-/** In a transaction or a script it never waits, as in Redis. */
+/** Defines such a command. As in Redis, it never blocks inside a transaction or script. */
 export function taking(how: Taking): RedisCommand {
   const { arity, sources, take, nothing = noArray, timeoutAt } = how;
   const run: RedisCommand['run'] = async (keys, args) => {
@@ -32,7 +32,7 @@ export function taking(how: Taking): RedisCommand {
   return { ...command, waiting: { type: how.type, sources, take, giveBack: how.giveBack, nothing, timeoutMs } };
 }
 
-/** Seconds, with fractions; 0: for ever. In milliseconds. */
+/** Parses a timeout in fractional seconds and returns milliseconds. 0 means forever. */
 function timeoutOf(text: Buffer): number {
   const seconds = parseFloatArgument(text, 'ERR timeout is not a float or out of range');
   if (seconds < 0) throw new RedisError('ERR timeout is negative');
@@ -40,16 +40,19 @@ function timeoutOf(text: Buffer): number {
   return Math.ceil(seconds * 1000);
 }
 
-/** How elements of a type are taken from a side, which a word names. */
+/** Describes how to pop from a collection type. `where` names the end, such as LEFT or MIN. */
 export interface Popping {
   readonly type: CollectionType;
-  /** Null: there is no such key. @throws RedisError unless the word names a side */
+  /**
+   * Returns null if the key does not exist.
+   * @throws RedisError if `where` is invalid
+   */
   readonly take: (keys: Keys, key: Buffer, where: string, count: number) => Promise<readonly Reply[] | null>;
-  /** Elements are here as they were in the reply that nobody got, with their scores behind them. */
+  /** Puts back the elements of an undelivered reply. In a sorted set, each is followed by its score. */
   readonly giveBack: (keys: Keys, key: Buffer, where: string, elements: readonly Reply[]) => Promise<void>;
 }
 
-/** `key [key ...] timeout`: BLPOP and its like. */
+/** `key [key ...] timeout`: BLPOP, BRPOP, BZPOPMIN and BZPOPMAX. */
 export function blockingPop(popping: Popping, where: string): RedisCommand {
   return taking({
     arity: -3,
@@ -64,7 +67,7 @@ export function blockingPop(popping: Popping, where: string): RedisCommand {
   });
 }
 
-/** `[timeout] numkeys key [key ...] WHERE [COUNT count]`: LMPOP, BLMPOP and their like. */
+/** `[timeout] numkeys key [key ...] WHERE [COUNT count]`: LMPOP, ZMPOP and their blocking variants. */
 export function popSeveral(popping: Popping, isWaiting: boolean): RedisCommand {
   const at = isWaiting ? 1 : 0;
   return taking({
@@ -90,7 +93,7 @@ function partsOf(reply: Reply): readonly Reply[] {
   return Array.isArray(reply) ? (reply as readonly Reply[]).flatMap(partsOf) : [reply];
 }
 
-/** The keys of `numkeys key [key ...] WHERE [COUNT count]`. `at`: where the number stands. */
+/** Extracts the keys of `numkeys key [key ...] WHERE [COUNT count]`, where `numkeys` is at position `at`. */
 function sourcesFrom(at: number): (args: Request) => readonly Buffer[] {
   return (args) => {
     const count = integerWithin(argument(args, at), 1, 'ERR numkeys should be greater than 0');
@@ -99,7 +102,7 @@ function sourcesFrom(at: number): (args: Request) => readonly Buffer[] {
   };
 }
 
-/** What follows these keys: a word, and how many elements are wanted. */
+/** Parses the `WHERE [COUNT count]` that follows the keys. */
 function whereOf(args: Request, at: number): { readonly where: string; readonly count: number } {
   const [where, option, count, ...rest] = args.slice(at + 1 + sourcesFrom(at)(args).length);
   const word = wordOf(where);

@@ -7,8 +7,8 @@ import type { Request } from '../protocol/request_parser.js';
 import { keysOf } from './command.js';
 
 /**
- * MULTI, EXEC and WATCH. A transaction is one task for all the slots of its keys, so it may have keys of any
- * shards, which a Redis Cluster refuses. A command that fails in it does not undo the others, as in Redis.
+ * MULTI, EXEC and WATCH. A transaction is one task on the slots of all its keys. Unlike in Redis Cluster, the
+ * keys may be in any shards. As in Redis, a failing command does not roll back the others.
  */
 export const transactionCommands: SessionCommands = {
   MULTI: {
@@ -87,7 +87,7 @@ async function runAll(keys: Keys, { commands }: OpenTransaction, session: RedisS
       sinceMs = runtime.nowMs();
     }
     try {
-      // The rules may have changed since it was queued.
+      // The permissions may have changed since the command was queued.
       session.judge(name, command, keysOf(command, args));
       replies.push(await command.run(keys, args, session));
       keys.draft.keep();

@@ -2,7 +2,7 @@ import { lookedUpMax, scannedRowsMax } from '../limits.js';
 import { Dictionary, type Element } from './dictionary.js';
 import type { Keys } from './keys.js';
 
-/** An element and its value in each of several collections; null: it is not in this one. */
+/** An element with its value in each of several collections, or null where it is absent. */
 export interface Combined {
   readonly name: Buffer;
   readonly values: (Buffer | null)[];
@@ -10,7 +10,7 @@ export interface Combined {
 
 export type Combine = (sources: readonly Dictionary[]) => AsyncGenerator<Combined, void, undefined>;
 
-/** Opens sets, or sorted sets. Where these are wanted, a set will do. */
+/** Opens sets or sorted sets. A plain set is accepted in place of a sorted set. */
 export async function openAll(keys: Keys, names: readonly Buffer[], type: 'set' | 'zset'): Promise<Dictionary[]> {
   await keys.prepare(names);
   const open = async (name: Buffer): Promise<Dictionary> =>
@@ -18,7 +18,7 @@ export async function openAll(keys: Keys, names: readonly Buffer[], type: 'set' 
   return Promise.all(names.map(open));
 }
 
-/** What is in all of them, to be counted. Its cost grows with the smallest one. */
+/** The intersection without memory accounting, for counting. Its cost depends on the smallest source. */
 export const common: Combine = async function* (sources) {
   const [smallest] = [...sources].sort((a, b) => a.size - b.size);
   if (smallest === undefined) return;
@@ -26,10 +26,10 @@ export const common: Combine = async function* (sources) {
     if (combined.values.every((value) => value !== null)) yield combined;
 };
 
-/** What is in all of them. */
+/** The elements that are in all sources. */
 export const intersection = gathered(common);
 
-/** What is in the first one alone. */
+/** The elements that are only in the first source. */
 export const difference = gathered(async function* (sources) {
   const [first] = sources;
   if (first === undefined) return;
@@ -37,7 +37,7 @@ export const difference = gathered(async function* (sources) {
     if (combined.values.every((value, at) => at === 0 || value === null)) yield combined;
 });
 
-/** Whoever combines them keeps all that is found. */
+/** Counts each result against the command's memory limit, because the caller retains them all. */
 function gathered(combine: Combine): Combine {
   return async function* (sources) {
     for await (const combined of combine(sources)) {
@@ -47,7 +47,7 @@ function gathered(combine: Combine): Combine {
   };
 }
 
-/** What is in any of them. */
+/** The elements that are in any source. */
 export const union: Combine = async function* (sources) {
   const found = new Map<string, Combined>();
   for (const [at, source] of sources.entries()) {
@@ -62,7 +62,7 @@ export const union: Combine = async function* (sources) {
   yield* found.values();
 };
 
-/** Elements of one collection, with their values in all. */
+/** Yields the elements of `base` with their values in all sources. */
 async function* lookUp(base: Dictionary, sources: readonly Dictionary[]): AsyncGenerator<Combined, void, undefined> {
   const pageMax = Math.min(scannedRowsMax, Math.ceil(lookedUpMax / sources.length));
   let page: Element[] = [];

@@ -10,22 +10,22 @@ export interface Element {
   readonly value: Buffer;
 }
 
-/** The value of elements that are nothing but a name. */
+/** The value of an element that has only a name, such as a set member. */
 export const noValue: Buffer = Buffer.alloc(0);
 const area = 0;
 const hashBytes = 4;
-/** What a row has between the collection and the name, at the most: the area, and a score (sorted_set.ts). */
+/** The most bytes between the collection prefix and the name: the area byte and a score (sorted_set.ts). */
 const placeBytesMax = 9;
 const hashesEnd = 2 ** 32;
 
 /**
- * The elements of a hash, a set or a sorted set: names, each with a value. Their rows begin with a hash of
- * the name:
+ * The elements of a hash, set or sorted set, as a map from names to values. Each row key starts with a hash
+ * of the name:
  *
  *   0 ‖ CRC-32 u32 ‖ name ─▶ value
  *
- * So their order says nothing about the names. Whoever begins at a place that was drawn by lot finds
- * elements by chance, and a place is a number that every client can hold as its cursor.
+ * The row order is therefore unrelated to the names. A scan from a random hash yields random elements, and a
+ * hash is small enough to serve as a cursor for any client.
  */
 export class Dictionary extends Collection {
   private changedRows = 0;
@@ -35,7 +35,7 @@ export class Dictionary extends Collection {
     return new Dictionary(keys, await keys.collection(key, type));
   }
 
-  /** Their values; null: there is no such element. */
+  /** Returns the values of the elements, with null for those that do not exist. */
   async get(names: readonly Buffer[]): Promise<(Buffer | null)[]> {
     if (this.size === 0) return names.map(() => null);
     const [only, second] = names;
@@ -50,7 +50,7 @@ export class Dictionary extends Collection {
     return found;
   }
 
-  /** Of several values for one name the last one counts. How many elements are new. */
+  /** Sets elements and returns how many are new. If a name is repeated, its last value wins. */
   async put(elements: readonly Element[]): Promise<number> {
     const distinct = [...new Map(elements.map((element) => [element.name.toString('latin1'), element])).values()];
     const old = await this.get(distinct.map(({ name }) => name));
@@ -63,7 +63,7 @@ export class Dictionary extends Collection {
     if (isNew) this.head.size++;
   }
 
-  /** How many there were. */
+  /** Removes elements and returns how many existed. */
   async remove(names: readonly Buffer[]): Promise<number> {
     const distinct = [...new Map(names.map((name) => [name.toString('latin1'), name])).values()];
     const old = await this.get(distinct);
@@ -72,13 +72,16 @@ export class Dictionary extends Collection {
     return present.length;
   }
 
-  /** The element is there. */
+  /** The element must exist. */
   delete(name: Buffer): void {
     this.deleteRow(this.rowOf(name));
     this.head.size--;
   }
 
-  /** A row below this collection's elements. @throws RedisError when one command changes too many */
+  /**
+   * Writes a row under this collection's prefix.
+   * @throws RedisError if one command changes too many rows
+   */
   protected setRow(key: Buffer, value: Buffer): void {
     checkRows(++this.changedRows, this.head.isNew);
     this.keys.draft.set(key, { value, tag: stringTag, expiresAtMs: 0 });
@@ -89,7 +92,7 @@ export class Dictionary extends Collection {
     this.keys.draft.delete(key);
   }
 
-  /** Elements from a hash on. Without values they come faster. */
+  /** Scans the elements, starting at the hash `from`. A scan with `keysOnly` is faster. */
   async *scan(
     from = 0,
     pageSize = scannedRowsMax,
@@ -113,8 +116,8 @@ export class Dictionary extends Collection {
   }
 
   /**
-   * Elements by chance, out of a pool of neighbours that is at least twice as large. So every element of a
-   * small collection is as likely as any other, and of a large one nearly so.
+   * Picks random elements from a pool of adjacent rows that is at least twice as large as `count`. The
+   * distribution is uniform for a small collection and nearly uniform for a large one.
    */
   async sample(count: number, hasRepeats: boolean): Promise<Element[]> {
     if (this.size === 0) return [];
@@ -146,7 +149,7 @@ export class Dictionary extends Collection {
     return from + Math.floor(this.keys.random() * (end - from));
   }
 
-  /** Of an element, or with a hash alone where those with this hash begin. */
+  /** Returns the row key of an element. Without a name, returns the first possible key for the hash. */
   private rowKey(hash: number, name = noValue): Buffer {
     const { elements } = this.head;
     const key = Buffer.allocUnsafe(elements.length + 1 + hashBytes + name.length);

@@ -12,31 +12,31 @@ const none = Buffer.alloc(0);
 export interface RedisRow {
   readonly value: Buffer;
   readonly tag: number;
-  /** Milliseconds since the Unix epoch; 0: never. */
+  /** Milliseconds since the Unix epoch, or 0 if the row does not expire. */
   readonly expiresAtMs: number;
 }
 
-/** What a command will do to a row; null: delete it. */
+/** A buffered write. A null row is a delete. */
 type Change = { readonly key: Buffer; readonly row: RedisRow | null };
 
-/** A part of the rows: those with a prefix, or of them those from `start` on and before `end`. */
+/** The rows with a prefix, optionally limited to the range from `start` up to but excluding `end`. */
 export interface RedisRowRange {
   readonly prefix: Buffer;
   readonly start?: Buffer | undefined;
   readonly end?: Buffer | undefined;
   readonly reverse?: boolean | undefined;
   readonly keysOnly?: boolean | undefined;
-  /** How many rows are likely needed. */
+  /** The expected number of rows needed. */
   readonly pageSize?: number | undefined;
 }
 
-/** How many changes there were. */
+/** A savepoint. */
 interface Mark {
   readonly changes: number;
   readonly effects: number;
 }
 
-/** A row that must be the same at the commit. 0: there is none. */
+/** The revision that a row must still have at commit. 0 means that the row must not exist. */
 interface Check {
   readonly key: Buffer;
   readonly revision: number;
@@ -45,54 +45,55 @@ interface Check {
 type Seen = Change & Check;
 
 /**
- * What commands read, and what they are going to write: they see their own changes before anyone else does.
- * commit() writes everything at one moment, if the rows that were read with `read` are still the same.
+ * An optimistic transaction: the read set and the write buffer of a batch of commands. Commands see the
+ * buffered writes. commit() applies them atomically, provided that the rows fetched with `read` have not
+ * changed.
  *
- * Whoever changes a collection writes its key's row, too. So it is enough that the rows of keys are compared,
- * however many elements were read.
+ * Every change to a collection also writes the row of its key. It is therefore enough to validate the key
+ * rows, however many elements were read.
  *
- * One write has a limit, and a new collection may have more elements. Nobody reads them before a key names
- * them, so they are written first, and the commit adds the key. Meanwhile a mark keeps them from being
- * removed as those of a collection that is gone (garbage.ts): a row with nothing but what their rows begin
- * with. It expires, and then the commit fails.
+ * A new collection may have more elements than fit into one write. They are invisible until a key refers to
+ * them, so they are written ahead, and the commit adds the key. Meanwhile a marker row, whose key is the bare
+ * element prefix, protects them from garbage collection (garbage.ts). If the marker expires first, the commit
+ * fails.
  */
 export class Draft {
   private readonly client: SkerryClient;
   private readonly discarded: (elements: Buffer) => void;
-  /** By row key in latin1. */
+  /** Keyed by the row key in latin1. */
   private readonly seen = new Map<string, Seen>();
   private readonly changes = new Map<string, Change>();
-  /** What was there before each change of the command that runs now. */
+  /** The undo log of the current command. */
   private undo: { readonly name: string; readonly before: Change | undefined }[] = [];
-  /** Memory that the rows of `seen`, `changes` and `undo` take, about, and those of `undo` alone. */
+  /** The approximate memory of the rows in `seen`, `changes` and `undo`, and of those in `undo` alone. */
   private heldBytes = 0;
   private undoBytes = 0;
-  /** It was to take more than it may. Several commands may do that together, and none of them alone. */
+  /** True if the memory limit was reached. A batch can reach it although none of its commands would alone. */
   isFull = false;
-  /** What the elements of new collections begin with. */
+  /** The element prefixes of new collections. */
   private readonly made = new Set<Buffer>();
-  /** What follows the commit. */
+  /** Callbacks that run after the commit. */
   private effects: (() => void)[] = [];
   private keptEffects = 0;
-  /** By the present command, of elements. */
+  /** Tracks the memory of the elements that the current command retains. */
   kept = new Kept();
-  /** Reads so far, and commands that have begun. */
+  /** The number of reads and of commands started so far. */
   private reads = 0;
   private commands = 0;
-  /** The key that the present command has looked at, how often, and whether it has seen an element. */
+  /** The key that the current command has read, how often, and whether it has read an element. */
   private keySeen: string | null = null;
   private looks = 0;
   private hasSeenElement = false;
-  /** A command has looked at several rows, which must be of one moment. */
+  /** True if a command has read several rows, which must form a consistent snapshot. */
   private isJoint = false;
 
-  /** `discarded` gets prefixes of elements whose collections are gone. */
+  /** `discarded` receives the element prefixes of deleted collections. */
   constructor(client: SkerryClient, discarded: (elements: Buffer) => void) {
     this.client = client;
     this.discarded = discarded;
   }
 
-  /** Another command begins. A transaction or a script is one. */
+  /** Starts the next command. A MULTI transaction or a script counts as one command. */
   begin(): void {
     this.commands++;
     this.kept = new Kept();
@@ -101,7 +102,10 @@ export class Draft {
     this.hasSeenElement = false;
   }
 
-  /** Reads rows of keys at once that commands will look at. @throws RedisError when they are too large */
+  /**
+   * Prefetches key rows in one read.
+   * @throws RedisError if they exceed the memory limit
+   */
   async load(keys: readonly Buffer[]): Promise<void> {
     const unknown = keys.filter((key) => !this.seen.has(nameOf(key)));
     if (unknown.length === 0) return;
@@ -114,18 +118,18 @@ export class Draft {
     }
   }
 
-  /** Rows of keys, which must not change until the commit. */
+  /** Reads key rows and adds them to the read set. */
   async read(keys: readonly Buffer[]): Promise<(RedisRow | null)[]> {
     await this.load(keys);
     return keys.map((key) => this.present(key, this.lookAt(key)?.row ?? null));
   }
 
-  /** The revision that a row had when it was read; 0: there was none. */
+  /** Returns the revision that a row had when it was read, or 0 if it did not exist. */
   revisionOf(key: Buffer): number {
     return this.lookAt(key)?.revision ?? 0;
   }
 
-  /** Rows of elements. */
+  /** Reads element rows. They are not added to the read set. */
   async elements(keys: readonly Buffer[]): Promise<(RedisRow | null)[]> {
     const unknown = keys.filter((key) => this.changeOf(key) === undefined);
     const found = new Map<string, RedisRow | null>();
@@ -139,9 +143,10 @@ export class Draft {
   }
 
   /**
-   * The row of an element that has its place by its name. Who looks at nothing else need not compare the key
-   * afterwards: an element that is there was so until the collection was gone. Others may have gone with it.
-   * A transaction that also looks at the key by another command needs both to be of one moment.
+   * Reads the row of an element that is addressed by name. If a command reads nothing else and finds the
+   * element, the key needs no validation: the element was present for as long as its collection existed. A
+   * missing element does need it, because it may have been collected with a deleted collection. So does a
+   * transaction in which another command reads the key.
    */
   async element(key: Buffer): Promise<RedisRow | null> {
     const change = this.changeOf(key);
@@ -153,7 +158,7 @@ export class Draft {
     return found;
   }
 
-  /** Rows in order, with what this draft changes. */
+  /** Scans rows in order, merged with the buffered writes. */
   async *scan(range: RedisRowRange): AsyncGenerator<{ readonly key: Buffer; readonly row: RedisRow }, void, undefined> {
     const { prefix, start, end, reverse = false, keysOnly = false, pageSize } = range;
     const changed = this.changesIn(range);
@@ -173,7 +178,10 @@ export class Draft {
     for (; next !== undefined; next = changed.shift()) if (next.row !== null) yield { key: next.key, row: next.row };
   }
 
-  /** Null: deletes it. @throws RedisError when all changes take too much memory */
+  /**
+   * Buffers a write. A null row is a delete.
+   * @throws RedisError if the buffered writes exceed the memory limit
+   */
   set(key: Buffer, row: RedisRow | null): void {
     const name = nameOf(key);
     this.hold(heldBytesOf({ key, row }));
@@ -187,22 +195,22 @@ export class Draft {
     this.set(key, null);
   }
 
-  /** Elements with this prefix belong to a collection that nobody else knows before the commit. */
+  /** Records that this prefix belongs to a new collection, which is invisible until the commit. */
   make(elements: Buffer): void {
     this.made.add(elements);
   }
 
-  /** After the commit, elements with this prefix belong to no collection. */
+  /** Schedules the elements with this prefix for garbage collection after the commit. */
   discard(elements: Buffer): void {
     this.afterwards(() => this.discarded(elements));
   }
 
-  /** Does something once all changes are durable. If they never are, it is not done. */
+  /** Runs `effect` after a successful commit, and never otherwise. */
   afterwards(effect: () => void): void {
     this.effects.push(effect);
   }
 
-  /** The command has ended well: its changes count. */
+  /** Keeps the changes of a command that has succeeded. */
   keep(): void {
     this.undo = [];
     this.heldBytes -= this.undoBytes;
@@ -210,12 +218,12 @@ export class Draft {
     this.keptEffects = this.effects.length;
   }
 
-  /** The command has failed: it has changed nothing. */
+  /** Rolls back the changes of a command that has failed. */
   drop(): void {
     this.backTo({ changes: 0, effects: this.keptEffects });
   }
 
-  /** A point within a command, to go back to. */
+  /** Returns a savepoint within the current command, for backTo(). */
   mark(): Mark {
     return { changes: this.undo.length, effects: this.effects.length };
   }
@@ -231,7 +239,7 @@ export class Draft {
   }
 
   /**
-   * False: another write came between, and nothing took effect.
+   * Returns false if a concurrent write conflicted. In that case nothing was applied.
    * @throws SkerryError
    */
   async commit(): Promise<boolean> {
@@ -243,7 +251,7 @@ export class Draft {
   private async write(): Promise<boolean> {
     const seen = [...this.seen.values()];
     if (this.changes.size === 0) {
-      // Commands that arrived together are answered as if they had run in their order.
+      // The replies of a batch must be consistent with running its commands in order.
       const isOneMoment = !this.isJoint && (this.reads <= 1 || this.commands <= 1);
       return isOneMoment || (await this.isUnchanged(seen));
     }
@@ -255,7 +263,7 @@ export class Draft {
     }
     const isLarge =
       this.changes.size > elementsChangedMax || bytesOf([...this.changes.values(), ...checks]) > commandBytesMax;
-    // With more new collections than that the write is refused, because each has a row of its key.
+    // Each new collection has a key row, so with more of them than this the write is rejected anyway.
     if (isLarge && this.made.size <= elementsChangedMax) {
       for (const elements of this.made) checks.push(...(await this.writeAhead(elements)));
     }
@@ -263,7 +271,7 @@ export class Draft {
     return (await this.client.write({ checks, mutations })).ok;
   }
 
-  /** Writes the elements of a new collection. What the commit has to check: that they are marked still. */
+  /** Writes the elements of a new collection ahead. Returns the check that their marker still exists. */
   private async writeAhead(elements: Buffer): Promise<Check[]> {
     const rows = [...this.changes.values()].filter(({ key }) => hasPrefix(key, elements));
     if (rows.length === 0) return [];
@@ -285,7 +293,7 @@ export class Draft {
     this.heldBytes += bytes;
   }
 
-  /** One key is by far the most frequent case, and has a way of its own. */
+  /** Has a fast path for a single key, by far the most common case. */
   private async entries(keys: readonly Buffer[]): Promise<readonly (Omit<KeyEntry, 'key'> | null)[]> {
     const [first, second] = keys;
     if (first === undefined || second !== undefined) return this.client.getEntries(keys);
@@ -336,12 +344,12 @@ function heldBytesOf(change: Change | undefined): number {
   return change === undefined ? 0 : argumentOverheadBytes + change.key.length + (change.row?.value.length ?? 0);
 }
 
-/** As they count for the limit of one write. */
+/** Returns the size that counts toward the limit of one write. */
 function bytesOf(parts: readonly (Change | Check)[]): number {
   return parts.reduce((sum, part) => sum + part.key.length + ('row' in part ? (part.row?.value.length ?? 0) : 0), 0);
 }
 
-/** How many there are, or the limit if there are more. */
+/** Counts the items of an iterator, stopping at `limit`. */
 export async function countUpTo(limit: number, found: AsyncIterator<unknown>): Promise<number> {
   let count = 0;
   while (count < limit && (await found.next()).done !== true) count++;

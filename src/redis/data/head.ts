@@ -1,7 +1,7 @@
 import { assert } from '../../base/assert.js';
 import { generationBytes } from './rows.js';
 
-/** How strings and heads are tagged (codecs in src/client/kv/codecs.ts). */
+/** The codec tags of strings and of collection metadata (see src/client/kv/codecs.ts). */
 export const stringTag = 0;
 export const headTag = 5;
 
@@ -9,28 +9,28 @@ const types = ['list', 'set', 'zset', 'hash', 'stream'] as const;
 export type CollectionType = (typeof types)[number];
 
 /**
- * What the row of a collection's key has, integers big-endian:
+ * The metadata ("head") that is stored in the row of a collection's key. Integers are big-endian.
  *
  *   version u8 ‖ type u8 ‖ generation u64 ‖ size u48 ‖ first i48
  */
 export interface HeadContent {
   readonly type: CollectionType;
-  /** Another one for each collection that the key ever had. */
+  /** A random id that distinguishes this collection from earlier ones under the same key. */
   readonly generation: Buffer;
-  /** Elements. */
+  /** The number of elements. */
   size: number;
-  /** Of a list: the position of its first element; positions follow each other, and may be negative. */
+  /** For a list, the position of its first element. Positions are consecutive and may be negative. */
   first: number;
 }
 
-/** A collection that a command works on. Who changes it saves it (Keys.save). */
+/** The metadata of a collection that a command has opened. Save it with Keys.save() after a change. */
 export interface Head extends HeadContent {
   readonly key: Buffer;
-  /** What the rows of its elements begin with. */
+  /** The prefix of its element rows. */
   readonly elements: Buffer;
-  /** Milliseconds since the Unix epoch; 0: never. */
+  /** Milliseconds since the Unix epoch, or 0 if the key does not expire. */
   expiresAtMs: number;
-  /** Nobody else knows it before the commit. */
+  /** True for a new collection, which is invisible to other clients until the commit. */
   readonly isNew?: boolean;
 }
 

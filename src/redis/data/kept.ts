@@ -1,11 +1,14 @@
 import { argumentOverheadBytes, keptBytesMax } from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
 
-/** Counts what a command keeps in memory of all that it reads. */
+/** Limits the memory that a command retains from its reads. */
 export class Kept {
   private bytes = 0;
 
-  /** Returns what it was given. `more`: bytes that come with it. @throws RedisError */
+  /**
+   * Counts `part` plus `more` bytes of overhead, and returns `part`.
+   * @throws RedisError above the limit
+   */
   add(part: Buffer, more = 0): Buffer {
     this.bytes += part.length + argumentOverheadBytes + more;
     if (this.bytes <= keptBytesMax) return part;

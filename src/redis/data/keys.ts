@@ -16,8 +16,8 @@ import { elementsOf, generationBytes, keyRow } from './rows.js';
 export type KeyType = 'string' | CollectionType;
 
 /**
- * The keys that a command works on, by their types. Everything goes through the draft of the command's batch:
- * nothing is written before its commit.
+ * Typed access to Redis keys. All reads and writes go through the Draft of the command's batch, so nothing is
+ * written before its commit.
  */
 export class Keys {
   readonly draft: Draft;
@@ -31,12 +31,12 @@ export class Keys {
     this.nowMs = runtime.wallMs();
   }
 
-  /** From 0 on, and less than 1. */
+  /** Returns a random number in [0, 1). */
   random(): number {
     return this.runtime.random();
   }
 
-  /** Reads keys at once that are needed one after the other. */
+  /** Prefetches keys in one read. */
   async prepare(keys: readonly Buffer[]): Promise<void> {
     await this.draft.load(keys.map(rowKeyOf));
   }
@@ -46,7 +46,7 @@ export class Keys {
     return row === null ? null : typeOf(row);
   }
 
-  /** The row of a key of any type. */
+  /** Returns the row of a key of any type. */
   async row(key: Buffer): Promise<RedisRow | null> {
     const [row = null] = await this.draft.read([rowKeyOf(key)]);
     return row;
@@ -57,19 +57,22 @@ export class Keys {
     return stringOf(await this.row(key));
   }
 
-  /** Replaces whatever was there. expiresAtMs 0: never. */
+  /** Overwrites a key of any type. With an `expiresAtMs` of 0 the key does not expire. */
   setString(key: Buffer, value: Buffer, expiresAtMs = 0): void {
     this.draft.set(rowKeyOf(key), { value, tag: stringTag, expiresAtMs });
   }
 
-  /** One without elements if there is no such key. @throws RedisError WRONGTYPE */
+  /**
+   * Opens a collection. Returns an empty one if the key does not exist.
+   * @throws RedisError WRONGTYPE
+   */
   async collection(key: Buffer, type: CollectionType): Promise<Head> {
     const row = await this.row(key);
     const content = contentOf(row, type);
     return row === null || content === null ? this.newCollection(key, type) : headOf(key, row, content);
   }
 
-  /** A new collection without elements. It exists once it is saved with some. */
+  /** Creates an empty collection. It is stored only when it is saved with elements. */
   newCollection(key: Buffer, type: CollectionType): Head {
     const generation = Buffer.allocUnsafe(generationBytes);
     for (const at of [0, 4]) generation.writeUInt32BE(Math.floor(this.random() * 2 ** 32), at);
@@ -77,7 +80,7 @@ export class Keys {
     return { key, type, generation, elements, size: 0, first: 0, expiresAtMs: 0, isNew: true };
   }
 
-  /** To be called after every change of a collection. One without elements is deleted. */
+  /** Call it after every change to a collection. An empty collection is deleted. */
   save(head: Head): void {
     const { key, size, expiresAtMs } = head;
     if (head.isNew) this.draft.make(head.elements);
@@ -85,7 +88,7 @@ export class Keys {
     else this.draft.delete(keyRow(key));
   }
 
-  /** False: there was none. Elements of a collection are removed later. */
+  /** Returns false if the key did not exist. The elements of a collection are removed in the background. */
   async delete(key: Buffer): Promise<boolean> {
     const row = await this.row(key);
     if (row === null) return false;
@@ -94,7 +97,7 @@ export class Keys {
     return true;
   }
 
-  /** 0: never. The key is there. A time that has passed deletes it. */
+  /** Sets the expiry of an existing key. 0 removes the expiry, and a time in the past deletes the key. */
   async expire(key: Buffer, expiresAtMs: number): Promise<void> {
     const row = await this.row(key);
     if (expiresAtMs !== 0 && expiresAtMs <= this.nowMs) await this.delete(key);
@@ -102,7 +105,7 @@ export class Keys {
   }
 }
 
-/** A collection that a command works on. One without elements is that of a key that is not there. */
+/** A collection that a command has opened. An empty one stands for a key that does not exist. */
 export abstract class Collection {
   protected readonly keys: Keys;
   head: Head;
@@ -116,12 +119,15 @@ export abstract class Collection {
     return this.head.size;
   }
 
-  /** Whatever a command gathers of the elements goes through here. @throws RedisError when it is too much */
+  /**
+   * Counts data that the command retains against its memory limit.
+   * @throws RedisError above the limit
+   */
   keep(part: Buffer, more = 0): Buffer {
     return this.keys.draft.kept.add(part, more);
   }
 
-  /** To be called after every change. */
+  /** Call it after every change. */
   save(): void {
     this.keys.save(this.head);
   }
@@ -135,7 +141,10 @@ export function typeOf({ tag, value }: RedisRow): KeyType {
   return tag === headTag ? decodeHead(value).type : 'string';
 }
 
-/** What the row of a collection's key has; null: there is no such key. @throws RedisError WRONGTYPE */
+/**
+ * Decodes the metadata of a collection. Returns null if the key does not exist.
+ * @throws RedisError WRONGTYPE
+ */
 export function contentOf(row: RedisRow | null, type: CollectionType): HeadContent | null {
   if (row === null) return null;
   const content = row.tag === headTag ? decodeHead(row.value) : null;
@@ -158,7 +167,10 @@ function checked(key: Buffer): Buffer {
   throw new RedisError(`ERR the key has ${key.length} bytes; at most ${redisKeyBytesMax} are allowed`);
 }
 
-/** @throws RedisError when a command changes too many rows of elements. `isNew`: those of a new collection */
+/**
+ * Checks the number of element rows that a command changes. A new collection has a higher limit.
+ * @throws RedisError
+ */
 export function checkRows(rows: number, isNew = false): void {
   const max = isNew ? elementsMadeMax : elementsChangedMax;
   if (rows > max) throw new RedisError(`ERR the write changes more than ${max} rows; change fewer elements at a time`);

@@ -5,14 +5,14 @@ import { checkRows, Collection, type Keys } from './keys.js';
 export type Side = 'left' | 'right';
 
 const positionBytes = 6;
-/** Positions may be negative, and rows sort by bytes. */
+/** This bias makes negative positions sort correctly as unsigned bytes. */
 const positionZero = 2 ** 47;
 
 /**
- * A list. Its elements are rows at positions that follow each other, so both ends and any index are found at
- * once, however long it is. What adds or removes elements in the middle moves those on the shorter side.
+ * A list. Its elements are rows at consecutive positions, so both ends and any index take one lookup,
+ * regardless of the length. Inserting or removing in the middle shifts the elements on the shorter side.
  *
- * Indexes count from 0 and lie within the list.
+ * Indexes are zero-based and must be within the list.
  */
 export class RedisList extends Collection {
   /** @throws RedisError WRONGTYPE */
@@ -29,7 +29,7 @@ export class RedisList extends Collection {
     this.keys.draft.set(this.rowKey(index), { value, tag: stringTag, expiresAtMs: 0 });
   }
 
-  /** The last value is the outermost one afterwards. */
+  /** The last value ends up outermost. */
   push(side: Side, values: readonly Buffer[]): void {
     checkRows(values.length, this.size === 0);
     for (const value of values) {
@@ -39,7 +39,7 @@ export class RedisList extends Collection {
     }
   }
 
-  /** The outermost one comes first. */
+  /** Returns the outermost element first. */
   async pop(side: Side, count: number): Promise<Buffer[]> {
     const taken = Math.min(count, this.size);
     const isLeft = side === 'left';
@@ -58,7 +58,7 @@ export class RedisList extends Collection {
     return values;
   }
 
-  /** Elements from an index on, or with `reverse` those before it. */
+  /** Scans forward from an index, or with `reverse` backward from the element before it. */
   async *scan(
     from: number,
     count: number,
@@ -75,7 +75,10 @@ export class RedisList extends Collection {
     }
   }
 
-  /** Removes elements at both ends. Few of many, or all but a few: the rest counts for what is limited. */
+  /**
+   * Removes elements from both ends. If they are too many for one write, the remaining elements are copied to
+   * a new collection, and the size limit applies to those.
+   */
   async cut(left: number, right: number): Promise<void> {
     const removed = left + right;
     const kept = this.size - removed;
@@ -86,7 +89,7 @@ export class RedisList extends Collection {
     this.head.size = kept;
   }
 
-  /** Makes room for one element before an index, and puts it there. */
+  /** Inserts an element before an index. */
   async insert(index: number, value: Buffer): Promise<void> {
     const isLeft = index < this.size / 2;
     const [from, count] = isLeft ? [0, index] : [index, this.size - index];
@@ -101,8 +104,8 @@ export class RedisList extends Collection {
   }
 
   /**
-   * Removes elements at these indexes, which rise. The longest run of others stays where it is, and the rest
-   * closes up to it.
+   * Removes the elements at these ascending indexes. The longest run of remaining elements stays in place,
+   * and the others shift toward it.
    */
   async remove(indexes: readonly number[]): Promise<void> {
     const ends = [...indexes, this.size];
@@ -124,7 +127,7 @@ export class RedisList extends Collection {
     await this.cut(stays.removedBefore, indexes.length - stays.removedBefore);
   }
 
-  /** Goes on as a new collection with other elements. The old ones are removed later, all at once. */
+  /** Rewrites the list as a new collection. The old elements are removed later by a range delete. */
   private async replace(from: number, count: number, change: (values: Buffer[]) => Buffer[]): Promise<void> {
     checkRows(count, true);
     const values = change(await this.slice(from, count));

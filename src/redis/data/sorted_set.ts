@@ -9,8 +9,8 @@ export interface Scored {
 }
 
 /**
- * A part of the elements in their order, by places as rows have them: from `start` on, and before `end`.
- * Without an end: all that follow.
+ * A range of the score index, from `start` up to but excluding `end`. A bound is an encoded score, optionally
+ * followed by a name. A null end is unbounded.
  */
 export interface Part {
   readonly start: Buffer;
@@ -26,16 +26,16 @@ export const everything: Part = { start: Buffer.alloc(0), end: null };
 const nothing: Part = { start: Buffer.alloc(0), end: Buffer.alloc(0) };
 
 /**
- * A sorted set: a dictionary from names to scores, and a second row for each element, which lies in the order
- * of the scores and, where they are equal, of the names:
+ * A sorted set is a dictionary from names to scores plus a score index. The index has one row per element,
+ * ordered by score and then by name:
  *
  *   1 ‖ score u64 ‖ name ─▶ nothing
  *
- * So elements by score or by name are a range of rows. Their rank is not kept: to find it, or to begin at it,
- * costs as much as reading the elements that come before.
+ * A range by score or by name is therefore a range of rows. Ranks are not stored: computing a rank or seeking
+ * to one scans all preceding elements.
  */
 export class SortedSet extends Dictionary {
-  /** What the second rows begin with. */
+  /** The prefix of the score index. */
   private readonly prefix = Buffer.concat([this.head.elements, area]);
 
   /** @throws RedisError WRONGTYPE */
@@ -43,12 +43,12 @@ export class SortedSet extends Dictionary {
     return new SortedSet(keys, await keys.collection(key, 'zset'));
   }
 
-  /** Null: there is no such element. */
+  /** Returns the scores, with null for elements that do not exist. */
   async scores(names: readonly Buffer[]): Promise<(number | null)[]> {
     return (await this.get(names)).map((value) => (value === null ? null : scoreOf(value)));
   }
 
-  /** `old`: the score that the element has; null: it is new. */
+  /** `old` is the element's current score, or null if it is new. */
   setScore(name: Buffer, score: number, old: number | null): void {
     if (old !== null) this.deleteRow(this.scoreRow(name, old));
     this.set(name, placeOf(score), old === null);
@@ -60,7 +60,7 @@ export class SortedSet extends Dictionary {
     this.delete(name);
   }
 
-  /** Elements in their order, or with `reverse` from the end. */
+  /** Scans a range in ascending order, or in descending order with `reverse`. */
   async *inOrder(
     { start, end }: Part,
     reverse = false,
@@ -85,7 +85,7 @@ export class SortedSet extends Dictionary {
     return countUpTo(Infinity, this.inOrder(part));
   }
 
-  /** Elements from a rank on. It begins at the end that is nearer. */
+  /** Returns `count` elements starting at a rank. It scans from the nearer end. */
   async slice(from: number, count: number, reverse = false): Promise<Scored[]> {
     const taken = Math.min(count, this.size - from);
     if (taken <= 0) return [];
@@ -94,7 +94,7 @@ export class SortedSet extends Dictionary {
     return this.take(everything, from, taken, reverse);
   }
 
-  /** How many come before an element, or after it with `reverse`. */
+  /** Counts the elements before the given one, or those after it with `reverse`. */
   async rank({ name, score }: Scored, reverse: boolean): Promise<number> {
     const place = Buffer.concat([placeOf(score), name]);
     const part = reverse ? { start: justAfter(place), end: null } : { start: everything.start, end: place };
@@ -102,8 +102,8 @@ export class SortedSet extends Dictionary {
   }
 
   /**
-   * Elements whose names lie between two. The scores must be equal: only elements with the lowest score are
-   * looked at. Null: the end.
+   * Returns the range between two names. It assumes that all scores are equal, and covers only the elements
+   * with the lowest score. A null bound is past all names.
    */
   async named(start: Buffer | null, end: Buffer | null): Promise<Part> {
     const [first] = await this.slice(0, 1);
@@ -115,7 +115,7 @@ export class SortedSet extends Dictionary {
     };
   }
 
-  /** Elements of a part, without the first ones of it. */
+  /** Returns up to `count` elements of a range after skipping the first `skipped`. */
   async take(part: Part, skipped: number, count: number, reverse: boolean): Promise<Scored[]> {
     const found: Scored[] = [];
     let at = 0;
@@ -135,7 +135,7 @@ export function compareScored(one: Scored, other: Scored): number {
   return one.score < other.score ? -1 : one.score > other.score ? 1 : one.name.compare(other.name);
 }
 
-/** A number in 8 bytes that sort as the numbers do. Both zeros are one. */
+/** Encodes a score in 8 bytes that sort in numeric order. -0 is encoded as 0. */
 export function placeOf(score: number): Buffer {
   const place = Buffer.allocUnsafe(scoreBytes);
   place.writeDoubleBE(score === 0 ? 0 : score);
@@ -144,7 +144,7 @@ export function placeOf(score: number): Buffer {
   return place;
 }
 
-/** Of the first bytes of a place, or of the value of a member. */
+/** Decodes the score at the start of an index position, or in a dictionary value. */
 export function scoreOf(place: Buffer): number {
   const bits = place.readBigUInt64BE();
   const score = Buffer.allocUnsafe(scoreBytes);
@@ -152,14 +152,14 @@ export function scoreOf(place: Buffer): number {
   return score.readDoubleBE();
 }
 
-/** The place behind all elements with this score. */
+/** Returns the index position after all elements with this score. */
 export function afterScore(score: number): Buffer {
   const place = placeOf(score);
   place.writeBigUInt64BE(place.readBigUInt64BE() + 1n);
   return place;
 }
 
-/** The place behind a name, and before all that are greater. */
+/** Returns the smallest byte string that is greater than `name`. */
 export function justAfter(name: Buffer): Buffer {
   return Buffer.concat([name, Buffer.of(0)]);
 }

@@ -2,7 +2,7 @@ import { scannedRowsMax } from '../limits.js';
 import { stringTag } from './head.js';
 import { checkRows, Collection, type Keys } from './keys.js';
 
-/** Milliseconds and a number, as `1526919030474-55` has them. */
+/** An entry id such as `1526919030474-55`: milliseconds and a sequence number. */
 export interface StreamId {
   readonly ms: bigint;
   readonly serial: bigint;
@@ -10,7 +10,7 @@ export interface StreamId {
 
 export interface StreamEntry {
   readonly id: StreamId;
-  /** Names and values in turn. */
+  /** Alternating names and values. */
   readonly fields: readonly Buffer[];
 }
 
@@ -20,14 +20,14 @@ const partMax = 2n ** 64n - 1n;
 export const firstId: StreamId = { ms: 0n, serial: 0n };
 export const lastId: StreamId = { ms: partMax, serial: partMax };
 
-/** A stream: rows of entries in the order of their ids. One without entries is gone, with its last id. */
+/** A stream, stored as one row per entry in id order. An empty stream is deleted, along with its last id. */
 export class Stream extends Collection {
   /** @throws RedisError WRONGTYPE */
   static async open(keys: Keys, key: Buffer): Promise<Stream> {
     return new Stream(keys, await keys.collection(key, 'stream'));
   }
 
-  /** The id is greater than all others. */
+  /** The id must be greater than all existing ids. */
   add({ id, fields }: StreamEntry): void {
     this.head.size++;
     this.keys.draft.set(this.rowKey(id), { value: encodeFields(fields), tag: stringTag, expiresAtMs: 0 });
@@ -38,7 +38,7 @@ export class Stream extends Collection {
     return null;
   }
 
-  /** Entries between two ids, both included. */
+  /** Scans the entries between two ids, inclusive. */
   async *scan(
     from: StreamId,
     to: StreamId,
@@ -56,7 +56,7 @@ export class Stream extends Collection {
     }
   }
 
-  /** Returns how many were there. */
+  /** Removes entries and returns how many existed. */
   async remove(ids: readonly StreamId[]): Promise<number> {
     if (this.size === 0) return 0;
     const rows = [...new Map(ids.map((id) => [`${id.ms}-${id.serial}`, this.rowKey(id)])).values()];
@@ -82,12 +82,12 @@ export function isLess(one: StreamId, other: StreamId): boolean {
   return one.ms < other.ms || (one.ms === other.ms && one.serial < other.serial);
 }
 
-/** Not of the last one. */
+/** The id must not be `lastId`. */
 export function idAfter({ ms, serial }: StreamId): StreamId {
   return serial < partMax ? { ms, serial: serial + 1n } : { ms: ms + 1n, serial: 0n };
 }
 
-/** Not of the first one. */
+/** The id must not be `firstId`. */
 export function idBefore({ ms, serial }: StreamId): StreamId {
   return serial > 0n ? { ms, serial: serial - 1n } : { ms: ms - 1n, serial: partMax };
 }
@@ -96,7 +96,7 @@ function idAt(key: Buffer, at: number): StreamId {
   return { ms: key.readBigUInt64BE(at), serial: key.readBigUInt64BE(at + idBytes / 2) };
 }
 
-/** length u32 ‖ bytes, for each. */
+/** Encodes each field as length u32 ‖ bytes. */
 function encodeFields(fields: readonly Buffer[]): Buffer {
   return Buffer.concat(
     fields.flatMap((field) => {

@@ -1,9 +1,9 @@
 /**
- * What a command answers. The connection's protocol, RESP2 or RESP3, decides how it is written
+ * The reply to a command. Its encoding depends on the connection's protocol, RESP2 or RESP3
  * (reply_writer.ts).
  *
- * - number, bigint: an integer. Buffer, string: a string of bytes. null: no value.
- * - an array: an array of replies.
+ * A number or bigint is an integer, a Buffer or string is a bulk string, null is the null reply, and an array
+ * is an array of replies.
  */
 export type Reply =
   | null
@@ -24,12 +24,12 @@ export type Reply =
   | typeof noArray
   | readonly Reply[];
 
-/** In place of an array that is not there. */
+/** The null array. */
 export const noArray = Symbol('no array');
 
 /**
- * What Redis answers in place of a result. Clients look at the first word, and some at more of it, so the
- * texts are those of Redis.
+ * An error reply. Clients match its first word and sometimes more, so errors that Redis also has use its
+ * exact text.
  */
 export class RedisError extends Error {
   override readonly name = 'RedisError';
@@ -39,7 +39,7 @@ export const syntaxError = (): RedisError => new RedisError('ERR syntax error');
 export const wrongType = (): RedisError =>
   new RedisError('WRONGTYPE Operation against a key holding the wrong kind of value');
 
-/** A reply with a form of its own. The `sign` of each is what it begins with in RESP3. */
+/** A reply with its own RESP3 type. Each subclass has the type's first byte as its `sign`. */
 export abstract class Shaped<Content extends Reply> {
   readonly content: Content;
 
@@ -47,13 +47,13 @@ export abstract class Shaped<Content extends Reply> {
     this.content = content;
   }
 
-  /** What RESP2 has in its place. */
+  /** The equivalent in RESP2. */
   get plain(): Reply {
     return this.content;
   }
 }
 
-/** A word that says how it went, in both protocols. */
+/** A simple string, in both protocols. */
 export class Status extends Shaped<string> {
   readonly sign = '+';
 }
@@ -61,7 +61,7 @@ export class Status extends Shaped<string> {
 export const ok = new Status('OK');
 export const queued = new Status('QUEUED');
 
-/** RESP2 has it as a string. */
+/** A double. RESP2 encodes it as a string. */
 export class Double extends Shaped<number> {
   readonly sign = ',';
 
@@ -72,7 +72,7 @@ export class Double extends Shaped<number> {
 
 type Twos = readonly (readonly [Reply, Reply])[];
 
-/** A map; RESP2 has it as an array of keys and values in turn. */
+/** A map. RESP2 encodes it as an array of alternating keys and values. */
 export class Pairs extends Shaped<Twos> {
   readonly sign = '%';
 
@@ -81,14 +81,14 @@ export class Pairs extends Shaped<Twos> {
   }
 }
 
-/** A map; RESP2 has it as an array of arrays of two. */
+/** A map. RESP2 encodes it as an array of pairs. */
 export class Entries extends Pairs {
   override get plain(): Reply {
     return this.content;
   }
 }
 
-/** An array of arrays of two; RESP2 has all in one array. */
+/** An array of pairs. RESP2 encodes it as one flat array. */
 export class Couples extends Shaped<Twos> {
   readonly sign = '*';
 
@@ -97,29 +97,29 @@ export class Couples extends Shaped<Twos> {
   }
 }
 
-/** A set; RESP2 has it as an array. */
+/** A set. RESP2 encodes it as an array. */
 export class Members extends Shaped<readonly Reply[]> {
   readonly sign = '~';
 }
 
-/** What nobody has asked for: a message of a channel. RESP2 has it as an array. */
+/** An out-of-band message, such as one from Pub/Sub. RESP2 encodes it as an array. */
 export class Push extends Shaped<readonly Reply[]> {
   readonly sign = '>';
 }
 
-/** Replies that follow each other: a command on several channels has one for each. */
+/** Consecutive replies to one command. SUBSCRIBE, for example, sends one per channel. */
 export class Several extends Shaped<readonly Reply[]> {
   readonly sign = '';
 }
 
-/** Text for people; RESP2 has it as a string. */
+/** Human-readable text. RESP2 encodes it as a string. */
 export class Verbatim extends Shaped<string> {
   readonly sign = '=';
 }
 
 /**
- * A number as Redis 7.2 writes it: the fewest digits that read back the same. Long ones have an exponent,
- * integers of 62 bits never.
+ * Formats a number as Redis 7.2 does, with the fewest digits that round-trip. Long numbers use an exponent,
+ * except for integers of up to 62 bits.
  */
 export function doubleText(value: number): string {
   if (Math.abs(value) === Infinity) return value > 0 ? 'inf' : '-inf';

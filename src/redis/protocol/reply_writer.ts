@@ -1,10 +1,10 @@
 import { Double, noArray, Pairs, RedisError, type Reply, Several, Shaped, Status, Verbatim } from './reply.js';
 
-/** Bytes from which on a string is handed to the socket as it is instead of being copied. */
+/** A longer string is passed to the socket without being copied. */
 const copiedBytesMax = 4_096;
 const firstBytes = 16_384;
 
-/** Gathers replies in RESP2 or RESP3 (redis.io, "Redis serialization protocol specification"). */
+/** Encodes and buffers replies in RESP2 or RESP3 (redis.io, "Redis serialization protocol specification"). */
 export class ReplyWriter {
   /** 2 or 3. */
   protocol = 2;
@@ -12,7 +12,7 @@ export class ReplyWriter {
   private used = 0;
   private done: Buffer[] = [];
 
-  /** All that was written since the last call. */
+  /** Returns the output since the last call. */
   take(): Buffer[] {
     this.cut();
     const { done } = this;
@@ -63,7 +63,7 @@ export class ReplyWriter {
     this.text('\r\n');
   }
 
-  /** Characters below 256 only. Most texts are so short that a call of the system's would take longer. */
+  /** Writes latin1 text. Most texts are so short that a loop is faster than a native call. */
   private text(text: string): void {
     this.reserve(text.length);
     for (let at = 0; at < text.length; at++) this.buffer[this.used++] = text.charCodeAt(at);
@@ -80,7 +80,7 @@ export class ReplyWriter {
     if (bytes > this.buffer.length) this.buffer = Buffer.allocUnsafe(Math.max(firstBytes, bytes));
   }
 
-  /** What is written so far leaves; the rest of the buffer is used on. */
+  /** Moves the written bytes to the output and keeps using the rest of the buffer. */
   private cut(): void {
     if (this.used === 0) return;
     this.done.push(this.buffer.subarray(0, this.used));

@@ -17,10 +17,10 @@ const zero = 0x30;
 const countDigitsMax = 10;
 const none: Buffer = Buffer.alloc(0);
 
-/** A command with its arguments; the first one is its name. They are views of what arrived. */
+/** A command name followed by its arguments. The buffers are views of the received data. */
 export type Request = readonly Buffer[];
 
-/** The memory that a request takes, about. */
+/** Estimates the memory that a request uses. */
 export function bytesOf(request: Request): number {
   let bytes = argumentOverheadBytes * request.length;
   for (const { length } of request) bytes += length;
@@ -28,32 +28,35 @@ export function bytesOf(request: Request): number {
 }
 
 /**
- * Reads requests from a connection: arrays of strings, or lines as a person types them. Bytes come in pieces
- * of any size.
+ * An incremental parser for requests, which are arrays of bulk strings or inline commands. The input may
+ * arrive in chunks of any size.
  */
 export class RequestParser {
   private bytes = none;
-  /** What has arrived and is not part of `bytes` yet: too little to go on with. */
+  /** Chunks that are not in `bytes` yet, because they are too short for the parser to make progress. */
   private waiting: Buffer[] = [];
   private waitingBytes = 0;
-  /** Bytes from the present place on without which nothing can be read. */
+  /** The number of bytes from the current position that the parser needs to make progress. */
   private needed = 1;
   private at = 0;
-  /** The request that is being read, and how many arguments it lacks. */
+  /** The request being parsed, and the number of arguments that it still lacks. */
   private open: Buffer[] = [];
   private missing = 0;
-  /** What the request takes, as far as that is known. */
+  /** The memory of that request, as far as it is known. */
   private openBytes = 0;
   private readonly judgeLarge: () => void;
 
-  /** judgeLarge: throws unless the client may send more than a stranger. All requests before were given. */
+  /**
+   * `judgeLarge` is called when a request exceeds the limits for unauthenticated clients, after all earlier
+   * requests have been yielded. It must throw unless the client is authenticated.
+   */
   constructor(judgeLarge: () => void) {
     this.judgeLarge = judgeLarge;
   }
 
   /**
-   * Takes what has arrived, and gives the requests that are whole now, one by one.
-   * @throws RedisError after those before it; then nothing more can be read
+   * Consumes a chunk and yields the requests that it completes.
+   * @throws RedisError at a malformed request, after yielding the earlier ones. The parser is then unusable.
    */
   *read(chunk: Buffer): Generator<Request, void, undefined> {
     this.waiting.push(chunk);
@@ -69,7 +72,7 @@ export class RequestParser {
     }
   }
 
-  /** Null: more bytes are needed. */
+  /** Returns null if more input is needed. */
   private next(): Request | null {
     if (this.missing === 0) {
       const begin = this.at;
@@ -118,7 +121,7 @@ export class RequestParser {
     return argument;
   }
 
-  /** Passes a line. Returns where it ends, without what marks its end; -1: that has not arrived. */
+  /** Consumes a line. Returns its end, excluding the terminator, or -1 if it is incomplete. */
   private line(): number {
     const end = this.bytes.indexOf(lineFeed, this.at);
     if (end === -1) {
@@ -132,7 +135,7 @@ export class RequestParser {
     return hasReturn ? end - 1 : end;
   }
 
-  /** The number between two places. Each argument has one, so no text is made of it. */
+  /** Parses the number between two offsets. This runs for each argument, so it avoids creating a string. */
   private count(from: number, end: number, max: number, problem: string): number {
     const { bytes } = this;
     const isNegative = bytes[from] === minus;
@@ -147,7 +150,7 @@ export class RequestParser {
   }
 }
 
-/** Words of a line that a person typed; quotes keep spaces, and a backslash names a byte in double quotes. */
+/** Splits an inline command into words. Quotes preserve spaces, and double quotes allow escape sequences. */
 function wordsOf(line: string): Buffer[] {
   const words: Buffer[] = [];
   const word = /\s*(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|([^\s"']+))(?=\s|$)/y;

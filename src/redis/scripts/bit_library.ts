@@ -1,6 +1,6 @@
 import { LuaError, type LuaFunction, type LuaValue } from './lua_value.js';
 
-/** 32 bits, signed, of a number of any size. */
+/** Converts a number of any size to a signed 32-bit integer. */
 function bitsOf(value: LuaValue): number {
   if (typeof value !== 'number') throw new LuaError('bad argument #1 (number expected)');
   return Number(BigInt.asIntN(32, BigInt(Number.isFinite(value) ? Math.round(value) : 0)));

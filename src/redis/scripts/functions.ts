@@ -5,7 +5,7 @@ import { RedisError } from '../protocol/reply.js';
 import { fieldOf, isTable, type LuaValue, shownOf } from './lua_value.js';
 import type { ScriptHost, ScriptThreads } from './script_threads.js';
 
-/** What FUNCTION LIST tells of a library. */
+/** A library as FUNCTION LIST reports it. */
 export interface FunctionLibrary {
   readonly name: string;
   readonly source: string;
@@ -17,7 +17,7 @@ interface LibraryFunction {
   readonly flags: readonly string[];
 }
 
-/** Collects what a library registers. It is on one line, so that errors name the lines of the library. */
+/** Lua code that collects what a library registers. It is one line, to keep the line numbers in errors. */
 const registering =
   'local functions, flags = {}, {} ' +
   'function redis.register_function(name, callback) ' +
@@ -28,15 +28,15 @@ const registering =
   "flags[#flags + 1] = about.function_name .. ' ' .. table.concat(about.flags or {}, ' ') end " +
   'server.register_function = redis.register_function;';
 
-/** Within a library nothing is called before one of its functions is. */
+/** A library may not call commands while it is being loaded. */
 const noCalls: ScriptHost = {
   call: () => Promise.resolve({ ok: false, error: 'ERR redis.call can only be called inside a function' }),
   log: () => undefined,
 };
 
 /**
- * Libraries of functions (FUNCTION, FCALL). They are in the keyspace, for all stores. The row of a
- * function names its library, so that calling one takes two reads more than a script does.
+ * Function libraries (FUNCTION, FCALL). They are stored in the keyspace, so all stores share them. The row of
+ * a function names its library, so a function call takes two more reads than a script.
  */
 export class Functions {
   private readonly client: SkerryClient;
@@ -47,12 +47,15 @@ export class Functions {
     this.threads = threads;
   }
 
-  /** The script that calls a function. @throws RedisError */
+  /**
+   * Returns a script that calls the function.
+   * @throws RedisError
+   */
   async scriptOf(name: string): Promise<string> {
     const library = (await this.client.getEntry(functionRow(name)))?.value.toString() ?? null;
     const entry = library === null ? null : await this.client.getEntry(libraryRow(library));
     const { source = '', functions = [] } = entry === null ? {} : libraryOf(entry.value);
-    // Another version of the library may have come between the two.
+    // The library may have been replaced between the two reads.
     const found = functions.find((one) => one.name === name);
     if (found === undefined) throw new RedisError('ERR Function not found');
     const code = source.slice(source.indexOf('\n') + 1);
@@ -112,7 +115,10 @@ export class Functions {
     await this.client.deleteRange({ prefix: libraryRows });
   }
 
-  /** Runs the library, which registers its functions. @throws RedisError */
+  /**
+   * Runs the library and returns the functions that it registers.
+   * @throws RedisError
+   */
   private async functionsOf(source: string): Promise<LibraryFunction[]> {
     const script = { source: `\n${registering}${source}\nreturn flags`, keys: [], args: [] };
     const { outcome } = await this.threads.run(script, noCalls);

@@ -10,16 +10,16 @@ import {
 } from './lua_value.js';
 
 const nestingMax = 1_000;
-/** An array may have gaps, unless it has more than this and most of it is gaps. */
+/** An array is too sparse if it is longer than this and mostly consists of gaps. */
 const sparseFrom = 10;
 const sparseRatio = 2;
 
-/** Other than JavaScript, Lua's library also escapes slashes and the last character of ASCII. */
+/** Unlike JSON.stringify(), cjson also escapes slashes and DEL. */
 function encodeString(text: string): string {
   return JSON.stringify(text).replaceAll('/', '\\/').replaceAll('\x7f', '\\u007f');
 }
 
-/** What a table is as an array; null: it is an object. */
+/** Returns a table as a JSON array, or null if it must be encoded as an object. */
 function arrayOf({ list, fields }: LuaTable): readonly LuaValue[] | null {
   if (fields.length === 0) return list.length > 0 ? list : null;
   let length = list.length;
@@ -59,7 +59,7 @@ function encode(value: LuaValue, nesting: number): string {
   return `{${members.join(',')}}`;
 }
 
-/** JSON.parse has made it. */
+/** Converts the result of JSON.parse() to a Lua value. */
 function valueOf(parsed: unknown): LuaValue {
   if (typeof parsed === 'string') return Buffer.from(parsed).toString('latin1');
   if (typeof parsed !== 'object' || parsed === null) return parsed as null | boolean | number;
@@ -78,7 +78,7 @@ function decode(text: string): LuaValue {
 
 const none: LuaFunction = () => [];
 
-/** `cjson`, as far as scripts use it: its settings are accepted and change nothing. */
+/** The commonly used part of `cjson`. Its settings are accepted but ignored. */
 export const jsonLibrary = {
   null: null,
   encode: ((args) => [encode(args[0], 1)]) satisfies LuaFunction,

@@ -4,7 +4,7 @@ import { sandbox } from './sandbox.js';
 
 type State = number;
 
-/** The functions of Lua 5.1's C interface that are used, as WebAssembly has them. */
+/** The functions of the Lua 5.1 C API that are used here, as the WebAssembly module exports them. */
 interface Lua51 {
   readonly HEAPU8: Uint8Array;
   addFunction(run: (...args: number[]) => number | undefined, signature: string): number;
@@ -39,7 +39,7 @@ interface Lua51 {
   _lua_rawseti(L: State, index: number, at: number): void;
 }
 
-/** Of lua.h. */
+/** Constants from lua.h. */
 const globals = -10002;
 const firstUpvalue = globals - 1;
 const countMask = 8;
@@ -49,16 +49,16 @@ const typeNumber = 3;
 const typeString = 4;
 const typeTable = 5;
 
-/** How often the length of a script is looked at, in instructions. */
+/** The number of instructions between two checks of the instruction limit. */
 const countStep = 100_000;
-/** Strings up to this length are handed over without memory of their own. */
+/** Strings up to this length are passed through a scratch buffer, without an allocation. */
 const scratchBytes = 65_536;
 const nestingMax = 1_000;
 const stackPerTable = 4;
 const callsBetweenMax = 4;
 const blockBytes = 65_536;
 
-/** What a value takes at the least. */
+/** The minimum size that is counted for a value. */
 const valueBytes = 16;
 
 export interface LuaLimits {
@@ -72,13 +72,13 @@ export type LuaLibraries = Readonly<Record<string, Readonly<Record<string, LuaFu
 
 export type LuaOutcome =
   | { readonly ok: true; readonly value: LuaValue }
-  /** `place`: `user_script:1`, or empty. */
+  /** `place` is the source location, such as `user_script:1`, or empty. */
   | { readonly ok: false; readonly error: LuaValue; readonly place: string };
 
 /**
- * Lua 5.1, the version that Redis has, in WebAssembly. Each script finds the machine's memory as the first
- * one did, so nobody can leave anything behind for others. One that takes too long or too much memory ends
- * with an error.
+ * A Lua 5.1 interpreter, the version that Redis uses, in WebAssembly. Its memory is restored from an image
+ * before each script, so no script can leave state behind for another. A script that exceeds its instruction
+ * or memory limit fails with an error.
  */
 export class LuaMachine {
   private readonly lua: Lua51;
@@ -90,15 +90,15 @@ export class LuaMachine {
   private readonly hook: number;
   private readonly handler: number;
   private heap: Buffer;
-  /** Ready for a script. */
+  /** The initialized Lua state. */
   private readonly L: State;
-  /** The memory at that moment. */
+  /** The memory image after initialization. */
   private readonly image: readonly MemoryPart[];
   private readonly imageUsedBytes: number;
   private usedBytes = 0;
   private bytesMax = Infinity;
   private instructions = 0;
-  /** Of the values that the script has handed out: arguments of its calls, and its result. */
+  /** The total size of the script's call arguments and result. */
   private readBytes = 0;
   private place = '';
 
@@ -122,14 +122,14 @@ export class LuaMachine {
     return new LuaMachine(module, libraries, limits);
   }
 
-  /** `variables` are there before the script begins. */
+  /** Runs a script with `variables` as globals. */
   run(source: string, variables: Readonly<Record<string, LuaValue>>): LuaOutcome {
     const { lua, limits, L } = this;
     this.restore();
     for (const [name, value] of Object.entries(variables)) this.setGlobal(L, name, () => this.push(L, value));
-    // A blank comes first: Lua would take what begins with an escape for compiled code, and run it unchecked.
+    // The leading space keeps Lua from running a source that starts with ESC as unverified bytecode.
     const isLoaded = this.load(L, ` ${source}`, '@user_script') === 0;
-    // What a script was given does not count.
+    // The script's source and arguments do not count toward its memory limit.
     this.bytesMax = this.usedBytes + limits.bytes;
     lua._lua_sethook(L, this.hook, countMask, countStep);
     const ok = isLoaded && lua._lua_pcall(L, 0, 1, 1) === 0;
@@ -140,7 +140,7 @@ export class LuaMachine {
     return { ok, error, place: this.place };
   }
 
-  /** A state with the libraries, and with the handler of errors on its stack. */
+  /** Creates a state that has the libraries loaded and the error handler on its stack. */
   private prepare(libraries: LuaLibraries): State {
     const { lua } = this;
     const L = lua._lua_newstate(this.allocator, 0);
@@ -189,7 +189,7 @@ export class LuaMachine {
     );
   }
 
-  /** A script calls a function. The other exceptions that pass here are Lua's way to leave it. */
+  /** Handles a call from Lua. Exceptions other than LuaError are rethrown, because Lua unwinds with them. */
   private dispatch(L: State): number {
     const { lua } = this;
     const run = this.functions[lua._lua_tonumber(L, firstUpvalue)];
@@ -209,9 +209,9 @@ export class LuaMachine {
     return results.length;
   }
 
-  /** An error passes on its way to the end of the script: notes where it comes from. */
+  /** The error handler. It records the location of an error that ends the script. */
   private locate(L: State): number {
-    // Lua's own functions and those of the sandbox may lie between.
+    // Skip the frames of built-in and sandbox functions.
     for (let level = 1; level <= callsBetweenMax && this.place === ''; level++) {
       this.lua._luaL_where(L, level);
       this.place = /^(user_script:\d+): $/.exec(shownOf(this.read(L, -1, 0)))?.[1] ?? '';
@@ -232,7 +232,7 @@ export class LuaMachine {
   private count(L: State): undefined {
     this.instructions += countStep;
     if (this.instructions < this.limits.instructions) return;
-    // From now on every instruction fails, so that the script cannot catch it.
+    // From now on every instruction fails, so the script cannot continue by catching the error.
     this.lua._lua_sethook(L, this.hook, countMask, 1);
     this.push(L, `the script ran more than ${this.limits.instructions} instructions and was terminated`);
     this.lua._lua_error(L);
@@ -287,7 +287,7 @@ export class LuaMachine {
     }
   }
 
-  /** One value may be in many places of a table, and is copied for each. */
+  /** Limits the size of the copied values. A table may refer to one value many times, and each is a copy. */
   private countRead(bytes: number): void {
     this.readBytes += bytes;
     if (this.readBytes <= this.limits.bytes) return;
@@ -313,7 +313,10 @@ export class LuaMachine {
     return { list, fields: [...entries] };
   }
 
-  /** Lends memory of the machine that has these bytes. Whoever nests two calls gives the inner one none. */
+  /**
+   * Copies text into the interpreter's memory for the duration of `use`. A nested call must pass 0 as `lent`,
+   * because there is only one scratch buffer.
+   */
   private withBytes<Result>(text: string, use: (at: number) => Result, lent = scratchBytes): Result {
     const { lua } = this;
     const at = text.length <= lent ? this.scratch : lua._malloc(text.length);
@@ -325,7 +328,7 @@ export class LuaMachine {
     }
   }
 
-  /** The machine's memory moves when it grows. */
+  /** The WebAssembly memory gets a new buffer when it grows. */
   private memory(): Buffer {
     const { buffer } = this.lua.HEAPU8;
     if (this.heap.buffer !== buffer) this.heap = Buffer.from(buffer);
@@ -339,8 +342,8 @@ interface MemoryPart {
 }
 
 /**
- * Copies the memory that is in use. Blocks without anything are the stack, which is empty between two calls,
- * and what nobody has asked for yet.
+ * Copies the memory that is in use. All-zero blocks are skipped: they are either the stack, which is empty
+ * between calls, or unallocated.
  */
 function imageOf(memory: Buffer): MemoryPart[] {
   const nothing = Buffer.alloc(blockBytes);

@@ -2,7 +2,7 @@ import { int64Within } from '../commands/numbers.js';
 import { Double, Members, noArray, Pairs, RedisError, type Reply, Shaped, Status } from '../protocol/reply.js';
 import { fieldOf, isTable, listOf, type LuaTable, type LuaValue, recordOf } from './lua_value.js';
 
-/** What a script sees of a reply. With RESP2 null is false, since a table cannot hold nil. */
+/** Converts a reply to a Lua value. In RESP2 null becomes false, because a table cannot hold nil. */
 export function replyToLua(reply: Reply, protocol: 2 | 3): LuaValue {
   const of = (one: Reply): LuaValue => replyToLua(one, protocol);
   if (reply === null || reply === noArray) return protocol === 3 ? undefined : false;
@@ -25,7 +25,7 @@ export function replyToLua(reply: Reply, protocol: 2 | 3): LuaValue {
   return of(reply.content);
 }
 
-/** What a script's value is as a reply. Numbers lose their fractions, and lists end before the first nil. */
+/** Converts a Lua value to a reply. Numbers are truncated to integers, and lists end at the first nil. */
 export function replyOf(value: LuaValue, protocol: 2 | 3): Reply {
   if (value === undefined || value === null) return null;
   if (typeof value === 'number') return integerReply(value);
@@ -34,7 +34,7 @@ export function replyOf(value: LuaValue, protocol: 2 | 3): Reply {
   return tableReply(value, protocol);
 }
 
-/** As many as an integer of Redis has bits. */
+/** Truncates a number and clamps it to the 64 bits of a Redis integer. */
 function integerReply(value: number): Reply {
   if (Number.isSafeInteger(Math.trunc(value))) return Math.trunc(value);
   return Number.isFinite(value) ? int64Within(BigInt(Math.trunc(value))) : 0;

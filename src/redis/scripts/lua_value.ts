@@ -1,13 +1,13 @@
 /**
- * A value of a script as libraries and other threads see it. Strings have one byte in each character.
- * undefined: nil. null: what stands for null in JSON, which a table can hold, unlike nil.
+ * A Lua value as libraries and other threads see it. Strings hold one byte per character. undefined is nil.
+ * null is `cjson.null`, which a table can hold, unlike nil.
  */
 export type LuaValue = undefined | null | boolean | number | string | LuaTable;
 
 export interface LuaTable {
-  /** The values of 1, 2, 3 and so on. */
+  /** The values at the consecutive indexes from 1. */
   readonly list: readonly LuaValue[];
-  /** All others. */
+  /** All other entries. */
   readonly fields: readonly (readonly [LuaValue, LuaValue])[];
 }
 
@@ -27,10 +27,10 @@ export function fieldOf({ fields }: LuaTable, name: string): LuaValue {
   return fields.find(([key]) => key === name)?.[1];
 }
 
-/** What a function raises in the script that calls it. */
+/** An error that a library function raises in the calling script. */
 export class LuaError extends Error {
   readonly value: LuaValue;
-  /** Whether the message begins with the place of the call, as those of Lua's own functions do. */
+  /** Whether the message is prefixed with the location of the call, as for Lua's built-in functions. */
   readonly hasPlace: boolean;
 
   constructor(value: LuaValue, hasPlace = true) {
@@ -45,7 +45,7 @@ export type LuaFunction = (args: readonly LuaValue[]) => readonly LuaValue[];
 
 const digits = 14;
 
-/** As C's %.14g. */
+/** Formats a number like C's %.14g. */
 export function numberText(value: number): string {
   if (Number.isInteger(value) && Math.abs(value) < 10 ** digits) return String(value);
   const [mantissa = '', exponentText] = value.toExponential(digits - 1).split('e');
@@ -55,14 +55,14 @@ export function numberText(value: number): string {
   return `${short(mantissa)}e${exponent < 0 ? '-' : '+'}${String(Math.abs(exponent)).padStart(2, '0')}`;
 }
 
-/** A string, or a number that becomes one, as Lua's own functions take them. */
+/** Returns the first argument as a string. A number is converted, as in Lua's built-in functions. */
 export function textOf([value]: readonly LuaValue[]): string {
   if (typeof value === 'string') return value;
   if (typeof value === 'number') return numberText(value);
   throw new LuaError('bad argument #1 (string expected)');
 }
 
-/** What a script's value looks like to people. */
+/** Formats a Lua value for a message. */
 export function shownOf(value: LuaValue): string {
   if (typeof value === 'number') return numberText(value);
   return isTable(value) ? 'a table' : String(value ?? 'nil');

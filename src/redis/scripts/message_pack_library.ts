@@ -1,9 +1,9 @@
 import { listOf, LuaError, type LuaFunction, type LuaTable, type LuaValue, textOf } from './lua_value.js';
 
-/** As Redis's: what is nested deeper becomes nil. */
+/** As in Redis, values that are nested deeper become nil. */
 const nestingMax = 16;
 
-/** Writes MessagePack (github.com/msgpack/msgpack, spec.md), strings as bytes in latin1. */
+/** Encodes MessagePack (github.com/msgpack/msgpack, spec.md). Strings hold bytes as latin1. */
 class Packer {
   private readonly parts: string[] = [];
 
@@ -38,7 +38,7 @@ class Packer {
     if (!Number.isInteger(value) || Math.abs(value) >= 2 ** 63) this.float(value);
     else if (value >= -32 && value < 0x80) this.bytes(value & 0xff);
     else {
-      // Types follow each other from one byte to eight. A negative number needs a bit for its sign.
+      // The type codes for 1, 2, 4 and 8 bytes are consecutive. A negative number needs a sign bit.
       const size = value < 0 ? 2 * (-1 - value) : value;
       const step = [8, 16, 32, 64].findIndex((bits) => size < 2 ** bits);
       const bytes = Buffer.alloc(8);
@@ -63,7 +63,7 @@ class Packer {
     this.parts.push(bytes.toString('latin1'));
   }
 
-  /** A length, in the type byte itself or in one, two or four bytes after it. */
+  /** Writes a length, either in the type byte or in the one, two or four bytes after it. */
   private head(length: number, types: { fix: number; fixMax: number; sizes: readonly (number | null)[] }): void {
     const [one = null, two = null, four = null] = types.sizes;
     if (length <= types.fixMax) this.bytes(types.fix + length);
@@ -167,7 +167,7 @@ function unpackSome(
   return { values, next: unpacker.isAtEnd ? -1 : unpacker.at };
 }
 
-/** Some values from an offset on, after the offset at which to go on; -1: that was all. */
+/** Unpacks up to `limit` values from an offset. The first result is the next offset, or -1 at the end. */
 function unpackPart(args: readonly LuaValue[], limit: LuaValue, from: LuaValue): LuaValue[] {
   const { values, next } = unpackSome(textOf(args), from, typeof limit === 'number' ? limit : Infinity);
   return [next, ...values];

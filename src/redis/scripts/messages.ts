@@ -1,14 +1,11 @@
 import type { LuaLimits, LuaOutcome } from './lua_machine.js';
 import type { LuaValue } from './lua_value.js';
 
-/**
- * What passes between a store's main thread and one that runs scripts. Strings have one byte in each
- * character.
- */
+/** The messages between a store's main thread and a script thread. Strings hold one byte per character. */
 
 export interface ThreadSettings {
   readonly limits: LuaLimits;
-  /** One integer; 1: an answer has come. The script's thread sleeps on it. */
+  /** One shared integer, set to 1 when a reply is available. The script thread blocks on it. */
   readonly turn: Int32Array;
 }
 
@@ -18,11 +15,11 @@ export interface ScriptRun {
   readonly args: readonly string[];
 }
 
-/** A command of a script, which waits for the answer. */
+/** A command that a script calls. The script blocks until it has the reply. */
 export interface ScriptCall {
   readonly type: 'call';
   readonly args: readonly string[];
-  /** How the reply is to look: as RESP2 or RESP3 has it. */
+  /** Whether the reply is converted by the rules of RESP2 or RESP3. */
   readonly protocol: 2 | 3;
 }
 
@@ -37,5 +34,5 @@ export type ScriptAnswer =
   | { readonly ok: true; readonly value: LuaValue }
   /** The command has failed. */
   | { readonly ok: false; readonly error: string }
-  /** The cluster has failed: the script has to end at once. */
+  /** A cluster request failed or the script ran too long. The script must stop immediately. */
   | 'abort';

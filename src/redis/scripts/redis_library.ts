@@ -3,18 +3,18 @@ import type { LuaLibraries } from './lua_machine.js';
 import { isTable, LuaError, recordOf, type LuaFunction, type LuaValue, shownOf, textOf } from './lua_value.js';
 import type { ScriptAnswer } from './messages.js';
 
-/** What scripts can do beyond themselves. */
+/** The interface from a script to the store. */
 export interface Outside {
-  /** The protocol whose kinds of replies the script gets. */
+  /** The protocol whose reply types the script receives. */
   protocol: 2 | 3;
-  /** Runs a command and waits for it. */
+  /** Runs a command and blocks until it has the reply. */
   ask(args: readonly string[]): Exclude<ScriptAnswer, 'abort'>;
   log(text: string): void;
 }
 
 const argumentProblem = 'ERR Lua redis lib command arguments must be strings or integers';
 
-/** An argument of a command. Whole numbers have no exponent, others as many digits as they need. */
+/** Formats a command argument. Integers have no exponent, and other numbers keep their full precision. */
 function argumentOf(value: LuaValue): string {
   if (typeof value === 'string') return value;
   if (typeof value !== 'number') throw raised(argumentProblem);
@@ -25,13 +25,13 @@ function raised(message: string): LuaError {
   return new LuaError(recordOf({ err: message }), false);
 }
 
-/** A first word in capitals is the kind of the error. */
+/** redis.error_reply(). The first word is the error code, and a single word gets the code ERR. */
 function errorReply(args: readonly LuaValue[]): LuaValue[] {
   const text = textOf(args);
   return [recordOf({ err: text.startsWith('-') ? text.slice(1) : text.includes(' ') ? text : `ERR ${text}` })];
 }
 
-/** `redis`, as in Redis 7. */
+/** The `redis` library of Redis 7. */
 export function redisLibrary(outside: Outside): LuaLibraries[string] {
   const ask = (args: readonly LuaValue[]): ReturnType<Outside['ask']> => {
     if (args.length === 0) throw raised('ERR Please specify at least one argument for this redis lib call');
@@ -69,7 +69,7 @@ export function redisLibrary(outside: Outside): LuaLibraries[string] {
     sha1hex: (args) => [createHash('sha1').update(textOf(args), 'latin1').digest('hex')],
     log,
     setresp: setProtocol,
-    // Effects are what is replicated, always.
+    // Skerry always replicates the effects of a script, not the script itself.
     replicate_commands: () => [true],
     set_repl: () => [],
     REPL_ALL: 3,

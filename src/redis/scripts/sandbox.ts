@@ -1,6 +1,7 @@
 /**
- * Runs before every script. It takes away what reaches beyond the script, and does what Redis's Lua does
- * otherwise: unknown variables are errors, new ones too, and pcall gives the text of a command's error.
+ * Lua code that sets up the environment of every script. It removes all access to the host and reproduces the
+ * behavior of Redis: reading an unknown global or creating a new one is an error, and pcall returns a
+ * command's error as text.
  */
 export const sandbox = `
 os = { clock = os.clock }

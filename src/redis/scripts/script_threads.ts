@@ -6,9 +6,9 @@ import type { FromScript, ScriptAnswer, ScriptCall, ScriptRun, ThreadSettings } 
 
 export type ScriptEnd = Extract<FromScript, { type: 'end' }>;
 
-/** What a script asks of the main thread. */
+/** The services that the main thread provides to a script. */
 export interface ScriptHost {
-  /** Rejects only when the script has to end; it does so with this error. */
+  /** Runs a command. A rejection aborts the script with that error. */
   call(call: ScriptCall): Promise<Exclude<ScriptAnswer, 'abort'>>;
   log(text: string): void;
 }
@@ -17,20 +17,20 @@ interface Running {
   readonly host: ScriptHost;
   readonly resolve: (end: ScriptEnd) => void;
   readonly reject: (error: unknown) => void;
-  /** By the runtime's clock. */
+  /** The deadline on the runtime's monotonic clock. */
   readonly endsAtMs: number;
-  /** Why the script was told to end. */
+  /** The reason why the script was aborted. */
   failure: unknown;
 }
 
-/** One thread with a Lua machine. */
+/** A worker thread with a Lua interpreter. */
 class ScriptThread {
   private readonly worker: Worker;
   private readonly turn = new Int32Array(new SharedArrayBuffer(4));
   private readonly runtime: Runtime;
   private running: Running | null = null;
   private silence: TimerHandle | null = null;
-  /** A busy machine may take long to start a thread; that is no fault of the script. */
+  /** A thread may start slowly on a busy machine. That time does not count as unresponsiveness. */
   private isReady = false;
   isOver = false;
 
@@ -59,7 +59,7 @@ class ScriptThread {
     void this.worker.terminate();
   }
 
-  /** The machine ends most scripts that run too long, but not those that hang in one instruction. */
+  /** Starts the watchdog. The instruction limit cannot stop a script that hangs in a single instruction. */
   private listen(): void {
     this.silence = this.runtime.after(scriptSilenceMs, () => {
       this.end(`the script was unresponsive for ${scriptSilenceMs} ms and was terminated`);
@@ -117,12 +117,12 @@ class ScriptThread {
   }
 }
 
-/** Threads for scripts. They are started when they are needed, and then stay. */
+/** A pool of script threads. They are started on demand and then reused. */
 export class ScriptThreads {
   private readonly runtime: Runtime;
   private readonly all = new Set<ScriptThread>();
   private idle: ScriptThread[] = [];
-  /** Scripts that wait for a thread: at most one of each slot. */
+  /** The scripts that wait for a thread, at most one per slot. */
   private readonly waiting: ((thread: ScriptThread) => void)[] = [];
   private isClosed = false;
 
@@ -130,7 +130,7 @@ export class ScriptThreads {
     this.runtime = runtime;
   }
 
-  /** @throws RedisError; what the host has thrown */
+  /** @throws RedisError, or the error that the host threw */
   async run(script: ScriptRun, host: ScriptHost): Promise<ScriptEnd> {
     const thread = await this.take();
     try {

@@ -10,8 +10,9 @@ import type { FromScript, ScriptAnswer, ScriptRun, ThreadSettings } from './mess
 import { type Outside, redisLibrary } from './redis_library.js';
 
 /**
- * A thread that runs scripts, one at a time. A script that calls a command sleeps until the main thread has
- * the answer. So scripts may call them from anywhere, and however long they take, the store goes on.
+ * A worker thread that runs one script at a time. When a script calls a command, the thread blocks until the
+ * main thread has the reply. Scripts can therefore call commands from anywhere, and a slow script does not
+ * block the store.
  */
 const port = must(parentPort, 'the thread has a parent');
 const { limits, turn } = workerData as ThreadSettings;
@@ -29,7 +30,7 @@ function nextAnswer(): ScriptAnswer {
   }
 }
 
-/** Lines of the present script. */
+/** The number of lines that the current script has logged. */
 let logged = 0;
 
 const outside: Outside = {
@@ -40,7 +41,7 @@ const outside: Outside = {
     if (answer === 'abort') throw new Error('a request to the cluster failed');
     return answer;
   },
-  // The main thread would do nothing else while a script logs without end.
+  // Without a limit, a script that logs in a loop would saturate the main thread.
   log: (text) => {
     if (++logged <= scriptLogsMax) send({ type: 'log', text });
   },
@@ -49,7 +50,7 @@ const outside: Outside = {
 const redis = redisLibrary(outside);
 const libraries = {
   redis,
-  /** Its name in Valkey. */
+  /** Valkey's name for the same library. */
   server: redis,
   cjson: jsonLibrary,
   cmsgpack: messagePackLibrary,

@@ -17,13 +17,13 @@ import type { ScriptEnd, ScriptHost, ScriptThreads } from './script_threads.js';
 
 interface Script {
   readonly source: string;
-  /** It must not change anything. */
+  /** True if the script may not call write commands. */
   readonly isReadOnly: boolean;
 }
 
 export type PlainCommand = (args: Request, nowMs: number) => Reply;
 
-/** Commands that need nothing but the time, in scripts and elsewhere. */
+/** Commands that need only the current time. They are available to both clients and scripts. */
 export const plainCommands = {
   PING: ([message]) => message ?? new Status('PONG'),
   ECHO: ([message = none]) => message,
@@ -35,22 +35,23 @@ export const plainCommands = {
 } satisfies Readonly<Record<string, PlainCommand>>;
 
 /**
- * The scripts of a store's clients. A script is a command like others: it runs on its keys' slots, sees what
- * those before it have done, and all its changes take effect in one write. When another store has changed a
- * key that it has read, it runs again. One that fails changes nothing.
+ * Runs the Lua scripts of a store's clients. A script is a command like any other: it runs on the slots of
+ * its keys, sees the effects of earlier commands, and commits all its changes in one write. If another store
+ * changes a key that it has read, it runs again. A script that fails changes nothing.
  *
- * A store remembers the scripts that it has run. Those that were loaded are in the keyspace, for all stores.
+ * A store caches the scripts that it has run. SCRIPT LOAD also stores a script in the keyspace, for all
+ * stores.
  */
 export class Scripts {
   private readonly client: SkerryClient;
   private readonly threads: ScriptThreads;
   private readonly logger: Logger;
   private readonly callable: Commands;
-  /** By digest, the one used longest ago first. */
+  /** An LRU cache of sources by digest, least recently used first. */
   private readonly known = new Map<string, string>();
   private knownBytes = 0;
 
-  /** `known`: the commands that scripts may call. */
+  /** `known` has the commands that scripts may call. */
   constructor(client: SkerryClient, threads: ScriptThreads, logger: Logger, known: Commands) {
     this.callable = known;
     this.client = client;
@@ -59,7 +60,7 @@ export class Scripts {
     this.functions = new Functions(client, threads);
   }
 
-  /** Loaded libraries, whose functions are scripts, too. */
+  /** The loaded libraries, whose functions also run as scripts. */
   readonly functions: Functions;
   readonly commands: Commands = {
     EVAL: this.evaluating('both', (text) => this.remember(text)),
@@ -70,7 +71,7 @@ export class Scripts {
     FCALL_RO: this.evaluating('read', (name) => this.functions.scriptOf(name)),
   };
 
-  /** Makes a script known to this store, or to all of them. Returns its digest. */
+  /** Caches a script and returns its digest. With `isForAll` it also stores the script for other stores. */
   async load(source: Buffer, isForAll: boolean): Promise<string> {
     const text = this.remember(source.toString('latin1'));
     const digest = digestOf(text);
@@ -83,7 +84,7 @@ export class Scripts {
     return found.map((source) => (source === null ? 0 : 1));
   }
 
-  /** Other stores go on knowing those that they have run. */
+  /** Removes the loaded scripts. Other stores keep the scripts in their caches. */
   async flush(): Promise<void> {
     this.known.clear();
     this.knownBytes = 0;
@@ -121,7 +122,7 @@ export class Scripts {
     return resultOf(end, script.source);
   }
 
-  /** A command that fails gives its error and has changed nothing. Other errors end the script. */
+  /** A failed command is rolled back and returns its RedisError. Any other error aborts the script. */
   private async call({ args }: ScriptCall, isReadOnly: boolean, keys: Keys, caller: RedisCaller): Promise<Reply> {
     const [name = '', ...rest] = args;
     const word = name.toUpperCase();
@@ -135,7 +136,7 @@ export class Scripts {
       const command = allowed(word, this.callable[word], isReadOnly);
       checkArguments(word, command, request);
       caller.judge(word, command, keysOf(command, request));
-      // Its reply is soon the script's, which has limits of its own.
+      // The reply is handed to the script, which has its own memory limit.
       if (command.access === 'read') draft.kept = new Kept();
       return await command.run(keys, request, caller);
     } catch (error) {
@@ -180,7 +181,7 @@ function digestOf(source: string): string {
   return createHash('sha1').update(source, 'latin1').digest('hex');
 }
 
-/** `script numkeys key [key ...] arg [arg ...]`; there may be no keys. */
+/** Extracts the keys, possibly none, of `script numkeys key [key ...] arg [arg ...]`. */
 function keysOfScript(args: Request): readonly Buffer[] {
   const count = parseIntegerArgument(args[1] ?? none);
   if (count < 0) throw new RedisError("ERR Number of keys can't be negative");
@@ -188,7 +189,7 @@ function keysOfScript(args: Request): readonly Buffer[] {
   return args.slice(2, 2 + count);
 }
 
-/** The first line may say what the script is: `#!lua flags=no-writes`. */
+/** Parses and removes an optional shebang line, such as `#!lua flags=no-writes`. */
 function withoutShebang({ source, isReadOnly }: Script): { readonly source: string; readonly isReadOnly: boolean } {
   if (!source.startsWith('#!')) return { source, isReadOnly };
   const [line = ''] = source.split('\n', 1);

@@ -12,35 +12,35 @@ import type { Name, SimNet } from './net.js';
 export interface MachineEnvironment {
   readonly clock: VirtualClock;
   readonly net: SimNet;
-  /** Of the placement members that the cluster began with. */
+  /** The addresses of the initial placement members. */
   readonly placementAddresses: readonly string[];
-  /** Of those that a process which starts now is told of. */
+  /** The placement addresses to configure for a process that starts now. */
   placementToAsk(): readonly string[];
   readonly clockDrift: number;
   readonly syncMs: number;
-  /** Of each machine; default: few, so that faults can fill it. */
+  /** The disk size of each machine. The default is small, so that faults can fill the disk. */
   readonly diskBytes?: number | undefined;
-  /** Of all clients, in a cluster that wants to know who asks. */
+  /** The token of all clients, if the cluster requires authentication. */
   token?: string;
-  /** Something happened that a reader of the trace wants to know. */
+  /** Records an event in the trace. */
   note(event: string): void;
-  /** A process ended itself although nothing was done to it that allows this. */
+  /** Reports that a process exited although no injected fault explains it. */
   unexpected(error: Error): void;
 }
 
 export const diskBytes = 64 * 1024 * 1024;
-/** Free space below which a store refuses writes. */
+/** A store rejects writes if it has less free space than this. */
 export const diskReserveBytes = 1024 * 1024;
 export const logDirectory = '/raftlog';
 const segmentBytes = 64 * 1024;
-/** How long a supervisor waits before it starts a process that ended. */
+/** How long the supervisor waits before it restarts a process that has exited. */
 const restartAfterMs = 200;
-/** How long a disk operation that is no sync takes, in ms. */
+/** The duration of a disk operation other than a sync, in ms. */
 const operationMs = 0.05;
 
 /**
- * A machine: a disk, an engine, a clock of its own, and at most one process, which a supervisor starts again
- * when it ended.
+ * A simulated machine with a disk, a storage engine, its own clock and at most one process. A supervisor
+ * restarts the process when it exits by itself.
  *
  *   down ─boot─▶ booting ─▶ running ─(power cut, kill, fatal error)─▶ down
  *                              └─ pause / resume
@@ -53,16 +53,16 @@ export abstract class Machine {
   engine: MemoryEngine;
   runtime: VirtualRuntime | null = null;
   state: 'down' | 'booting' | 'running' = 'down';
-  /** Injected faults that allow the process to end itself. */
+  /** The injected faults that allow the process to exit. */
   readonly excuses = new Set<'failedSync' | 'fullDisk' | 'damage' | 'joining'>();
-  /** How long each sync takes at least, in ms. */
+  /** The minimum duration of each sync, in ms. */
   slowSyncMs = 0;
   /**
    * How far the machine's wall clock is ahead. Unlike a step of the runtime's clock, it survives a restart.
    */
   private clockErrorMs = 0;
   private failSyncs = false;
-  /** Called when the process serves, or has ended. */
+  /** Callbacks for when the process starts serving or exits. */
   private readonly waiting: (() => void)[] = [];
 
   constructor(name: Name, around: MachineEnvironment, seed: number) {
@@ -73,7 +73,7 @@ export abstract class Machine {
     this.engine = this.newEngine();
   }
 
-  /** Starts the process. What comes of it later is this machine's business. */
+  /** Starts the process without waiting for it. The machine handles a failure to start. */
   boot(): void {
     if (this.state !== 'down') return;
     this.state = 'booting';
@@ -93,12 +93,12 @@ export abstract class Machine {
     );
   }
 
-  /** Resolves when a process that boots serves, or has ended. */
+  /** Resolves when a booting process has started serving or has exited. */
   async booted(): Promise<void> {
     if (this.state === 'booting') await new Promise<void>((resolve) => this.waiting.push(resolve));
   }
 
-  /** The machine loses its power, and with it what was not synced. */
+  /** Cuts the power. Data that was not synced may be lost. */
   powerCut(): void {
     if (this.state === 'down') return;
     this.die('loses its power');
@@ -106,7 +106,7 @@ export abstract class Machine {
     this.engine = this.engine.crash(() => this.prng.random());
   }
 
-  /** The process is killed; the machine stays up, and what was written stays written. */
+  /** Kills the process. The machine stays up, so no written data is lost. */
   kill(): void {
     if (this.state === 'down') return;
     this.die('is killed');
@@ -114,12 +114,12 @@ export abstract class Machine {
     this.engine = this.engine.crash(() => 1 - Number.EPSILON);
   }
 
-  /** The event loop stands still; time goes on. */
+  /** Pauses the event loop. The clocks keep running. */
   pause(): void {
     this.stall('stands still', (runtime) => runtime.pause());
   }
 
-  /** The whole machine stands still, and its monotonic clock with it. */
+  /** Suspends the whole machine, which also stops its monotonic clock. */
   sleep(): void {
     this.stall('sleeps', (runtime) => runtime.sleep());
   }
@@ -130,20 +130,20 @@ export abstract class Machine {
     this.runtime.resume();
   }
 
-  /** Sets the wall clock so many milliseconds ahead of the true time, for this process and for later ones. */
+  /** Sets the wall clock `errorMs` ahead of the true time, for this process and for later ones. */
   setClockError(errorMs: number): void {
     this.runtime?.stepWall(errorMs - this.clockErrorMs);
     this.clockErrorMs = errorMs;
     this.around.note(`the clock of ${this.name} is off by ${errorMs} ms`);
   }
 
-  /** The next sync fails; the process must end itself rather than go on. */
+  /** Makes the next sync fail. The process must then exit. */
   failNextSync(): void {
     this.failSyncs = true;
     this.excuses.add('failedSync');
   }
 
-  /** Everything on the disk is gone. */
+  /** Replaces the disk with an empty one. */
   loseDisk(): void {
     if (this.state !== 'down') this.powerCut();
     this.disk = this.newDisk();
@@ -152,7 +152,7 @@ export abstract class Machine {
     this.around.note(`${this.name} loses its disk`);
   }
 
-  /** What a process has that takes part in Raft: a disk, a log on it, a transport on one of the networks. */
+  /** Creates what a process needs to run Raft: a mounted disk, a log, and a transport on `network`. */
   protected async raftParts(
     runtime: VirtualRuntime,
     network: MemoryNetwork,
@@ -180,16 +180,16 @@ export abstract class Machine {
     this.around.net.stalled(this.name, runtime);
   }
 
-  /** Makes the process, until it serves. */
+  /** Starts the process and resolves when it serves requests. */
   protected abstract startProcess(runtime: VirtualRuntime): Promise<void>;
-  /** The process is gone: forget what belonged to it. */
+  /** Drops the references to a process that has exited. */
   protected abstract forgetProcess(): void;
 
-  /** For the process: it cannot go on. */
+  /** Returns the handler for the fatal errors of a process. */
   protected readonly fatal =
     (runtime: VirtualRuntime) =>
     (error: Error): void => {
-      // What a process does when it dies must not run in the middle of its own call.
+      // The teardown must not run in the middle of the failing call.
       runtime.nextTurn(() => this.ended(runtime, error));
     };
 
@@ -200,7 +200,7 @@ export abstract class Machine {
     const booting = this.state === 'booting';
     this.kill();
     this.excuses.delete('failedSync');
-    // A damaged directory that is refused at the start is a case for people: they replace the disk.
+    // If the process rejects a corrupt data directory at startup, an operator would replace the disk.
     if (booting && this.excuses.has('damage')) this.loseDisk();
     this.around.clock.addTimer(restartAfterMs, () => this.boot());
   }

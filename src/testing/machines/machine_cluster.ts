@@ -10,21 +10,21 @@ import { StoreMachine } from './store_machine.js';
 interface ClusterShape {
   readonly stores: number;
   readonly placements: number;
-  /** Largest deviation of a process's clock from true time. */
+  /** The maximum deviation of a process's clock rate from true time, as a fraction. */
   readonly clockDrift: number;
-  /** How long a sync takes at most in good times, in ms. */
+  /** The maximum duration of a sync without injected faults, in ms. */
   readonly syncMs: number;
-  /** Of each machine; default: few, so that faults can fill it. */
+  /** The disk size of each machine. The default is small, so that faults can fill the disk. */
   readonly diskBytes?: number;
 }
 
-/** Machines with stores and placement members on one network. */
+/** Machines that run stores and placement members on one simulated network. */
 export class MachineCluster {
   readonly clock: VirtualClock;
   readonly net: SimNet;
   readonly around: MachineEnvironment;
   readonly stores: readonly StoreMachine[];
-  /** Those that were removed included. */
+  /** Includes the members that were removed. */
   readonly placements: PlacementMachine[];
   protected readonly adminRuntime: VirtualRuntime;
   protected readonly prng: Prng;
@@ -56,17 +56,17 @@ export class MachineCluster {
     this.adminRuntime = new VirtualRuntime(clock, this.prng.nextU32());
   }
 
-  /** Of members that are in the group, or on their way into it or out of it. */
+  /** Returns the machines of the members that are in the group, joining it or leaving it. */
   placementMachines(): PlacementMachine[] {
     return this.placements.filter((machine) => !machine.wasRemoved);
   }
 
-  /** What people write into the configuration of a process that they start now. */
+  /** Returns the placement addresses that an operator would configure for a process that starts now. */
   protected placementToAsk(): string[] {
     return this.placementMachines().map((machine) => machine.name);
   }
 
-  /** Tries until enough stores have reported. */
+  /** Retries until enough stores have reported to placement. */
   async createKeyspace(name: string, keyspace: CreateKeyspaceOptions): Promise<void> {
     const admin = await this.clock.resolve(this.admin());
     try {

@@ -3,23 +3,23 @@ import { type LinkPolicy, MemoryNetwork } from '../simulated/memory_network/memo
 import { MemoryRpc } from '../simulated/memory_rpc.js';
 import { type VirtualClock, VirtualRuntime } from '../simulated/virtual_runtime.js';
 
-/** A machine's or client's name on the network; for a server also its address. */
+/** The network name of a machine or client. The name of a server is also its address. */
 export type Name = string;
 
 const calmWeather = { delayMs: 0.5, loss: 0, leastMs: 0.1 };
-/** Time without contact after which a connection to a process that stands still breaks. */
+/** A connection to a paused process breaks after this time. */
 const stallBreaksAfterMs = 1_000;
 
 /**
- * All of the cluster's networks under one set of cuts: Raft among stores and among placement members, and
- * calls. Weather is what links do to single frames.
+ * The cluster's three networks: Raft between stores, Raft between placement members, and RPC. A cut link
+ * applies to all three. The "weather" is the delay, loss, duplication and reordering of single frames.
  */
 export class SimNet {
   readonly storeRaft: MemoryNetwork;
   readonly placementRaft: MemoryNetwork;
   readonly rpc: MemoryRpc;
   private readonly cuts = new Set<string>();
-  /** Raft host ids of machines, on the network that they are on. */
+  /** The Raft network and host id of each machine. */
   private readonly hosts = new Map<Name, { readonly network: MemoryNetwork; readonly hostId: number }>();
   private readonly runtimes = new Map<MemoryNetwork, Map<number, VirtualRuntime>>();
   private readonly prng: Prng;
@@ -39,7 +39,7 @@ export class SimNet {
     });
   }
 
-  /** A machine's present process takes part under this id. */
+  /** Attaches the machine's current process to a Raft network under this host id. */
   join(name: Name, network: MemoryNetwork, hostId: number, runtime: VirtualRuntime): void {
     this.hosts.set(name, { network, hostId });
     const known = this.runtimes.get(network) ?? new Map<number, VirtualRuntime>();
@@ -48,7 +48,7 @@ export class SimNet {
     this.applyCuts();
   }
 
-  /** A machine's process is gone. */
+  /** Detaches a machine whose process has exited. */
   leave(name: Name): void {
     this.rpc.drop(name);
     const host = this.hosts.get(name);
@@ -57,7 +57,7 @@ export class SimNet {
     this.disconnectAll(name);
   }
 
-  /** A process stands still: whoever is connected to it finds out after a while. */
+  /** Breaks the connections of a paused process after a delay, when its peers would notice the pause. */
   stalled(name: Name, runtime: VirtualRuntime): void {
     this.runtime.after(stallBreaksAfterMs, () => {
       if (runtime.isPaused && runtime.isAlive) this.disconnectAll(name);
@@ -80,7 +80,10 @@ export class SimNet {
     return this.cuts.size;
   }
 
-  /** A packet takes `leastMs` and up to `delayMs` more; `loss` is the share of frames that get lost. */
+  /**
+   * A packet takes `leastMs` plus up to `delayMs`. `loss` is the fraction of frames that are dropped, and
+   * also of those that are duplicated or reordered.
+   */
   setWeather(delayMs: number, loss: number, leastMs = calmWeather.leastMs): void {
     this.weather = { delayMs, loss, leastMs };
     const policy: LinkPolicy = {

@@ -43,15 +43,15 @@ export class PlacementMachine extends Machine {
   readonly audited: AuditEntry[] = [];
   private incarnation = 0;
 
-  /** 0: not known yet, since it joins a running group. */
+  /** 0 until a member that joins a running group has learned its id. */
   memberId = this.around.placementAddresses.indexOf(this.name) + 1;
-  /** Where it looks for the group that it joins. */
+  /** The addresses at which a joining member looks for the group. */
   joinAddresses: () => readonly string[] = () => this.around.placementAddresses;
-  /** The group has taken this member out. */
+  /** True once the group has removed this member. */
   wasRemoved = false;
-  /** What its identity file would hold, for a member that joined. */
+  /** The contents of the identity file of a member that has joined. */
   private joined: { readonly clusterId: number } | null = null;
-  /** Disks of placement are not lost here, so that no directory has to introduce itself. */
+  /** The simulation never loses a placement disk, so the members skip the handshake of their directories. */
   private readonly directories = new MemberDirectories(
     { kind: 'placement', format: 1, memberId: 0, directoryId: this.name, takesPart: true, firstDirectories: [] },
     () => Promise.resolve(),
@@ -95,7 +95,7 @@ export class PlacementMachine extends Machine {
     this.member = member;
   }
 
-  /** Learns who it is, the first time; the members that it was told of, each time. */
+  /** Learns the member's identity on the first start. Returns the member list that the group reports. */
   private async join(runtime: VirtualRuntime): Promise<readonly MemberAddress[]> {
     const dial = this.around.net.rpc.dial(this.name, runtime);
     const cluster = await findCluster(dial, this.joinAddresses(), this.name, runtime);
@@ -108,7 +108,7 @@ export class PlacementMachine extends Machine {
     return cluster?.members ?? [];
   }
 
-  /** The group has taken this member out: its process ends, and its machine stays down. */
+  /** Handles the removal of this member from the group: the process exits and the machine stays down. */
   private removed(runtime: VirtualRuntime): void {
     runtime.nextTurn(() => {
       if (this.runtime !== runtime) return;

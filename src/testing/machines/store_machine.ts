@@ -11,7 +11,7 @@ import { Store } from '../../../store/store.js';
 import type { VirtualRuntime } from '../simulated/virtual_runtime.js';
 import { diskReserveBytes, Machine } from './machine.js';
 
-/** A machine with a store. This object keeps what a real store's identity file would. */
+/** A machine that runs a store. This object holds what a real store keeps in its identity file. */
 export class StoreMachine extends Machine {
   store: Store | null = null;
   raftLog: RaftLog | null = null;
@@ -21,7 +21,7 @@ export class StoreMachine extends Machine {
   private directoryId = this.newDirectoryId();
   private incarnation = 0;
 
-  /** A new, empty disk makes a new store. */
+  /** With an empty disk, the machine registers as a new store. */
   override loseDisk(): void {
     super.loseDisk();
     this.storeId = 0;
@@ -53,7 +53,7 @@ export class StoreMachine extends Machine {
       runtime,
       logger: silentLogger,
       ...parts,
-      // Small, so that it evicts.
+      // The cache is small, so that evictions happen.
       engine: new CachedEngine(this.engine, cacheBytesMin),
       raftLog,
       connector,
@@ -65,7 +65,7 @@ export class StoreMachine extends Machine {
       reportIntervalMs: 1_000,
       capacityBytes: 0,
       diskReserveBytes,
-      // So that shards hibernate between two operations.
+      // A low threshold lets shards hibernate between two operations.
       raft: { hibernateAfterTicks: 4 },
       fatal: this.fatal(runtime),
     });
@@ -81,7 +81,9 @@ export class StoreMachine extends Machine {
     this.raftLog = null;
   }
 
-  /** People give the machine of a removed store back with an empty disk. Any other refusal is a fault. */
+  /**
+   * An operator would reuse the machine of a removed store with an empty disk. Any other rejection is fatal.
+   */
   private refused(runtime: VirtualRuntime, error: PlacementRefusal): void {
     if (error.typed.detail?.$case !== 'failedPrecondition') {
       this.fatal(runtime)(error);
@@ -92,7 +94,7 @@ export class StoreMachine extends Machine {
     this.retire();
   }
 
-  /** Takes a store out of service whose removal is complete; its machine comes back as a new store. */
+  /** Retires a store whose removal is complete. Its machine comes back as a new store. */
   retire(): void {
     this.loseDisk();
     this.boot();

@@ -2,13 +2,13 @@ import type { Runtime } from '../../base/runtime.js';
 
 export interface DirectionOptions {
   readonly runtime: Runtime;
-  /** True while nothing passes. */
+  /** Returns true while this direction is cut. */
   isCut(): boolean;
-  /** How long the next packet takes, in ms. */
+  /** Returns the latency of the next packet, in ms. */
   delayMs(): number;
 }
 
-/** One direction of a connection. Packets keep their order. While it is cut they wait, as with TCP. */
+/** One direction of a connection. As with TCP, packets keep their order and wait while the link is cut. */
 export class Direction {
   private readonly options: DirectionOptions;
   private readonly queue: (() => void)[] = [];
@@ -24,7 +24,7 @@ export class Direction {
     this.schedule();
   }
 
-  /** Cuts have changed. */
+  /** Resumes delivery if this direction is no longer cut. Call it when the cuts have changed. */
   heal(): void {
     if (this.options.isCut()) return;
     const { overdue } = this;

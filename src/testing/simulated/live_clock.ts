@@ -3,27 +3,30 @@ import type { TimerHandle } from '../../base/runtime.js';
 import { earlyMs, lateMs } from '../limits.js';
 import { type Timer, VirtualClock } from './virtual_runtime.js';
 
-/** Virtual time that may pass before follow(). Wall clocks are behind until then, so that none goes back. */
+/**
+ * The virtual time that may pass before follow(). Wall clocks start this far behind, so that they do not have
+ * to go back.
+ */
 const headStartMsMax = 60_000;
 
 /**
- * A virtual clock that goes on by itself, as fast as the real one, and can be moved ahead. One real timer
- * waits for what falls due next; turns of the event loop that follow from each other take no time.
+ * A virtual clock that advances at the speed of real time and can also skip ahead. One real timer waits for
+ * the next due event. Consecutive event-loop tasks take no virtual time.
  *
- * The order of events is that of a virtual clock, also when time jumps: nothing is skipped, and everything
- * happens at the moment for which it was meant.
+ * Events keep the order that they have on a virtual clock, even during a jump: none is skipped, and each runs
+ * at its scheduled virtual time.
  */
 export class LiveClock extends VirtualClock {
-  /** Real time at which virtual time was 0; null: it does not go by itself yet. */
+  /** The real time that corresponds to virtual time 0. It is null until the clock follows real time. */
   #originMs: number | null = null;
   #pass: Promise<void> | null = null;
   #realTimer: TimerHandle | null = null;
-  /** Virtual time for which it is set. */
+  /** The virtual time for which the real timer is set. */
   #wakeAtMs = Infinity;
   #keepsProcess = true;
   override wallOriginMs = realWallMs() - headStartMsMax;
 
-  /** From now on it goes by itself. */
+  /** Skips ahead to the real wall time and starts following real time. */
   follow(): void {
     this.now = Math.max(this.now, realWallMs() - this.wallOriginMs);
     this.#originMs = realNowMs() - this.now;
@@ -31,7 +34,7 @@ export class LiveClock extends VirtualClock {
     this.#arm();
   }
 
-  /** It goes on, but does not keep this process from ending. */
+  /** Lets the process exit although the clock keeps running. */
   unref(): void {
     this.#keepsProcess = false;
     this.#disarm();
@@ -42,7 +45,7 @@ export class LiveClock extends VirtualClock {
     return this.#pass === null ? Math.max(this.now, this.#dueMs()) : this.now;
   }
 
-  /** Resolves when everything has happened that falls due within these milliseconds. */
+  /** Skips ahead by `ms`. Resolves when all events that are due in that time have run. */
   async jump(ms: number): Promise<void> {
     this.#originMs = (this.#originMs ?? realNowMs()) - ms;
     const untilMs = this.#dueMs();
@@ -66,7 +69,7 @@ export class LiveClock extends VirtualClock {
     return this.#originMs === null ? this.now : realNowMs() - this.#originMs;
   }
 
-  /** Lets happen what is due; one pass at a time. */
+  /** Runs the due events. Only one pass runs at a time. */
   #run(): Promise<void> {
     this.#disarm();
     this.#pass ??= this.#passThrough().finally(() => {

@@ -3,12 +3,12 @@ import type { Disk, DiskFile } from '../../base/disk.js';
 import { Prng } from '../../base/prng.js';
 import type { Runtime } from '../../base/runtime.js';
 
-/** Bytes that a disk writes as a whole: a torn write leaves whole sectors, old or new. */
+/** The unit that a disk writes atomically. After a torn write, each sector is either old or new. */
 const sectorBytes = 512;
 
 export type DiskOperation = Exclude<keyof Disk | keyof DiskFile, 'space' | 'writeThrough'>;
 
-/** The machine is off: what every call on a disk gets after powerCut() or once crashAfter has run out. */
+/** Thrown by calls on a disk after powerCut(), or once `crashAfter` has reached zero. */
 export class PowerLoss extends Error {
   override readonly name = 'PowerLoss';
 
@@ -23,9 +23,9 @@ interface Write {
 }
 
 class Inode {
-  /** What reads see (the page cache). */
+  /** The contents that reads see (the page cache). */
   current: Buffer = Buffer.alloc(0);
-  /** What survives a power cut. */
+  /** The contents that survive a power cut. */
   durable: Buffer = Buffer.alloc(0);
   unsynced: Write[] = [];
 }
@@ -37,7 +37,7 @@ function applyTo(content: Buffer, change: Write): Buffer {
   return target;
 }
 
-/** One unsynced change to names. */
+/** An unsynced change to a directory. */
 type NameChange =
   | { readonly kind: 'link'; readonly path: string; readonly inode: Inode }
   | { readonly kind: 'unlink'; readonly path: string }
@@ -61,36 +61,38 @@ function directoryOf(path: string): string {
 interface MemoryDiskOptions {
   readonly prng?: Prng;
   readonly totalBytes?: number;
-  /** How long an operation takes, on the clock of the process. Default: no time. */
+  /** Returns the duration of an operation on the process's clock. By default operations take no time. */
   readonly latencyMs?: (operation: DiskOperation, path: string) => number;
 }
 
 /**
- * A disk in memory that can lose its power. Everything happens in call order, and depends on nothing but the
- * calls and the Prng, so a run with one seed is the same every time.
+ * An in-memory disk that simulates power loss. Operations run in call order and depend only on the calls and
+ * the Prng, so a seed determines the run.
  *
- * After powerCut(): contents are what was synced, plus any subset, sector by sector, of what was written
- * since; names are those of the last directory sync, plus some of the changes since, in order. Handles of
- * before are dead. A datasync made to fail drops dirty bytes as Linux does: reads still see them, a later
- * sync does not write them.
+ * After powerCut(), a file contains its synced data plus a random subset of the sectors written since. A
+ * directory has the entries of its last sync plus a random prefix of the later changes. Open handles become
+ * invalid.
+ *
+ * A failed datasync drops dirty pages as Linux does: reads still see them, but a later sync does not write
+ * them.
  */
 export class MemoryDisk implements Disk {
-  /** Called before each operation takes effect: throw to make it fail, return a promise to hold it back. */
+  /** Called before each operation. Throw to make the operation fail, or return a promise to delay it. */
   intercept: ((operation: DiskOperation, path: string) => Promise<void> | void) | null = null;
-  /** Operations that change something and are still let through; the power goes before the next. */
+  /** The number of modifying operations that still succeed. The power fails before the next operation. */
   crashAfter: number = Number.POSITIVE_INFINITY;
-  /** Operations that change something, so far. */
+  /** The number of modifying operations so far. */
   changes = 0;
   readonly counts = new Map<DiskOperation, number>();
   private names = new Map<string, Inode>();
   private durableNames = new Map<string, Inode>();
   private nameChanges: NameChange[] = [];
   private readonly prng: Prng;
-  /** The disk's size; below what is used, nothing grows any more. */
+  /** The size of the disk. If it is set below the used space, no file can grow. */
   totalBytes: number;
   private runtime: Runtime | null = null;
   private readonly options: MemoryDiskOptions;
-  /** Grows with every power cut; handles of an older one are dead. */
+  /** Incremented by every power cut and kill. Handles from an earlier value are invalid. */
   private life = 0;
 
   constructor(options: MemoryDiskOptions = {}) {
@@ -109,13 +111,16 @@ export class MemoryDisk implements Disk {
     for (const inode of new Set(this.names.values())) this.loseUnsynced(inode);
   }
 
-  /** The process dies but the machine stays up: handles are dead, the page cache is not. */
+  /** Simulates a process crash: open handles become invalid, but the page cache survives. */
   killProcess(): void {
     this.life++;
     this.crashAfter = Number.POSITIVE_INFINITY;
   }
 
-  /** The disk for one process: its calls fail once that is dead, so nothing goes on beside its successor. */
+  /**
+   * Returns the disk as one process sees it. Its calls fail once that process is dead, so they cannot
+   * interfere with the next process.
+   */
   mount(runtime: Runtime | null = null): Disk {
     this.runtime = runtime;
     const life = this.life;
@@ -140,7 +145,7 @@ export class MemoryDisk implements Disk {
     return bytes;
   }
 
-  /** A disk with the same contents, all of it synced. */
+  /** Returns a disk with the same contents, all of them synced. */
   clone(): MemoryDisk {
     const twin = new MemoryDisk(this.options);
     for (const [path, inode] of this.names) {
@@ -157,7 +162,7 @@ export class MemoryDisk implements Disk {
     return [...this.names.keys()].sort();
   }
 
-  /** A file's bytes as reads see them; changes to the buffer change the file, synced. */
+  /** Syncs a file and returns its buffer. Changing the buffer changes the file durably. */
   contents(path: string): Buffer {
     const inode = this.inode(path);
     inode.durable = inode.current;
@@ -219,7 +224,7 @@ export class MemoryDisk implements Disk {
     let closed = false;
     const begin = (operation: DiskOperation, changes: boolean): Promise<void> | null => {
       assert(!closed, () => `${path} is closed once, and not used after that: ${operation}`);
-      // Also when it fails: the descriptor is gone all the same.
+      // close() releases the descriptor even if it fails.
       closed = operation === 'close';
       if (life !== this.life) throw new PowerLoss();
       return this.begin(operation, path, changes);
@@ -246,7 +251,8 @@ export class MemoryDisk implements Disk {
         await begin('write', true);
         this.takeWrite(inode, bytes, position);
       },
-      // As the kernel does it: bytes are seen, and may be torn, before they are synced. It counts as two.
+      // As in the kernel, the bytes are visible and may be torn before they are synced. This counts as two
+      // operations.
       writeThrough: async (buffers, position) => {
         const bytes = Buffer.concat(buffers);
         await begin('write', true);
@@ -255,7 +261,7 @@ export class MemoryDisk implements Disk {
         this.syncOne(inode, change);
       },
       datasync: async () => {
-        // What is written while the sync runs is not part of it.
+        // The sync does not cover writes that arrive while it runs.
         const covered = inode.unsynced.length;
         await sync();
         for (const change of inode.unsynced.splice(0, covered)) inode.durable = applyTo(inode.durable, change);
@@ -266,7 +272,10 @@ export class MemoryDisk implements Disk {
     };
   }
 
-  /** Only this write is synced. Older ones must not overlap it: they could undo it when they are torn. */
+  /**
+   * Syncs only this write. Older unsynced writes must not overlap it, because a power cut could apply them
+   * over it.
+   */
   private syncOne(inode: Inode, change: Write): void {
     const at = inode.unsynced.indexOf(change);
     const end = change.position + change.bytes.length;
@@ -289,7 +298,10 @@ export class MemoryDisk implements Disk {
     return change;
   }
 
-  /** Each operation starts here. Null: it may take effect now, which spares plain runs most promises. */
+  /**
+   * Starts an operation. Returns null if it can proceed immediately, which saves a promise in runs without
+   * latency or interception.
+   */
   private begin(operation: DiskOperation, path: string, changes: boolean): Promise<void> | null {
     if (this.intercept !== null || this.options.latencyMs !== undefined)
       return this.beginLater(operation, path, changes);
@@ -323,7 +335,7 @@ export class MemoryDisk implements Disk {
     this.nameChanges.push(change);
   }
 
-  /** What a failed sync leaves behind: some sectors made it, the rest never will unless written again. */
+  /** Simulates a failed sync: some sectors are durable, and the rest never will be unless rewritten. */
   private dropDirty(inode: Inode): void {
     const seen = inode.current;
     this.loseUnsynced(inode);
@@ -331,7 +343,7 @@ export class MemoryDisk implements Disk {
   }
 
   private loseUnsynced(inode: Inode): void {
-    // All, nothing, or each sector by a coin: the three ways in which real disks lose writes.
+    // Real disks keep all unsynced writes, none of them, or a random subset of the sectors.
     const keep = [0, 0.5, 1][this.prng.int(0, 2)] ?? 0;
     for (const { bytes, position } of inode.unsynced) this.tear(inode, bytes, position, keep);
     inode.unsynced = [];

@@ -17,17 +17,17 @@ import { Direction } from './direction.js';
 import type { VirtualRuntime } from './virtual_runtime.js';
 
 /**
- * Calls between processes on virtual time: the services' own handlers, the real message codecs, and a network
- * that delays, is cut, and loses processes.
+ * RPC between simulated processes in virtual time. It uses the real service handlers and message codecs over
+ * a network with delays, partitions and process crashes.
  *
- * A connection keeps the order of what it carries. While a direction is cut, packets wait; a connection that
- * stays cut, or whose other end stands still, for as long as keepalive takes breaks at both ends. A process
- * that dies resets its connections.
+ * A connection delivers packets in order. While a direction is cut, its packets wait. If a connection stays
+ * cut or one end stays paused for the keepalive timeout, it breaks at both ends. A process that dies resets
+ * its connections.
  */
 interface MemoryRpcOptions {
   readonly runtime: VirtualRuntime;
   isCut(from: string, to: string): boolean;
-  /** How long a packet takes from one end to the other, in ms. */
+  /** Returns the latency of a packet, in ms. */
   delayMs(from: string, to: string): number;
 }
 
@@ -41,12 +41,12 @@ interface Host {
   readonly services: readonly RpcService[];
 }
 
-/** A call's header with the names that a certificate of its caller would have. */
+/** A request header that simulates the names in the caller's certificate. */
 export const certificateKey = 'test-certificate';
-/** After this the connection breaks: keepalive and its timeout (src/rpc/grpc_channel.ts). */
+/** Together these model the keepalive interval and timeout (src/rpc/grpc_channel.ts). */
 const keepaliveCheckMs = 1_000;
 const keepaliveChecksMax = 2;
-/** Bytes on their way past which a stream's write() says to wait. */
+/** With more bytes than this in flight, a stream's write() signals backpressure. */
 const streamBytesMax = 1024 * 1024;
 
 export class MemoryRpc {
@@ -62,7 +62,7 @@ export class MemoryRpc {
     this.hosts.set(address, { runtime, services });
   }
 
-  /** The process at this address (or of this name) is gone. */
+  /** Resets the connections of the process with this address or name, which has exited. */
   drop(name: string): void {
     this.hosts.delete(name);
     for (const line of [...this.lines]) {
@@ -70,17 +70,17 @@ export class MemoryRpc {
     }
   }
 
-  /** Cuts have changed: what waited goes on where the way is free. */
+  /** Resumes delivery on the links that are no longer cut. Call it when the cuts have changed. */
   healed(): void {
     for (const line of this.lines) line.healed();
   }
 
-  /** What a process of this name dials through. Each call has `headers`, beside its own. */
+  /** Returns the dialer of the process named `from`. It adds `headers` to each call. */
   dial(from: string, runtime: VirtualRuntime, headers: Headers = {}): Dial {
     return (address) => new MemoryChannel(() => this.connect(from, runtime, address), runtime, headers);
   }
 
-  /** Resolves to a line, or to the reason why there is none. */
+  /** Resolves to a connection, or to the reason for the failure. */
   private connect(from: string, runtime: VirtualRuntime, address: string): Promise<Line | string> {
     const net = this.options;
     return new Promise((resolve) => {
@@ -99,7 +99,7 @@ export class MemoryRpc {
   }
 }
 
-/** A connection, from the one who dialled to the one who listens. */
+/** A connection from a client to a server. */
 class Line {
   readonly from: string;
   readonly to: string;
@@ -146,7 +146,7 @@ class Line {
     });
   }
 
-  /** Tells both ends of a call when the line breaks; returns what takes this back. */
+  /** Notifies both ends of a call when the connection breaks. Returns a function that unsubscribes. */
   watch(watcher: { client(reason: string): void; server(): void }): () => void {
     this.watchers.add(watcher);
     return () => void this.watchers.delete(watcher);
@@ -204,7 +204,7 @@ class MemoryChannel implements RpcChannel {
     const late = `no connection within ${Math.round(timeoutMs)} ms`;
     const found = (await within(this.runtime, timeoutMs, this.connect())) ?? late;
     if (typeof found === 'string') return found;
-    // This process may have stood still until now.
+    // The connection may have broken while this process was paused.
     if (found.broken !== null) return found.broken;
     if (this.isClosed()) {
       found.break('the channel was closed');
@@ -261,7 +261,7 @@ class MemoryChannel implements RpcChannel {
     this.line?.break('the channel was closed');
   }
 
-  // A method of its own, because close() may have been called during an await.
+  // A method avoids type narrowing: close() may have been called during an await.
   private isClosed(): boolean {
     return this.closed;
   }
@@ -276,7 +276,7 @@ class MemoryChannel implements RpcChannel {
     const begin = (line: Line): void => stream.begin(line, { ...this.headers, ...headers }, request);
     if (this.line !== null && this.line.broken === null) begin(this.line);
     else {
-      // A stream may be asked for before the line is there, as with gRPC.
+      // As with gRPC, a stream can be opened before the connection is established.
       void this.connected(keepaliveCheckMs * keepaliveChecksMax).then((problem) => {
         if (problem !== null || this.line === null) stream.end(problem ?? 'not connected');
         else begin(this.line);
@@ -366,7 +366,7 @@ interface HandlerError {
   readonly details?: string;
 }
 
-/** The server's end of a call, with the part of grpc-js' interface that the services use. */
+/** The server side of a call. It implements the part of the grpc-js interface that the services use. */
 class ServerCall extends EventEmitter {
   readonly metadata: Metadata;
   request: unknown = null;
@@ -379,7 +379,7 @@ class ServerCall extends EventEmitter {
   private paused = false;
   private method: ServiceDefinition[string] | null = null;
 
-  /** `leftMs`: the time that the caller gives; Infinity for a stream. */
+  /** `leftMs` is the caller's remaining timeout, or Infinity for a stream. */
   constructor(line: Line, headers: Headers, leftMs: number, sink: ReplySink) {
     super();
     this.line = line;
@@ -395,7 +395,7 @@ class ServerCall extends EventEmitter {
     return this.deadlineMs;
   }
 
-  /** This network has no certificates. A test may say what one would name. */
+  /** This network has no TLS, but a test can simulate a certificate with the `certificateKey` header. */
   getAuthContext(): object {
     const [names] = this.metadata.get(certificateKey);
     return names === undefined ? {} : { sslPeerCertificate: { subjectaltname: names.toString() } };
@@ -413,7 +413,7 @@ class ServerCall extends EventEmitter {
     this.method = method;
     if (request !== null) this.request = method.requestDeserialize(request);
     const handle = must(service.implementation[name], `a handler of ${path}`) as (...args: unknown[]) => void;
-    // Only a unary call's handler answers through the callback.
+    // Only the handler of a unary call responds through the callback.
     handle(this, (error: HandlerError | null, reply?: unknown) => {
       if (error === null) this.write(reply);
       else this.emit('error', error);
@@ -450,7 +450,7 @@ class ServerCall extends EventEmitter {
     }
   }
 
-  /** The client gave up, or the line broke. */
+  /** Called when the client cancels the call or the connection breaks. */
   cancel(): void {
     if (this.destroyed) return;
     this.destroyed = true;

@@ -10,7 +10,7 @@ export interface Timer {
   cancelled: boolean;
 }
 
-/** What a BTree offers here. Its own type cannot be found by every way of importing it. */
+/** The BTree methods used here. The package's own type does not resolve under every module resolution. */
 interface Timers {
   minKey(): Timer | undefined;
   set(timer: Timer, isThere: true): boolean;
@@ -18,19 +18,18 @@ interface Timers {
 }
 
 /**
- * Virtual time. Nothing happens but within advance() and settle(): timers fire in the order of their times,
- * and after each one all turns of the event loop and all promise callbacks that follow from it run before
- * time goes on.
+ * A clock for virtual time. Events run only inside advance() and settle(). Timers fire in time order. After
+ * each timer, all event-loop tasks and promise callbacks that it triggers run before time advances.
  */
 export class VirtualClock {
   protected now = 0;
   private sequence = 0;
-  /** By their time, then by age. */
+  /** Ordered by due time, then by creation. */
   protected readonly timers: Timers = new BTree([], (a: Timer, b: Timer) => {
     return a.atMs - b.atMs || a.sequence - b.sequence;
   });
   protected turns: (() => void)[] = [];
-  /** What wall clocks showed when the time was 0, in ms since the Unix epoch. */
+  /** The wall time at virtual time 0, in ms since the Unix epoch. */
   wallOriginMs = 1_700_000_000_000;
 
   get nowMs(): number {
@@ -47,7 +46,7 @@ export class VirtualClock {
     this.turns.push(fn);
   }
 
-  /** Runs turns and promise callbacks until there are none. */
+  /** Runs event-loop tasks and promise callbacks until none are left. */
   async settle(): Promise<void> {
     for (;;) {
       await this.drainMicrotasks();
@@ -61,7 +60,7 @@ export class VirtualClock {
     }
   }
 
-  /** Promise callbacks run before the next macrotask, however long their chain is. */
+  /** Waits for a macrotask. All promise callbacks run before it, however long their chain is. */
   protected drainMicrotasks(): Promise<void> {
     return new Promise((resolve) => realTimers.immediate(resolve));
   }
@@ -79,7 +78,7 @@ export class VirtualClock {
     this.now = end;
   }
 
-  /** Lets time pass until the condition holds. Throws after maxMs of virtual time. */
+  /** Advances time until the condition holds. Throws after `maxMs` of virtual time. */
   async until(condition: () => boolean, what: string, maxMs = 60_000): Promise<void> {
     const end = this.now + maxMs;
     await this.settle();
@@ -89,7 +88,7 @@ export class VirtualClock {
     }
   }
 
-  /** What a promise resolves to, letting time pass for it. */
+  /** Advances time until the promise settles, and returns its result. */
   async resolve<T>(promise: Promise<T>, maxMs = 60_000): Promise<T> {
     let settled = false;
     const mark = (): void => void (settled = true);
@@ -100,13 +99,13 @@ export class VirtualClock {
 }
 
 interface VirtualClockSkew {
-  /** How fast this process's clock runs: 1.01 gains ten milliseconds in each second. */
+  /** The speed of this process's clock. At 1.01 it gains 10 ms per second. */
   readonly rate: number;
-  /** Where its monotonic clock begins. */
+  /** The initial value of the monotonic clock. */
   readonly offsetMs: number;
 }
 
-/** One process's view of a virtual clock. After kill() nothing that it scheduled runs any more. */
+/** One process's view of a virtual clock. After kill(), none of its scheduled callbacks run. */
 export class VirtualRuntime implements Runtime {
   private readonly clock: VirtualClock;
   private readonly prng: Prng;
@@ -114,12 +113,12 @@ export class VirtualRuntime implements Runtime {
   private readonly offsetMs: number;
   isAlive = true;
   isPaused = false;
-  /** Virtual time at which the machine fell asleep; null: it is awake. */
+  /** The virtual time at which the machine was suspended, or null if it is not suspended. */
   private asleepSinceMs: number | null = null;
-  /** Time that the monotonic clock has missed, on its own scale. */
+  /** The time that the monotonic clock has missed during suspensions, at this process's clock rate. */
   private sleptMs = 0;
   private wallStepMs = 0;
-  /** What would have run while the process was paused. */
+  /** The callbacks that became due while the process was paused. */
   private backlog: (() => void)[] = [];
 
   constructor(clock: VirtualClock, seed: number, skew: VirtualClockSkew = { rate: 1, offsetMs: 0 }) {
@@ -134,12 +133,12 @@ export class VirtualRuntime implements Runtime {
     this.backlog = [];
   }
 
-  /** Stops the event loop: what comes due waits until resume(). Time goes on. */
+  /** Pauses the event loop. Due callbacks wait until resume(), and the clocks keep running. */
   pause(): void {
     this.isPaused = true;
   }
 
-  /** As pause(), but its monotonic clock and the timers that go by it stand still. Its wall clock goes on. */
+  /** Like pause(), but also stops the monotonic clock and its timers. The wall clock keeps running. */
   sleep(): void {
     this.pause();
     this.asleepSinceMs ??= this.clock.nowMs;
@@ -163,12 +162,12 @@ export class VirtualRuntime implements Runtime {
     return this.offsetMs + this.clock.nowMs * this.rate;
   }
 
-  /** As fast as the monotonic clock: one oscillator drives both. */
+  /** Runs at the same rate as the monotonic clock, because one oscillator drives both. */
   wallMs(): number {
     return this.clock.wallOriginMs + Math.floor(this.clock.nowMs * this.rate) + this.wallStepMs;
   }
 
-  /** Somebody, or NTP, sets the wall clock. */
+  /** Steps the wall clock, as an operator or NTP would. */
   stepWall(ms: number): void {
     this.wallStepMs += ms;
   }
@@ -184,7 +183,7 @@ export class VirtualRuntime implements Runtime {
       const { sleptMs } = this;
       timer = this.clock.addTimer(restMs / this.rate, () =>
         this.run(() => {
-          // It may have been cancelled while it waited for a stalled event loop.
+          // The timer may have been cancelled while the event loop was paused.
           if (timer.cancelled) return;
           const leftMs = dueMs - this.nowMs();
           if (this.sleptMs > sleptMs && leftMs > 0) arm(leftMs);
@@ -212,7 +211,7 @@ export class VirtualRuntime implements Runtime {
     return this.prng.random();
   }
 
-  /** Runs something that reaches the process from outside: now, when its event loop goes on, or never. */
+  /** Runs an external event in the process: now, after resume() if it is paused, or never if it is dead. */
   run(fn: () => void): void {
     if (!this.isAlive) return;
     if (this.isPaused) this.backlog.push(fn);

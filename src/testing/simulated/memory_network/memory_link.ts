@@ -9,14 +9,14 @@ type Packet =
   | { readonly kind: 'frame'; readonly bytes: Buffer }
   | { readonly kind: 'close'; readonly close: StreamClose };
 
-/** How one direction between two hosts behaves. Rates are probabilities per frame of envelopes. */
+/** The behavior of one direction between two hosts. Rates are probabilities per envelope frame. */
 export interface LinkPolicy {
   readonly delayMinMs: number;
   readonly delayMaxMs: number;
   readonly dropRate: number;
-  /** Raft messages and beats come twice; forwarded requests never do. */
+  /** Only Raft messages and heartbeats are duplicated, never forwarded requests. */
   readonly duplicateRate: number;
-  /** Later frames overtake a frame. */
+  /** The probability that later frames overtake a frame. */
   readonly reorderRate: number;
 }
 
@@ -29,23 +29,23 @@ export const calmLink: LinkPolicy = Object.freeze({
   reorderRate: 0,
 });
 
-/** How late a frame is when others are to overtake it, in delays of the policy. */
+/** The maximum extra delay of a reordered frame, as a multiple of the policy's maximum delay. */
 const reorderDelays = 4;
 
 interface LinkWorld {
   readonly runtime: Runtime;
-  /** True while nothing passes in this direction. */
+  /** Returns true while this direction is cut. */
   isCut(): boolean;
   policy(): LinkPolicy;
 }
 
 /**
- * One direction of a stream. Faults affect only frames after the first one (the hello): real streams do not
- * lose the rest without breaking.
+ * One direction of a stream. Faults never affect the first frame (the hello), because a real stream cannot
+ * lose it without breaking.
  */
 export class MemoryLink {
   private readonly world: LinkWorld;
-  /** False for snapshot streams: they may break, but lose no frames in the middle. */
+  /** False for snapshot streams, which may break but never lose frames in the middle. */
   private readonly faulty: boolean;
   private readonly direction: Direction;
   private frames = 0;
@@ -62,7 +62,7 @@ export class MemoryLink {
     this.direction = new Direction({ runtime: world.runtime, isCut: () => world.isCut(), delayMs });
   }
 
-  /** Joins the two ends. `from` is told that its bytes arrived, `deliver` gets them. */
+  /** Connects the two ends. `deliver` receives the packets, and `from` is notified of their arrival. */
   join(from: MemoryStream, deliver: (packet: Packet) => void): void {
     this.from = from;
     this.deliver = deliver;
@@ -73,7 +73,7 @@ export class MemoryLink {
     else this.enqueue(packet);
   }
 
-  /** The direction carries again. */
+  /** Resumes delivery after a cut. */
   heal(): void {
     this.direction.heal();
   }
@@ -151,14 +151,14 @@ export class MemoryStream implements FrameStream {
     this.link.send({ kind: 'close', close: refusal === undefined ? givenUp : { kind: 'refused', reason: refusal } });
   }
 
-  /** A packet of the other end arrives. */
+  /** Handles a packet from the other end. */
   receive(packet: Packet): void {
     if (this.over) return;
     if (packet.kind === 'frame') this.listener?.frame(packet.bytes);
     else if (packet.kind === 'close') this.fail(packet.close);
   }
 
-  /** Bytes that this end wrote have arrived, or are lost. */
+  /** Called when bytes that this end wrote have arrived or were dropped. */
   taken(bytes: number): void {
     this.inFlightBytes -= bytes;
     if (this.over || !this.blocked || this.inFlightBytes > streamBytesInFlightMax) return;
@@ -166,7 +166,7 @@ export class MemoryStream implements FrameStream {
     this.listener?.drained();
   }
 
-  /** Breaks this end without telling the other one. */
+  /** Breaks this end without notifying the other one. */
   fail(close: StreamClose): void {
     if (this.over) return;
     this.over = true;

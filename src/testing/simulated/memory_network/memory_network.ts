@@ -7,14 +7,14 @@ import { StreamTransport, type StreamTransportOptions } from '../../../transport
 
 export { calmLink, type LinkPolicy };
 
-/** How the network hands incoming streams to a host. */
+/** The callbacks through which a host accepts incoming streams. */
 interface Acceptor {
   readonly hostId: number;
   exchange(stream: FrameStream): void;
   snapshot(stream: FrameStream): void;
 }
 
-/** A stream with its two ends. Each has a connection of its own. */
+/** The two ends of a stream. Each stream has its own connection. */
 interface MemoryConnection {
   readonly from: number;
   readonly to: number;
@@ -26,18 +26,18 @@ interface MemoryConnection {
 
 interface MemoryNetworkOptions {
   readonly runtime: Runtime;
-  /** The policy of every direction without one of its own. */
+  /** The default policy, for directions that have none of their own. */
   readonly policy?: LinkPolicy;
-  /** Delivers packets to a host. The simulator delays that while the host's event loop stands still. */
+  /** Delivers packets to a host. The simulator delays delivery while the host's event loop is paused. */
   readonly deliver?: (hostId: number, receive: () => void) => void;
 }
 
 const lostContact: StreamClose = { kind: 'failed', reason: 'nothing came for too long' };
 
 /**
- * A network of hosts in one process, for the simulator. Everything random and every delay comes from the
- * Runtime, so a seed decides the whole run. The transports on it run the same code as the real one (hello,
- * codecs, outbox, reconnecting, snapshot streams); only the streams below are simulated.
+ * An in-process network of hosts for the simulator. All randomness and all delays come from the Runtime, so a
+ * seed determines the whole run. Its transports run the same code as the real one (handshake, codecs, send
+ * queue, reconnection, snapshot streams). Only the underlying streams are simulated.
  */
 export class MemoryNetwork {
   private readonly runtime: Runtime;
@@ -59,13 +59,16 @@ export class MemoryNetwork {
     this.policy = policy;
   }
 
-  /** Sets the behaviour from one host to another; null: the default. */
+  /** Sets the policy from one host to another. null restores the default. */
   setPolicy(from: number, to: number, policy: LinkPolicy | null): void {
     if (policy === null) this.policies.delete(direction(from, to));
     else this.policies.set(direction(from, to), policy);
   }
 
-  /** Frames wait, as with TCP. What stays cut either way for silenceNoticedMs breaks at both ends. */
+  /**
+   * Cuts one direction. Frames wait, as with TCP. A connection that is still cut in either direction after
+   * silenceNoticedMs breaks at both ends.
+   */
   cut(from: number, to: number): void {
     this.cuts.add(direction(from, to));
     for (const connection of this.between(from, to)) this.watchContact(connection);
@@ -104,7 +107,7 @@ export class MemoryNetwork {
     this.acceptors.set(address, acceptor);
   }
 
-  /** For MemoryTransport: stops listening, if this host is still the one that listens there. */
+  /** For MemoryTransport: stops listening at the address, unless another host has taken it over. */
   unlisten(address: string, hostId: number): void {
     if (this.acceptors.get(address)?.hostId === hostId) this.acceptors.delete(address);
   }
@@ -132,7 +135,7 @@ export class MemoryNetwork {
     return dialler;
   }
 
-  /** The first packet of a stream reaches its address. */
+  /** Handles the first packet of a stream when it reaches its address. */
   private acceptAt(address: string, { kind, acceptor }: MemoryConnection): void {
     const host = this.acceptors.get(address);
     if (host === undefined) acceptor.destroy();
@@ -148,7 +151,7 @@ export class MemoryNetwork {
     });
   }
 
-  /** Breaks a connection that is still cut when its ends notice the silence. */
+  /** Breaks the connection if it is still cut after silenceNoticedMs. */
   private watchContact(connection: MemoryConnection): void {
     const { from, to } = connection;
     this.runtime.after(silenceNoticedMs, () => {
@@ -183,7 +186,10 @@ interface MemoryTransportOptions extends StreamTransportOptions {
   readonly address: string;
 }
 
-/** close() looks like the death of the process. For a power loss, cut the host from all others first. */
+/**
+ * To other hosts, close() looks like a process crash. To simulate a power loss, first cut the host off from
+ * all others.
+ */
 export class MemoryTransport extends StreamTransport {
   private readonly unlisten: () => void;
 
