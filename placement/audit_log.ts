@@ -1,28 +1,28 @@
 import { appendFileSync } from 'node:fs';
 import type { Logger } from '../src/base/logger.js';
 
-/** What administrators did, or tried to do. */
+/** An administrative call, whether it succeeded or failed. */
 export interface AuditEntry {
   /** ISO 8601 in UTC. */
   readonly time: string;
-  /** Empty: nobody that is known. */
+  /** The caller's user name, or an empty string if the caller is unknown. */
   readonly user: string;
-  /** The number of its token; 0: it came with none. */
+  /** The id of the caller's token, or 0 if the call had no token. */
   readonly token: number;
-  /** As `Admin.SplitShard`. */
+  /** The RPC method, for example `Admin.SplitShard`. */
   readonly call: string;
-  /** Without keys, values and hashes. */
+  /** The request, without keys, values and hashes. */
   readonly request: Readonly<Record<string, unknown>>;
-  /** ok, or the kind of the error. */
+  /** `ok`, or the kind of the error. */
   readonly outcome: string;
 }
 
 export type Audit = (entry: AuditEntry) => void;
 
 /**
- * Writes one JSON line for each entry: to standard error, or to a file. The file is opened for each line, so
- * it may be renamed or removed at any time. That is the system's business, as with other logs. The line is
- * there before the call is answered. Such calls are rare, so waiting for the page cache does no harm.
+ * Writes one JSON line per entry to standard error or to a file. The file is reopened for every line, so an
+ * external log rotator may rename or remove it at any time. The line is written before the call returns.
+ * Audited calls are rare, so a synchronous write to the page cache is acceptable.
  */
 export function auditTo(target: string, logger: Logger): Audit {
   return (entry) => {
@@ -39,7 +39,7 @@ export function auditTo(target: string, logger: Logger): Audit {
   };
 }
 
-/** A request as it may be logged: bytes are keys, values or hashes, so only their number is told. */
+/** Redacts a request for logging. Byte fields hold keys, values or hashes, so only their length is kept. */
 export function loggable(request: object): Record<string, unknown> {
   const hidden = (value: unknown): unknown => {
     if (value instanceof Uint8Array) return `${value.length} bytes`;

@@ -1,7 +1,7 @@
 /**
- * The placement service. It knows the stores, the keyspaces and shards, and where each shard's replicas are.
- * It decides where they should be, and tells clients where to go. One, three or five members form one Raft
- * group.
+ * The placement service is the cluster's control plane, comparable to TiKV's Placement Driver. It tracks the
+ * stores, keyspaces, shards and replicas, decides where replicas and leaders should be, and serves routes to
+ * clients. One, three or five members form one Raft group.
  *
  *              commands                         applied in log order, on every member
  *    services ──────────▶ Raft group (src/multiraft) ──────────▶ ClusterState ──▶ engine rows
@@ -12,118 +12,125 @@
  *    stores ──StoreSession: reports──▶ LeaderWork ──▶ ClusterView ──▶ Planner ──▶ operators
  *           ◀──────────────────────────── commands ◀───────────────────────────────┘
  *
- * Rooms:
+ * Directories:
  *
- * - state/: what the members agree on; pure
- * - view/: what the leader observes
- * - planning/: what should change: checkers, schedulers, rules, limits; pure
- * - operators/: how a change is carried out, step by step
- * - group/, members/: a member of the Raft group, and who belongs to it
- * - leader/: what only the leader does
+ * - state/: the replicated state machine, without I/O
+ * - view/: the leader's observations, which are not replicated
+ * - planning/: checkers, schedulers, placement rules and limits, without I/O
+ * - operators/: step-by-step execution of a planned change
+ * - group/, members/: a member of the Raft group, and changes of the group's membership
+ * - leader/: tasks that only the leader runs
  * - services/: the gRPC services
- * - dashboard/: what browsers are shown, and the port that serves it
- * - recovery/, scrub/, clock/: shards without a majority, comparison of replicas, what happens by the clock
+ * - dashboard/: the HTTP server and the data of the web dashboard
+ * - recovery/, scrub/, clock/: unsafe recovery, consistency checks, and cron schedules
  *
  * State and view:
  *
- * - The state goes through the log, is the same on all members, and outlives everything. It holds the cluster
+ * - The state is replicated through the log, is durable, and is the same on all members. It holds the cluster
  *   id, stores, keyspaces, shard descriptors with their epochs, shard targets and id counters. It also holds
- *   the metadata table for other programs (services/metadata_service.ts). Commands are deterministic: the ids
- *   that they make come from the state's own counters.
- * - The view (view/cluster_view.ts) is not replicated: heartbeats, who leads which shard, how far replicas
- *   are. A new leader begins with the shard leaders that it copied from its predecessor
- *   (view/leader_mirror.ts). It hears the rest in the first frames of the stores' sessions, and repairs
- *   nothing until every store had time to report (ClusterView.isSettled).
+ *   the metadata table for other programs (services/metadata_service.ts). Commands are deterministic: they
+ *   allocate ids from counters in the state.
+ * - The view (view/cluster_view.ts) is not replicated. It holds store heartbeats, shard leaders and
+ *   replication progress. A new leader starts with the shard leaders that it mirrored from its predecessor
+ *   (view/leader_mirror.ts), and learns the rest from the first frames of the store sessions. It starts no
+ *   repairs until every store has had time to report (ClusterView.isSettled).
  *
- * Stores are the truth about shards. A reported descriptor is taken when its epoch is newer: version first,
- * then confVer. A reported leader is taken when its term is not older. So reports may come late, twice or out
- * of order.
+ * The stores are the source of truth for shards. Placement accepts a reported descriptor if its epoch is
+ * newer, comparing version first and then confVer. It accepts a reported leader unless its term is older.
+ * Reports may therefore be delayed, duplicated or reordered.
  *
- * Checkers look at one shard and repair it. Schedulers look at all shards and balance them. Both return plans
- * of steps (operators/step.ts). A step says how the shard should look, so it is done when the shard looks
- * like that, whoever did it. The controller sends the current step's command to the shard's leader, and sends
- * it again when it was lost. It gives up when the shard is not the one any more for which the plan was made.
- * A move of a replica:
+ * A checker examines one shard and repairs it. A scheduler examines all shards and balances them. Both return
+ * plans that consist of steps (operators/step.ts), and an operator executes a plan. A step is declarative: it
+ * describes a state of the shard, and is complete when the shard is in that state, regardless of the cause.
+ * The controller sends the command of the current step to the shard's leader, and resends it if it is lost.
+ * It abandons the operator if the shard changes so that the plan no longer applies. These steps move a
+ * replica:
  *
- *    add learner ─▶ (caught up) ─▶ transfer leader, if the one to go leads
+ *    add learner ─▶ (caught up) ─▶ transfer leader, if the outgoing replica leads
  *      ─▶ enter joint: promote and remove ─▶ leave joint
  *
- * What a keyspace wants of its replicas are rules (planning/rules/): how many voters, on stores with which
- * labels, kept apart by which label, where the leader belongs, and learners. What holds a decision back is
- * data (planning/blocking_reason.ts). planning/explain.ts asks the same functions about one shard or store.
+ * Each keyspace has placement rules (planning/rules/): the number of voters, the labels of their stores, the
+ * label across which they are spread, the location of the leader, and learners. A decision that cannot be
+ * carried out returns a structured blocking reason (planning/blocking_reason.ts). planning/explain.ts calls
+ * the same functions to explain the decisions about one shard or store.
  *
- * Operators outlive their leader: the log keeps what the next one needs of them
- * (operators/operator_journal.ts).
+ * Operators survive a change of the placement leader, because the log records what the next leader needs to
+ * resume them (operators/operator_journal.ts).
  *
- * Why balance does not swing:
+ * These rules keep balancing from oscillating:
  *
- * - A replica moves from a larger share to a smaller one, and only if the first stays at least as large as
- *   the second.
- * - Changes in flight count as done.
- * - Shares closer than one part in a hundred count as even.
- * - Weights change in steps of a sixteenth.
- * - A shard that was just moved rests.
+ * - A replica moves from a store with a higher score to one with a lower score, and only if the source's
+ *   score stays at least as high as the target's.
+ * - Changes in flight are counted as complete.
+ * - Scores within one percent of each other are considered equal.
+ * - Store weights change in steps of one sixteenth.
+ * - A shard has a cooldown after it was moved.
  *
- * test/placement/planning/planner_sim.test.ts checks this over 1,000 rounds.
+ * test/placement/planning/planner_sim.test.ts verifies this over 1,000 rounds.
  *
- * A keyspace is planned, a chunk of shards per command, then created by the stores, then ready
- * (state/keyspace_table.ts). A new leader removes those that it finds in planning: no store has heard of
- * them.
+ * A new keyspace passes through three phases (state/keyspace_table.ts). In `planning`, its shards are written
+ * to the log in chunks. In `creating`, the stores create them. Then it is `ready`. A new leader removes
+ * keyspaces that are still in `planning`, which is safe because no store knows about them yet.
  *
- * Any member answers look-ups from its own state. When it does not find something, it first catches up,
- * because it may lag behind the member that made it. Writes, and everything that only the leader observes, go
- * to the leader: another member forwards the request, once. Without a leader the answer is
- * PlacementUnavailable, within the caller's deadline. A store's session with a member that does not lead ends
- * with the leader's address.
+ * Any member serves lookups from its own state. If a lookup finds nothing, the member catches up with the
+ * leader and looks again, because its state may be stale. Writes, and reads of the view, are served by the
+ * leader: other members forward them, for at most one hop. If there is no leader, the request fails with
+ * PlacementUnavailable within the caller's deadline. A follower closes a store session with a redirect to the
+ * leader.
  *
- * Members:
+ * Membership:
  *
- * - A new data directory introduces itself before it votes: a member that lost its disk must not come back as
- *   itself (group/member_directories.ts).
- * - The state records who should be a member. The leader changes the group's configuration to match, one
- *   server at a time (members/placement_membership.ts).
- * - A new member asks the others who it is (group/join_cluster.ts), and gets a snapshot. A removed one asks,
- *   too, and ends (members/removal_watch.ts). The leader tells both whom to ask (members/member_notices.ts).
- * - Stores and clients get the list of members with what they are sent anyway. A member is removed only when
- *   every store knows a voter that stays (members/member_removals.ts).
+ * - A new data directory registers with the other members before it votes, so that a member that lost its
+ *   disk cannot return under its old id (group/member_directories.ts).
+ * - The state records the desired members. The leader changes the Raft configuration to match, one server at
+ *   a time (members/placement_membership.ts).
+ * - A new member gets its id from the others (group/join_cluster.ts) and then receives a snapshot. A removed
+ *   member learns of its removal by polling the others, and exits (members/removal_watch.ts). The leader
+ *   sends the current member list to both (members/member_notices.ts).
+ * - The member list is piggybacked on the messages to stores and clients. A member is removed only when every
+ *   store knows a remaining voter (members/member_removals.ts).
  *
- * The replica checker would undo a replica that was added or removed by hand. So such a change also records
- * what the shard should have from now on (ShardTarget). The health summary still measures against the
+ * The replica checker would undo the manual addition or removal of a replica. A manual change therefore also
+ * records the shard's new replica counts (ShardTarget). The health summary still compares against the
  * keyspace's replica count.
  *
- * Small shards are merged by default (planning/checkers/merge_checker.ts): shards that deletions left behind
- * cost memory and reports for ever, and nobody looks for them. That undoes no split that somebody asked for,
- * or that is still wanted. Everything else comes first: few merges run at once, and they count against the
- * limits of balance, not of repairs.
+ * Small shards are merged by default (planning/checkers/merge_checker.ts). Otherwise, shards emptied by
+ * deletions would go unnoticed and cost memory and reports indefinitely. A merge never undoes a split that an
+ * administrator requested or that is still needed. Merges have the lowest priority: few run concurrently, and
+ * they count against the limits for balancing, not those for repairs.
  *
- * Shards that lost the majority of their voters for good are recovered only when a person asks, names the
- * dead stores, and types what is given up (recovery/, services/recover_service.ts,
- * store/replicas/replica_recovery.ts; INV-47). In this order:
+ * Unsafe recovery restores shards that have permanently lost a majority of their voters (recovery/,
+ * services/recover_service.ts, store/replicas/replica_recovery.ts; INV-47). It runs only when an
+ * administrator requests it, names the dead stores, and types a confirmation of the data loss. It has five
+ * steps:
  *
- * 1. The dead stores must be silent, and become tombstones in the log first: nothing that they say counts any
- *    more. Whether such a store still runs somewhere is what the person confirms.
- * 2. All other stores must have answered. So the replica whose log ends last among all remaining ones is
- *    known. It has every committed entry that still exists anywhere (Raft §5.4.1, with "any that is left" in
+ * 1. The dead stores must be disconnected. They first become tombstones in the log, so that their messages
+ *    are ignored from then on. The administrator is responsible for confirming that they are no longer
+ *    running.
+ * 2. All other stores must report their replicas. This identifies the surviving replica with the most
+ *    up-to-date log, which has every committed entry that still exists (Raft §5.4.1, with "all survivors" in
  *    place of "a majority").
- * 3. One replica per shard is chosen, once, in this log before its store hears of it. So two stores are never
- *    both told, and a new leader goes on from the rows.
- * 4. Epoch and term grow by a million, above what the dead replicas can have reached unheard. So old reports,
- *    routes and replicas are old everywhere.
- * 5. The rest is ordinary: the checkers make the missing replicas, and what remains of the old group ends.
+ * 3. One replica per shard is chosen, and the choice is committed to the placement log before its store is
+ *    notified. Two stores are therefore never chosen for one shard, and a new leader can resume from the
+ *    records.
+ * 4. The epoch and the term are increased by one million, which is more than the dead replicas can have
+ *    advanced unobserved. Old reports, routes and replicas are then stale everywhere.
+ * 5. Normal repair takes over: the checkers add the missing replicas, and the rest of the old group is
+ *    destroyed.
  *
  * Missing:
  *
- * - A keyspace whose policy has learners merges nothing: only shards with voters alone can be merged.
- * - A shard that is split by load is split near the middle of its keys, not of its load.
- * - Each new leader measures the rate of a drain anew.
- * - A merge that the stores have begun is taken back only through its target's log. So its source serves
- *   nothing while the target has no majority.
- * - A recovery that its store refuses for good stays listed until a person acts.
- * - A member's new address is recorded only when that member leads.
- * - A client without a stream of routes does not find placement if it starts after all members that it names
+ * - Shards with learners cannot be merged, so a keyspace whose policy has learners is never merged.
+ * - A load-based split divides a shard near the middle of its keys, not of its load.
+ * - Each new leader restarts the measurement of a drain's rate.
+ * - A merge in progress can be rolled back only through the target's log, so the source shard is unavailable
+ *   while the target has no quorum.
+ * - A recovery that its store permanently rejects stays listed until an administrator intervenes.
+ * - A member's new address is recorded only when that member becomes the leader.
+ * - A client without a route stream cannot find placement if it starts after all of its configured members
  *   were replaced.
- * - Between two additions the group has an even number of voters, which tolerates no more losses than one
- *   voter less.
+ * - Between two additions, the group has an even number of voters, which tolerates no more failures than a
+ *   group with one voter fewer.
  */
 export { PlacementServer, type PlacementServerOptions } from './placement_server.js';
 export { placementConfigSchema, type PlacementConfig } from './placement_config.js';

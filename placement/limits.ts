@@ -1,231 +1,238 @@
 import { assert } from '../src/base/assert.js';
 import { hashShardsMax, placementCallTimeoutMs } from '../src/base/limits.js';
 
-/** Limits of the placement service. Relations between them are asserted at load. */
+/** Limits of the placement service. The relations between them are asserted when the module loads. */
 
-/** Shards in one addShards or updateShards command: keeps an entry near 100 KiB. */
+/** Maximum shards in one addShards or updateShards command. Keeps a log entry near 100 KiB. */
 export const shardsPerCommandMax: number = 512;
-/** Split keys of a range keyspace: it may have as many shards as a hash keyspace. */
+/** Maximum split keys of an ordered keyspace, which allows as many shards as in a hash keyspace. */
 export const splitKeysMax = hashShardsMax - 1;
-/** Replicas of one shard. Larger groups cost more than they protect. */
+/** Maximum replicas of one shard. Larger groups cost more than their fault tolerance is worth. */
 export const replicaCountMax = 7;
-/** Replicas of a shard whose creator names no number. */
+/** Replicas per shard if the request does not specify a number. */
 export const replicaCountDefault = 3;
-/** Keyspaces of a cluster. Every member keeps them in memory. */
+/** Maximum keyspaces in a cluster. Every member keeps them in memory. */
 export const keyspacesMax = 10_000;
-/** Stores of a cluster, tombstones included. */
+/** Maximum stores in a cluster, including tombstones. */
 export const storesMax = 10_000;
-/** Ids of one AllocateIds call. Callers that need more ask again. */
+/** Maximum ids in one AllocateIds call. Callers that need more make several calls. */
 export const idsPerCallMax: number = 1_024;
-/** The highest id that a store may report. Allocation goes on behind it, and ids of sessions end at 2^43. */
+/** The highest id that a store may report. Allocation continues above it, and session ids end at 2^43. */
 export const reportedIdMax: number = 2 ** 42;
-/** Labels of one store, and bytes of each name and value. */
+/** Maximum labels of one store, and maximum bytes of each name and value. */
 export const labelsPerStoreMax = 32;
 export const labelBytesMax = 256;
 /** The longest address that a store may register. */
 export const addressBytesMax = 512;
 
-/** Proposals of a member that wait for their commit. Past it callers get ServerIsBusy. */
+/** Maximum uncommitted proposals of a member. Above this limit, callers get ServerIsBusy. */
 export const proposalsInFlightMax = 4_096;
-/** How long a request without a deadline waits, milliseconds. */
+/** The timeout of a request without a deadline, in milliseconds. */
 export const requestTimeoutMsDefault = 30_000;
-/** The longest that any request waits, whatever its deadline, milliseconds. */
+/** The maximum timeout of any request, regardless of its deadline, in milliseconds. */
 export const requestTimeoutMsMax = 600_000;
 
-/** Ids that the leader keeps for new replicas and operators, and the number at which it fetches more. */
+/** The size of the leader's id pool for replicas and operators, and the level at which it is refilled. */
 export const idPoolSize: number = 1_024;
 export const idPoolLowWater: number = 256;
 
-/** Routes of one ListRoutes page: without a limit of the caller, and at most. */
+/** The default and maximum number of routes in one ListRoutes page. */
 export const routesPerPageDefault: number = 1_024;
 export const routesPerPageMax = 16_384;
-/** Shards of one ListShards page: without a limit of the caller, and at most. */
+/** The default and maximum number of shards in one ListShards page. */
 export const shardsPerPageDefault: number = 1_024;
 export const shardsPerPageMax = 16_384;
-/** Routes of one WatchRoutes frame: about 100 KiB. */
+/** Maximum routes in one WatchRoutes frame, which is about 100 KiB. */
 export const routesPerFrameMax = 1_024;
-/** Changed routes that wait for a slow watcher. Past it its stream ends, and it subscribes again. */
+/** Maximum changed routes queued for a slow watcher. Above this limit, it has to subscribe again. */
 export const watcherBacklogMax = 65_536;
-/** Watchers of one member. */
+/** Maximum watchers of one member. */
 export const watchersMax = 4_096;
 
-/** Commands that wait for one store's stream. Past it they are dropped, and sent again later. */
+/** Maximum commands queued for one store. Further commands are dropped and resent later. */
 export const sessionBacklogMax = 16_384;
-/** Commands of one frame to a store. */
+/** Maximum commands in one frame to a store. */
 export const commandsPerFrameMax = 256;
-/** Commands without an operator that are remembered in case a store refuses them. */
+/** How many commands without an operator are remembered, for logging if a store rejects them. */
 export const directCommandsMax: number = 1_024;
-/** Shards of one CreateShards command. */
+/** Maximum shards in one CreateShards command. */
 export const shardsPerCreateMax = 128;
 /**
- * Shards of one keyspace that stores make at a time. With more, so many elections run at once that busy
- * stores cannot finish them in time, and all start again.
+ * Maximum shards of one keyspace that are created concurrently. With more, busy stores cannot finish the
+ * concurrent elections in time, and all of them restart.
  */
 export const shardsCreatingMax: number = 512;
-/** After this time stores are told again to make shards that no leader has reported, milliseconds. */
+/** How long to wait for a shard leader's report before resending the create commands, in milliseconds. */
 export const createResendMs = 2_000;
-/** While shards are created balance rests. It goes on when none has reported for this long, milliseconds. */
+/** Balancing pauses while shards are created, and resumes after this many milliseconds without a report. */
 export const createQuietMs = 5_000;
 
-/** Drains, milliseconds: how often a store is measured, and the longest and shortest time for a rate. */
+/** Drain rate measurement: the sampling interval and the longest and shortest window, in milliseconds. */
 export const drainSampleMs = 2_000;
 export const drainWindowMs = 2 * 60_000;
 export const drainMeasureMs = 5 * drainSampleMs;
-/** Finished operators that are kept for people to see. */
+/** How many finished operators are kept in the history. */
 export const operatorHistoryMax = 512;
-/** Operators that the log keeps for the next leader. Past it people get ServerIsBusy. */
+/** Maximum running operators recorded in the log. Above this limit, administrators get ServerIsBusy. */
 export const recordedOperatorsMax = 4_096;
-/** Operators of one command that records them: about 100 KiB. */
+/** Maximum operators in one recordOperators command, which is about 100 KiB. */
 export const recordsPerCommandMax: number = 256;
-/** Operators that wait to be recorded. Past it the oldest that is only for the history is left out. */
+/** Maximum operators waiting to be recorded. Above this limit, the oldest history-only record is dropped. */
 export const journalBacklogMax: number = 1_024;
-/** A step's command is sent again when nothing has changed for this long, milliseconds. */
+/** A step's command is resent after this many milliseconds without progress. */
 export const stepResendMs = 2_000;
-/** How long a step that only changes the configuration may take, milliseconds. */
+/** The timeout of a step that only changes the configuration, in milliseconds. */
 export const stepTimeoutMsShort = 60_000;
-/** A merge that has not ended this long after its step began is taken back, milliseconds. */
+/** A merge is rolled back if it has not completed this many milliseconds after its step began. */
 export const mergeTimeoutMs = stepTimeoutMsShort / 2;
-/** How long taking a merge back may take, milliseconds. Later the stores end it, once the target is back. */
+/** The timeout of a merge rollback, in milliseconds. After it, the stores finish when the target is back. */
 export const rollbackTimeoutMs = stepTimeoutMsShort - mergeTimeoutMs;
-/** How long a leader transfer may take, milliseconds. Longer: the successor lags or is gone. */
+/** The timeout of a leader transfer, in milliseconds. It expires if the successor lags or is unreachable. */
 export const stepTimeoutMsTransfer = 15_000;
-/** How long a step that copies a shard's data may take, milliseconds. */
+/** The timeout of a step that copies a shard's data, in milliseconds. */
 export const stepTimeoutMsCopy = 15 * 60_000;
-/** How long a shard rests after a scheduler has moved it, milliseconds. */
+/** The cooldown of a shard after a scheduler has moved one of its replicas, in milliseconds. */
 export const movedShardRestMs = 5 * 60_000;
-/** How long a shard rests after the leader scheduler has moved its leader, milliseconds. */
+/** The cooldown of a shard after a scheduler has transferred its leadership, in milliseconds. */
 export const transferredShardRestMs = 10_000;
-/** Shards that one tick checks because something happened to them: keeps a tick far below 50 ms. */
+/** Maximum changed shards that one tick checks. Keeps a tick far below 50 ms. */
 export const checksPerTickMax = 4_096;
-/** Shards that one tick checks in turn, although nothing happened: a pass over 16,384 takes 8 seconds. */
+/** Unchanged shards that one tick checks in round-robin order. A pass over 16,384 takes 8 seconds. */
 export const patrolPerTickMax = 512;
-/** Shards that wait for a limit and that one tick tries again: more than any limit lets start at once. */
+/** Maximum throttled shards that one tick retries. This is more than any limit lets start concurrently. */
 export const retriesPerTickMax = 256;
-/** Operators that one round of a scheduler makes. */
+/** Maximum operators that a scheduler creates in one round. */
 export const operatorsPerRoundMax = 256;
 
-/** Shards that one round of a scheduler looks at. The next round continues there. */
+/** Maximum shards that a scheduler examines in one round. The next round continues from there. */
 export const candidatesPerRoundMax = 2_048;
-/** Leaders of which one transfer takes the one that evens the stores' load best. */
+/** How many leaders are compared to find the transfer that best evens out the load of two stores. */
 export const leadersComparedMax = 16;
 /**
- * The part of its capacity up to which a store is filled for balance. Beyond it only replicas come that no
- * other store can take: the rest is for the growth of those that it has.
+ * The fraction of its capacity up to which balancing fills a store. Above it, the store gets only replicas
+ * that no other store can accept. The rest is reserved for the growth of its existing replicas.
  */
 export const filledShareMax = 0.85;
-/** Bytes that every replica counts in balance beside its data. Shards with less data cost about the same. */
+/** Bytes added to each replica's size in balancing, because shards with less data all cost about the same. */
 export const replicaBaseBytes = 4 * 1024 * 1024;
-/** By how much a store's wall clock may differ from most others before it should not lead, milliseconds. */
+/** A store whose wall clock differs from most others by more milliseconds than this should not lead. */
 export const clockToleranceMs = 10_000;
-/** A store is slow when its slowest syncs (p99) took this many microseconds for this many milliseconds. */
+/** A store is slow if its p99 sync latency has been at least `slowSyncUs` for `slowAfterMs`. */
 export const slowSyncUs = 1_000_000;
 export const slowAfterMs = 30_000;
-/** It counts as sound again when they took less than half of that for this many milliseconds. */
+/** A slow store is healthy again after this many milliseconds below half of that latency. */
 export const healthyAfterMs = 2 * 60_000;
-/** A store that came back from silence this often within this many milliseconds gets no leaders. */
+/** A store that reconnects `flapsMax` times within `flapsWithinMs` is flapping, and gets no leaders. */
 export const flapsMax = 3;
 export const flapsWithinMs = 10 * 60_000;
-/** How long a former leader's load still counts, milliseconds: the new one averages over some seconds. */
+/**
+ * How many milliseconds a former leader's load still counts. The new leader's average takes time to build.
+ */
 export const heldLoadMs = 30_000;
-/** A shard is hot from so many operations per second on, if they are this share of its leader's store. */
+/** A shard is hot if it has at least this many operations per second and this share of its store's load. */
 export const hotShardWorkMin = 200;
 export const hotShardShare = 0.05;
 /** Operations per second below which a store's load is not balanced. */
 export const hotStoreWorkMin = 2_000;
-/** Two stores are even in load when they differ by no more than this part of the mean. */
+/** The loads of two stores are balanced if they differ by at most this fraction of the mean. */
 export const hotTolerance = 0.2;
-/** After a failed split or merge a shard is tried again after this time, milliseconds. */
+/** The delay before a failed split or merge is retried, in milliseconds. */
 export const failedReshapeRestMs = 5 * 60_000;
-/** A keyspace is spread well when its shares differ by no more than this part of a fair one. */
+/** A keyspace is well spread if its shares differ by at most this fraction of the fair share. */
 export const scatterTolerance = 0.25;
 
-/** Shards whose replicas are compared at once in the cluster, and so at most on one store. */
+/** Maximum concurrent consistency checks in the cluster, and therefore on any one store. */
 export const scrubShardsInFlightMax = 2;
-/** Requested comparisons that wait for their turn. Past it callers get ServerIsBusy. */
+/** Maximum queued requests for consistency checks. Above this limit, callers get ServerIsBusy. */
 export const scrubRequestsMax = 256;
-/** Shards with differing replicas that the log remembers. With more, something else is wrong. */
+/** Maximum inconsistent shards recorded in the log. More than this indicates a different problem. */
 export const inconsistenciesMax = 1_024;
-/** Findings of one command. A finding names the shard's replicas, so this is about 100 KiB. */
+/** Maximum scrub results in one command. Each lists the shard's replicas, so this is about 100 KiB. */
 export const findingsPerCommandMax: number = 128;
-/** How long a comparison looks for a leader that accepts the command, milliseconds. */
+/** How long a consistency check tries to find a leader that accepts its command, in milliseconds. */
 export const scrubStartMs = 10_000;
-/** How long a comparison waits for the last replica, beyond the time for reading, milliseconds. */
+/** How long a consistency check waits for the last replica beyond the expected read time, in milliseconds. */
 export const scrubReplyMs = 30_000;
-/** Reading may take so many times longer than configured: a store's replicas share the speed. */
+/** The factor by which reading may be slower than configured, because a store's replicas share the rate. */
 export const scrubSlowness = 2 * scrubShardsInFlightMax;
-/** Bytes per second that a store reads to compare replicas, by default: little beside what a disk can do. */
+/** The default scrub read rate of a store, in bytes per second. It is small compared to disk throughput. */
 export const scrubBytesPerSecondDefault = 32 * 1024 * 1024;
 
-/** Added to a recovered shard's term and confVer: more than the lost replicas can have advanced unheard. */
+/** Added to a recovered shard's term and confVer. The lost replicas cannot have advanced this far. */
 export const recoveryJump: number = 1_000_000;
-/** Surveys of the remaining replicas that run at once. */
+/** Maximum concurrent surveys of the surviving replicas. */
 export const surveysMax = 4;
-/** Recoveries in one command: keeps an entry near 100 KiB. */
+/** Maximum recoveries in one command. Keeps a log entry near 100 KiB. */
 export const recoveriesPerCommandMax = 512;
-/** Chosen replicas that one tick tells to go on alone, and milliseconds before one is told again. */
+/** Maximum recovery commands that one tick sends, and the resend interval in milliseconds. */
 export const recoveriesPerTickMax = 64;
 export const recoveryResendMs = 2_000;
 
-/** Placement members: five, and one more while one is replaced. */
+/** Maximum placement members: five, plus one during a replacement. */
 export const membersMax = 6;
-/** Stores named in an error's text. Its detail has them all. */
+/** Maximum stores named in an error message. The error's detail lists all of them. */
 export const storesNamedMax = 16;
-/** Entries that a learner or a leader's successor may lack. It catches up during the change. */
+/** Maximum entries by which a learner or a leader's successor may lag. It catches up during the change. */
 export const memberLagMax = 32;
-/** How often the leader compares the members, and others ask whether they were removed, milliseconds. */
+/**
+ * Intervals, in milliseconds, at which the leader checks the membership and others check for their removal.
+ */
 export const memberCheckMs = 500;
 export const removalCheckMs = 2_000;
-/** How often unconnected members are told the present ones, and how long each may take, milliseconds. */
+/** The interval and timeout for sending the member list to disconnected members, in milliseconds. */
 export const memberNoticeMs = 2_000;
 /**
- * The leader tells removed members, too, in case they missed it: this often and for this long, milliseconds.
- * At most `membersMax` are remembered. After a week the address may well belong to somebody else.
+ * The leader also notifies removed members, in case they missed their removal. These are the interval and the
+ * duration, in milliseconds. At most `membersMax` are remembered. After a week, the address may have been
+ * reused.
  */
 export const formerMemberNoticeMs = 20_000;
 export const formerMemberKeptMs = 7 * 24 * 3_600_000;
-/** How long a new directory waits for each member that it meets, and between rounds, milliseconds. */
+/** The timeout of each introduction of a new directory, and the pause between rounds, in milliseconds. */
 export const introductionMs = 2_000;
 export const introductionPauseMs = 200;
 
-/** A joining member: milliseconds for each member that it asks, its rounds, and the pause between them. */
+/** Joining a cluster: the timeout per member, the number of rounds, and the pause between rounds. */
 export const joinAttemptMs = 2_000;
 export const joinAttemptsMax = 5;
 export const joinPauseMs = 1_000;
 
-/** The metadata table is kept in memory on every member. Larger data belongs into a keyspace. */
+/** The metadata table is kept in memory on every member. Larger data belongs in a keyspace. */
 export const metadataKeyBytesMax = 512;
 export const metadataValueBytesMax: number = 64 * 1024;
 export const metadataEntriesMax: number = 10_000;
-/** Bytes of all keys and values together. */
+/** Maximum total bytes of all keys and values. */
 export const metadataBytesMax: number = 16 * 1024 * 1024;
-/** Entries of one page: without a limit of the caller, and at most; and the bytes after which it ends. */
+/** The default and maximum number of entries in one page, and the size at which a page ends. */
 export const metadataPageDefault: number = 256;
 export const metadataPageMax = 1_024;
 export const metadataPageBytesMax: number = 1024 * 1024;
 
-/** Bytes of all roles, users and tokens, some ten thousand. Each change sends all of them to every store. */
+/**
+ * Maximum bytes of all roles, users and tokens (about ten thousand). Every change sends all to every store.
+ */
 export const accessBytesMax: number = 1024 * 1024;
-/** How long a change of them waits for the stores to know it, milliseconds: less than a client waits. */
+/** How many milliseconds an access change waits to reach the stores. It is below the client's timeout. */
 export const accessWaitMs: number = 2_000;
 
-/** Rows and bytes of one snapshot chunk. */
+/** Maximum rows and bytes in one snapshot chunk. */
 export const snapshotChunkRowsMax = 4_096;
 export const snapshotChunkBytesMax = 512 * 1024;
-/** Reported shard descriptors that wait for their command. */
+/** Maximum reported shard descriptors waiting to be written to the log. */
 export const descriptorBacklogMax = 1 << 20;
-/** Pause between attempts to subscribe to the leader's routes, milliseconds. */
+/** The pause between attempts to subscribe to the leader's routes, in milliseconds. */
 export const mirrorRetryMs = 500;
-/** Pause before a new leader tries again to confirm its leadership or to tidy up, milliseconds. */
+/** The pause before a new leader retries its ReadIndex or its initialization, in milliseconds. */
 export const leadRetryMs = 200;
-/** How long a request waits for a leader to be known, and for stores to report, milliseconds. */
+/** How long a request waits for a leader to be known, and for stores to report, in milliseconds. */
 export const leaderWaitMs = 2_000;
 export const storesWaitMs = 5_000;
-/** How long an admin request waits for an operator of checkers or schedulers to end, milliseconds. */
+/** How long an admin request waits for an automatic operator on its shard to finish, in milliseconds. */
 export const operatorWaitMs = 10_000;
-/** Bytes of all split keys in one request. */
+/** Maximum total bytes of the split keys in one request. */
 export const splitKeysBytesMax = 16 * 1024 * 1024;
 
-/** Memory of the engine. The state is in memory anyway, so the engine only writes, and reads at the start. */
+/** The engine's memory budget. It is small because the state is in memory, and is read only at startup. */
 export const engineCacheBytes = 8 * 1024 * 1024;
 export const engineWriteBufferBytes = 32 * 1024 * 1024;
 
@@ -245,34 +252,36 @@ assert(
   'a step is sent several times before it times out',
 );
 
-/** Milliseconds between two samples of the whole cluster, and how many the leader keeps: 15 minutes. */
+/**
+ * The interval between samples of the cluster's load, in milliseconds, and how many are kept (15 minutes).
+ */
 export const loadSampleMs = 5_000;
 export const loadSamplesMax = 180;
-/** Samples from one column of the key map to the next, and columns that the leader keeps: 30 minutes. */
+/** Samples per column of the key map, and how many columns are kept (30 minutes). */
 export const samplesPerColumn = 2;
 export const keyColumnsMax = 180;
-/** Ranges of one column, over all keyspaces. Past it neighbouring shards share one. */
+/** Maximum key ranges in one column, over all keyspaces. Above this limit, adjacent shards share a range. */
 export const keyBandsMax = 1_024;
-/** Rows of an answer of the dashboard, each some 100 bytes: of the key map, and of any list. */
+/** Maximum rows of the key map and of any list in a dashboard response. A row is about 100 bytes. */
 export const keyRowsShownMax = 96;
 export const rowsShownMax = 100;
-/** Shards that the key map names because they have most of what it shows. */
+/** How many of the hottest shards the key map lists. */
 export const hottestShownMax = 10;
-/** Bytes of a key that a browser is told. */
+/** Maximum bytes of a key that are sent to a browser. */
 export const keyBytesShownMax = 64;
-/** The same of a value. */
+/** Maximum bytes of a value that are sent to a browser. */
 export const valueBytesShownMax = 512;
-/** Shards that are read for one page of entries: those without any must not make it slow. */
+/** Maximum shards read for one page of entries, so that empty shards cannot make it slow. */
 export const shardsReadMax = 8;
-/** How long an answer of the dashboard serves other browsers, too, milliseconds, at least. */
+/** The minimum time for which a dashboard response is cached, in milliseconds. */
 export const answerReuseMs = 1_000;
-/** The part of its time that the leader spends on one answer that is asked for again and again. */
+/** The fraction of its time that the leader may spend on recomputing one dashboard response. */
 export const answerTimeShare = 0.05;
-/** Answers that are kept that long. */
+/** Maximum cached dashboard responses. */
 export const answersKeptMax = 64;
-/** Connections of browsers. Each has a few. */
+/** Maximum connections to the dashboard. Each browser opens a few. */
 export const browserConnectionsMax = 256;
-/** How long a browser waits for an answer, milliseconds. */
+/** The timeout of a dashboard request, in milliseconds. */
 export const lookTimeoutMs = 10_000;
 
 /**

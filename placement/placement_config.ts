@@ -113,17 +113,17 @@ export const placementConfigSchema = z.object({
 
 export type PlacementConfig = z.output<typeof placementConfigSchema>;
 
-/** Makes an issue of each problem that is found with a value; null: there is none. */
+/** Builds a zod refinement that adds an issue for each non-null problem of a value. */
 function refusing<T>(problemsOf: (value: T) => readonly (string | null)[]): (value: T, ctx: z.RefinementCtx) => void {
   return (value, ctx) => {
     for (const message of problemsOf(value)) if (message !== null) ctx.addIssue({ code: 'custom', message });
   };
 }
 
-/** These tolerate 0, 1 and 2 lost members. Even numbers only add cost. */
+/** These sizes tolerate 0, 1 and 2 failed members. An even size adds cost but no fault tolerance. */
 const groupSizes = [1, 3, 5];
 
-/** Relations between keys that the schema cannot express. Empty: all hold. */
+/** Checks the relations between keys that the schema cannot express, and returns the violations. */
 export function placementConfigProblems(config: PlacementConfig): string[] {
   const { metricsAddress, dashboardAddress } = config;
   const listening = {
@@ -143,7 +143,7 @@ export function placementConfigProblems(config: PlacementConfig): string[] {
     problems.push('store_down_ms: must not be below store_disconnect_ms');
   }
   const { splitBytes, splitKeys, mergeBytes, mergeKeys } = config.shards;
-  // Two shards at the merge limit must make one that is not split again.
+  // Merging two shards at the merge threshold must not produce a shard that is split again.
   if (splitBytes > 0 && 2 * mergeBytes > splitBytes * mergedShareMax) {
     problems.push(`shards.merge_bytes: must be at most ${mergedShareMax / 2} of shards.split_bytes`);
   }
@@ -159,7 +159,7 @@ export function placementConfigProblems(config: PlacementConfig): string[] {
   return problems;
 }
 
-/** The host:port to listen at; empty: the configuration is incomplete. */
+/** Returns the host:port to listen on, or an empty string if the configuration is incomplete. */
 export function listenAddress({ address, memberId, members }: PlacementConfig): string {
   return address !== '' ? address : (members.find((m) => m.memberId === memberId)?.address ?? '');
 }

@@ -6,7 +6,7 @@ import type { PlacementMember } from './group/placement_member.js';
 import type { LeaderWork } from './leader/leader_work.js';
 import { backupReports } from './view/backup_reports.js';
 
-/** The member's metrics. They are read when a scrape asks for them. */
+/** Creates the member's metrics. Their values are computed at scrape time. */
 export function placementRegistry(member: PlacementMember): Registry {
   const registry = new Registry();
   const { counter, gauge } = createMeter(registry, 'skerry_placement');
@@ -41,7 +41,7 @@ export function placementRegistry(member: PlacementMember): Registry {
   gauge('last_backup_seconds', 'Unix time at which the last successful backup finished, or 0 if there is none.', () => {
     return Math.max(0, ...backups().map(({ problem, endedAtMs }) => (problem === null ? endedAtMs / 1000 : 0)));
   });
-  // Both start at zero with each term of leadership, like counters of a restarted process.
+  // Both counters restart at zero in each leadership term, like the counters of a restarted process.
   counter(
     'commands_dropped_total',
     'Commands dropped since this member became leader, because a store had no session or its queue was full.',

@@ -57,15 +57,15 @@ import { placementService } from './services/placement_service.js';
 export interface PlacementServerOptions {
   readonly config: PlacementConfig;
   readonly logger: Logger;
-  /** Called when disk or engine failed, or an invariant is broken: the process must end. */
+  /** Called when the disk or engine fails or an invariant is violated. The process must exit. */
   readonly fatal: (error: Error) => void;
-  /** Called when this member was removed from the placement group: the process must end. */
+  /** Called when this member has been removed from the placement group. The process must exit. */
   readonly removed: () => void;
 }
 
 const callsOfServers = [...callNeeds].filter(([, need]) => need === 'server').map(([path]) => path);
 
-/** A PlacementMember as a process, with data directory, engine, log, transport, gRPC and metrics. */
+/** Runs a PlacementMember with its data directory, engine, Raft log, transport, gRPC server and metrics. */
 export class PlacementServer {
   private readonly options: PlacementServerOptions;
   private member: PlacementMember | null = null;
@@ -95,23 +95,23 @@ export class PlacementServer {
     return this.identity?.memberId ?? this.options.config.memberId;
   }
 
-  /** host:port at which others reach this member. */
+  /** The host:port at which other servers and clients reach this member. */
   get address(): string {
     return this.boundAddress;
   }
 
-  /** Empty when metrics are not served. */
+  /** The address of the metrics endpoint, or an empty string if it is disabled. */
   get metricsAddress(): string {
     return this.metrics?.address ?? '';
   }
 
-  /** Where browsers find the dashboard; empty when it is not served. */
+  /** The URL of the dashboard, or an empty string if it is disabled. */
   get dashboardUrl(): string {
     if (this.dashboard === null) return '';
     return `${this.tls === null ? 'http' : 'https'}://${this.dashboard.address}/`;
   }
 
-  /** 0: the cluster is not bootstrapped, or this member does not know its id yet. */
+  /** The cluster id, or 0 if the cluster is not bootstrapped or this member does not know the id yet. */
   get clusterId(): number {
     return this.member?.state.clusterId ?? 0;
   }
@@ -121,8 +121,9 @@ export class PlacementServer {
   }
 
   /**
-   * Resolves when the server listens. A single member leads and has bootstrapped the cluster by then. One of
-   * several waits for nobody. After a failure close() cleans up.
+   * Resolves when the server is listening. In a single-member group, the member is the leader and has
+   * bootstrapped the cluster by then. A member of a larger group does not wait for the others. If this method
+   * fails, call close() to clean up.
    * @throws MemberDirectoryError, EngineError, RaftLogError, BindError
    */
   async start(): Promise<void> {
@@ -142,7 +143,7 @@ export class PlacementServer {
     this.engine = await openEngine({ binding, ...sizes, path: directory.enginePath, onFatal: fatal }, logger);
     const disk = new NodeDisk();
     const log = await openRaftLog({ disk, directory: directory.logPath, runtime, logger, onFatal: fatal });
-    // The incarnation only has to grow from one start to the next.
+    // The incarnation only has to increase with each start, so the wall clock is sufficient.
     const self = { hostId: memberId, clusterId: transportId, incarnation: runtime.wallMs() };
     const about = { ...self, raftTiming: raftTimingOf(config.raft), runtime, logger };
     const transport = new TcpTransport(about, this.tls?.dialling('placement'));
@@ -221,7 +222,7 @@ export class PlacementServer {
     await this.takePart(member);
   }
 
-  /** null: none is wanted, or the package has none. The member is needed more than its dashboard. */
+  /** Returns null if the dashboard is disabled or its files are missing. The member then runs without it. */
   private async startDashboard(member: PlacementMember, handlers: DashboardHandlers): Promise<SocketServer | null> {
     const { config, logger } = this.options;
     const address = config.dashboardAddress;
@@ -237,7 +238,7 @@ export class PlacementServer {
     return startDashboardServer({ address, tls, member, memberAddress: this.boundAddress, assets, handlers });
   }
 
-  /** From now on this member votes. */
+  /** Starts to participate in Raft. From now on, this member votes. */
   private async takePart(member: PlacementMember): Promise<void> {
     const { memberId } = member.options;
     member.start();
@@ -245,7 +246,9 @@ export class PlacementServer {
     if (voters.length === 1 && voters[0] === memberId) await this.untilBootstrapped(member);
   }
 
-  /** Until enough other members answer, this member only listens, so that they can find it. */
+  /**
+   * Retries the introduction until enough members respond. Meanwhile, this member only accepts connections.
+   */
   private async takePartLater(member: PlacementMember, introduction: Introduction): Promise<void> {
     const { memberId } = introduction;
     // Members may be added and removed meanwhile.
@@ -257,7 +260,9 @@ export class PlacementServer {
     if (this.member === member) await this.takePart(member);
   }
 
-  /** The directory, this member's id, and the others that it knows. An identity on disk takes precedence. */
+  /**
+   * Determines the directory, this member's id and the known members. An identity on disk takes precedence.
+   */
   private async findPlace(
     config: PlacementConfig,
   ): Promise<{ directory: MemberDirectory; members: readonly MemberAddress[] }> {
@@ -272,7 +277,7 @@ export class PlacementServer {
   private async joiningMember(config: PlacementConfig, found: MemberIdentity | null): Promise<ServerPlace> {
     const cluster = await findCluster(this.dial, config.join, config.address, this.runtime);
     if (cluster === null) {
-      // A member that already takes part is known to the others, and finds them by its own records.
+      // A member that already participates is known to the others, and finds them in its own records.
       if (found?.takesPart === true) return { memberId: found.memberId, origin: {}, members: [] };
       throw new MemberDirectoryError(`no member of a running placement group responds at ${config.join.join(', ')}`);
     }
@@ -290,7 +295,7 @@ export class PlacementServer {
     return { memberId, origin: { transportId, joinedClusterId: clusterId }, members };
   }
 
-  /** May be called again. */
+  /** Shuts the server down. It is safe to call this method more than once. */
   async close(): Promise<void> {
     const { grpc, metrics, dashboard, member, engine } = this;
     this.grpc = null;
@@ -299,7 +304,7 @@ export class PlacementServer {
     this.member = null;
     this.engine = null;
     grpc?.setServing(false);
-    // Streams end first, so that the server has nothing to wait for.
+    // Close the streams first, so that the gRPC server does not wait for them.
     await member?.close();
     this.lines.close();
     await grpc?.close();
@@ -310,7 +315,7 @@ export class PlacementServer {
 
   private async untilBootstrapped(member: PlacementMember): Promise<void> {
     const ready = (): boolean => member.leading !== null && member.state.clusterId !== 0;
-    // It elects itself. Only a broken disk could prevent that, and that is fatal.
+    // A single member elects itself. Only a disk failure could prevent that, and that is fatal.
     while (this.member === member && !ready()) await member.waiters.wait(ready, 1_000);
   }
 }
@@ -332,7 +337,7 @@ function settingsOf(config: PlacementConfig, runtime: Runtime): LeaderWorkSettin
 
 interface ServerPlace {
   readonly memberId: number;
-  /** For the identity file of a new directory. */
+  /** The fields for the identity file of a new directory. */
   readonly origin: Pick<MemberIdentity, 'transportId' | 'joinedClusterId'>;
   readonly members: readonly MemberAddress[];
 }
@@ -354,8 +359,9 @@ function ownAddress(config: PlacementConfig): string {
 }
 
 /**
- * Members must refuse strangers before the cluster has an id. So the transport's id is a 52-bit hash of the
- * list of the first members, which all of them have. Later members are told.
+ * Members must reject servers of other clusters even before the cluster has an id. The transport therefore
+ * uses a 52-bit hash of the initial member list, which all initial members share. A member that joins later
+ * gets the value from the others.
  */
 export function transportClusterId(members: readonly MemberAddress[]): number {
   const list = [...members].sort((a, b) => a.memberId - b.memberId).map((m) => `${m.memberId}=${m.address}`);

@@ -1,6 +1,6 @@
 import { failedPrecondition, invalidArgument, type TypedError } from '../src/base/wire_errors.js';
 
-/** Carries a typed error up to the service, which answers with it. It is no fault of this process. */
+/** Carries a typed error up to the service, which returns it to the caller. It does not indicate a bug. */
 export class TypedFailure extends Error {
   override readonly name = 'TypedFailure';
   readonly typed: TypedError;
@@ -16,7 +16,10 @@ export function refuseArgument(field: string, reason: string, message?: string):
   throw new TypedFailure(invalidArgument(field, reason, message));
 }
 
-/** For a request that does not fit the present state. @throws TypedFailure FailedPrecondition */
+/**
+ * Rejects a request that is not valid in the current state.
+ * @throws TypedFailure FailedPrecondition
+ */
 export function refuseState(reason: string, message: string, storeIds?: readonly number[]): never {
   throw new TypedFailure(failedPrecondition(reason, message, storeIds));
 }

@@ -2,7 +2,7 @@ import { createTask, type ScheduledTask, validate } from 'node-cron';
 
 const fieldNames = ['minute', 'hour', 'day of month', 'month', 'day of week'] as const;
 
-/** What is wrong with a cron expression, for the configuration's error; null: nothing. */
+/** Validates a cron expression. Returns a message for the configuration error, or null if it is valid. */
 export function cronProblem(expression: string): string | null {
   const fields = expression.trim().split(/\s+/);
   if (fields.length !== fieldNames.length) {
@@ -17,7 +17,7 @@ export function cronProblem(expression: string): string | null {
   return validate(expression) ? null : `"${expression}" is not a valid cron expression`;
 }
 
-/** A task that is never started, only asked whether a time matches. */
+/** A node-cron task that is never started. It is only used to test whether a time matches. */
 export type CronMatcher = Pick<ScheduledTask, 'match'>;
 
 /** The expression must have passed cronProblem(). */
@@ -26,13 +26,14 @@ export function cronMatcher(expression: string): CronMatcher {
 }
 
 const minuteMs = 60_000;
-/** Every day of the year, 29 February included, comes again within this many days. */
+/** Every day of the year, including 29 February, recurs within this many days. */
 const daysAheadMax = 4 * 366;
 
 /**
- * The start of the first matching minute after a time, in milliseconds of the wall clock; null: there is none
- * within four years. The expression must have passed cronProblem(). It looks for the day first, then for the
- * minute: node-cron's own search took half a minute for "0 2 * jan *".
+ * Returns the start of the first matching minute after `afterWallMs`, in wall-clock milliseconds, or null if
+ * there is none within four years. The expression must have passed cronProblem(). This function searches for
+ * the day first and then for the minute, because node-cron's own search takes half a minute for "0 2 * jan
+ * *".
  */
 export function nextRunWallMs(expression: string, afterWallMs: number): number | null {
   const [, , dayOfMonth, month, dayOfWeek] = expression.trim().split(/\s+/);
@@ -42,7 +43,7 @@ export function nextRunWallMs(expression: string, afterWallMs: number): number |
   const day = new Date(first);
   for (let ahead = 0; ahead < daysAheadMax; ahead++) {
     const next = new Date(day.getFullYear(), day.getMonth(), day.getDate() + 1);
-    // Any time of the day would do, and noon exists wherever clocks are changed.
+    // Any time of day would work. Noon exists even on days with a daylight saving transition.
     const noon = new Date(day.getFullYear(), day.getMonth(), day.getDate(), 12);
     if (days.match(noon)) {
       for (let at = Math.max(first, day.getTime()); at < next.getTime(); at += minuteMs) {

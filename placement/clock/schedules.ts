@@ -1,7 +1,7 @@
 import type { Schedule as ScheduleStatus } from '../../src/gen/skerry/v1/admin.js';
 import { type CronMatcher, cronMatcher, cronProblem, nextRunWallMs } from './cron.js';
 
-/** A time in which balance may work: it begins at each match of a cron expression. */
+/** A period in which balancing is allowed. It begins at each match of a cron expression. */
 export interface BalanceWindow {
   /** Five fields, in the server's time zone: minute, hour, day of month, month, day of week. */
   readonly start: string;
@@ -9,10 +9,10 @@ export interface BalanceWindow {
 }
 
 const minuteMs = 60_000;
-/** A day. A longer window would always be open. */
+/** One day. A longer window would always be open. */
 const windowMinutesMax = 24 * 60;
 
-/** What is wrong with a window, for the configuration's error; null: nothing. */
+/** Validates a window. Returns a message for the configuration error, or null if it is valid. */
 export function windowProblem({ start, minutes }: BalanceWindow): string | null {
   const problem = cronProblem(start);
   if (problem !== null) return problem;
@@ -20,15 +20,15 @@ export function windowProblem({ start, minutes }: BalanceWindow): string | null 
   return `a balance window must last 1 to ${windowMinutesMax} minutes, not ${minutes}`;
 }
 
-/** Something that begins at each match of a cron expression. It is looked at once per minute. */
+/** An activity that begins at each match of a cron expression. It is evaluated once per minute. */
 class Schedule {
   readonly cron: string;
-  /** How long it lasts; 0: it has a start only. */
+  /** The duration of the activity, or 0 if it only has a start time. */
   readonly minutes: number;
   private readonly matcher: CronMatcher;
   private minute = -1;
   private open = false;
-  /** Computed once per run, because looking for a rare one takes a while. */
+  /** The next run. It is cached, because the search is slow for an expression that rarely matches. */
   private next = { afterMs: 0, atMs: 0 as number | null };
 
   constructor(cron: string, minutes: number) {
@@ -37,19 +37,19 @@ class Schedule {
     this.matcher = cronMatcher(cron);
   }
 
-  /** True at the first call in a minute in which it begins. */
+  /** Returns true on the first call in a matching minute. */
   begins(wallMs: number): boolean {
     return this.isNewMinute(wallMs) && this.matches(0);
   }
 
-  /** Looks back, so that it finds a window that began before this process started. */
+  /** Also checks earlier minutes, so that it finds a window that opened before this process started. */
   isOpen(wallMs: number): boolean {
     if (this.isNewMinute(wallMs))
       this.open = Array.from({ length: this.minutes }).some((_, back) => this.matches(back));
     return this.open;
   }
 
-  /** null: there is none within four years. */
+  /** Returns null if there is no run within four years. */
   nextRunWallMs(wallMs: number): number | null {
     const { afterMs, atMs } = this.next;
     const holds = wallMs >= afterMs && (atMs === null || wallMs < atMs);
@@ -68,23 +68,23 @@ class Schedule {
   }
 }
 
-/** What the placement leader does by the clock. */
+/** The cron schedules of the placement leader: balance windows and the periodic scrub. */
 export class Schedules {
   private readonly windows: readonly Schedule[];
   private readonly scrub: Schedule | null;
 
-  /** The expressions must have passed cronProblem(). scrub: empty for none. */
+  /** The expressions must have passed cronProblem(). An empty `scrub` disables scheduled scrubs. */
   constructor(balanceWindows: readonly BalanceWindow[], scrub: string) {
     this.windows = balanceWindows.map(({ start, minutes }) => new Schedule(start, minutes));
     this.scrub = scrub.trim() === '' ? null : new Schedule(scrub, 0);
   }
 
-  /** Whether balance may work now. Without windows it always may. */
+  /** Whether balancing is allowed now. It is always allowed if there are no windows. */
   isBalanceOpen(wallMs: number): boolean {
     return this.windows.length === 0 || this.windows.some((window) => window.isOpen(wallMs));
   }
 
-  /** Whether a comparison of all shards should begin now: once for each matching minute. */
+  /** Whether a scrub of all shards should start now. Returns true once per matching minute. */
   isScrubDue(wallMs: number): boolean {
     return this.scrub?.begins(wallMs) ?? false;
   }

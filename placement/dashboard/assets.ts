@@ -19,8 +19,8 @@ const types: Readonly<Record<string, string>> = {
 export type Assets = ReadonlyMap<string, Asset>;
 
 /**
- * What a browser loads, by path: the pages of src/dashboard and the two libraries that they import. It is
- * read once, so nothing else of the disk can be asked for.
+ * Reads the dashboard's static files, keyed by URL path: the pages of src/dashboard and the two libraries
+ * that they import. The files are read once, so a request can never reach any other file on the disk.
  * @throws Error if the package is incomplete
  */
 export function readAssets(): Assets {
@@ -35,7 +35,7 @@ export function readAssets(): Assets {
   add('/', join(sources, 'index.html'));
   for (const name of ['style.css', 'icon.svg']) add(`/${name}`, join(sources, name));
   for (const name of readdirSync(compiled)) if (name.endsWith('.js')) add(`/${name}`, join(compiled, name));
-  // The pages import them from vendor/, where src/dashboard only has their types.
+  // The pages import these libraries from vendor/. In src/dashboard, that directory has only their types.
   const { resolve } = createRequire(import.meta.url);
   add('/vendor/preact.js', resolve('preact'));
   add('/vendor/uplot.js', resolve('uplot/dist/uPlot.esm.js'));

@@ -16,33 +16,34 @@ import type { Assets } from './assets.js';
 import type { DashboardHandlers } from './dashboard_service.js';
 
 export interface DashboardServerOptions {
-  /** host:port; port 0: a free one. */
+  /** The host:port to listen on. Port 0 selects a free port. */
   readonly address: string;
   readonly tls: ServerTls | null;
   readonly member: PlacementMember;
-  /** host:port at which others reach this member: browsers may use its name, too. */
+  /** The advertised host:port of this member. Its host name is also accepted in the Host header. */
   readonly memberAddress: string;
   readonly assets: Assets;
   readonly handlers: DashboardHandlers;
 }
 
 /**
- * The dashboard for browsers. A page is a file; what it shows comes from /api, which hands the question to
- * the Dashboard service as a call of the same caller. So there is one judgement of who may see what.
+ * Starts the dashboard's HTTP server. Pages are static files that load their data from /api. The server
+ * passes each API request to the Dashboard service with the caller's credentials, so authorization is
+ * implemented in one place.
  *
- * What browsers need besides:
- * - A token comes in a header that no other site can send. There is no cookie, and nothing here changes
+ * Browsers need these additional protections:
+ * - The token is sent in a header that other sites cannot set. There are no cookies, and no request changes
  *   anything.
- * - Without TLS, a name that somebody else owns could point here (DNS rebinding). So only addresses and known
- *   names are answered.
- * - The pages load and run only what this server has. Keys of users are text in them, never markup.
+ * - Without TLS, an attacker's domain could resolve to this server (DNS rebinding). The server therefore
+ *   accepts only IP addresses and known names in the Host header.
+ * - The pages load and run only this server's files. They render user keys as text, never as markup.
  *
  * @throws AddressInUseError, BindError
  */
 export function startDashboardServer(options: DashboardServerOptions): Promise<SocketServer> {
   const { address, tls, member, assets, handlers } = options;
   const names = new Set([address, options.memberAddress].map((known) => parseHostPort(known)?.host));
-  /** The status and reason of a refusal; null: the request is answered. */
+  /** Returns the HTTP status and reason with which to reject the request, or null to serve it. */
   const refusalFor = (request: IncomingMessage, isQuestion: boolean): readonly [status: number, why: string] | null => {
     const certificate = refusalOn(request.socket, tls && termsFor(member, tls));
     if (certificate !== null) return [403, certificate];
@@ -57,7 +58,8 @@ export function startDashboardServer(options: DashboardServerOptions): Promise<S
     for (const [name, value] of Object.entries(headers)) response.setHeader(name, value);
     const refuse = (status: number, why: string): void =>
       void response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify({ error: why }));
-    // After a host of ours every path is a URL. By itself `//` is none. A target may be a whole URL, or `*`.
+    // A path is prefixed with a dummy host, because a path such as `//` is not a valid URL by itself. The
+    // request target may also be an absolute URL or `*`.
     const { url = '/' } = request;
     const asked = url.startsWith('/') ? `http://dashboard${url}` : url;
     if (!URL.canParse(asked)) {
@@ -89,7 +91,7 @@ export function startDashboardServer(options: DashboardServerOptions): Promise<S
   return startHttpServer({ address, tls, logger, answer, judgesCertificates: true, connectionsMax });
 }
 
-/** Once the cluster knows its users, a token will do: few browsers have a certificate. */
+/** With authentication enabled, a token is enough, because few browsers have a client certificate. */
 function termsFor({ state }: PlacementMember, tls: ServerTls): ServerTls {
   return { ...tls, certificateRequired: tls.certificateRequired && !state.access.rules.required };
 }
@@ -104,7 +106,7 @@ const headers: Readonly<Record<string, string>> = {
     "base-uri 'none'",
     "form-action 'none'",
     "frame-ancestors 'none'",
-    // Browsers that know it then refuse to turn any text into markup.
+    // Browsers that support Trusted Types then refuse to parse any string as markup.
     "require-trusted-types-for 'script'",
     "trusted-types 'none'",
   ].join('; '),
@@ -115,7 +117,7 @@ const headers: Readonly<Record<string, string>> = {
   'cache-control': 'no-store',
 };
 
-/** Without port and brackets. */
+/** Returns the Host header without the port and IPv6 brackets. */
 function hostOf({ headers: { host = '' } }: IncomingMessage): string {
   return host
     .replace(/:\d+$/, '')
@@ -127,13 +129,13 @@ function isOwnName(host: string, names: ReadonlySet<string | undefined>): boolea
   return isIP(host) !== 0 || host === 'localhost' || names.has(host);
 }
 
-/** Browsers say who asks; other programs do not. */
+/** Browsers identify cross-site requests with Sec-Fetch-Site. Other clients do not send the header. */
 function isOfOtherSite({ headers }: IncomingMessage): boolean {
   const site = headers['sec-fetch-site'];
   return site !== undefined && site !== 'same-origin' && site !== 'none';
 }
 
-/** Makes the question a call of whoever is at the other end of the connection. */
+/** Calls the Dashboard service with the credentials of the HTTP client. */
 function ask(
   member: PlacementMember,
   { look }: DashboardHandlers,
@@ -141,7 +143,7 @@ function ask(
   request: LookRequest,
 ): Promise<{ status: number; json: string }> {
   const metadata = new Metadata();
-  // Anything else is no token, and a call cannot carry it.
+  // Any other value cannot be a token, and is not valid in gRPC metadata.
   const isToken = authorization.length <= 2 * tokenBytesMax && /^[\x20-\x7e]+$/.test(authorization);
   if (isToken) metadata.set(authorizationKey, authorization);
   const isKnown = socket instanceof TLSSocket && socket.authorized;

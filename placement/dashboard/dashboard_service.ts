@@ -12,20 +12,20 @@ interface Answered {
   readonly untilMs: number;
 }
 
-// An interface would not do as an implementation for grpc-js.
+// This is a type alias because grpc-js does not accept an interface as a service implementation.
 export type DashboardHandlers = Readonly<Record<'look', UnaryHandler<LookRequest, LookResponse>>>;
 
 /**
- * Answers the pages of the dashboard. With very many shards an answer takes the leader some time. So it
- * serves everybody who asks for the same, for longer the more it took: browsers get a small part of the
- * leader's time, however many they are.
+ * Serves the data of the dashboard's pages. In a cluster with many shards, a response is expensive to
+ * compute. The leader therefore caches each response, for a time proportional to its cost. This limits the
+ * dashboard to a small share of the leader's time, regardless of the number of browsers.
  */
 export function dashboardService(member: PlacementMember, dial: Dial): DashboardHandlers {
   const answered = new Map<string, Answered>();
   let answeredBy: LeaderWork | null = null;
   return {
     look: atLeader(member, DashboardService.look, async ({ page, about }, context) => {
-      // What somebody may read is no answer for others.
+      // User data depends on the caller's permissions, so it is never cached.
       if (page === 'data') return { json: JSON.stringify(await dataOf(context, about, dial)) };
       const { work } = context;
       if (answeredBy !== work) answered.clear();

@@ -11,7 +11,7 @@ import { refuseArgument, TypedFailure } from '../typed_failure.js';
 import { chooseKeyspace, keyTextOf } from './key_map.js';
 import type { About } from './pages.js';
 
-/** A part of a keyspace. Bounds are encoded keys, the prefix is one of user keys. */
+/** A range of a keyspace. The bounds are encoded keys, and the prefix applies to user keys. */
 interface Part {
   readonly prefix: Buffer;
   readonly start: Buffer;
@@ -19,11 +19,12 @@ interface Part {
 }
 
 /**
- * The entries whose keys begin with a prefix, from an encoded key on, both in hex. In a hash keyspace those
- * of the prefix's own slot: the key itself above all. The stores that lead them are asked.
+ * Lists the entries whose keys begin with a prefix, starting at an encoded key. Both parameters are in hex.
+ * In a hash keyspace, only the slot of the prefix is scanned, which mainly finds the key equal to the prefix.
+ * The entries are read from the shard leaders.
  *
- * A store judges a caller by its token. Who has none is known to this server alone, and the store sees a
- * server. So the caller is judged here, too.
+ * A store authorizes a caller by its token. If the caller has no token, only this server knows its identity,
+ * and the store sees a request from a server. The caller is therefore authorized here as well.
  * @throws TypedFailure
  */
 export async function dataOf(context: LeaderContext, about: About, dial: Dial): Promise<Data> {
@@ -35,7 +36,7 @@ export async function dataOf(context: LeaderContext, about: About, dial: Dial): 
   const withValues = about['values'] === 'yes';
   const entries: EntryRow[] = [];
   let { start } = part;
-  // The bounds of shards may change meanwhile. Each is asked for what is its own when its turn comes.
+  // Shard boundaries may change during the loop, so each shard is looked up just before it is read.
   for (let read = 0; read < shardsReadMax && entries.length < rowsShownMax; read++) {
     const shard = state.shards.at(shown.keyspaceId, start);
     if (shard === undefined) throw unreachable();

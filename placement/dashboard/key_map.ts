@@ -12,8 +12,9 @@ import { type KeyMeasure, measures, project } from '../view/key_columns.js';
 type Observed = Pick<LeaderWork, 'view' | 'history'>;
 
 /**
- * One keyspace by key and time. Its rows are the ranges of the present shards, some to a row if there are
- * many; columns from before a split or a merge are spread over them.
+ * Builds the heat map of one keyspace by key and time. Rows are the ranges of the current shards, with
+ * several shards per row if there are many. Columns recorded before a split or merge are projected onto these
+ * rows.
  */
 export function keyMapOf(
   work: Observed,
@@ -30,7 +31,7 @@ export function keyMapOf(
   };
 }
 
-/** The keyspace with this name; without one, that with the most shards. */
+/** Selects the keyspace with this name, or the one with the most shards if the name is empty. */
 export function chooseKeyspace(state: ClusterState, wanted: string): KeyspaceChoice & { shown?: KeyspaceRecord } {
   const keyspaces = [...state.keyspaces.all()]
     .filter(({ phase }) => phase !== 'planning')
@@ -97,7 +98,7 @@ function valueOf(view: ClusterView, shardId: number, measure: KeyMeasure): numbe
   return { reads: status.readsPerS, writes: status.writesPerS, bytes: status.approximateBytes }[measure];
 }
 
-/** Largest first. */
+/** Inserts an item into a bounded list that is sorted in descending order. */
 function keepLargest<T extends { readonly value: number }>(list: T[], item: T): void {
   if (list.length === hottestShownMax && item.value <= (list.at(-1)?.value ?? 0)) return;
   const at = list.findIndex(({ value }) => value < item.value);

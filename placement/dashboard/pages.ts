@@ -23,13 +23,13 @@ import type { StoreRecord } from '../state/state_records.js';
 import { refuseArgument } from '../typed_failure.js';
 import { keyMapOf, shardRowOf } from './key_map.js';
 
-/** What a page is about, by name: as a browser sent it. */
+/** The query parameters of a page, as the browser sent them. */
 export type About = Readonly<Record<string, string>>;
 type Seen = Pick<LeaderContext, 'member' | 'work'>;
-/** Those that everybody sees alike who may see them. */
+/** The pages whose content is the same for every authorized caller. */
 type ViewPage = Exclude<Page, 'data'>;
 
-/** The answers of the dashboard. They read what the leader knows, and change nothing. */
+/** The handlers of the pages. They only read the leader's state and view. */
 const pages: { readonly [P in ViewPage]: (seen: Seen, about: About) => Answers[P] } = {
   overview: overviewOf,
   stores: storesOf,
@@ -72,7 +72,7 @@ function overviewOf({ member, work }: Seen): Overview {
   };
 }
 
-/** On the overview. */
+/** Limits for the overview page. */
 const problemsShownMax = 10;
 const drainsShownMax = 10;
 
@@ -127,7 +127,7 @@ function storeDetailOf({ member, work }: Seen, about: About): StoreDetail {
   return { storeId: store.storeId, wishes: wishesOf(work, explainStore(work.planner.explainContext(), store)) };
 }
 
-/** Without the parts that have nothing to say. */
+/** Omits decisions that have neither a goal nor a blocking reason. */
 function wishesOf({ view }: Seen['work'], decisions: readonly Decision[]): Wish[] {
   const said = decisions.filter(({ wants, obstacle }) => wants !== '' || obstacle !== null);
   return said.slice(0, rowsShownMax).map(({ by, wants, obstacle }) => ({
@@ -201,7 +201,7 @@ function movesOf({ member, work }: Seen): Answers['moves'] {
   };
 }
 
-/** The name of a value of the wire, for people. */
+/** Returns the display name of a protobuf enum value. */
 function nameOf(values: Readonly<Record<string, number>>, value: number): string {
   const found = Object.entries(values).find(([, known]) => known === value);
   return (found?.[0] ?? 'unknown').toLowerCase().replaceAll('_', ' ');

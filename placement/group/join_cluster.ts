@@ -8,19 +8,19 @@ import { type Runtime, sleep } from '../../src/base/runtime.js';
 import { joinAttemptMs, joinAttemptsMax, joinPauseMs } from '../limits.js';
 import type { MemberAddress } from '../../src/gen/skerry/v1/members.js';
 
-/** What a joining member learns of its cluster. */
+/** What a joining member learns about its cluster. */
 export interface ClusterToJoin {
   readonly clusterId: number;
   readonly transportId: number;
   readonly members: readonly MemberAddress[];
-  /** Id of the member at the asker's address; 0: none was added there. */
+  /** The id of the member that was added at the joining member's address, or 0 if there is none. */
   readonly memberId: number;
 }
 
 /**
- * Asks the members at these addresses which cluster they belong to. Repeats this until one of them knows a
- * member at the asker's address, since they may be about to hear of it. null: none of them answered, or none
- * knows a cluster yet.
+ * Asks the members at `addresses` which cluster they belong to. Retries until one of them lists a member at
+ * `ownAddress`, because they may not have applied its addition yet. Returns null if no member responds or
+ * none has a cluster id yet.
  * @throws MemberDirectoryError if this binary does not support the version of the cluster.
  */
 export async function findCluster(
@@ -49,7 +49,7 @@ async function askAll(dial: Dial, addresses: readonly string[], ownAddress: stri
     const { members } = list;
     const memberId = members.find((m) => m.address === ownAddress)?.memberId ?? 0;
     known = { clusterId: info.clusterId, transportId: list.transportId, members, memberId };
-    // Another member may already have heard of the new one.
+    // Otherwise continue, because another member may already have applied the addition.
     if (memberId !== 0) return known;
   }
   return known;

@@ -5,37 +5,40 @@ import { answerTo } from '../members/member_connections.js';
 import { type FirstDirectory, MemberDirectoryError, type MemberIdentity } from './member_directory.js';
 
 /**
- * Which data directory belongs to which placement member. A member's votes and acknowledgements rest on its
- * disk. If a member came back under its id with an empty directory, it could vote twice in a term, and
- * acknowledged entries could be lost. So a new directory introduces itself before it takes part. Every member
- * keeps, on its own disk, the first directory that came under each id.
+ * Tracks which data directory belongs to which placement member. Raft relies on a member's disk to remember
+ * its votes and acknowledgements. A member that came back under its id with an empty directory could vote
+ * twice in one term, and acknowledged entries could be lost. A new directory therefore registers with the
+ * other members (an introduction) before it participates in Raft. Every member persists the first directory
+ * id that it saw for each member id.
  *
- *      new directory ─▶ introduces itself ─┬─▶ enough others know it ─▶ takes part, for good
- *                           ▲     │        └─▶ one knows another directory under this id ─▶ refused
- *                           └─────┘ too few answer
+ *      new directory ─▶ introduces itself ─┬─▶ enough members recorded it ─▶ participates permanently
+ *                           ▲     │        └─▶ a member knows another directory for this id ─▶ rejected
+ *                           └─────┘ too few respond
  *
- * How many are enough:
+ * The number of members that must record it depends on the group:
  *
- * - At the beginning: a majority, this member included. Without one there is no group anyway.
- * - Once the group may have begun without this member: a majority of the others that all take part, or all
- *   others. One of those knew the first directory under this id.
+ * - When the group is first formed, a majority that includes this member. Without a majority, the group
+ *   cannot work anyway.
+ * - Once the group may have started without this member, either all other members, or a majority of them that
+ *   already participate. At least one of those has seen the first directory for this id.
  *
- * One case cannot be told from a first start: so many disks were lost that the remaining members are no
- * majority, and the members that still have theirs are silent.
+ * One case is indistinguishable from a first start: so many disks were lost that the intact members are not a
+ * majority, and those members do not respond.
  *
- * A new member that meets one of another group under an id of its own list waits, too. Either their lists
- * differ, or that one runs already and has to be joined. Otherwise two groups could come of it.
+ * A new member also waits if an id in its member list belongs to a member of a different group. Either their
+ * member lists differ, or that group is already running and must be joined. Continuing could create two
+ * groups.
  *
- * A directory that already takes part introduces itself at each start, too, but waits for nobody. The leader
- * refuses it if it lacks an entry that it had acknowledged: then it is an old copy. Only that leader knows
- * this.
+ * A directory that already participates also introduces itself at every start, but does not wait for a
+ * majority. The leader rejects it if it lacks an entry that it had acknowledged, because it is then an old
+ * copy. Only the leader that received the acknowledgement can detect this.
  */
 export class MemberDirectories {
   private identity: MemberIdentity;
   private readonly save: (identity: MemberIdentity) => Promise<void>;
   private saved: Promise<void> = Promise.resolve();
 
-  /** save: resolves when the identity is on disk. */
+  /** `save` must resolve only after the identity is durable. */
   constructor(identity: MemberIdentity, save: (identity: MemberIdentity) => Promise<void>) {
     this.identity = identity;
     this.save = save;
@@ -49,7 +52,10 @@ export class MemberDirectories {
     return this.identity.takesPart;
   }
 
-  /** The first directory that came under a member's id, this one if there was none. Resolves once on disk. */
+  /**
+   * Returns the first directory seen for a member id, and records `directoryId` if there is none yet.
+   * Resolves after the record is durable.
+   */
   async meet(memberId: number, directoryId: string): Promise<FirstDirectory> {
     const { firstDirectories, takesPart } = this.identity;
     let first = firstDirectories.find((other) => other.memberId === memberId);
@@ -62,8 +68,8 @@ export class MemberDirectories {
   }
 
   /**
-   * Makes this directory the member's, for good. Resolves when that is on disk. hasBegun: the group has
-   * worked without this member, perhaps with directories that this one does not know.
+   * Permanently binds this directory to the member, and resolves after that is durable. `hasBegun` means that
+   * the group has already run without this member, possibly with directories that this member has not seen.
    */
   async takePart(hasBegun: boolean): Promise<void> {
     const firstDirectories = this.identity.firstDirectories.map((other) => ({
@@ -92,18 +98,19 @@ export interface Introduced {
 export interface Introduction extends Introduced {
   /** Index of the last entry in its log. */
   readonly lastIndex: number;
-  /** Ids of all members but this one. */
+  /** The ids of all other members. */
   readonly others: readonly number[];
-  /** Asks one other member. Rejects with RpcError when it does not answer. */
+  /** Sends the introduction to another member. Rejects with RpcError if it does not respond. */
   readonly ask: (memberId: number, request: MembersMeetRequest) => Promise<MembersMeetResponse>;
-  /** Another member belongs to another group. */
+  /** Called when a member turns out to belong to a different group. */
   readonly stranger: (memberId: number) => void;
 }
 
 /**
- * Introduces a data directory to all other members, once. True: it takes part now.
- * @throws MemberDirectoryError when another member knows another directory under this member's id, or knows
- * that this one has lost entries
+ * Introduces a data directory to all other members, without retrying. Returns true if the directory may now
+ * participate.
+ * @throws MemberDirectoryError if another member knows a different directory for this member's id, or knows
+ * that this directory has lost entries
  */
 export async function introduce(introduction: Introduction): Promise<boolean> {
   const { others, directories } = introduction;
@@ -120,7 +127,7 @@ export async function introduce(introduction: Introduction): Promise<boolean> {
   return true;
 }
 
-/** null: the member does not answer, or has another id or directory than it should. */
+/** Returns null if the member does not respond, or has an unexpected id or directory. */
 async function introduceTo(
   { memberId, transportId, directories, lastIndex, ask, stranger }: Introduction,
   otherId: number,
@@ -139,8 +146,8 @@ async function introduceTo(
 }
 
 /**
- * Answers an introduction. acknowledged: the last committed entry that the asking member has acknowledged, as
- * far as this one knows. memberId 0 in the answer: this member belongs to another group.
+ * Handles an introduction. `acknowledged` is the last committed entry that the caller is known to have
+ * acknowledged. A response with `memberId` 0 means that this member belongs to a different group.
  */
 export async function answerIntroduction(
   { memberId, transportId, directories }: Introduced,

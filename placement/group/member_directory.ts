@@ -15,14 +15,14 @@ export class MemberDirectoryError extends Error {
 const firstDirectorySchema = z.object({
   memberId: z.int(),
   directoryId: z.string(),
-  /** True when the group may have begun without that member. */
+  /** True if the group may have started without that member. */
   late: z.boolean(),
 });
 export type FirstDirectory = z.output<typeof firstDirectorySchema>;
 
 const identitySchema = z.object({
   kind: z.literal('placement'),
-  /** 2: the engine uses the harper binding, so releases without that binding must refuse the directory. */
+  /** Format 2 means that the engine uses the harper binding, so releases without it reject the directory. */
   format: z.literal([1, 2]),
   engineBinding: z.enum(bindingNames).optional(),
   memberId: z.int(),
@@ -30,11 +30,11 @@ const identitySchema = z.object({
   transportId: z.int().optional(),
   /** Set when the member joined a running cluster. */
   joinedClusterId: z.int().optional(),
-  /** Random, made once per directory. */
+  /** A random id, generated once per directory. */
   directoryId: z.string(),
-  /** True when it has voted or acknowledged something, or may have (member_directories.ts). */
+  /** True if the member may have voted or acknowledged entries (see member_directories.ts). */
   takesPart: z.boolean(),
-  /** The first directory that came under each other member's id. */
+  /** The first directory seen for each of the other member ids. */
   firstDirectories: z.array(firstDirectorySchema),
 });
 export type MemberIdentity = z.output<typeof identitySchema>;
@@ -50,7 +50,10 @@ export interface MemberDirectory {
   readonly stagingPath: string;
 }
 
-/** Makes a member's directory, or checks that it is this member's. The engine's lock keeps others out. */
+/**
+ * Creates a member's data directory, or verifies that an existing one belongs to this member. The engine's
+ * lock file keeps other processes out.
+ */
 export async function prepareDataDirectory(
   path: string,
   memberId: number,
@@ -59,7 +62,8 @@ export async function prepareDataDirectory(
   await mkdir(path, { recursive: true, mode: 0o700 });
   let identity = await identityOf(path);
   if (identity === null) {
-    // An earlier first start may have ended before its identity had its name. A new ext4 has `lost+found`.
+    // An earlier first start may have crashed before it renamed the identity file. A new ext4 file system
+    // contains `lost+found`.
     const harmless = [`${identityName}.new`, 'lost+found'];
     if ((await readdir(path)).some((name) => !harmless.includes(name))) {
       throw new MemberDirectoryError(`${path} is not empty and not a placement data directory: use an empty directory`);
@@ -72,7 +76,7 @@ export async function prepareDataDirectory(
     throw new MemberDirectoryError(`${message}: give each member its own directory`);
   }
   if (mayFollow(identity, origin)) {
-    // The list of members was corrected. Nothing that this one has said counts yet.
+    // The member list was corrected. This is safe because the member has not participated yet.
     identity = { ...identity, ...origin };
     await saveIdentity(path, identity);
   }
@@ -82,19 +86,22 @@ export async function prepareDataDirectory(
     logPath: join(path, 'raft'),
     stagingPath: join(path, 'staging'),
   };
-  // A snapshot that was staged before the process ended was either installed whole or not at all.
+  // Staged snapshots can be deleted: each was either installed atomically or not at all.
   await rm(directory.stagingPath, { recursive: true, force: true });
   await mkdir(directory.stagingPath, { recursive: true });
   return directory;
 }
 
-/** Whether a first member that has never taken part may do so under another list of members. */
+/** Whether an initial member that has never participated may adopt a different member list. */
 function mayFollow(identity: MemberIdentity, { transportId, joinedClusterId }: Partial<MemberIdentity>): boolean {
   if (identity.takesPart || identity.joinedClusterId !== undefined || joinedClusterId !== undefined) return false;
   return transportId !== undefined && transportId !== identity.transportId;
 }
 
-/** The identity in a directory; null: it is empty or does not exist. @throws MemberDirectoryError */
+/**
+ * Reads the identity of a directory. Returns null if there is no identity file.
+ * @throws MemberDirectoryError
+ */
 export async function identityOf(directory: string): Promise<MemberIdentity | null> {
   const path = join(directory, identityName);
   let text: string;
@@ -113,12 +120,12 @@ function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
-    // Not JSON. The schema refuses it.
+    // The text is not JSON. The schema check reports the error.
     return null;
   }
 }
 
-/** Resolves when it is on disk. */
+/** Resolves after the identity is durable. */
 export async function saveIdentity(directory: string, identity: MemberIdentity): Promise<void> {
   const path = join(directory, identityName);
   const temporary = `${path}.new`;

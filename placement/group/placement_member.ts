@@ -33,7 +33,7 @@ import { TypedFailure } from '../typed_failure.js';
 
 /** The only group of a placement host. */
 const placementGroupId = 1;
-/** Position at which the log of every first member begins. */
+/** The position at which the log of every initial member begins. */
 const bootstrapPosition = { index: 5, term: 5 };
 const clusterIdBits = 52;
 const emptyConfState: ConfState = Object.freeze({
@@ -48,13 +48,13 @@ export interface PlacementMemberOptions {
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly memberId: number;
-  /** The first members; for one that joined, those that it was told. Records in the state come first. */
+  /** The initial members, or the list received when joining. Records in the state take precedence. */
   readonly members: readonly MemberAddress[];
   /** The cluster id that the members use among themselves. */
   readonly transportId: number;
-  /** Which directories the members have. */
+  /** The data directory ids of the members. */
   readonly directories: MemberDirectories;
-  /** Set when this member joined a running cluster; null: it is one of the first members. */
+  /** Set if this member joined a running cluster, and null for an initial member. */
   readonly joined: { readonly clusterId: number } | null;
   readonly settings: LeaderWorkSettings;
   readonly lines: MemberConnections;
@@ -64,31 +64,31 @@ export interface PlacementMemberOptions {
   readonly disk: Disk;
   readonly stagingDirectory: string;
   readonly raft?: MultiRaftOptionsInput;
-  /** Takes what administrators do; absent: nobody wants to know. */
+  /** Receives administrative calls. If it is absent, there is no audit log. */
   readonly audit?: Audit;
-  /** True: servers identify themselves by certificates. Absent: they cannot, and what is theirs is open. */
+  /** True if servers authenticate with certificates. Otherwise, server-only calls are open to any caller. */
   readonly serversAreKnown?: boolean;
-  /** There is no TLS, although other machines may connect. */
+  /** True if other machines can connect although TLS is off. */
   readonly insecure?: boolean;
-  /** When this server's certificate expires, Unix time in ms, if it is overdue for renewal; else 0. */
+  /** Returns the expiry of this server's certificate (Unix time in ms) if its renewal is overdue, or 0. */
   readonly certificateExpiresAtMs?: () => number;
-  /** Called when disk or engine failed, or an invariant is broken: the process must end. */
+  /** Called when the disk or engine fails or an invariant is violated. The process must exit. */
   readonly fatal: (error: Error) => void;
-  /** Called when this member was removed from the group for good: the process must end. */
+  /** Called when this member has been permanently removed from the group. The process must exit. */
   readonly removed: () => void;
 }
 
-/** One member of the placement group, without its gRPC server. It does the leader's work while it leads. */
+/** One member of the placement group, without its gRPC server. It runs LeaderWork while it is the leader. */
 export class PlacementMember {
   readonly leaders = new LeaderTable();
   readonly feed: RouteFeed;
   readonly waiters: Waiters;
   readonly proposer: Proposer;
   readonly options: PlacementMemberOptions;
-  /** Where this member really listens, if the configuration left the port open. */
+  /** The address on which this member actually listens, if the configuration did not fix the port. */
   ownAddress = '';
   private readonly authenticator = new Authenticator();
-  /** The group's host, also for checks. */
+  /** The Raft host of the group. It is public so that invariant checks can inspect it. */
   readonly multi: MultiRaft;
   private readonly group: Group;
   private readonly machine: PlacementStateMachine;
@@ -96,18 +96,18 @@ export class PlacementMember {
   private work: LeaderWork | null = null;
   private membership: Membership | null = null;
   private upgrade: VersionUpgrade | null = null;
-  /** Also before start(): a member that still waits to take part may be removed, or others may be. */
+  /** Runs even before start(), because members can be removed while this one still waits to participate. */
   private readonly removalWatch: RemovalWatch;
   private notices: MemberNotices | null = null;
   private readonly peers = new Map<number, string>();
-  /** Members that are tried at their configured addresses, since they were not where the state has them. */
+  /** Members that are dialled at their configured address because the recorded one was unreachable. */
   private readonly moved = new Set<number>();
   private retry: TimerHandle | null = null;
   private closed = false;
-  /** Members that are not recorded yet. In a joining member: all members, until its first snapshot. */
+  /** Members that are not recorded yet. On a joining member, this is all members until its first snapshot. */
   private firstMembers: readonly MemberAddress[];
   private firstMembersVersion = 0;
-  /** A newer list of members than the state has, from another member; null: there is none. */
+  /** A member list received from another member that is newer than the state's, or null. */
   private newerList: MemberList | null = null;
 
   private constructor(options: PlacementMemberOptions, host: MultiRaft, group: Group, machine: PlacementStateMachine) {
@@ -143,13 +143,13 @@ export class PlacementMember {
     machine.onLeader = () => runtime.nextTurn(() => this.roleChanged());
   }
 
-  /** Loads the state and makes the group's peer, which sends nothing before start(). */
+  /** Loads the state and creates the Raft peer, which sends nothing before start(). */
   static async open(options: PlacementMemberOptions): Promise<PlacementMember> {
     const { memberId, members, engine, log, transport, runtime, logger, disk, stagingDirectory } = options;
     const machine = await PlacementStateMachine.load(engine);
     const voters = members.map((m) => m.memberId).sort((a, b) => a - b);
-    // A joining member has nothing until its first snapshot. If it began by itself, it would vote in a group
-    // of its own.
+    // A joining member has no state until its first snapshot. If it bootstrapped itself, it would form a
+    // separate group.
     if (machine.applied === null && options.joined === null) {
       const { index, term } = bootstrapPosition;
       machine.begin(index, term, { ...emptyConfState, voters });
@@ -167,7 +167,7 @@ export class PlacementMember {
       ...(options.raft === undefined ? {} : { options: options.raft }),
       callbacks: {
         unknownGroup: () => null,
-        // No member sends this notice: RemovalWatch does that work.
+        // Members never send this notice. RemovalWatch detects removals instead.
         gone: () => undefined,
         forwarded: () => Promise.reject(new Error('placement members forward over gRPC')),
         fatal: options.fatal,
@@ -203,9 +203,9 @@ export class PlacementMember {
   }
 
   /**
-   * A member that moved is recorded at its new address by the leader. If most members moved at once, there is
-   * none. So where the record is of no use, the address in this member's configuration has its turn. Members
-   * with lower ids dial this one.
+   * Alternates between the recorded and the configured address of an unreachable member. Normally the leader
+   * records the new address of a member that moved, but if a majority moved at the same time, there is no
+   * leader. Members with lower ids are skipped because they dial this one.
    */
   private tryOtherAddress(memberId: number): void {
     if (memberId < this.options.memberId || this.options.transport.isConnected(memberId)) return;
@@ -227,11 +227,11 @@ export class PlacementMember {
   }
 
   /**
-   * Takes a list of members from another member.
+   * Adopts a member list received from another member.
    *
-   * - A member without a state uses it until it has one.
-   * - A member whose state is older than the list also talks to the new members, until they have brought its
-   *   state up to date.
+   * - A member that has no state yet uses the list until it has one.
+   * - A member whose state is older than the list also connects to the new members, until they have brought
+   *   its state up to date.
    */
   learnMembers(list: MemberList): void {
     if (this.machine.applied !== null) {
@@ -256,19 +256,19 @@ export class PlacementMember {
     return this.machine.state;
   }
 
-  /** A member that joined knows it before it has a state. 0: not known yet. */
+  /** The cluster id, or 0 if it is not known yet. A joining member knows it before it has a state. */
   get clusterId(): number {
     return this.state.clusterId === 0 ? (this.options.joined?.clusterId ?? 0) : this.state.clusterId;
   }
 
-  /** Who may do what, as of this member's state. */
+  /** The authenticator for the access rules in this member's state. */
   get access(): Authenticator {
     const { rules } = this.state.access;
     if (this.authenticator.rules !== rules) this.authenticator.take(rules);
     return this.authenticator;
   }
 
-  /** The leader's work, once this member leads and has applied all from before its term; otherwise null. */
+  /** The leader's work, or null unless this member leads and has applied all entries of earlier terms. */
   get leading(): LeaderWork | null {
     return this.work;
   }
@@ -281,12 +281,12 @@ export class PlacementMember {
     return this.machine.applied?.index ?? 0;
   }
 
-  /** 0: no leader is known. */
+  /** Returns 0 if no leader is known. */
   leaderId(): number {
     return this.group.leaderId();
   }
 
-  /** Empty: no leader is known. */
+  /** Returns an empty string if no leader is known. */
   leaderAddress(): string {
     const leaderId = this.leaderId();
     return this.members().find((m) => m.memberId === leaderId)?.address ?? '';
@@ -295,12 +295,12 @@ export class PlacementMember {
   members(): readonly MemberAddress[] {
     const { members, metaRecord } = this.state;
     const recorded = members.all().map(({ memberId, address }) => ({ memberId, address }));
-    // The first members are recorded one after the other.
+    // The initial members are recorded one at a time, so some may still be missing from the state.
     const others = this.firstMembers.filter((m) => m.memberId >= metaRecord.nextMemberId);
     return this.withOwnAddress([...recorded, ...others]);
   }
 
-  /** The list of members to tell others. */
+  /** The member list that is sent to stores, clients and other members. */
   memberList(): MemberList {
     const { membersVersion, nextMemberId } = this.state.metaRecord;
     return {
@@ -316,7 +316,9 @@ export class PlacementMember {
     return this.group.status();
   }
 
-  /** What the leader is about to change in the group, or waits for; null: nothing, or it does not lead. */
+  /**
+   * The membership change that the leader is making or waiting for. Null if there is none, or on a follower.
+   */
   get memberChange(): MemberChange | null {
     return this.membership?.change ?? null;
   }
@@ -332,7 +334,7 @@ export class PlacementMember {
     return members.map((m) => (m.memberId === memberId && address !== '' ? { memberId, address } : m));
   }
 
-  /** The members to talk to: those in the state, and newer ones that this member has heard of. */
+  /** The members to connect to: those in the state, and newer ones that this member has learned about. */
   private others(): readonly MemberAddress[] {
     const { membersVersion } = this.state.metaRecord;
     if (this.newerList !== null && this.newerList.version <= membersVersion) this.newerList = null;
@@ -341,7 +343,7 @@ export class PlacementMember {
     return [...unheard, ...newer].filter(({ memberId }) => memberId !== this.options.memberId);
   }
 
-  /** Updates transport and connections after members were recorded, moved or forgotten. */
+  /** Updates the transport and the connections after members were added, moved or removed. */
   private followMembers(): void {
     const { transport, lines } = this.options;
     const wanted = new Map(this.others().map((m) => [m.memberId, m.address]));
@@ -361,7 +363,10 @@ export class PlacementMember {
     this.work?.sessions.membersChanged();
   }
 
-  /** Applies everything that was acknowledged before this call. False: no leader confirmed it in time. */
+  /**
+   * Waits until all writes acknowledged before this call are applied (ReadIndex). Returns false if no leader
+   * confirmed the read index in time.
+   */
   async catchUp(timeoutMs: number): Promise<boolean> {
     const answers: boolean[] = [];
     this.group.readIndex((failure) => {
@@ -386,7 +391,7 @@ export class PlacementMember {
 
   private stateChanged(changes: StateChanges | null): void {
     if (changes === null) {
-      // A snapshot replaced everything: watchers must subscribe again.
+      // A snapshot replaced the whole state, so watchers must subscribe again.
       this.followMembers();
       this.feed.endAll();
       this.waiters.poke();
@@ -427,7 +432,10 @@ export class PlacementMember {
     this.mirror.follow(this.leaderId());
   }
 
-  /** A new leader may lack entries of its predecessors. A read point of its own term says when it has all. */
+  /**
+   * A new leader may not have applied all entries of earlier terms. A ReadIndex in its own term waits for
+   * them.
+   */
   private prepareToLead(term: number): void {
     const stillLeads = (): boolean => !this.closed && this.group.isLeader() && this.group.term() === term;
     this.retry?.cancel();
@@ -443,7 +451,7 @@ export class PlacementMember {
 
   private lead(): void {
     this.options.logger.info({ term: this.group.term() }, 'leading the placement group');
-    // The member that it followed tells of new leaders, and not of shards that are gone.
+    // The mirror of the previous leader reported new shard leaders, but not deleted shards.
     this.leaders.keepOnly((shardId) => this.state.shards.get(shardId) !== undefined);
     this.work = new LeaderWork({
       ...this.options,
@@ -472,7 +480,7 @@ export class PlacementMember {
       memberIds: () => this.members().map((member) => member.memberId),
     });
     this.waiters.poke();
-    // Collected before a request can begin a keyspace under this leader.
+    // Collect these now, before a request can start to create a keyspace under this leader.
     const unfinished = [...this.state.keyspaces.all()].filter((k) => k.phase === 'planning').map((k) => k.keyspaceId);
     this.tidyUpUntilDone(this.work, unfinished);
   }
@@ -483,7 +491,8 @@ export class PlacementMember {
         this.options.fatal(toError(error));
         return;
       }
-      // Leadership was lost in the meantime, or the group is busy. The next leader tidies up.
+      // Leadership was lost or the group is busy. Retry while this member leads; otherwise the next leader
+      // does it.
       this.options.logger.warn({ err: error }, 'could not initialize as the new leader; retrying');
       this.retry = this.options.runtime.after(leadRetryMs, () => {
         if (this.work === work) this.tidyUpUntilDone(work, unfinished);
@@ -491,7 +500,9 @@ export class PlacementMember {
     });
   }
 
-  /** Completes what a new leader finds half done: a cluster without an id, keyspaces still in planning. */
+  /**
+   * Initializes a new leader: assigns the cluster id if there is none, and abandons half-planned keyspaces.
+   */
   private async tidyUp(work: LeaderWork, unfinished: readonly number[]): Promise<void> {
     if (this.state.clusterId === 0) {
       const clusterId = 1 + Math.floor(this.options.runtime.random() * (2 ** clusterIdBits - 1));

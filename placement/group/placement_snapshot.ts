@@ -1,6 +1,6 @@
 import { assert } from '../../src/base/assert.js';
 
-/** Rows one after the other: key length u16 ‖ value length u32 ‖ key ‖ value. Numbers are little-endian. */
+/** A chunk is a sequence of rows: key length u16 ‖ value length u32 ‖ key ‖ value, little-endian. */
 const headBytes = 6;
 
 export interface SnapshotRow {
@@ -19,7 +19,7 @@ export function encodeSnapshotRows(rows: readonly SnapshotRow[]): Buffer {
   return Buffer.concat(parts);
 }
 
-/** The rows are views into the chunk, whose checksum the transport has checked. */
+/** The returned rows are views into the chunk. The transport has already verified its checksum. */
 export function decodeSnapshotRows(chunk: Buffer): SnapshotRow[] {
   const rows: SnapshotRow[] = [];
   let at = 0;

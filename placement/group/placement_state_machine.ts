@@ -28,13 +28,13 @@ interface AppliedRecord extends SnapshotMeta {
 }
 
 /**
- * Connects ClusterState, which lives in memory, to the Raft host. Changed rows go into the engine batch that
- * moves the applied position, so the rows on disk are exactly the state at that position.
+ * Connects the in-memory ClusterState to the Raft host. Changed rows are written in the same engine batch as
+ * the applied position, so the rows on disk are exactly the state at that position.
  */
 export class PlacementStateMachine implements StateMachine {
-  /** Called after every batch. null: a snapshot replaced everything. */
+  /** Called after every batch, and with null when a snapshot has replaced the whole state. */
   onChange: (changes: StateChanges | null) => void = () => undefined;
-  /** Called when the group's leader, or this member's part in it, has changed. */
+  /** Called when the group's leader or this member's role has changed. */
   onLeader: () => void = () => undefined;
   private current: ClusterState;
   private appliedRecord: SnapshotMeta | null;
@@ -46,7 +46,7 @@ export class PlacementStateMachine implements StateMachine {
     this.appliedRecord = applied;
   }
 
-  /** Reads all rows. */
+  /** Restores the state from the rows in the engine. */
   static async load(engine: Engine): Promise<PlacementStateMachine> {
     const state = new ClusterState();
     let applied: SnapshotMeta | null = null;
@@ -59,17 +59,17 @@ export class PlacementStateMachine implements StateMachine {
     return new PlacementStateMachine(engine, state, applied);
   }
 
-  /** A snapshot replaces this object: do not keep it beyond the turn. */
+  /** A snapshot replaces this object, so do not keep a reference beyond the current turn. */
   get state(): ClusterState {
     return this.current;
   }
 
-  /** null: nothing was ever applied. */
+  /** The applied position, or null if nothing has ever been applied. */
   get applied(): SnapshotMeta | null {
     return this.appliedRecord;
   }
 
-  /** Sets the position and membership with which a new member begins, before its first batch. */
+  /** Sets the initial position and configuration of a new member, before its first batch. */
   begin(index: number, term: number, confState: ConfState): void {
     assert(this.appliedRecord === null, 'a member begins once');
     this.appliedRecord = { index, term, confState };
@@ -107,7 +107,7 @@ export class PlacementStateMachine implements StateMachine {
     ctx.after(() => this.onChange(changes));
   }
 
-  /** Each member is a host with the same id. */
+  /** A member's host id equals its replica id. */
   hostOf(replicaId: number): number {
     return replicaId;
   }
@@ -122,7 +122,7 @@ export class PlacementStateMachine implements StateMachine {
     return new RowSnapshot(view, { index: applied.index, term: applied.term, confState: applied.confState });
   }
 
-  /** One atomic batch: a crash leaves the old state or the new one. The state fits in memory anyway. */
+  /** Uses one atomic batch, so a crash leaves either the old or the new state. The state fits in memory. */
   async installSnapshot(meta: SnapshotMeta, _descriptor: Buffer, staged: StagedSnapshot): Promise<void> {
     const state = new ClusterState();
     const batch = this.engine.newBatch();
@@ -147,7 +147,7 @@ export class PlacementStateMachine implements StateMachine {
   }
 }
 
-/** All rows, a page at a time. */
+/** Scans all rows, one page at a time. */
 async function* pagesOf(source: Pick<Engine, 'scan'>): AsyncGenerator<SnapshotRow[], null> {
   const { start, end } = rowRange();
   for (let from = start; ;) {
@@ -173,7 +173,7 @@ function parseApplied(value: Buffer): SnapshotMeta {
   return applied;
 }
 
-/** All rows except the applied position, which is in the snapshot's meta. */
+/** A snapshot of all rows except the applied position, which is in the snapshot's metadata. */
 class RowSnapshot implements StateSnapshot {
   readonly descriptor = Buffer.alloc(0);
   readonly formatVersion = snapshotFormatVersion;

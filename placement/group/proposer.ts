@@ -8,7 +8,7 @@ import { TypedFailure } from '../typed_failure.js';
 
 const busyRetryMs = 100;
 
-/** Proposes commands to the group. Those of one turn share one log entry. */
+/** Proposes commands to the placement group. Commands proposed in the same turn share one log entry. */
 export class Proposer {
   private inFlight = 0;
   private readonly group: Group;
@@ -23,7 +23,10 @@ export class Proposer {
     return this.inFlight;
   }
 
-  /** The outcome, perhaps a refusal by the state. @throws TypedFailure when it may not have been applied */
+  /**
+   * Returns the outcome of the command, which may be a rejection by the state machine.
+   * @throws TypedFailure if the command was dropped or its outcome is unknown
+   */
   async tryPropose(command: PlacementCommand, unknownOutcomeError: TypedError | null = null): Promise<CommandOutcome> {
     if (this.inFlight >= proposalsInFlightMax) {
       throw new TypedFailure(serverIsBusy('placement.proposals_in_flight', busyRetryMs));
@@ -39,14 +42,14 @@ export class Proposer {
     }
   }
 
-  /** Like tryPropose(), but also throws a refusal. Returns the command's result. */
+  /** Like tryPropose(), but also throws if the command is rejected. Returns the command's result. */
   async propose(command: PlacementCommand, unknownOutcomeError: TypedError | null = null): Promise<number> {
     const outcome = await this.tryPropose(command, unknownOutcomeError);
     if (outcome.ok) return outcome.value;
     throw new TypedFailure(outcome.error);
   }
 
-  /** Like propose(), but throws Undetermined if the outcome is unknown: for what must not be repeated. */
+  /** Like propose(), but throws Undetermined if the outcome is unknown. Use it if a retry would be unsafe. */
   proposeOnce(command: PlacementCommand): Promise<number> {
     return this.propose(command, undetermined(0, 0));
   }
@@ -59,7 +62,8 @@ export class Proposer {
         if (outcome.reason === 'busy') throw new TypedFailure(serverIsBusy('raft', busyRetryMs));
         throw new TypedFailure(placementUnavailable(this.leaderAddress()));
       case 'undetermined':
-        // Most commands may be repeated: the state refuses or finds what was already done (PlacementCommand).
+        // Most commands are safe to retry, because the state rejects or ignores a duplicate (see
+        // PlacementCommand).
         throw new TypedFailure(unknownOutcomeError ?? placementUnavailable(this.leaderAddress()));
     }
   }

@@ -6,7 +6,9 @@ interface WaitingRequest {
   readonly timer: TimerHandle;
 }
 
-/** Requests that wait for a condition. It is checked whenever state, leaders or operators change. */
+/**
+ * Requests that wait for a condition. Conditions are rechecked when the state, leaders or operators change.
+ */
 export class Waiters {
   private readonly waiting = new Set<WaitingRequest>();
   private readonly runtime: Runtime;
@@ -20,7 +22,7 @@ export class Waiters {
     return this.waiting.size;
   }
 
-  /** True once `holds()` is true. False when that takes longer than the timeout, or at close(). */
+  /** Resolves to true as soon as `holds()` is true, and to false on timeout or close(). */
   wait(holds: () => boolean, timeoutMs: number): Promise<boolean> {
     if (holds()) return Promise.resolve(true);
     if (timeoutMs <= 0) return Promise.resolve(false);
@@ -38,7 +40,7 @@ export class Waiters {
     });
   }
 
-  /** Something has changed. All calls of one turn cause one check. */
+  /** Schedules a check of all conditions. Calls in the same turn are coalesced. */
   poke(): void {
     if (this.pokePending || this.waiting.size === 0) return;
     this.pokePending = true;

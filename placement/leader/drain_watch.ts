@@ -1,7 +1,7 @@
 import { drainMeasureMs, drainSampleMs, drainWindowMs } from '../limits.js';
 import type { ClusterView } from '../view/cluster_view.js';
 
-/** What a store that is being emptied still has. Leaders go first, then replicas. */
+/** What remains on a store that is being drained. Leaders are moved first, then replicas. */
 export interface DrainLoad {
   readonly leaders: number;
   readonly replicas: number;
@@ -11,9 +11,9 @@ export interface DrainLoad {
 
 export interface DrainProgress {
   readonly left: DrainLoad;
-  /** How much left per second lately; null: not measured for long enough. */
+  /** The recent drain rate, or null if it has not been measured for long enough. */
   readonly perSecond: DrainLoad | null;
-  /** Milliseconds until the store is empty at that rate; null: unknown, or nothing leaves. */
+  /** Milliseconds until the store is empty at that rate, or null if the rate is unknown or zero. */
   readonly remainingMs: number | null;
 }
 
@@ -23,8 +23,9 @@ interface Sample {
 }
 
 /**
- * Estimates how much longer stores need that are being drained or go into maintenance: what is left, divided
- * by the measured rate. Limits or disk speeds would only give a guess.
+ * Estimates the remaining time for stores that are being drained or are entering maintenance. The estimate is
+ * the remaining load divided by the measured rate, which is more reliable than one based on limits or disk
+ * speeds.
  */
 export class DrainWatch {
   private readonly view: Pick<ClusterView, 'state' | 'leaders' | 'useOf' | 'nowMs'>;
@@ -51,7 +52,7 @@ export class DrainWatch {
     }
   }
 
-  /** null: the store is neither being drained nor in maintenance. */
+  /** Returns null if the store is neither being drained nor in maintenance. */
   progress(storeId: number): DrainProgress | null {
     const { state, nowMs } = this.view;
     const wanted = state.stores.get(storeId)?.state;
@@ -64,7 +65,7 @@ export class DrainWatch {
       return { left, perSecond: null, remainingMs: isDone ? 0 : null };
     }
     const seconds = (nowMs - first.atMs) / 1_000;
-    // A store under load may grow while it is drained. Then its bytes say nothing.
+    // A store under write load may grow while it is drained. Its byte rate then counts as zero.
     const rate = (of: keyof DrainLoad): number => Math.max(0, (first.load[of] - left[of]) / seconds);
     const perSecond = { leaders: rate('leaders'), replicas: rate('replicas'), bytes: rate('bytes') };
     return { left, perSecond, remainingMs: isDone ? 0 : remainingMs(goes, perSecond) };
@@ -77,7 +78,7 @@ export class DrainWatch {
   }
 }
 
-/** The part that takes longest, because leaders leave while replicas are copied. */
+/** Returns the longest of the three estimates, because leaders are transferred while replicas are copied. */
 function remainingMs(left: DrainLoad, perSecond: DrainLoad): number | null {
   let longest = 0;
   for (const of of ['leaders', 'replicas', 'bytes'] as const) {

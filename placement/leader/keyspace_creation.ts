@@ -29,12 +29,12 @@ import type { LeaderContext } from '../services/unary.js';
 import { storeLoads } from '../view/store_loads.js';
 import { refuseArgument, TypedFailure } from '../typed_failure.js';
 
-/** A request to create a keyspace, checked and with its defaults. */
+/** A validated request to create a keyspace, with defaults filled in. */
 export interface KeyspaceSpec {
   readonly name: string;
   readonly partitioning: Partitioning;
   readonly rules: PlacementRules;
-  /** True when the rules are more than a number of voters. Then they are stored with the keyspace. */
+  /** True if the rules specify more than a number of voters. Such rules are stored with the keyspace. */
   readonly hasPolicy: boolean;
   /** Start keys of the shards. The first one is empty. */
   readonly startKeys: readonly Buffer[];
@@ -129,8 +129,8 @@ export async function createKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Pr
     initialShards: startKeys.length,
     ...(spec.hasPolicy ? { rules } : {}),
   });
-  // One command after the other: applying thousands of shards in one turn would hold up the event loop and
-  // every connection.
+  // Propose the commands sequentially. Applying thousands of shards in one turn would block the event loop
+  // and every connection.
   for (let at = 0; at < plans.length; at += shardsPerCommandMax) {
     const shards = plans.slice(at, at + shardsPerCommandMax);
     // This fails when leadership is lost. The next leader removes the keyspace.
@@ -142,40 +142,39 @@ export async function createKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Pr
 }
 
 /**
- * Makes the keyspace `default`, which every cluster has, at the first request for it. If there are no stores
- * yet, it is not made. An existing one is used, whatever its shape. A dropped one does not come back.
+ * Creates the keyspace `default` on the first request for it, provided that there are enough stores. An
+ * existing keyspace of that name is used regardless of its settings. A dropped one is not recreated.
  */
 export async function makeDefaultKeyspace(ctx: LeaderContext): Promise<KeyspaceRecord> {
   const { member, work, until } = ctx;
   const find = (): KeyspaceRecord | undefined => member.state.keyspaces.named(defaultKeyspaceName);
   if (find() === undefined && !member.state.metaRecord.hadDefaultKeyspace) {
     const spec = checkKeyspaceRequest(CreateKeyspaceRequest.fromPartial({ name: defaultKeyspaceName }), null);
-    // The stores of a cluster that was just started will register soon. Half of the caller's time is kept for
-    // the rest.
+    // In a cluster that has just started, the stores will register soon. Wait for them, but keep half of the
+    // caller's time for the creation.
     const { voters } = spec.rules;
     const enough = (): boolean => distinctHosts(storesThatAccept(work, spec.rules)) >= voters;
     await until(enough, Math.min(storesWaitMs, ctx.remainingMs() / 2));
     await createKeyspace(ctx, spec).catch((error: unknown) => {
-      // Another request made it first.
+      // A concurrent request may have created it first.
       if (!(error instanceof TypedFailure) || error.typed.detail?.$case !== 'alreadyExists') throw error;
     });
   }
   await until(() => find()?.phase !== 'planning');
   const keyspace = find();
   if (keyspace !== undefined && keyspace.phase !== 'planning') return keyspace;
-  // This member lost its leadership, and the new leader removes what was half planned. That leader makes it
-  // again.
+  // This member lost leadership. The new leader removes the half-planned keyspace and creates it again.
   if (member.leading !== work) throw new TypedFailure(placementUnavailable(member.leaderAddress()));
   throw new TypedFailure(keyspaceNotFound(defaultKeyspaceName, 0));
 }
 
-/** Plans where the keyspace's shards would go, once the stores had time to report. */
+/** Plans the placement of the keyspace's shards, after the stores have had time to report. */
 export async function planKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Promise<ShardPlan[]> {
   await waitForStores(ctx, spec.rules);
   return planShards(ctx.work, spec);
 }
 
-/** One line for each store that gets something. */
+/** Returns one line for each store that gets replicas. */
 export function describePlan(plans: readonly ShardPlan[]): string[] {
   const shares = new Map<number, { replicas: number; leaders: number }>();
   for (const { storeIds } of plans) {
@@ -208,12 +207,12 @@ function planShards(work: LeaderWork, { name, startKeys, rules }: KeyspaceSpec):
   }));
 }
 
-/** Stores that have just registered are about to report. */
+/** Waits for the first reports of stores that have just registered. */
 async function waitForStores({ work, until }: LeaderContext, rules: PlacementRules): Promise<void> {
   const ready = (): StoreRecord[] => storesThatAccept(work, rules);
   const enough = (): boolean => distinctHosts(ready()) >= rules.voters;
-  // Does not wait for a store that is known to be silent. Waits for one that may be back soon only if it is
-  // needed.
+  // Do not wait for a store that is known to be disconnected. Wait for one that may be restarting only if it
+  // is needed.
   const isSettled = (store: StoreRecord): boolean =>
     (enough() ? work.view.isConnected(store.storeId) : work.view.isPresent(store.storeId)) ||
     work.view.storeState(store) !== StoreState.UP;
@@ -229,7 +228,10 @@ function storesThatAccept(work: LeaderWork, rules: PlacementRules): StoreRecord[
   return storesUp(work, rules).filter((store) => work.view.acceptsReplicas(store));
 }
 
-/** What the policy requires and no store's labels offer. One that is set later may wait for such stores. */
+/**
+ * Returns an error if the stores' labels cannot satisfy the policy of a new keyspace. A policy that is set
+ * later is allowed to wait for suitable stores.
+ */
 function refusalOfPlaces(
   stores: readonly StoreRecord[],
   { spread, spreadOver, leaderOn }: PlacementRules,

@@ -4,11 +4,11 @@ import { createQuietMs, createResendMs, shardsCreatingMax, shardsPerCreateMax } 
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
 
 interface Creation {
-  /** Shards that no store has been told to make yet. */
+  /** Shards for which no create command has been sent yet. */
   readonly unnamed: Set<number>;
-  /** Shards that stores were told to make, and that no leader has reported yet. */
+  /** Shards for which create commands were sent, but no leader has reported yet. */
   readonly waiting: Set<number>;
-  /** When stores were last told to make shards, or a leader last reported. */
+  /** When create commands were last sent, or a leader last reported. */
   progressAtMs: number;
   /** When the creation began, or a leader last reported. */
   movedAtMs: number;
@@ -17,19 +17,19 @@ interface Creation {
 export interface KeyspaceProgressOptions {
   readonly view: ClusterView;
   readonly send: (storeId: number, command: NonNullable<StoreCommand['command']>) => void;
-  /** Called when every shard has had a leader, until the keyspace is ready. */
+  /** Called once every shard has had a leader, and repeatedly until the keyspace is ready. */
   readonly complete: (keyspaceId: number) => void;
 }
 
 /**
- * Follows keyspaces in phase creating:
+ * Drives keyspaces in the phase `creating`. It does three things:
  *
- * - tells the stores which shards to make, a limited number at a time, so that their elections do not
- *   overload the stores;
- * - tells them again when a store comes back, or when nothing changes;
- * - notices when every shard has a leader.
+ * - It sends create commands to the stores for a limited number of shards at a time, so that the elections do
+ *   not overload the stores.
+ * - It resends the commands when a store reconnects or when there is no progress.
+ * - It detects when every shard has a leader.
  *
- *   unnamed ──room among those that wait──▶ waiting ──a leader reports──▶ done
+ *   unnamed ──create commands sent──▶ waiting ──a leader reports──▶ done
  */
 export class KeyspaceProgress {
   private readonly creations = new Map<number, Creation>();
@@ -71,7 +71,7 @@ export class KeyspaceProgress {
     }
   }
 
-  /** The store may have missed earlier commands. It says what it has, and is told the rest. */
+  /** A store that reconnects may have missed commands. Resends them for the shards that it does not hold. */
   storeReturned(storeId: number, held: ReadonlySet<number>): void {
     const { state } = this.options.view;
     for (const [keyspaceId, { unnamed }] of this.creations) {
@@ -81,7 +81,7 @@ export class KeyspaceProgress {
     }
   }
 
-  /** True while new leaders report one by one. Their distribution says nothing yet. */
+  /** True while new shard leaders are still reporting. Their distribution is not meaningful yet. */
   get isMoving(): boolean {
     const { nowMs } = this.options.view;
     for (const creation of this.creations.values()) if (nowMs - creation.movedAtMs < createQuietMs) return true;
@@ -103,7 +103,7 @@ export class KeyspaceProgress {
     if (creation?.waiting.size === 0 && creation.unnamed.size === 0) this.options.complete(keyspaceId);
   }
 
-  /** Names the next shards, once there is room for a whole command or for all that are left. */
+  /** Starts the next shards once there is capacity for a full command or for all remaining shards. */
   private nameMore({ unnamed, waiting }: Creation): void {
     const room = shardsCreatingMax - waiting.size;
     if (unnamed.size === 0 || room < Math.min(shardsPerCreateMax, unnamed.size)) return;
@@ -124,7 +124,7 @@ export class KeyspaceProgress {
   private announce(shards: readonly ShardRecord[], onlyStoreId: number | null): void {
     const byStore = new Map<number, ShardRecord[]>();
     for (const shard of shards) {
-      // A shard that has changed since its creation exists. Raft brings its newer replicas.
+      // A shard whose epoch has advanced already exists. Raft initializes its newer replicas.
       if (shard.epoch.confVer !== 1 || shard.epoch.version !== 1) continue;
       for (const { storeId } of shard.replicas) {
         if (onlyStoreId !== null && storeId !== onlyStoreId) continue;
@@ -137,7 +137,7 @@ export class KeyspaceProgress {
       for (let at = 0; at < list.length; at += shardsPerCreateMax) {
         const run = list.slice(at, at + shardsPerCreateMax);
         const firstLeaders = run.map((shard) => shard.replicas[0]?.replicaId ?? 0);
-        // The leader's report is the answer.
+        // There is no response. The report of the shard's leader confirms the creation.
         this.options.send(storeId, { $case: 'createShards', value: { shards: run, firstLeaders } });
       }
     }

@@ -43,15 +43,15 @@ export interface LeaderWorkSettings extends PlanningSettings {
   readonly times: StoreTimes;
   readonly patrolIntervalMs: number;
   readonly scheduleIntervalMs: number;
-  /** Why schedulers may not work right now; null: they may. */
+  /** Returns why the schedulers may not run now, or null if they may. */
   readonly balanceObstacle: () => BlockingReason | null;
-  /** True: everybody is served again, whatever the rules of access say. */
+  /** If true, the leader turns authentication off. */
   readonly openAccess?: boolean;
-  /** What runs on a schedule; absent: nothing. */
+  /** Lists the cron schedules, if there are any. */
   readonly schedules?: (wallMs: number) => Schedule[];
   readonly scrub: {
     readonly bytesPerSecond: number;
-    /** Whether a comparison of all shards should begin now. */
+    /** Whether a scrub of all shards should start now. */
     readonly isDue: () => boolean;
   };
 }
@@ -66,13 +66,14 @@ export interface LeaderWorkOptions {
   readonly routeChanged: (shardId: number) => void;
   /** The list of placement members, to send to stores. */
   readonly memberList: () => MemberList;
-  /** Called when something may have happened for which requests wait. */
+  /** Called when the condition of a waiting request may have changed. */
   readonly poke: () => void;
 }
 
 /**
- * Everything that only the leader does: it hears the stores, plans, drives operators, and writes reported
- * descriptors to the log. Made anew for each term of leadership. Nothing in it outlives the term.
+ * The tasks of the placement leader: it receives store reports, plans changes, drives operators, and writes
+ * reported descriptors to the log. A new instance is created for each leadership term, and nothing in it
+ * outlives the term.
  */
 export class LeaderWork {
   readonly view: ClusterView;
@@ -112,7 +113,7 @@ export class LeaderWork {
       ...toLog,
       commandOf: (shards) => ({ kind: 'updateShards', shards }),
       itemsPerCommandMax: shardsPerCommandMax,
-      // The next session of a store reports again what was left out.
+      // A dropped descriptor is reported again when its store opens its next session.
       backlogMax: descriptorBacklogMax,
     });
     this.findings = new LogQueue({
@@ -133,7 +134,8 @@ export class LeaderWork {
       progressed: (operator) => this.journal.note(operator),
       finished: (operator) => this.operatorFinished(operator),
     });
-    // Above every command id, so that results can be told apart, and different from those of earlier leaders.
+    // These ids are above all other command ids, so that results can be told apart. They are random so that
+    // they differ from those of earlier leaders.
     const newId = (): number => 2 ** 51 + Math.floor(runtime.random() * 2 ** 51);
     this.surveys = new ReplicaSurveys({ send, newId, answered: options.poke });
     this.recovery = new RecoveryDriver({ state, nowMs: () => this.view.nowMs, send, newId });
@@ -159,7 +161,7 @@ export class LeaderWork {
     );
   }
 
-  /** Whether ids for an operator on the shard are available now. Asks for more if not. */
+  /** Whether enough ids for an operator on the shard are available. If not, requests more. */
   hasIds(count: number, shardId: number): boolean {
     return this.ids.has(count, highestId(this.view.state.shards.get(shardId)));
   }
@@ -174,14 +176,14 @@ export class LeaderWork {
     return this.sessions.open(storeId, sink);
   }
 
-  /** Takes one frame from a store. */
+  /** Handles one frame from a store. */
   frame(session: StoreSession, frame: StoreSessionRequest): void {
     if (this.closed) return;
     const { storeId } = session;
     this.view.setTime(this.options.runtime.nowMs());
     if (frame.store !== undefined) {
       this.heartbeat(storeId, frame.store);
-      // A request may wait for stores to connect.
+      // A request may be waiting for stores to connect.
       this.options.poke();
     }
     const dropped = new Set<number>();
@@ -218,16 +220,16 @@ export class LeaderWork {
   private heartbeat(storeId: number, report: StoreReport): void {
     this.history.heard(report.load);
     for (const shardId of this.view.storeHeartbeat(storeId, report)) this.planner.shardChanged(shardId);
-    // A quarantined replica gets no messages, so its group cannot tell it that it was removed.
+    // A quarantined replica receives no Raft messages, so it cannot learn of its removal from its group.
     this.inspectHeld(storeId, report.quarantined);
   }
 
-  /** The first frames of a session have been handled. The store may lack shards that are being created. */
+  /** Called after the initial frames of a session. The store may lack shards that are being created. */
   sessionReady(storeId: number, held: ReadonlySet<number>): void {
     this.keyspaces.storeReturned(storeId, held);
   }
 
-  /** null would mean that a snapshot replaced the state, which never happens to a leader. */
+  /** `changes` is never null here, because a leader never installs a snapshot. */
   stateChanged(changes: StateChanges): void {
     const state = this.view.state;
     this.view.setTime(this.options.runtime.nowMs());
@@ -239,7 +241,7 @@ export class LeaderWork {
     for (const shardId of changes.shards) {
       if (state.shards.get(shardId) === undefined) {
         this.planner.shardGone(shardId);
-        // An operator may wait for exactly this change.
+        // A merge operator may be waiting for the shard to disappear.
         this.planner.controller.shardChanged(shardId);
         this.scrubber.shardGone(shardId);
         this.view.forgetShard(shardId);
@@ -262,12 +264,15 @@ export class LeaderWork {
     }
   }
 
-  /** Tells a store that a keyspace was dropped. One that is away now reports what it has when it is back. */
+  /**
+   * Notifies a store that a keyspace was dropped. A disconnected store is notified when it reconnects and
+   * reports its replicas.
+   */
   private announceDrop(storeId: number, keyspaceId: number, shardIds: number[] = []): void {
     this.directCommands.send(storeId, { $case: 'dropKeyspace', value: { keyspaceId, shardIds } });
   }
 
-  /** Both clocks now, for records that outlive this process. */
+  /** Reads the monotonic clock and the wall clock, for records that outlive this process. */
   clocks(): Clocks {
     const { runtime } = this.options;
     return { nowMs: runtime.nowMs(), wallMs: runtime.wallMs() };
@@ -293,7 +298,7 @@ export class LeaderWork {
     if (this.options.settings.openAccess === true && this.view.state.access.rules.required) this.openAccess();
   }
 
-  /** For administrators who have no token that counts any more, but the configuration of this process. */
+  /** Restores access for administrators who have no valid token but control this process's configuration. */
   private openAccess(): void {
     this.options.logger.warn({}, 'open_access is set: turning authentication off');
     const change = { change: { $case: 'require', value: false } } as const;
@@ -312,7 +317,9 @@ export class LeaderWork {
     this.options.poke();
   }
 
-  /** Ends replicas that were removed while their store was away, and those of dropped keyspaces. */
+  /**
+   * Destroys replicas that were removed while their store was disconnected, and those of dropped keyspaces.
+   */
   private inspectHeld(storeId: number, held: readonly HeldReplica[]): void {
     const { state } = this.view;
     const dropped = new Set(held.map((replica) => replica.keyspaceId).filter((id) => state.wasDropped(id)));
@@ -326,7 +333,7 @@ export class LeaderWork {
     }
   }
 
-  /** A store that was emptied and then stopped does not come back. */
+  /** Turns a store into a tombstone once it has been drained and is down. */
   private buryDrainedStores(): void {
     const { state } = this.view;
     for (const { storeId, state: stored } of state.stores.all()) {
@@ -335,7 +342,7 @@ export class LeaderWork {
     }
   }
 
-  /** Takes over what earlier leaders recorded: which shards rest, and unfinished operators. */
+  /** Restores the cooldowns and the unfinished operators that earlier leaders recorded. */
   private resumeOperators(): void {
     const { operators } = this.view.state;
     const { table, controller } = this.planner;
@@ -344,7 +351,8 @@ export class LeaderWork {
     ended.sort((a, b) => a.finishedAtMs - b.finishedAtMs);
     for (const operator of ended) table.remember(operator, operator.finishedAtMs);
     const abandoned: OperatorRecord[] = [];
-    // The newest first. If a shard has an older one, that has ended, and only its end was not recorded.
+    // Resume the newest first. An older operator on the same shard has finished, but its end was not
+    // recorded.
     for (const record of operators.running().reverse()) {
       const operator = fromRecord(record, clocks);
       if (operator !== null && controller.resume(operator)) continue;
@@ -377,7 +385,7 @@ export class LeaderWork {
     );
   }
 
-  /** Proposes a command that a later tick repeats if it gets lost. */
+  /** Proposes a command without waiting. If it is lost, a later tick proposes it again. */
   private background(command: PlacementCommand): void {
     this.options.proposer.tryPropose(command).then(
       (outcome) => {
@@ -389,7 +397,7 @@ export class LeaderWork {
   }
 
   private failed(error: unknown, what: string): void {
-    // Anything but a typed refusal is a broken invariant, and must end the process.
+    // Any error other than a TypedFailure is a violated invariant and must terminate the process.
     if (!(error instanceof TypedFailure)) throw error;
     this.options.logger.debug({ err: error }, what);
   }

@@ -4,17 +4,18 @@ export interface LogQueueOptions<Item> {
   readonly propose: (command: PlacementCommand) => Promise<unknown>;
   readonly commandOf: (items: readonly Item[]) => PlacementCommand;
   readonly itemsPerCommandMax: number;
-  /** Past it the oldest item is left out that may be. */
+  /** Above this limit, the oldest droppable item is dropped. */
   readonly backlogMax: number;
-  /** Absent: any item. */
+  /** Whether an item may be dropped. By default, every item may. */
   readonly mayBeLeftOut?: (item: Item) => boolean;
-  /** Called when a command was not committed. flush() tries again. */
+  /** Called when a command was not committed. The next flush() retries it. */
   readonly failed: (error: unknown) => void;
 }
 
 /**
- * What the leader writes to the log in its own time, by id. What comes while a command is on its way goes
- * into the next one. An item stays until its command was applied, or a newer one has replaced it.
+ * A queue of items, keyed by id, that the leader writes to the log in the background. Items added while a
+ * command is in flight are batched into the next one. An item stays queued until its command is applied or a
+ * newer item with the same id replaces it.
  */
 export class LogQueue<Item> {
   private readonly waiting = new Map<number, Item>();
@@ -42,7 +43,7 @@ export class LogQueue<Item> {
     }
   }
 
-  /** Sends what waits. While a command is on its way, the rest follows by itself. */
+  /** Proposes the queued items. If a command is already in flight, they follow automatically. */
   flush(): void {
     if (this.sending || this.closed || this.waiting.size === 0) return;
     this.sending = true;
@@ -55,7 +56,7 @@ export class LogQueue<Item> {
     );
   }
 
-  /** This member has stopped leading. The next leader finds out by itself what was not written. */
+  /** Called when this member stops leading. The next leader rediscovers whatever was not written. */
   close(): void {
     this.closed = true;
     this.waiting.clear();

@@ -6,12 +6,12 @@ import { routesPerFrameMax, watcherBacklogMax, watchersMax } from '../limits.js'
 import { buildRoute, storeToWire } from '../services/convert.js';
 import type { ClusterState } from '../state/cluster_state.js';
 
-/** Where a watcher's frames go. */
+/** The output stream of a watcher. */
 export interface WatchSink {
-  /** False: wait for the watcher's drained() before the next frame. */
+  /** Returns false to apply backpressure: no more frames are written until the watcher's drained(). */
   write(frame: WatchRoutesResponse): boolean;
   end(): void;
-  /** Whether the watcher may still have the routes under changed rules of access. Absent: always. */
+  /** Whether the watcher is still authorized after the access rules changed. The default is true. */
   mayStay?(): boolean;
 }
 
@@ -21,24 +21,24 @@ export interface Watcher {
 }
 
 interface WatcherState {
-  /** 0: all keyspaces. */
+  /** The keyspace to watch, or 0 for all keyspaces. */
   readonly keyspaceId: number;
   /** True for another member's mirror, which only the leader serves. */
   readonly mirror: boolean;
   readonly sink: WatchSink;
-  /** The rest of the first listing; null when it is complete. */
+  /** The remainder of the initial listing, or null once it is complete. */
   listing: IterableIterator<number> | null;
   readonly dirtyShards: Set<number>;
   readonly dirtyStores: Set<number>;
-  /** True until the watcher has the present list of placement members. */
+  /** True until the watcher has been sent the current list of placement members. */
   membersDue: boolean;
   blocked: boolean;
   closed: boolean;
 }
 
 /**
- * Sends routes to watchers: first all of them, then the changes, once per turn. The backlog of a slow watcher
- * is a set of shards, not of frames. So several changes of one shard become one.
+ * Streams routes to watchers: first a full listing, then the changes, once per turn. The backlog of a slow
+ * watcher is a set of shard ids rather than a queue of frames, so several changes of one shard are coalesced.
  */
 export class RouteFeed {
   private readonly watchers = new Set<WatcherState>();
@@ -59,7 +59,7 @@ export class RouteFeed {
     return this.watchers.size;
   }
 
-  /** null: there are too many watchers. */
+  /** Returns null if there are too many watchers. */
   watch(keyspaceId: number, mirror: boolean, sink: WatchSink): Watcher | null {
     if (this.watchers.size >= watchersMax) return null;
     const state = this.state();
@@ -107,12 +107,12 @@ export class RouteFeed {
     for (const watcher of [...this.watchers]) if (watcher.sink.mayStay?.() === false) this.end(watcher);
   }
 
-  /** Everything may have changed: watchers must subscribe again. */
+  /** Closes all streams. The watchers must subscribe again, because any route may have changed. */
   endAll(): void {
     for (const watcher of [...this.watchers]) this.end(watcher);
   }
 
-  /** This member has stopped leading: mirrors must find the new leader. */
+  /** Closes the streams of mirrors when this member stops leading, so that they move to the new leader. */
   endMirrors(): void {
     for (const watcher of [...this.watchers]) if (watcher.mirror) this.end(watcher);
   }
@@ -148,7 +148,7 @@ export class RouteFeed {
         watcher.listing = null;
         break;
       }
-      // The listing has its present state, so an earlier change needs no frame of its own.
+      // The listing contains the shard's current route, so an earlier change need not be sent.
       watcher.dirtyShards.delete(next.value);
       ids.push(next.value);
     }
@@ -164,7 +164,7 @@ export class RouteFeed {
     }
     for (const shardId of ids) watcher.dirtyShards.delete(shardId);
     const frame = this.frame(watcher, ids, false);
-    // Perhaps no change concerns this watcher's keyspace.
+    // The frame is empty if none of the changes concerns this watcher's keyspace.
     const isEmpty = frame.routes.length === 0 && frame.stores.length === 0 && frame.memberList === undefined;
     return isEmpty ? this.changes(watcher) : frame;
   }

@@ -7,9 +7,9 @@ import { storeToWire } from '../services/convert.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { StoreRecord } from '../state/state_records.js';
 
-/** Where a session's frames go. */
+/** The output stream of a session. */
 export interface SessionSink {
-  /** False: wait for drained() before the next frame. */
+  /** Returns false to apply backpressure: no more frames are written until drained(). */
   write(frame: StoreSessionResponse): boolean;
   end(): void;
 }
@@ -25,16 +25,16 @@ interface SessionState extends StoreSession {
   readonly sink: SessionSink;
   readonly queue: StoreCommand[];
   readonly dirtyStores: Set<number>;
-  /** True until the store has the present list of placement members. */
+  /** True until the store has been sent the current list of placement members. */
   membersDue: boolean;
-  /** True until the store has the present rules of access. */
+  /** True until the store has been sent the current access rules. */
   accessDue: boolean;
   /** True until the store has been sent the current cluster version. */
   versionDue: boolean;
   blocked: boolean;
 }
 
-/** The leader's sessions, one per store. The commands of one turn leave in one frame. */
+/** The leader's sessions, one per store. Commands sent in the same turn are batched into one frame. */
 export class StoreSessions {
   /** Commands that were dropped, because their store had no session or a full backlog. */
   dropped = 0;
@@ -45,7 +45,7 @@ export class StoreSessions {
   private readonly memberList: () => MemberList;
   private readonly ended: (storeId: number) => void;
 
-  /** ended: called when a store has no session any more. */
+  /** `ended` is called when a store's session closes. */
   constructor(
     runtime: Runtime,
     state: () => ClusterState,
@@ -66,7 +66,7 @@ export class StoreSessions {
     return this.byStore.has(storeId);
   }
 
-  /** A store that opens a second session has lost the first one. */
+  /** Closes the store's previous session, if any: a store opens a new one only after losing the old one. */
   open(storeId: number, sink: SessionSink): StoreSession {
     const before = this.byStore.get(storeId);
     if (before !== undefined) {
@@ -77,7 +77,7 @@ export class StoreSessions {
       storeId,
       sink,
       queue: [],
-      // Removed ones, too: the store may have been away at that time, and keeps their addresses.
+      // Include removed stores. This store may have missed their removal, and still have their addresses.
       dirtyStores: new Set(Array.from({ length: this.state().metaRecord.nextStoreId - 1 }, (_, i) => i + 1)),
       membersDue: true,
       accessDue: true,
@@ -98,7 +98,9 @@ export class StoreSessions {
     return session;
   }
 
-  /** Sends a command. It is lost when the store has no session: the sender looks again later. */
+  /**
+   * Sends a command. It is dropped if the store has no session, so the caller must be prepared to resend it.
+   */
   send(storeId: number, command: StoreCommand): void {
     const session = this.byStore.get(storeId);
     if (session === undefined || session.queue.length >= sessionBacklogMax) {
@@ -129,7 +131,7 @@ export class StoreSessions {
     this.flushSoon();
   }
 
-  /** Sends every store to the new leader, if it is known. */
+  /** Closes all sessions with a redirect to the new leader, if it is known. */
   endAll(leaderAddress: string): void {
     for (const session of [...this.byStore.values()]) {
       session.close();
@@ -180,7 +182,7 @@ export class StoreSessions {
   }
 }
 
-/** The answer of a member that does not lead: the leader's address, or empty when none is known. */
+/** The response of a member that is not the leader: the leader's address, or an error if none is known. */
 export function redirect(leaderAddress: string): StoreSessionResponse {
   const error = leaderAddress === '' ? placementUnavailable('') : undefined;
   return { ...refused(error), leaderAddress };
@@ -191,12 +193,12 @@ export function refused(error: TypedError | undefined): StoreSessionResponse {
   return { ...StoreSessionResponse.create(), error };
 }
 
-/** The state forgets removed stores. The others must end their connections to them. */
+/** A placeholder for a store that is no longer in the state, so that other stores disconnect from it. */
 function removedStore(storeId: number): StoreRecord {
   return { storeId, address: '', labels: [], state: 'tombstone', version: '', engine: '', directoryId: '' };
 }
 
-/** What a command counts in a frame: one that names many shards counts as many. */
+/** The weight of a command in a frame. A command that creates many shards counts as several. */
 function weightOf(command: StoreCommand | undefined): number {
   return command?.command?.$case === 'createShards' ? 1 + command.command.value.shards.length / 16 : 1;
 }

@@ -2,20 +2,21 @@ import type { GroupStatus } from '../../src/multiraft/host.js';
 import { memberLagMax } from '../limits.js';
 import type { MemberRecord } from '../state/member_table.js';
 
-/** The next change that brings the group's configuration closer to the wanted members. */
+/** The next change that brings the Raft configuration closer to the desired members. */
 export type MemberChange =
   | { readonly kind: 'addLearner' | 'promote' | 'remove' | 'handOver'; readonly memberId: number }
-  /** The member is out of the configuration for good. Its record can go. */
+  /** The member's removal from the configuration is durable, so its record can be deleted. */
   | { readonly kind: 'forget'; readonly memberId: number }
   /** Nothing can be done right now. */
   | { readonly kind: 'wait'; readonly memberId: number; readonly why: string };
 
 /**
- * The next change, always of a single server, so that any majority of the old configuration and any of the
- * new one share a member (INV-9; Raft thesis §4.1). null: the group is as wanted. This function is pure and
- * decides from the present state each time, so a new leader continues where its predecessor stopped.
+ * Returns the next membership change, or null if the configuration matches the records. Each change affects a
+ * single server, so that any majority of the old configuration overlaps any majority of the new one (INV-9;
+ * Raft thesis §4.1). This function is pure and depends only on the current state, so a new leader continues
+ * where its predecessor stopped.
  *
- * `settled`: see Group.membershipSettled().
+ * For `settled`, see Group.membershipSettled().
  */
 export function nextMemberChange(
   records: readonly MemberRecord[],
@@ -43,7 +44,7 @@ export function nextMemberChange(
       why: 'a majority of the members has not persisted the change yet',
     };
   }
-  // The leader goes last, because each transfer of leadership is an election.
+  // The leader is removed last, because each leadership transfer causes an election.
   const leaving = records.filter((m) => m.leaving).sort((a, b) => order(a, replicaId) - order(b, replicaId))[0];
   if (leaving !== undefined) return removal(leaving.memberId, records, status);
   const behind = records.find((m) => learners.includes(m.memberId));
@@ -67,7 +68,7 @@ function removal(
     if (successor === undefined) return { kind: 'wait', memberId, why: 'no other voter can lead' };
     return { kind: 'handOver', memberId: successor };
   }
-  // Without this member the others must have a majority at once. Otherwise nothing could be changed any more.
+  // The remaining voters must form a quorum immediately. Otherwise the group could commit no further change.
   const majority = Math.floor(rest.length / 2) + 1;
   if (alive.length < majority) {
     const why = `only ${alive.length} of the ${rest.length} remaining voters can be reached`;
@@ -80,7 +81,7 @@ function order(member: MemberRecord, leaderId: number): number {
   return member.memberId === leaderId ? 1 : 0;
 }
 
-/** How far a member is behind; null: it answers and has nearly everything. */
+/** Describes why a member is behind. Returns null if it responds and is nearly up to date. */
 export function describeLag(
   status: Pick<GroupStatus, 'replicaId' | 'progress' | 'lastIndex'>,
   memberId: number,

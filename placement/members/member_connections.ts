@@ -4,7 +4,7 @@ import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import type { Dial, Headers, RpcChannel, RpcMethod, RpcStream, StreamHandlers } from '../../src/rpc/channel.js';
 import { RpcError } from '../../src/rpc/channel.js';
 
-/** Marks a forwarded call. The receiver answers or refuses it, and never forwards it again. */
+/** Marks a forwarded call. The receiver serves or rejects it, and never forwards it again. */
 export const forwardedKey = 'skerry-forwarded';
 
 const marked = { [forwardedKey]: '1' };
@@ -33,12 +33,12 @@ export class MemberConnections {
     this.channels.delete(memberId);
   }
 
-  /** null once the member can be called; otherwise why nothing was sent to it. */
+  /** Resolves to null once the member is connected, or to the reason why the connection failed. */
   connected(memberId: number, timeoutMs: number): Promise<string | null> {
     return this.channel(memberId).connected(timeoutMs);
   }
 
-  /** Forwards a request. Rejects with RpcError when no answer came in time: it may have been executed. */
+  /** Forwards a request. Rejects with RpcError on timeout, in which case it may still have been executed. */
   unary<Q, A>(
     memberId: number,
     method: RpcMethod<Q, A>,
@@ -49,7 +49,7 @@ export class MemberConnections {
     return this.channel(memberId).unary(method, request, { timeoutMs, headers: { ...headers, ...marked } });
   }
 
-  /** Subscribes to a member's routes. The member refuses unless it leads. */
+  /** Subscribes to a member's routes. The member rejects the call unless it is the leader. */
   watchRoutes(
     memberId: number,
     request: WatchRoutesRequest,
@@ -73,7 +73,7 @@ export class MemberConnections {
   }
 }
 
-/** Makes one call and closes the channel. null: there was no answer in time. */
+/** Makes one call and closes the channel. Returns null if there is no response in time. */
 export function callOnce<Q, A>(
   channel: RpcChannel,
   method: RpcMethod<Q, A>,
@@ -83,7 +83,7 @@ export function callOnce<Q, A>(
   return answerTo(channel.unary(method, request, { timeoutMs })).finally(() => channel.close());
 }
 
-/** The answer to a call; null: there was none in time. */
+/** Returns the response to a call, or null if the call fails with an RpcError. */
 export async function answerTo<A>(call: Promise<A>): Promise<A | null> {
   try {
     return await call;

@@ -13,26 +13,26 @@ export interface MemberNoticesOptions {
   readonly ownId: number;
   readonly clusterId: () => number;
   readonly list: () => MemberList;
-  /** Removed members that this one has to tell. */
+  /** The removed members that this member must notify. */
   readonly former: () => readonly FormerMember[];
   /** Whether another member's host is connected. */
   readonly isConnected: (memberId: number) => boolean;
-  /** A member was told, and did not answer. */
+  /** Called when a member did not respond to a notice. */
   readonly unreachable: (memberId: number) => void;
 }
 
 /**
- * Tells members that are not connected with this one who the present members are. Of two hosts the one with
- * the lower id dials. So a member that was away while all members that it knew were replaced would not find
- * the new ones. They may need its vote to elect a leader.
+ * Sends the current member list to members that are not connected to this one. Between two hosts, the one
+ * with the lower id dials. A member that was offline while all members it knew were replaced would therefore
+ * never find the new ones, although they may need its vote to elect a leader.
  *
- * Removed members are told, too. One that missed its removal would otherwise ask for votes for ever, once all
- * members that it knew are gone. With the list it finds out (removal_watch.ts).
+ * Removed members are notified as well. Otherwise, a member that missed its removal would request votes
+ * forever once all members it knew had been replaced. The list lets it detect its removal (removal_watch.ts).
  */
 export class MemberNotices {
   private readonly options: MemberNoticesOptions;
   private readonly timers: readonly TimerHandle[];
-  /** Members that have not answered yet. */
+  /** Members with a notice in flight. */
   private readonly asked = new Set<number>();
 
   constructor(options: MemberNoticesOptions) {
@@ -58,7 +58,7 @@ export class MemberNotices {
     }
   }
 
-  /** Most of them have ended long ago, so silence and refusals mean nothing. */
+  /** Notifies removed members. Most of them exited long ago, so timeouts and errors are ignored. */
   private tellFormer(): void {
     const { runtime, lines, clusterId, list, former } = this.options;
     for (const { address, removedAtMs } of former()) {

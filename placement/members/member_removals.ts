@@ -6,15 +6,16 @@ import type { MemberRecord } from '../state/member_table.js';
 import { TypedFailure } from '../typed_failure.js';
 
 /**
- * Removes placement members at the leader. A member may go only when every store knows a voter that stays.
+ * Removes placement members on the leader. A member may be removed only when every store knows a remaining
+ * voter.
  *
- * What stores know is not in the log. Two removals at the same time could each rely on the other's member. So
- * a member whose removal was proposed does not count as one that stays.
+ * The stores' member lists are not in the log, so two concurrent removals could each rely on the other's
+ * member. A member whose removal has been proposed therefore does not count as remaining.
  */
 export class MemberRemovals {
   private readonly view: ClusterView;
   private readonly propose: (command: PlacementCommand) => Promise<number>;
-  /** Members whose removal is proposed, once per proposal. */
+  /** Members whose removal is in flight, with one element per proposal. */
   private readonly proposed: number[] = [];
 
   constructor(view: ClusterView, propose: (command: PlacementCommand) => Promise<number>) {
@@ -22,7 +23,10 @@ export class MemberRemovals {
     this.propose = propose;
   }
 
-  /** force: even if some stores know no other voter. @throws TypedFailure, STORES_NOT_TOLD among others */
+  /**
+   * With `force`, removes the member even if some stores know no other voter.
+   * @throws TypedFailure, for example STORES_NOT_TOLD
+   */
   async remove(memberId: number, { voters, force }: { voters: readonly number[]; force: boolean }): Promise<void> {
     const refusal = force ? null : this.refusal(memberId, voters);
     if (refusal !== null) throw new TypedFailure(refusal);
@@ -36,7 +40,7 @@ export class MemberRemovals {
 
   private refusal(memberId: number, voters: readonly number[]): TypedError | null {
     const { members } = this.view.state;
-    // The member is already leaving, or the state refuses the removal for a reason of its own.
+    // Skip the check if the member is already leaving, or if the state will reject the removal anyway.
     if (members.get(memberId)?.leaving !== false || members.checkRemoval(memberId) !== null) return null;
     const stays = (member: MemberRecord): boolean =>
       !member.leaving && member.memberId !== memberId && !this.proposed.includes(member.memberId);
@@ -58,16 +62,17 @@ function storesNotTold(memberId: number, storeIds: readonly number[]): TypedErro
 type View = Pick<ClusterView, 'state' | 'report' | 'isDown'>;
 
 /**
- * The stores that know none of these placement members, as far as this leader has heard. If such a store were
- * cut off now, and knew only removed members, it could find placement only through its configuration.
+ * Returns the stores that, according to their reports, know none of these placement members. If such a store
+ * were partitioned now and the members it knows were removed, it could find placement only through its
+ * configuration.
  *
- * - In its heartbeats a store reports the version of its member list. The last report counts, even while the
- *   store is silent: a store that is cut off or restarts still has its list.
- * - A store that has not reported to this leader yet counts as knowing nothing.
- * - Tombstones, and stores that are silent for `store_down_ms`, are not waited for: their replicas are
+ * - A store reports the version of its member list in its heartbeats. The last report counts even while the
+ *   store is disconnected, because a store keeps its list across partitions and restarts.
+ * - A store that has not reported to this leader yet is assumed to know no members.
+ * - Tombstones and stores that have not reported for `store_down_ms` are ignored, because their replicas are
  *   rebuilt elsewhere.
  *
- * Clients are not asked. Pure.
+ * Clients are not considered. This function is pure.
  */
 export function uninformedStores(view: View, members: readonly MemberRecord[]): number[] {
   const { state } = view;

@@ -16,12 +16,12 @@ export interface MembershipOptions {
   readonly group: Group;
   readonly proposer: Proposer;
   readonly state: () => ClusterState;
-  /** Configured addresses: of members that are not recorded yet, and this member's own. */
+  /** The configured addresses, used for members that are not recorded yet and for this member itself. */
   readonly configured: () => readonly MemberAddress[];
   readonly ownId: number;
-  /** Whether another member's host is connected. What Raft knows may be a second old. */
+  /** Whether another member's host is connected. Raft's own view may be a second out of date. */
   readonly isConnected: (memberId: number) => boolean;
-  /** Called when something may have happened for which requests wait. */
+  /** Called when the condition of a waiting request may have changed. */
   readonly poke: () => void;
 }
 
@@ -33,8 +33,8 @@ const typeOf = {
 } as const;
 
 /**
- * The leader's work on the placement group itself. It records the first members, and changes the group's
- * configuration to match the records, one change after the other. A lost change is decided again.
+ * Manages the membership of the placement group on the leader. It records the initial members, and changes
+ * the Raft configuration to match the records, one change at a time. A lost change is computed again.
  */
 export class Membership {
   private readonly options: MembershipOptions;
@@ -48,7 +48,7 @@ export class Membership {
     this.timer = options.runtime.every(memberCheckMs, () => this.look());
   }
 
-  /** The last change found to be made, or to wait for. */
+  /** The most recently computed change, which may be a wait. */
   get change(): MemberChange | null {
     return this.present;
   }
@@ -74,7 +74,7 @@ export class Membership {
     this.timer.cancel();
   }
 
-  /** The next record to write: first members have none yet, and a member may have another address. */
+  /** Returns the next record to write: that of an unrecorded initial member, or this member's new address. */
   private unrecorded(): PlacementCommand | null {
     const { group, state, configured, ownId } = this.options;
     const { voters } = group.status().confState;
@@ -133,7 +133,7 @@ export class Membership {
         else logger.warn({ command, error: outcome.error }, 'a placement membership change was rejected');
       },
       (error: unknown) => {
-        // Anything but a typed refusal is a broken invariant, and must end the process.
+        // Any error other than a TypedFailure is a violated invariant and must terminate the process.
         if (!(error instanceof TypedFailure)) throw error;
         this.busy = false;
         logger.debug({ err: error }, 'could not propose a placement membership change');

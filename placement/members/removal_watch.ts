@@ -9,25 +9,25 @@ export interface RemovalWatchOptions {
   readonly lines: MemberConnections;
   readonly ownId: number;
   readonly clusterId: () => number;
-  /** Those to ask: all others. */
+  /** The members to poll, which are all other members. */
   readonly members: () => readonly MemberAddress[];
-  /** True when this member may have been removed: it hears no leader, or is not in the configuration. */
+  /** True if this member may have been removed: it knows no leader, or is not in the configuration. */
   readonly isDoubtful: () => boolean;
-  /** Called with another member's list of the members. */
+  /** Called with the member list of another member. */
   readonly learned: (list: MemberList) => void;
-  /** Called once, when this member was removed for good. */
+  /** Called once, when this member has been permanently removed. */
   readonly removed: () => void;
 }
 
 /**
- * Finds out whether this member was removed. A group sends nothing to removed members, so a member that hears
- * no leader asks the others. The proof is a list of the same cluster that has already given out this member's
- * id and does not contain it any more.
+ * Detects that this member has been removed. A Raft group sends nothing to removed members, so a member
+ * without a leader polls the others. It has been removed if a member list of the same cluster has already
+ * allocated its id but no longer contains it.
  *
- * Any other list is useful, too:
+ * Any other list is also useful in two cases:
  *
- * - to a member without a state that was started with members which are all gone;
- * - to a member whose state is so old that it does not know the present leader.
+ * - This member has no state, and all members with which it was started have been replaced.
+ * - This member's state is so old that it does not contain the current leader.
  */
 export class RemovalWatch {
   private readonly options: RemovalWatchOptions;

@@ -24,17 +24,17 @@ export interface ControllerOptions {
   readonly view: ClusterView;
   readonly table: OperatorTable;
   readonly ids: IdPool;
-  /** Without a session the command is lost, and the next look at the operator sends it again. */
+  /** If the store has no session, the command is dropped, and the controller resends it later. */
   readonly send: (storeId: number, command: StoreCommand) => void;
-  /** Called when an operator was made or has completed a step, to record it for the next leader. */
+  /** Called when an operator is created or completes a step, so that it is recorded for the next leader. */
   readonly progressed?: (operator: Operator) => void;
   readonly finished: (operator: Operator) => void;
 }
 
 /**
- * Drives operators. Each report of a shard and each change of its descriptor makes it look at the shard's
- * operator. It skips steps that are done, and sends the command of the next one to the shard's leader. A tick
- * looks at all operators, for lost commands and for steps that take too long.
+ * Drives operators. The controller evaluates a shard's operator whenever the shard reports or its descriptor
+ * changes. It skips completed steps and sends the command of the next step to the shard's leader. Each tick
+ * evaluates all operators, to resend lost commands and detect timeouts.
  */
 export class OperatorController {
   private readonly options: ControllerOptions;
@@ -45,7 +45,9 @@ export class OperatorController {
     this.options = options;
   }
 
-  /** Makes an operator, unless the shard has one. hold: it reserves the shard, and waits for release(). */
+  /**
+   * Creates an operator unless the shard has one. With `hold`, it reserves the shard and waits for release().
+   */
   admit(plan: OperatorPlan, hold: 'record' | null = null): OperatorAdmission {
     const { table, ids, view } = this.options;
     const busy = shardsOf(plan).some((shardId) => table.onShard(shardId) !== undefined);
@@ -62,8 +64,8 @@ export class OperatorController {
   }
 
   /**
-   * Resumes an operator of an earlier leader. Call it only when the stores had time to report: before that, a
-   * silent store may be sound. False: the shard has another operator.
+   * Resumes an operator of an earlier leader. It stays on hold until the stores have had time to report,
+   * because until then a silent store may be healthy. Returns false if the shard has another operator.
    */
   resume(operator: Operator): boolean {
     const { table } = this.options;
@@ -73,14 +75,14 @@ export class OperatorController {
     return true;
   }
 
-  /** Starts an operator that was on hold, unless it has ended. */
+  /** Starts an operator that was on hold, unless it has finished. */
   release(operator: Operator): void {
     operator.hold = null;
     operator.stepStartedAtMs = this.options.view.nowMs;
     if (!isFinished(operator)) this.drive(operator);
   }
 
-  /** Something about the shard may have changed. */
+  /** Evaluates the shard's operator after a possible change of the shard. */
   shardChanged(shardId: number): void {
     const operator = this.options.table.onShard(shardId);
     if (operator !== undefined) this.drive(operator);
@@ -97,19 +99,20 @@ export class OperatorController {
     table.prune(view.nowMs);
   }
 
-  /** A store's answer to a command. Most refusals are temporary, and the next look decides again. */
+  /** Handles a store's response to a command. Most errors are temporary, and the command is resent later. */
   commandResult(commandId: number, error: TypedError | undefined): void {
     const operator = this.byCommand.get(commandId);
     if (operator === undefined || operator.commandId !== commandId || isFinished(operator)) return;
-    // Taking back a merge goes on until the shard shows the result.
+    // A merge rollback ignores errors and continues until the descriptor shows the result.
     if (error === undefined || operator.takingBack !== null) return;
     if (isFinal(error, operator.plan.steps[operator.currentStep]))
       this.finish(operator, 'canceled', `rejected by store ${operator.sentToStoreId}: ${error.message}`);
   }
 
   /**
-   * Stops an operator. What it has done stays. A merge that a store may have begun is taken back instead: the
-   * shard may serve nothing until then, so the operator keeps running. null: there is no such operator.
+   * Cancels an operator without undoing its completed steps. If a store may have started a merge, the
+   * operator keeps running to roll it back, because the shard may be unavailable until then. Returns null if
+   * there is no such operator.
    */
   cancel(operatorId: number, reason: string): Operator | null {
     const operator = this.options.table.byOperatorId(operatorId);
@@ -120,13 +123,15 @@ export class OperatorController {
   }
 
   private mayHaveBegunToMerge({ plan, currentStep, mergeSent, hold }: Operator): boolean {
-    // Its first command was never sent. If the shard is merging, another operator began that.
+    // This operator has sent no command. If the shard is merging, another operator started the merge.
     if (hold === 'record') return false;
     const merging = this.options.view.state.shards.get(plan.shardId)?.merge?.into !== undefined;
     return plan.steps[currentStep]?.kind === 'mergeShards' && (mergeSent || merging);
   }
 
-  /** An operator whose merge is being taken back after a timeout ends as canceled if a person cancels it. */
+  /**
+   * Starts a merge rollback. Canceling a rollback that a timeout started changes the final state to canceled.
+   */
   private takeBack(operator: Operator, takingBack: MergeRollback): void {
     if (operator.takingBack === null) {
       operator.stepStartedAtMs = this.options.view.nowMs;
@@ -138,7 +143,7 @@ export class OperatorController {
     this.drive(operator);
   }
 
-  /** Continues until the shard serves again, or was merged after all. */
+  /** Drives a rollback until the shard serves requests again, or the merge turns out to have completed. */
   private driveBack(operator: Operator, { to, why }: MergeRollback): void {
     const { view } = this.options;
     const shard = view.state.shards.get(operator.plan.shardId);
@@ -203,7 +208,9 @@ export class OperatorController {
     }
   }
 
-  /** True when the shard is gone and its target is not. If both are gone, their keyspace was dropped. */
+  /**
+   * Whether a deleted shard was merged, which is so if its target exists. Otherwise its keyspace was dropped.
+   */
   private hasMerged({ targetShardId }: StepOf<'mergeShards'>): boolean {
     const { state } = this.options.view;
     return (state.shards.get(targetShardId) ?? state.shards.holderOf(targetShardId)) !== undefined;
@@ -217,7 +224,9 @@ export class OperatorController {
     else this.finish(operator, 'timeout', late);
   }
 
-  /** Sends the step's command to the shard's leader: at once, and again to a new one or without progress. */
+  /**
+   * Sends the step's command to the shard's leader. Resends it to a new leader, or if there is no progress.
+   */
   private send(operator: Operator, command: NonNullable<StoreCommand['command']>): void {
     const { view } = this.options;
     const leader = view.liveLeaderOf(operator.plan.shardId);
@@ -252,7 +261,7 @@ function timeoutOf(step: Step): number {
   return step.kind === 'transferLeader' ? stepTimeoutMsTransfer : stepTimeoutMsShort;
 }
 
-/** Final is what a store finds impossible. What has to wait, or was not committed, is tried again. */
+/** Whether an error is permanent. Commands that must wait or were not committed are retried. */
 function isFinal({ detail }: TypedError, step: Step | undefined): boolean {
   if (detail?.$case === 'invalidArgument') return true;
   if (detail?.$case !== 'failedPrecondition') return false;
@@ -262,8 +271,8 @@ function isFinal({ detail }: TypedError, step: Step | undefined): boolean {
 }
 
 /**
- * Whether the replica that a step would add is older than the operator: it was there and has been removed. An
- * id is never used again, because the removed replica would take no part (INV-43).
+ * Whether the replica that a step would add is older than the operator, which means that it existed and has
+ * been removed. Its id must not be reused, because a removed replica cannot rejoin its group (INV-43).
  */
 function namesOldReplica({ operatorId }: Operator, step: Step): boolean {
   return step.kind === 'addLearner' && step.replicaId < operatorId;

@@ -3,12 +3,13 @@ import { directCommandsMax } from '../limits.js';
 
 type DirectCommand = NonNullable<StoreCommand['command']>;
 
-/** Between the ids of operators' commands and those of comparisons, so that answers can be told apart. */
+/** These ids lie between those of operator commands and scrub commands, so that results can be told apart. */
 const firstId = 2 ** 50;
 
 /**
- * Commands that belong to no operator: creations, destructions, drops. Later reports show their results. The
- * last ones are remembered, so that a store's refusal can be logged with its command.
+ * Sends commands that belong to no operator: create shards, destroy a replica, drop a keyspace. Later reports
+ * show their effect. Recent commands are remembered so that a store's rejection can be logged with its
+ * command.
  */
 export class DirectCommands {
   private readonly sent = new Map<number, string>();
@@ -29,7 +30,7 @@ export class DirectCommands {
     this.sink(storeId, { commandId, command });
   }
 
-  /** Describes a command for the log; null: it is not one of these, or too old. */
+  /** Describes a command for the log. Returns null if it is not a direct command or is too old. */
   describe(commandId: number): string | null {
     return this.sent.get(commandId) ?? null;
   }

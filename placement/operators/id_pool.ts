@@ -1,9 +1,9 @@
 import { idPoolLowWater, idPoolSize } from '../limits.js';
 
 /**
- * Cluster-unique ids that the leader keeps in stock. When it stops leading, the rest is lost, which costs
- * nothing. Shards of a new keyspace get their ids from the log, and these may be above the ones in stock. So
- * `above` skips the lower ones (INV-43).
+ * A pool of cluster-unique ids that the leader allocates in advance. Unused ids are discarded when it stops
+ * leading, which is harmless. The shards of a new keyspace get their ids directly from the state, so their
+ * ids may be higher than those in the pool. The parameter `above` therefore skips lower ids (INV-43).
  */
 export class IdPool {
   private next = 0;
@@ -11,12 +11,12 @@ export class IdPool {
   private refilling = false;
   private readonly refill: (count: number) => void;
 
-  /** refill: asks the state for ids. The answer comes by give() or giveUp(). */
+  /** `refill` requests ids from the state, and must lead to a call of give() or giveUp(). */
   constructor(refill: (count: number) => void) {
     this.refill = refill;
   }
 
-  /** Whether `count` ids above another one are in stock. Asks for more if not. */
+  /** Whether the pool has `count` ids greater than `above`. If not, requests more. */
   has(count: number, above = 0): boolean {
     this.next = Math.max(this.next, Math.min(above + 1, this.end));
     const enough = this.end - this.next >= count;
@@ -24,7 +24,7 @@ export class IdPool {
     return enough;
   }
 
-  /** Asks for more ids when few are left. */
+  /** Requests more ids if the pool is low. */
   top(): void {
     if (this.refilling || this.end - this.next >= idPoolLowWater) return;
     this.refilling = true;
@@ -41,7 +41,7 @@ export class IdPool {
     this.refilling = false;
   }
 
-  /** Takes `count` ids above another one; null: there are not enough right now. */
+  /** Takes `count` ids greater than `above`. Returns null if the pool does not have enough. */
   take(count: number, above = 0): number[] | null {
     if (!this.has(count, above)) return null;
     const ids = Array.from({ length: count }, (_, i) => this.next + i);

@@ -1,17 +1,17 @@
 import { assert } from '../../src/base/assert.js';
 import type { Step } from './step.js';
 
-/** Who asked for an operator. People go first, repairs go before balance. */
+/** The origin of an operator. Administrators have priority over repairs, and repairs over balancing. */
 export type OperatorSource = 'admin' | 'checker' | 'scheduler';
 
-/** A merge that the stores may have begun is being taken back. */
+/** The rollback of a merge that the stores may have started. */
 export interface MergeRollback {
-  /** The state in which the operator ends after that. */
+  /** The operator's final state after the rollback. */
   readonly to: 'canceled' | 'timeout';
   readonly why: string;
 }
 
-/** A change of one shard that a checker, a scheduler or a person wants. */
+/** A change of one shard, requested by a checker, a scheduler or an administrator. */
 export interface OperatorPlan {
   readonly shardId: number;
   /** For example: move-replica, balance-leader, replace-down-replica. */
@@ -22,21 +22,23 @@ export interface OperatorPlan {
 }
 
 /**
- *  created ──first command──▶ running ──last step done──▶ success
- *     │                         │
- *     └───────────┬─────────────┘
- *                 ├──▶ canceled   by a person, or because a store refused it for good
- *                 ├──▶ timeout    a step took too long
- *                 └──▶ replaced   the shard changed under it
+ * The states of an operator:
  *
- * An operator whose merge the stores may have begun does not end as canceled or timed out at once, because
- * its shard serves nothing. It runs until the stores have taken the merge back (takingBack), or have
- * completed it before that (success).
+ *   created ──first command──▶ running ──last step done──▶ success
+ *      │                         │
+ *      └───────────┬─────────────┘
+ *                  ├──▶ canceled   by an administrator, or by a permanent error from a store
+ *                  ├──▶ timeout    a step took too long
+ *                  └──▶ replaced   the shard changed, and the plan no longer applies
+ *
+ * If the stores may have started a merge, the operator is not canceled or timed out immediately, because its
+ * shard is unavailable. It runs until the stores have either rolled the merge back (takingBack) or completed
+ * it (success).
  */
 export type OperatorState = 'created' | 'running' | 'success' | 'canceled' | 'timeout' | 'replaced';
 
 const legalTransitions: Readonly<Record<OperatorState, readonly OperatorState[]>> = {
-  // A shard that already is as wanted needs no command.
+  // No command is needed if the shard is already in the desired state.
   created: ['running', 'success', 'canceled', 'timeout', 'replaced'],
   running: ['success', 'canceled', 'timeout', 'replaced'],
   success: [],
@@ -51,30 +53,32 @@ export function mayTransition(from: OperatorState, to: OperatorState): boolean {
 
 export interface Operator {
   readonly operatorId: number;
-  /** Its steps have the ids that were given at admission. */
+  /** The plan, with the ids that were assigned to its steps at admission. */
   readonly plan: OperatorPlan;
   readonly createdAtMs: number;
-  /** What it waits for before its first command: its record in the log, or reports to a new leader. */
+  /**
+   * What must happen before the first command: the operator is recorded, or stores report to a new leader.
+   */
   hold: 'record' | 'stores' | null;
   state: OperatorState;
-  /** Index into the plan's steps; their number when all are done. */
+  /** The index of the current step, or the number of steps when all are complete. */
   currentStep: number;
   stepStartedAtMs: number;
-  /** When the current step's command was last sent, and to which store; -Infinity: not yet. */
+  /** When the current step's command was last sent (-Infinity if never), and to which store. */
   sentAtMs: number;
   sentToStoreId: number;
-  /** Id of that command, to recognise its answer. */
+  /** The id of that command, used to match its response. */
   commandId: number;
-  /** True when a store may have been told to begin the merge of the current step. */
+  /** True if a store may have received the merge command of the current step. */
   mergeSent: boolean;
-  /** null: no merge is being taken back. */
+  /** The merge rollback in progress, or null. */
   takingBack: MergeRollback | null;
   finishedAtMs: number;
-  /** Why it was made. After its end: why it ended. */
+  /** Why the operator was created or, once it has finished, why it finished. */
   reason: string;
 }
 
-/** An operator that has done nothing yet. */
+/** Creates an operator in its initial state. */
 export function newOperator(operatorId: number, plan: OperatorPlan, nowMs: number): Operator {
   return {
     operatorId,
@@ -106,7 +110,7 @@ export function isFinished(operator: Operator): boolean {
   return legalTransitions[operator.state].length === 0;
 }
 
-/** The shards that no other operator may change meanwhile: the plan's own, and the target of a merge. */
+/** The shards that an operator locks against other operators: its own, and the target of a merge. */
 export function shardsOf({ shardId, steps }: Pick<OperatorPlan, 'shardId' | 'steps'>): number[] {
   return [shardId, ...steps.flatMap((step) => (step.kind === 'mergeShards' ? [step.targetShardId] : []))];
 }
@@ -116,13 +120,13 @@ export function isMerge({ steps }: Pick<OperatorPlan, 'steps'>): boolean {
   return steps.some((step) => step.kind === 'mergeShards');
 }
 
-/** The stores that a plan affects, to count what is in flight. */
+/** The stores that a plan affects, used to account for changes in flight. */
 export interface PlanEffect {
   /** Stores that get a replica. */
   readonly adds: readonly number[];
   /** Stores that lose one. */
   readonly removes: readonly number[];
-  /** The store that will lead; 0: the plan transfers no leader. */
+  /** The store that will lead the shard, or 0 if the plan does not transfer leadership. */
   readonly leaderTo: number;
 }
 

@@ -4,7 +4,7 @@ import type { OperatorRecord } from '../state/operator_records.js';
 import { computePlanEffect, isFinished, type Operator } from './operator.js';
 import { type Clocks, toRecord } from './operator_record.js';
 
-/** True for what the next leader must continue: what a person requested or cancelled, or what copies data. */
+/** Whether the next leader must resume the operator: an admin request, a merge rollback, or a data copy. */
 export function outlivesLeader({ plan, takingBack }: Operator): boolean {
   return plan.source === 'admin' || takingBack !== null || computePlanEffect(plan).adds.length > 0;
 }
@@ -15,8 +15,9 @@ interface Noted {
 }
 
 /**
- * Writes operators to the log: each completed step of those that outlive a leader, and every end, for the
- * history. A step that is not recorded does no harm: a new leader skips what is done.
+ * Writes operators to the log. It records each completed step of the operators that outlive a leader, and the
+ * end of every operator for the history. A missing record of a step is harmless, because a new leader skips
+ * completed steps.
  */
 export class OperatorJournal extends LogQueue<Noted> {
   private readonly clocks: () => Clocks;
@@ -33,7 +34,7 @@ export class OperatorJournal extends LogQueue<Noted> {
     this.clocks = clocks;
   }
 
-  /** The operator was made, has completed a step, or has ended. */
+  /** Called when the operator is created, completes a step, or finishes. */
   note(operator: Operator): void {
     const isNeeded = outlivesLeader(operator);
     if (!isNeeded && !isFinished(operator)) return;

@@ -2,13 +2,13 @@ import { type OperatorRecord, operatorRecordFormat } from '../state/operator_rec
 import { isFinished, newOperator, type Operator, type OperatorSource, type OperatorState } from './operator.js';
 import { isKnownStep, type Step, type StepOf } from './step.js';
 
-/** Both clocks at one moment. An operator's times are monotonic; a record's must hold in other processes. */
+/** Simultaneous readings of both clocks. Operators use monotonic time, and their records use wall time. */
 export interface Clocks {
   readonly nowMs: number;
   readonly wallMs: number;
 }
 
-/** The operator as it is written to the log. JSON has no bytes, so a split key is in hex. */
+/** Converts an operator to its log record. JSON has no byte type, so a split key is encoded in hex. */
 export function toRecord(operator: Operator, { nowMs, wallMs }: Clocks): OperatorRecord {
   const { operatorId, plan, currentStep, takingBack, state, reason, createdAtMs, finishedAtMs } = operator;
   const atWall = (ms: number): number => Math.max(1, Math.round(wallMs - (nowMs - ms)));
@@ -31,11 +31,11 @@ export function toRecord(operator: Operator, { nowMs, wallMs }: Clocks): Operato
   };
 }
 
-/** The operator of a record, to be resumed or shown. null: this version does not know one of its steps. */
+/** Restores an operator from its record. Returns null if this version does not know its format or a step. */
 export function fromRecord(record: OperatorRecord, { nowMs, wallMs }: Clocks): Operator | null {
   const steps = record.steps.flatMap((step) => fromStep(step) ?? []);
   if (record.format > operatorRecordFormat || steps.length !== record.steps.length) return null;
-  // Two members' wall clocks may differ. No time may lie in the future.
+  // The wall clocks of two members may differ, so clamp times that lie in the future.
   const since = (atWallMs: number): number => nowMs - Math.max(0, wallMs - atWallMs);
   const { shardId, kind } = record;
   const plan = { shardId, kind, source: record.source as OperatorSource, steps, reason: record.planReason };
@@ -52,7 +52,7 @@ export function fromRecord(record: OperatorRecord, { nowMs, wallMs }: Clocks): O
   };
 }
 
-/** null: a later version has added this kind of step. */
+/** Returns null for a kind of step that a later version added. */
 function fromStep(step: unknown): Step | null {
   const known = step as Step | (Omit<StepOf<'splitShard'>, 'splitKey'> & { splitKey: string });
   if (!isKnownStep(known)) return null;

@@ -4,19 +4,19 @@ import { failedReshapeRestMs, movedShardRestMs, operatorHistoryMax, transferredS
 import { shardSizesDefault } from '../planning/planning_settings.js';
 import { computePlanEffect, isFinished, type Operator, shardsOf } from './operator.js';
 
-/** Running operators, at most one per shard, and the last finished ones. */
+/** The running operators, at most one per shard, and the most recently finished ones. */
 export class OperatorTable {
   private readonly byShard = new Map<number, Operator>();
   private readonly byId = new Map<number, Operator>();
   private readonly finished: Operator[] = [];
-  /** Until when schedulers leave shards alone whose replica or leader they have just moved. */
+  /** When the cooldown ends for shards whose replica or leader a scheduler has just moved. */
   private readonly moveRests = new Map<number, number>();
   private readonly transferRests = new Map<number, number>();
-  /** Until when shards that were split or merged, by whomever, are neither split nor merged again. */
+  /** When the cooldown ends for shards that were split or merged, manually or automatically. */
   private readonly reshapeRests = new Map<number, number>();
   private readonly reshapeRestMs: number;
 
-  /** reshapeRestMs: how long a shard rests after a split or merge. */
+  /** `reshapeRestMs` is the cooldown of a shard after a split or merge. */
   constructor(reshapeRestMs = shardSizesDefault.restMs) {
     this.reshapeRestMs = reshapeRestMs;
   }
@@ -37,7 +37,7 @@ export class OperatorTable {
     return this.byId.get(operatorId);
   }
 
-  /** Oldest first. */
+  /** Returns the finished operators, oldest first. */
   history(): readonly Operator[] {
     return this.finished;
   }
@@ -55,7 +55,7 @@ export class OperatorTable {
     this.remember(operator, nowMs);
   }
 
-  /** Adds a finished operator to the history. Its shard rests from its end on. */
+  /** Adds a finished operator to the history, and starts its shard's cooldown at `endedAtMs`. */
   remember(operator: Operator, endedAtMs: number): void {
     this.finished.push(operator);
     if (this.finished.length > operatorHistoryMax) this.finished.shift();
@@ -63,17 +63,17 @@ export class OperatorTable {
     this.restReshaped(operator, endedAtMs);
   }
 
-  /** Why a scheduler may not move the shard now: it has an operator, or was just moved. null: it may. */
+  /** Returns why a scheduler may not move the shard now (an operator or a cooldown), or null if it may. */
   moveObstacle(shardId: number, nowMs: number): BlockingReason | null {
     return this.obstacle(shardId, this.moveRests, nowMs);
   }
 
-  /** Why a scheduler may not transfer the shard's leader now; null: it may. */
+  /** Returns why a scheduler may not transfer the shard's leadership now, or null if it may. */
   transferObstacle(shardId: number, nowMs: number): BlockingReason | null {
     return this.obstacle(shardId, this.transferRests, nowMs);
   }
 
-  /** Why the shard may not be split or merged automatically now; null: it may. */
+  /** Returns why the shard may not be split or merged automatically now, or null if it may. */
   reshapeObstacle(shardId: number, nowMs: number): BlockingReason | null {
     return this.obstacle(shardId, this.reshapeRests, nowMs);
   }
@@ -85,16 +85,16 @@ export class OperatorTable {
     return untilMs > nowMs ? { kind: 'resting', untilMs } : null;
   }
 
-  /** Removes rests that are over. */
+  /** Removes expired cooldowns. */
   prune(nowMs: number): void {
     for (const rests of [this.moveRests, this.transferRests]) {
-      // In order of time, because all rests of a kind are equally long.
+      // The map is in order of expiry, because all cooldowns of one kind have the same length.
       for (const [shardId, untilMs] of rests) {
         if (untilMs > nowMs) break;
         rests.delete(shardId);
       }
     }
-    // These rests differ in length. There are few.
+    // These cooldowns differ in length, but there are few of them.
     for (const [shardId, untilMs] of this.reshapeRests) if (untilMs <= nowMs) this.reshapeRests.delete(shardId);
   }
 
@@ -106,7 +106,7 @@ export class OperatorTable {
     rests.set(shardId, nowMs + (moved ? movedShardRestMs : transferredShardRestMs));
   }
 
-  /** Both halves of a split rest. After a store's refusal the rest is shorter. */
+  /** Starts the cooldown of both shards of a split or merge. It is shorter if the operator failed. */
   private restReshaped({ plan, state }: Operator, nowMs: number): void {
     const untilMs =
       nowMs + (state === 'success' ? this.reshapeRestMs : Math.min(failedReshapeRestMs, this.reshapeRestMs));

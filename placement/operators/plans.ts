@@ -5,9 +5,9 @@ import type { ShardRecord } from '../state/state_records.js';
 import type { StoreLoads } from '../view/store_loads.js';
 import { replicaOn, type Step } from './step.js';
 
-/** The steps of the changes that checkers, schedulers and people ask for. */
+/** Builds the steps of the changes that checkers, schedulers and administrators request. */
 
-/** Any other replicaId names an existing learner. */
+/** The replica id is assigned at admission. Any other id refers to an existing learner. */
 const newReplica = 0;
 
 /**
@@ -49,7 +49,7 @@ export function addSteps(toStoreId: number, replicaId = newReplica): Step[] {
   ];
 }
 
-/** Replaces a damaged replica on its own store. The old one goes first: a store has one at most. */
+/** Replaces a corrupt replica on the same store. It is removed first, because a store holds at most one. */
 export function renewSteps(view: ClusterView, shard: ShardRecord, replica: Replica, loads: StoreLoads): Step[] {
   const { storeId, replicaId, role } = replica;
   const added: Step[] =
@@ -64,12 +64,13 @@ function handOver(view: ClusterView, shard: ShardRecord, fromStoreId: number, lo
 }
 
 /**
- * The steps that merge a shard into its neighbour. If their replicas are on different stores, the replicas of
- * the shard that goes, the small one, first move to the other's stores, all in one joint change:
+ * Returns the steps that merge a shard into its neighbour. If their replicas are on different stores, the
+ * replicas of the source shard, which is the small one, first move to the target's stores in one joint
+ * change:
  *
  *   add learners ─▶ (caught up) ─▶ enter joint: promote and remove ─▶ leave joint ─▶ merge
  *
- * With one change after the other, two voters could share a host on the way.
+ * If they moved one at a time, two voters could temporarily share a host.
  */
 export function mergeSteps(view: ClusterView, from: ShardRecord, into: ShardRecord): Step[] {
   const merge: Step = { kind: 'mergeShards', targetShardId: into.shardId, version: from.epoch.version };
@@ -80,14 +81,14 @@ export function mergeSteps(view: ClusterView, from: ShardRecord, into: ShardReco
   return [...learners, enter, ...successorIn(view, from, into, going), { kind: 'leaveJoint' }, merge];
 }
 
-/** The stores that the first shard's replicas must come to and leave, to be where the second shard's are. */
+/** Returns the stores to which `from` must add replicas, and which it must leave, to match `into`. */
 export function alignment(from: ShardRecord, into: ShardRecord): { coming: number[]; going: number[] } {
   const missing = (of: ShardRecord, other: ShardRecord): number[] =>
     of.replicas.filter((r) => replicaOn(other, r.storeId) === undefined).map((r) => r.storeId);
   return { coming: missing(into, from), going: missing(from, into) };
 }
 
-/** If no replica stays, one of the new ones takes over the leadership in the joint configuration. */
+/** If all replicas move, leadership is transferred to a new one during the joint configuration. */
 function successorIn(view: ClusterView, from: ShardRecord, into: ShardRecord, going: readonly number[]): Step[] {
   if (going.length < from.replicas.length) return [];
   const storeId = view.liveLeaderOf(into.shardId)?.leaderStoreId ?? into.replicas[0]?.storeId;

@@ -4,12 +4,13 @@ import type { ClusterView } from '../view/cluster_view.js';
 import type { ShardRecord } from '../state/state_records.js';
 
 /**
- * One step of an operator. A step says how the shard should look, not what to send. It is done when the shard
- * looks like that, whoever did it. So every step is idempotent, and another placement leader can continue it.
- * Steps name replicas by their stores, because a shard has at most one replica per store.
+ * One step of an operator. A step describes a desired state of the shard rather than a command, and is
+ * complete when the shard is in that state, regardless of the cause. Every step is therefore idempotent, and
+ * another placement leader can resume it. Steps identify replicas by store, because a shard has at most one
+ * replica per store.
  */
 export type Step =
-  /** Done when the learner has caught up. replicaId 0 in a plan: its id is given at admission. */
+  /** Complete when the learner has caught up. A replicaId of 0 is replaced by a new id at admission. */
   | { readonly kind: 'addLearner'; readonly storeId: number; readonly replicaId: number }
   | { readonly kind: 'promoteLearner'; readonly storeId: number }
   /** One joint change that promotes learners and removes voters together. */
@@ -19,15 +20,15 @@ export type Step =
   | { readonly kind: 'transferLeader'; readonly storeId: number }
   | {
       readonly kind: 'splitShard';
-      /** Empty: near the middle of the shard. */
+      /** An empty key splits the shard near its middle. */
       readonly splitKey: Buffer;
       readonly newShardId: number;
       readonly newReplicaIds: readonly number[];
-      /** Done when the shard has a higher version than this. */
+      /** The step is complete when the shard's version exceeds this one. */
       readonly version: number;
     }
   | {
-      /** Done when the shard is gone. */
+      /** Complete when the source shard no longer exists. */
       readonly kind: 'mergeShards';
       readonly targetShardId: number;
       /** The shard's version when the step was planned. */
@@ -39,7 +40,7 @@ export type StepState =
   /** A command must be sent to the shard's leader. */
   | { readonly state: 'send'; readonly command: NonNullable<StoreCommand['command']> }
   | { readonly state: 'wait'; readonly why: string }
-  /** The shard has changed, and the step does not fit it any more. */
+  /** The shard has changed, and the step no longer applies. */
   | { readonly state: 'broken'; readonly why: string };
 
 const done: StepState = { state: 'done' };
@@ -61,12 +62,12 @@ const texts: { readonly [K in StepKind]: (step: StepOf<K>) => string } = {
   mergeShards: ({ targetShardId }) => `merge into shard ${targetShardId}`,
 };
 
-/** Describes a step for people. */
+/** Returns a human-readable description of a step. */
 export function describeStep<K extends StepKind>(step: StepOf<K>): string {
   return texts[step.kind](step);
 }
 
-/** False: a later version has added this kind of step. */
+/** Returns false for a kind of step that a later version added. */
 export function isKnownStep({ kind }: Pick<Step, 'kind'>): boolean {
   return Object.hasOwn(texts, kind);
 }
@@ -83,7 +84,7 @@ export function replicaOn(shard: ShardRecord, storeId: number): Replica | undefi
   return shard.replicas.find((r) => r.storeId === storeId);
 }
 
-/** The highest id of the shard's replicas. Later replicas have higher ids (INV-43). 0: there is no shard. */
+/** Returns the shard's highest replica id, or 0 without a shard. Later replicas have higher ids (INV-43). */
 export function highestId(shard: ShardRecord | undefined): number {
   return Math.max(0, ...(shard?.replicas.map((r) => r.replicaId) ?? []));
 }
@@ -101,7 +102,7 @@ const evaluators: { readonly [K in StepKind]: Evaluate<K> } = {
   mergeShards,
 };
 
-/** How far the step is, given the shard's present state. */
+/** Evaluates a step against the shard's current state. */
 export function evaluateStep<K extends StepKind>(step: StepOf<K>, shard: ShardRecord, view: ClusterView): StepState {
   return evaluators[step.kind](step, shard, view);
 }
@@ -113,7 +114,7 @@ function addLearner({ storeId, replicaId }: StepOf<'addLearner'>, shard: ShardRe
       return broken(`store ${storeId} already has another replica`);
     if (view.isQuarantined(present.replicaId)) return broken('the learner lost data');
     if (view.isCaughtUp(shard.shardId, present.replicaId)) return done;
-    // If the operator ends, the learner checker removes the learner.
+    // If the operator is abandoned, the learner checker removes the learner.
     const hasAnswered = (view.progressOf(shard.shardId, present.replicaId)?.matchIndex ?? 0) > 0;
     const why = hasAnswered ? 'the learner is catching up' : "the learner has not received the shard's data yet";
     return absence([storeId], view) ?? wait(why);
@@ -124,7 +125,7 @@ function addLearner({ storeId, replicaId }: StepOf<'addLearner'>, shard: ShardRe
   return absence([storeId], view) ?? changeReplicas(shard, [added], false);
 }
 
-/** null: all are there. One that may be restarting is waited for; otherwise the step fails. */
+/** Returns null if all stores are present. Waits for a store that may be restarting, and otherwise fails. */
 function absence(storeIds: readonly number[], view: ClusterView): StepState | null {
   const storeId = storeIds.find((id) => !view.isPresent(id));
   if (storeId === undefined) return null;
@@ -169,7 +170,7 @@ function removePeer({ storeId, replicaId }: StepOf<'removePeer'>, shard: ShardRe
   return transferFirst([storeId], shard, view) ?? changeReplicas(shard, [removed], false);
 }
 
-/** A leader that is about to be removed hands over first. It may have been elected only now. */
+/** Transfers leadership away from a replica that is about to be removed. It may have just been elected. */
 function transferFirst(leaving: readonly number[], shard: ShardRecord, view: ClusterView): StepState | null {
   const leader = view.leaderOf(shard.shardId);
   if (leader === undefined || !leaving.includes(leader.leaderStoreId)) return null;
@@ -203,13 +204,13 @@ function splitShard(step: StepOf<'splitShard'>, shard: ShardRecord): StepState {
   return send({ $case: 'splitShard', value: { shardId, epoch, splitKey: step.splitKey, into } });
 }
 
-/** Done when the shard serves again, and no earlier command of the step can begin the merge any more. */
+/** A rollback is complete when the shard serves requests again and no delayed command can start the merge. */
 export function evaluateRollback({ version }: StepOf<'mergeShards'>, shard: ShardRecord): StepState {
   if (shard.merge?.into === undefined && shard.epoch.version > version) return done;
   return send({ $case: 'cancelMerge', value: { shardId: shard.shardId, epoch: shard.epoch } });
 }
 
-/** Asks for the merge only where both shards lead on one store, because the stores complete it there. */
+/** Requests the merge only once both shards have their leaders on the same store, which completes it. */
 function mergeShards(
   { targetShardId, version }: StepOf<'mergeShards'>,
   shard: ShardRecord,
@@ -229,7 +230,7 @@ function mergeShards(
   return send({ $case: 'mergeShard', value: { shardId: shard.shardId, epoch: shard.epoch, targetShardId } });
 }
 
-/** Why two shards cannot be merged as they are; null: they can. */
+/** Returns why two shards cannot be merged in their current state, or null if they can. */
 export function mergeObstacle(shard: ShardRecord, target: ShardRecord): string | null {
   const meets = (a: ShardRecord, b: ShardRecord): boolean => a.endKey.length > 0 && a.endKey.equals(b.startKey);
   const { keyspaceId, shardId } = target;

@@ -1,7 +1,7 @@
 import { snakeCase } from '../../src/base/config_schema.js';
 import type { MoveLimits } from './planning_settings.js';
 
-/** What holds a decision back, and needs no more to be said. */
+/** The blocking reasons that have no parameters. */
 const plainTexts = {
   noLeader: 'the shard has no reachable leader',
   noShard: 'no shard on the store can be moved, because of labels, health or a recent move',
@@ -18,27 +18,27 @@ const plainTexts = {
 } as const;
 
 /**
- * What holds a decision back, as data. Checkers and schedulers return it, and `skerry shard why` prints it.
- * So the explanation is the very reason of the decision.
+ * Why a decision cannot be carried out, as structured data. Checkers and schedulers return it, and `skerry
+ * shard why` prints it, so the explanation always matches the actual decision.
  */
 export type BlockingReason =
   | { readonly kind: keyof typeof plainTexts }
-  /** No store may take the replica. */
+  /** No store can accept the replica. */
   | { readonly kind: 'noCandidate'; readonly rejected: readonly Rejection[] }
-  /** Enough changes are in flight. storeId 0: in the whole cluster. */
+  /** A concurrency limit is reached. A storeId of 0 means a cluster-wide limit. */
   | { readonly kind: 'limit'; readonly limit: keyof MoveLimits; readonly storeId: number; readonly max: number }
-  /** Another change of the shard comes first. */
+  /** Another change of the shard must happen first. */
   | { readonly kind: 'order'; readonly first: string }
-  /** No store offers the labels asked for. */
+  /** No store has the required labels. */
   | { readonly kind: 'label'; readonly label: string; readonly wanted: string }
   /** The difference is too small to be worth a move. Scores are per unit of weight. */
   | { readonly kind: 'tolerance'; readonly larger: number; readonly smaller: number; readonly tolerance: number }
-  /** No neighbour can take the shard in. */
+  /** The shard cannot be merged into either neighbour. */
   | { readonly kind: 'noNeighbour'; readonly rejected: readonly NeighbourRejection[] }
   | { readonly kind: 'resting'; readonly untilMs: number }
   | { readonly kind: 'operatorRunning'; readonly operatorId: number };
 
-/** Why a store cannot take a replica of a shard. */
+/** Why a store cannot accept a replica of a shard. */
 const rejectionTexts = {
   holdsReplica: 'already holds a replica',
   sharesHost: 'shares its host with another replica',
@@ -58,7 +58,7 @@ export interface Rejection {
   readonly kind: RejectionKind;
 }
 
-/** Why a neighbour cannot take a shard in. */
+/** Why a shard cannot be merged into a neighbour. */
 const neighbourTexts = {
   unsound:
     'is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known',
@@ -76,10 +76,10 @@ export interface NeighbourRejection {
   readonly kind: NeighbourRejectionKind;
 }
 
-/** Stores that a text names. The others are counted. */
+/** Maximum stores named in a message. The others are only counted. */
 const namedStoresMax = 8;
 
-/** Describes an obstacle for people. nowMs: to say how long a rest still lasts. */
+/** Returns a human-readable description. `nowMs` is used to compute the remaining cooldown. */
 export function describeBlockingReason(obstacle: BlockingReason, nowMs: number): string {
   switch (obstacle.kind) {
     case 'noCandidate':
@@ -111,7 +111,7 @@ function describeNeighbours(rejected: readonly NeighbourRejection[]): string {
   return rejected.map((r) => `shard ${r.shardId} ${neighbourTexts[r.kind]}`).join(', ');
 }
 
-/** Describes the first few stores one by one. */
+/** Describes the first few stores individually, and counts the rest. */
 export function describeRejections(rejected: readonly Rejection[]): string {
   const named = rejected.slice(0, namedStoresMax).map((r) => `store ${r.storeId} ${rejectionTexts[r.kind]}`);
   const rest = rejected.length - named.length;

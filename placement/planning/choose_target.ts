@@ -9,8 +9,8 @@ import type { ShardRecord, StoreRecord } from '../state/state_records.js';
 import { hasSpace, type StoreLoad, type StoreLoads } from '../view/store_loads.js';
 
 /**
- * A store's use per unit of weight, which balance makes equal. A shard of replicaBaseBytes counts twice, so
- * shards of equal size are balanced by number, and others by bytes.
+ * A store's usage per unit of weight, which balancing equalizes. A replica counts as 1 plus its size in units
+ * of replicaBaseBytes, so shards of equal size are balanced by count, and others by bytes.
  */
 export function replicaScore(load: StoreLoad): number {
   return useOf(load) / load.weight;
@@ -56,7 +56,7 @@ function recordsOf(
   return stores;
 }
 
-/** Why a store cannot take any replica, whatever the shard's other replicas are; null: it can. */
+/** Returns why a store cannot accept a replica of any shard, or null if it can. */
 export function findRejection(view: ClusterView, load: StoreLoad): RejectionKind | null {
   const { store } = load;
   if (load.acceptsReplicas) return null;
@@ -66,27 +66,27 @@ export function findRejection(view: ClusterView, load: StoreLoad): RejectionKind
   return 'diskFull';
 }
 
-/** What a new replica is for. */
+/** The role of a new replica. */
 export type TargetRole =
   { readonly for: 'voter' } | { readonly for: 'learner'; readonly on: PlacementRules['votersOn'] };
 
 const asVoter: TargetRole = { for: 'voter' };
 
-/** A store for a new replica, or why each store cannot take it. */
+/** The store chosen for a new replica, or the reason why each store was rejected. */
 export type TargetChoice =
   | { readonly store: StoreRecord; readonly rejected?: undefined }
   | { readonly store: null; readonly rejected: readonly Rejection[] };
 
 /**
- * The best store for a new replica of the shard. It must have the labels that the rules ask for, and a host
- * without another replica. Among these stores the order is:
+ * Chooses the best store for a new replica of the shard. The store must have the labels that the rules
+ * require, and its host must not have another replica. Candidates are ranked by these criteria:
  *
- * 1. where a leader is wanted, if no other voter is there;
- * 2. those whose disk is not nearly full;
- * 3. as many zones as possible, and none with a majority;
- * 4. the smallest share.
+ * 1. The store has the leader labels, if no other voter has them.
+ * 2. Its disk is not nearly full.
+ * 3. The voters span as many zones as possible, and no zone has a majority.
+ * 4. It has the lowest replica score.
  *
- * withoutStoreId: the store whose replica is replaced, or 0.
+ * `withoutStoreId` is the store whose replica is being replaced, or 0.
  */
 export function findTarget(
   view: ClusterView,
@@ -116,7 +116,7 @@ export function findTarget(
     const after = [...voters, store];
     const zones = spreadCounted(rules, distinctValues(after, rules.spread)) - crowdOf(rules, after);
     const space = hasSpace(load) ? 1 : 0;
-    // A policy that names the number of zones comes before space.
+    // If the policy requires a number of zones, zones take precedence over free space.
     const rank = leaderPlace + (rules.spreadOver > 0 ? 2 * zones + space : zones + space * spaceRank);
     if (best === null || rank > bestRank || (rank === bestRank && replicaScore(load) < replicaScore(best))) {
       best = load;
@@ -142,12 +142,12 @@ function rejectionFor(
   return findRejection(view, load) ?? (isApart(load.store, others) ? null : 'sharesHost');
 }
 
-/** The store with the smallest score, the first of equal ones; null: there is none. */
+/** Returns the first store with the lowest score, or null if the list is empty. */
 export function findLowestScore(loads: readonly StoreLoad[], scoreOf: (load: StoreLoad) => number): StoreLoad | null {
   return loads.reduce<StoreLoad | null>((best, l) => (best === null || scoreOf(l) < scoreOf(best) ? l : best), null);
 }
 
-/** Stores whose voters could lead instead of the present leader: caught up, and accepting leaders. */
+/** The stores that could take over leadership: their voter is caught up, and they accept leaders. */
 function candidates(view: ClusterView, shard: ShardRecord, fromStoreId: number, loads: StoreLoads): StoreLoad[] {
   return shard.replicas.flatMap(({ storeId, role, replicaId }) => {
     const load = storeId === fromStoreId || role !== ReplicaRole.VOTER ? undefined : loads.get(storeId);
@@ -155,7 +155,7 @@ function candidates(view: ClusterView, shard: ShardRecord, fromStoreId: number, 
   });
 }
 
-/** Of these, the stores where the policy wants the leader. */
+/** The candidates for leadership whose stores have the policy's leader labels. */
 export function rankSuccessors(
   { view, loads }: { readonly view: ClusterView; readonly loads: StoreLoads },
   shard: ShardRecord,
@@ -165,7 +165,7 @@ export function rankSuccessors(
   return candidates(view, shard, fromStoreId, loads).filter(({ store }) => hasLabels(store, leaderOn));
 }
 
-/** The store that should lead instead: where the policy wants it, then with the smallest share of leaders. */
+/** Chooses the next leader's store: preferably one with the leader labels, then by lowest leader score. */
 export function chooseSuccessor(
   view: ClusterView,
   shard: ShardRecord,

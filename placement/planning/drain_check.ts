@@ -8,7 +8,9 @@ import { hasLabels, labelsText } from './rules/placement_rules.js';
 import type { KeyspaceRecord } from '../state/state_records.js';
 import type { StoreLoads } from '../view/store_loads.js';
 
-/** Why the remaining stores could not take everything from this store; null: they can. */
+/**
+ * Returns an error if the remaining stores could not accept all replicas of this store, and otherwise null.
+ */
 export function refusalOfDrain(view: ClusterView, loads: StoreLoads, storeId: number): TypedError | null {
   for (const keyspace of view.state.keyspaces.all()) {
     if (view.state.shards.replicasOf(keyspace.keyspaceId, storeId) === 0) continue;
@@ -20,7 +22,7 @@ export function refusalOfDrain(view: ClusterView, loads: StoreLoads, storeId: nu
   return null;
 }
 
-/** Each kind of replica needs hosts with its labels, and together they need as many as there are replicas. */
+/** Each kind of replica needs enough hosts with its labels, and all replicas together need one host each. */
 function problemOf(view: ClusterView, loads: StoreLoads, keyspace: KeyspaceRecord, storeId: number): string | null {
   const { voters, votersOn, learners } = view.rulesOfKeyspace(keyspace);
   const needs: { count: number; on: readonly LabelRule[] }[] = [{ count: voters, on: votersOn }, ...learners];

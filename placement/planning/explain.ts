@@ -20,25 +20,27 @@ import { fairShare } from './schedulers/scheduler.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
 import type { StoreLoad } from '../view/store_loads.js';
 
-/** What one part of placement wants, and what holds it back. */
+/** The change that one checker or scheduler would make, and what blocks it. */
 export interface Decision {
   /** The name of a checker or scheduler, or `operator`. */
   readonly by: string;
-  /** Empty: it wants nothing. */
+  /** The desired change, or an empty string if there is none. */
   readonly wants: string;
-  /** null: nothing holds it back. */
+  /** The blocking reason, or null if the change is not blocked. */
   readonly obstacle: BlockingReason | null;
 }
 
 export interface ExplainContext {
   readonly planning: PlanningContext;
-  /** Why schedulers do not work now; null: they do. */
+  /** Why the schedulers are paused, or null if they are running. */
   readonly balance: BlockingReason | null;
-  /** Of the shards that need something and do not get it: by their ids. */
+  /** The shards whose repair is blocked, by shard id. */
   readonly blocked: ReadonlyMap<number, Blocked>;
 }
 
-/** Asks every checker and the schedulers of balance about one shard, by the functions that decide. */
+/**
+ * Explains each checker's and balancing scheduler's decision on a shard, using the planner's own functions.
+ */
 export function explainShard(context: ExplainContext, shard: ShardRecord): Decision[] {
   const { view, operators } = context.planning;
   const running = operators.onShard(shard.shardId);
@@ -106,7 +108,7 @@ function explainLeader({ planning, balance }: ExplainContext, shard: ShardRecord
   return { by, wants: obstacle?.kind === 'tolerance' ? '' : wants, obstacle };
 }
 
-/** What is wanted of a store: that it becomes empty, or a fair share. Then its shards that wait. */
+/** Explains a store's eviction or drain, its blocked shards, and its balancing targets. */
 export function explainStore(context: ExplainContext, store: StoreRecord): Decision[] {
   const { planning, balance } = context;
   const { view, loads } = planning;
@@ -141,7 +143,7 @@ export function explainStore(context: ExplainContext, store: StoreRecord): Decis
   return decisions;
 }
 
-/** The pair of this store and the one that differs most from it, the larger one first. */
+/** Evaluates the pair of this store and the one whose score differs most from it, the higher score first. */
 function against(
   load: StoreLoad,
   stores: readonly StoreLoad[],
@@ -154,7 +156,7 @@ function against(
   return scoreOf(other) > scoreOf(load) ? pair(other, load) : pair(load, other);
 }
 
-/** One decision per kind of obstacle, with the first shard and the number of shards. */
+/** Returns one decision per kind of blocking reason, with the number of shards and the first of them. */
 function blockedOnStore({ planning, blocked }: ExplainContext, { storeId }: StoreRecord): Decision[] {
   const byKind = new Map<string, Blocked & { readonly first: number; count: number }>();
   for (const shardId of planning.view.state.shards.idsOn(storeId)) {

@@ -7,33 +7,33 @@ import type { StoreRecord } from '../state/state_records.js';
 import type { StoreLoad } from '../view/store_loads.js';
 
 /**
- * Decides where the replicas of a new keyspace's shards go.
+ * The input for placing the replicas of a new keyspace's shards. The algorithm has three parts:
  *
- * - A consistent-hash ring, weighted by capacity, gives each shard its own order of the stores. So a shard
- *   always prefers the same stores, whatever other shards there are.
- * - Hosts and zones keep a shard's replicas apart.
- * - A cap per store makes the shares equal from the start, and not only on average.
+ * - A consistent-hash ring, weighted by capacity, gives each shard its own preference order of the stores.
+ *   The order does not depend on the other shards.
+ * - Host and zone constraints keep a shard's replicas apart.
+ * - A cap per store makes the distribution even from the start, not only on average.
  */
 export interface InitialPlacement {
-  /** Different for each keyspace, so that their orders differ. */
+  /** A different seed for each keyspace gives them different preference orders. */
   readonly seed: string;
   readonly shards: number;
-  /** voters: the replicas of each shard. */
+  /** `rules.voters` is the number of replicas of each shard. */
   readonly rules: PlacementRules;
-  /** Stores that accept replicas and have the labels that the rules ask for voters. */
+  /** The stores that accept replicas and have the labels that the rules require for voters. */
   readonly loads: readonly StoreLoad[];
 }
 
 interface Bin {
   readonly store: StoreRecord;
   readonly load: StoreLoad;
-  /** The most replicas of this keyspace that the store should have. */
+  /** The maximum number of this keyspace's replicas that the store should have. */
   readonly cap: number;
   replicas: number;
   leaders: number;
 }
 
-/** The ids of each shard's stores; the first one leads. null: there are fewer hosts than replicas. */
+/** Returns the store ids of each shard, leader first, or null if there are fewer hosts than replicas. */
 export function placeInitially(options: InitialPlacement): number[][] | null {
   const { loads, shards, rules } = options;
   const replicaCount = rules.voters;
@@ -74,7 +74,10 @@ function storeIdOf(name: string): number {
   return Number(name.slice('store-'.length));
 }
 
-/** Replicas per store, by its weight. It holds at most one of each shard; the others share the rest. */
+/**
+ * Computes each store's cap from its weight. A store holds at most one replica per shard, and any excess is
+ * shared among the others.
+ */
 function fairCaps(loads: readonly StoreLoad[], shards: number, replicaCount: number): number[] {
   const caps = loads.map(() => 0);
   let open = loads.map((_, i) => i);
@@ -94,8 +97,8 @@ function fairCaps(loads: readonly StoreLoad[], shards: number, replicaCount: num
 }
 
 /**
- * Chooses stores in the order preferred: first one where the leader belongs, then different zones, none with
- * a majority, and stores below their cap where possible. Hosts are always different.
+ * Chooses stores in preference order: first one with the leader labels, then stores in different zones so
+ * that no zone has a majority, and below their cap where possible. The hosts are always distinct.
  */
 function chooseStores(order: readonly Bin[], rules: PlacementRules): Bin[] {
   const { voters: count, spread, leaderOn } = rules;
@@ -134,7 +137,9 @@ function storesOf(bins: readonly Bin[]): StoreRecord[] {
   return bins.map((bin) => bin.store);
 }
 
-/** Passes of the two steps below. Each lowers the spread, and a handful was enough for all clusters tried. */
+/**
+ * Maximum passes of the two evening steps below. Each pass reduces the imbalance, and a few usually suffice.
+ */
 const eveningPassesMax = 16;
 
 /** Moves single replicas from stores above their share to stores below it, where hosts and zones allow. */
@@ -161,7 +166,7 @@ function lessLoaded(chosen: readonly Bin[], from: Bin, bins: readonly Bin[], rul
   const before = [...others, from.store];
   const zones = distinctValues(before, spread);
   const crowd = crowdOf(rules, before);
-  // The only replica where the leader belongs may only go to another such place.
+  // The only replica on a store with the leader labels may move only to another store with those labels.
   const isPlace = hasLabels(from.store, leaderOn) && !others.some((store) => hasLabels(store, leaderOn));
   let best: Bin | null = null;
   for (const bin of bins) {
@@ -176,7 +181,7 @@ function lessLoaded(chosen: readonly Bin[], from: Bin, bins: readonly Bin[], rul
   return best;
 }
 
-/** The store of each shard with the smallest share of leaders so far. Then the shares are balanced. */
+/** Assigns each shard's leader to the store with the smallest share of leaders, then evens out the shares. */
 function chooseFirstLeaders(placed: readonly (readonly Bin[])[], { leaderOn }: PlacementRules): Bin[] {
   const successors = placed.map((chosen) => {
     const fitting = chosen.filter((bin) => hasLabels(bin.store, leaderOn));
@@ -203,7 +208,7 @@ function chooseFirstLeaders(placed: readonly (readonly Bin[])[], { leaderOn }: P
   return leaders;
 }
 
-/** Compares the share in this keyspace first, then the share in all. */
+/** Compares the share of leaders in this keyspace first, then the number of leaders in all keyspaces. */
 function smallestShare(chosen: readonly Bin[]): Bin {
   let smallest = must(chosen[0], 'a replica');
   for (const bin of chosen) {

@@ -1,16 +1,16 @@
 import type { StoreRecord } from '../state/state_records.js';
 
 /**
- * Labels that keep the replicas of a shard apart.
+ * Two labels keep the replicas of a shard in separate failure domains.
  *
- * - `host` is a rule: no two replicas share a host, because all stores of a machine fail with it. A store
- *   without this label is a host of its own.
- * - `zone`, or the label that the keyspace's policy names, is a wish: as many different values as possible,
- *   and no majority with one value.
+ * - `host` is a hard constraint: no two replicas share a host, because all stores on a machine fail with it.
+ *   A store without this label counts as its own host.
+ * - `zone`, or the label that the keyspace's policy names, is a preference: the replicas should span as many
+ *   values as possible, and no value should have a majority.
  */
 export function hostOf(store: Pick<StoreRecord, 'storeId' | 'labels'>): string {
   const label = store.labels.find((l) => l.key === 'host');
-  // The separator keeps a label from being mistaken for a store's own host.
+  // The NUL prefix keeps this generated name from colliding with a real label.
   return label === undefined ? `\u0000store ${store.storeId}` : label.value;
 }
 
@@ -18,12 +18,12 @@ export function distinctHosts(stores: readonly StoreRecord[]): number {
   return new Set(stores.map(hostOf)).size;
 }
 
-/** Number of a label's values among the stores. All stores without the label count as one value. */
+/** Counts the distinct values of a label. All stores without the label count as one value. */
 export function distinctValues(stores: readonly StoreRecord[], label: string): number {
   return new Set(stores.map((store) => store.labels.find((l) => l.key === label)?.value ?? '')).size;
 }
 
-/** The most stores that share one of the label's values. */
+/** Returns the size of the largest group of stores that have the same value of a label. */
 export function largestShare(stores: readonly StoreRecord[], label: string): number {
   const counts = new Map<string, number>();
   for (const store of stores) {
@@ -33,7 +33,7 @@ export function largestShare(stores: readonly StoreRecord[], label: string): num
   return Math.max(0, ...counts.values());
 }
 
-/** True when no other of these stores is on the same host. */
+/** Whether none of the other stores is on the same host. */
 export function isApart(store: StoreRecord, others: readonly StoreRecord[]): boolean {
   const host = hostOf(store);
   return others.every((other) => hostOf(other) !== host);

@@ -4,7 +4,7 @@ import { computePlanEffect, isMerge, type OperatorPlan, type PlanEffect } from '
 import type { OperatorTable } from '../operators/operator_table.js';
 import type { StoreLoads } from '../view/store_loads.js';
 
-/** The limit that a plan would exceed; null: it may start. Requests of people are not limited. */
+/** Returns the limit that a plan would exceed, or null if it may start. Admin requests are not limited. */
 export function limitReached(plan: OperatorPlan, loads: StoreLoads, limits: MoveLimits): BlockingReason | null {
   if (plan.source === 'admin') return null;
   const effect = computePlanEffect(plan);
@@ -20,7 +20,7 @@ export function limitReached(plan: OperatorPlan, loads: StoreLoads, limits: Move
   return transfers >= limits.transfersPerStore ? reached('transfersPerStore', leaderTo, limits) : null;
 }
 
-/** A removal copies nothing, but its shard's leader has to drive it like any other change. */
+/** Removals count too: they copy no data, but the shard's leader must drive them like any other change. */
 function storeMovesReached(
   plan: OperatorPlan,
   { adds, removes }: PlanEffect,
@@ -38,7 +38,7 @@ function storeMovesReached(
   return null;
 }
 
-/** The same for plans of checkers, some of which merge. */
+/** Like limitReached(), but also applies the limit on merges. It is used for the plans of checkers. */
 export function checkLimitReached(
   plan: OperatorPlan,
   loads: StoreLoads,
@@ -54,12 +54,12 @@ export function checkLimitReached(
   return limitReached(plan, loads, limits);
 }
 
-/** The limit of moving replicas in the cluster, if it is reached. */
+/** Returns the cluster-wide limit on replica moves if it is reached, and otherwise null. */
 export function clusterMovesReached(loads: StoreLoads, limits: MoveLimits): BlockingReason | null {
   return totalIncoming(loads) >= limits.movesInCluster ? reached('movesInCluster', 0, limits) : null;
 }
 
-/** The limit of leader transfers in the cluster, if it is reached. */
+/** Returns the cluster-wide limit on leader transfers if it is reached, and otherwise null. */
 export function clusterTransfersReached(loads: StoreLoads, limits: MoveLimits): BlockingReason | null {
   return totalTransfers(loads) >= limits.transfersInCluster ? reached('transfersInCluster', 0, limits) : null;
 }

@@ -21,17 +21,18 @@ import type { ExplainContext } from './explain.js';
 
 export interface PlannerOptions extends Omit<ControllerOptions, 'table'>, PlanningSettings {
   readonly logger: Logger;
-  /** Why schedulers do not work now; null: they do. Repairs always go on. */
+  /** Returns why balancing is paused, or null if it is not. Repairs are never paused. */
   readonly balanceObstacle: () => BlockingReason | null;
 }
 
-/** Repairs come first. Of the others the cheap ones come first. */
+/** Repair schedulers run first. The balancing schedulers then run in the order listed. */
 const repairSchedulers: readonly Scheduler[] = [evictLeaders];
 const balanceSchedulers: readonly Scheduler[] = [balanceReplicas, balanceLeaders, hotShards, scatterKeyspaces];
 
 /**
- * Decides what to do next. Shards that changed are checked soon, all shards are checked in turn, and
- * schedulers look at the whole cluster. Pure: the view has the time, and commands leave through `send`.
+ * Decides which operators to start. Changed shards are checked promptly, a patrol checks all shards in
+ * round-robin order, and schedulers examine the whole cluster. The planner does no I/O: it reads the time
+ * from the view and emits commands through `send`.
  *
  *   reports ─▶ view ─┬─▶ shards to check ─▶ checkers ──┐
  *                    └─▶ schedulers ───────────────────┴─▶ operators ─▶ commands to stores
@@ -39,12 +40,12 @@ const balanceSchedulers: readonly Scheduler[] = [balanceReplicas, balanceLeaders
 export class Planner {
   readonly table: OperatorTable;
   readonly controller: OperatorController;
-  /** Shards that need something and do not get it now. */
+  /** The shards whose repair is currently blocked. */
   readonly blocked = new Map<number, Blocked>();
   private readonly options: PlannerOptions;
   private readonly toCheck = new Set<number>();
   private patrol: IterableIterator<{ readonly shardId: number }> | null = null;
-  /** Shards whose repair waits for a limit. */
+  /** The shards whose repair is throttled by a concurrency limit. */
   private readonly waiting = new Set<number>();
   private readonly cursors = new SchedulerCursors();
   private readonly downStores = new Set<number>();
@@ -62,13 +63,13 @@ export class Planner {
     });
   }
 
-  /** What is known now. */
+  /** Creates a planning context from the current view. */
   context(): PlanningContext {
     this.cursors.refill();
     return new PlanningContext(this.options.view, this.table, this.options, this.cursors);
   }
 
-  /** What explain.ts needs to say what every part of placement wants now, and what holds it back. */
+  /** Returns what explain.ts needs to explain the current decisions. */
   explainContext(): ExplainContext {
     const balance: BlockingReason | null = this.options.view.isSettled()
       ? this.options.balanceObstacle()
@@ -76,14 +77,14 @@ export class Planner {
     return { planning: this.context(), balance, blocked: this.blocked };
   }
 
-  /** A report of the shard came, or its descriptor changed. */
+  /** Called when the shard has reported or its descriptor has changed. */
   shardChanged(shardId: number): void {
     this.options.view.shardChanged(shardId);
     this.controller.shardChanged(shardId);
     if (this.table.onShard(shardId) === undefined) this.toCheck.add(shardId);
   }
 
-  /** A store's state changed: its shards are checked before their regular turn. */
+  /** Called when a store's state has changed. Its shards are checked without waiting for the patrol. */
   storeChanged(storeId: number): void {
     for (const shardId of this.options.view.state.shards.idsOn(storeId)) this.toCheck.add(shardId);
   }
@@ -94,7 +95,7 @@ export class Planner {
     this.blocked.delete(shardId);
   }
 
-  /** Drives operators, then checks shards, up to the limits of a tick. */
+  /** Drives operators, then checks shards, up to the per-tick limits. */
   tick(): void {
     const { view } = this.options;
     this.controller.tick();
@@ -111,7 +112,7 @@ export class Planner {
     }
   }
 
-  /** One round of the schedulers. */
+  /** Runs one round of the schedulers. */
   schedule(): void {
     if (!this.options.view.isSettled()) return;
     this.run(repairSchedulers);
@@ -140,7 +141,7 @@ export class Planner {
     if (result.kind !== 'plan') return;
     const { kind, reason } = result.plan;
     const obstacle = checkLimitReached(result.plan, loads, this.options.limits, this.table);
-    // A shard that could be merged has no problem. It is checked again in its regular turn.
+    // A throttled merge is not a health issue. The patrol checks the shard again later.
     if (obstacle !== null && isMerge(result.plan)) return;
     if (obstacle !== null) {
       this.waiting.add(shardId);
@@ -165,7 +166,7 @@ export class Planner {
     }
   }
 
-  /** Those that have waited longest come first: a Set keeps the order in which they were added. */
+  /** Retries throttled shards, longest waiting first. A Set iterates in insertion order. */
   private takeWaiting(): void {
     let left = retriesPerTickMax;
     for (const shardId of this.waiting) {
@@ -181,8 +182,8 @@ export class Planner {
     if (left > 0) this.patrol ??= state.shards.all();
     while (left > 0 && this.patrol !== null) {
       const next = this.patrol.next();
-      // The end of a pass also ends this tick's share. Iterators of a Map see changes, so a pass misses no
-      // shard.
+      // The end of a pass also ends the patrol for this tick. A Map iterator sees insertions, so a pass
+      // misses no shard.
       if (next.done === true) this.patrol = null;
       else this.toCheck.add(next.value.shardId);
       left--;

@@ -8,15 +8,15 @@ import { growingShardsMax, type MoveLimits, type PlanningSettings, type ShardSiz
 import { hasLabels, labelsText, type PlacementRules } from './rules/placement_rules.js';
 import { SchedulerCursors } from './schedulers/cursors.js';
 
-/** What checkers and schedulers know. Valid for the checks of one tick, or one round of a scheduler. */
+/** The input of checkers and schedulers. It is valid for one tick of checks or one round of a scheduler. */
 export class PlanningContext {
   readonly view: ClusterView;
   readonly operators: OperatorTable;
   readonly limits: MoveLimits;
   readonly sizes: ShardSizes;
-  /** With everything in flight. Whoever plans something adds it. */
+  /** The store loads, including changes in flight. Code that plans a change must add it here. */
   readonly loads: Map<number, StoreLoad>;
-  /** Where the last round stopped. */
+  /** The positions at which the previous round stopped. */
   readonly cursors: SchedulerCursors;
   private readonly values = new Map<string, number>();
 
@@ -35,8 +35,9 @@ export class PlanningContext {
   }
 
   /**
-   * How many shards the shard's keyspace should have soon, so that all stores share its load. An ordered
-   * keyspace begins with one, because nobody knows its keys yet. 0: a hash keyspace, which began with enough.
+   * The number of shards to which the keyspace should grow early, so that all stores share its load. An
+   * ordered keyspace starts with one shard because its keys are not known in advance. Returns 0 for a hash
+   * keyspace, which starts with enough shards.
    */
   shardsWanted({ partitioning }: ShardRecord): number {
     if (partitioning === Partitioning.HASH) return 0;
@@ -44,7 +45,7 @@ export class PlanningContext {
     return Math.min(growingShardsMax, open * this.sizes.perStore);
   }
 
-  /** Number of values of the label that keeps voters apart, among the stores that may take one. */
+  /** Counts the distinct values of the spread label among the stores that can accept a voter. */
   spreadValues({ spread, votersOn }: PlacementRules): number {
     const key = `${spread}/${labelsText(votersOn)}`;
     let count = this.values.get(key);

@@ -4,7 +4,7 @@ const mebibyte = 1024 * 1024;
 const count = z.int().min(1);
 const amount = z.int().min(0);
 
-/** How many changes may be in flight at once. Repairs may use more than balance. */
+/** Limits on concurrent changes. Repairs have a higher limit than balancing. */
 export const moveLimits = z.object({
   movesPerStore: count.default(12).describe('maximum concurrent balancing moves to or from one store'),
   repairsPerStore: count.default(24).describe('maximum concurrent repair and drain moves to or from one store'),
@@ -16,7 +16,7 @@ export const moveLimits = z.object({
 export type MoveLimits = Readonly<z.output<typeof moveLimits>>;
 export const moveLimitsDefault: MoveLimits = moveLimits.parse({});
 
-/** When shards are split or merged automatically. */
+/** The thresholds for automatic splits and merges. */
 export const shardSizes = z.object({
   splitBytes: amount
     .default(256 * mebibyte)
@@ -46,10 +46,10 @@ export interface PlanningSettings {
   readonly sizes: ShardSizes;
 }
 
-/** A keyspace is split early only until it has so many shards, however many stores there are. */
+/** Early splits stop at this many shards per keyspace, regardless of the number of stores. */
 export const growingShardsMax = 32;
-/** Until then a shard rests only so long after a split, milliseconds: its halves must report their sizes. */
+/** The cooldown between early splits, in milliseconds. It gives the halves time to report their sizes. */
 export const growingRestMs = 10_000;
 
-/** Two merged shards are at most this part of what is split, or the new one would soon be split again. */
+/** A merged shard is at most this fraction of the split thresholds, so that it is not split again soon. */
 export const mergedShareMax = 0.5;

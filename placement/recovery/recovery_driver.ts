@@ -18,13 +18,14 @@ interface Sent {
 }
 
 /**
- * Tells the chosen replicas to go on alone, and repeats it until their shards' descriptors show that they
- * did. Everything that it needs is in the replicated state, so a new placement leader continues it.
+ * Sends ForceReplica commands that make each chosen replica the only voter of its shard, and resends them
+ * until the shard's descriptor shows the result. All inputs are in the replicated state, so a new placement
+ * leader continues the work.
  */
 export class RecoveryDriver {
   private readonly options: RecoveryDriverOptions;
   private readonly sent = new Map<number, Sent>();
-  /** Where the last tick stopped, so that recoveries which their stores refuse do not hold up the others. */
+  /** Where the last tick stopped, so that rejected recoveries do not starve the others. */
   private cursor: IterableIterator<RecoveryRecord> | null = null;
 
   constructor(options: RecoveryDriverOptions) {
@@ -57,7 +58,7 @@ export class RecoveryDriver {
     for (const sent of this.sent.values()) if (sent.commandId === commandId) sent.refusal = error.message;
   }
 
-  /** The last refusal by the shard's store; empty: none. */
+  /** Returns the last error from the shard's store, or an empty string if there is none. */
   refusalOf(shardId: number): string {
     return this.sent.get(shardId)?.refusal ?? '';
   }

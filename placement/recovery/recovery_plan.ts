@@ -11,36 +11,35 @@ import {
 } from '../state/state_records.js';
 
 /**
- * Which shards lost the majority of their voters with some stores, and from which replica each can go on
- * (`skerry recover`, INV-47).
+ * Plans an unsafe recovery (`skerry recover`, INV-47). The plan lists the shards that lost a majority of
+ * their voters with the dead stores, and the replica from which each is restored.
  *
- * The remaining replica whose log ends last is chosen, by (term, index) of its last entry. It would have won
- * an election among them (Raft §5.4.1), and has every committed entry that any of them has. Writes that only
- * the lost voters had acknowledged are gone. How many is not known; the last leader's report gives a lower
- * bound.
+ * The plan chooses the surviving replica with the most up-to-date log, by the term and index of its last
+ * entry. That replica would win an election among the survivors (Raft §5.4.1), and has every committed entry
+ * that any of them has. Writes that only the dead voters acknowledged are lost. Their number is unknown, but
+ * the last leader's report gives a lower bound.
  *
- * A choice stays (INV-47). Only when the chosen replica found a split or a merge in the end of its log is it
- * chosen again, at its new version.
+ * A choice is final (INV-47). The one exception is a chosen replica that finds a split or merge in the tail
+ * of its log: it is chosen again at its new version.
  *
- * The plan lists these shards as unrecoverable and leaves them alone:
+ * The plan lists a shard as unrecoverable, and does not change it, in these cases:
  *
  * - No usable replica is left.
- * - The replica has not seen a split or merge that placement knows of: its range now belongs to another
- *   shard, too.
- * - The shard was being merged: the other shard would never learn what happened.
+ * - The replica missed a split or merge that placement knows about, so its range overlaps another shard.
+ * - The shard was being merged, and the other shard would never learn the outcome.
  * - Its range overlaps another shard's for any other reason.
  */
 export interface PlanFacts {
   readonly state: ClusterState;
   readonly deadStoreIds: ReadonlySet<number>;
   readonly replicas: readonly HeldReplica[];
-  /** True when the shard has a leader that can be reached. */
+  /** Whether the shard has a reachable leader. */
   readonly isLed: (shardId: number) => boolean;
-  /** The last term and index that a leader of the shard reported for itself; 0: none did. */
+  /** The last term and index that a leader of the shard reported for itself, or 0 if none has reported. */
   readonly lastKnown: (shardId: number) => { readonly term: number; readonly index: number };
 }
 
-/** A replica on a living store. */
+/** A replica on a surviving store. */
 export interface HeldReplica {
   readonly storeId: number;
   readonly replica: SurveyedReplica;
@@ -69,7 +68,7 @@ export interface RecoveryPlan {
   readonly unrecoverable: readonly Unrecoverable[];
 }
 
-/** By shard id. Without shards that have a leader or their majority, or are being recovered already. */
+/** Returns the plan in shard id order. It omits shards with a leader, a quorum or a recovery in progress. */
 export function planRecovery(facts: PlanFacts): RecoveryPlan {
   const { state, deadStoreIds } = facts;
   const held = heldByShard(facts);
@@ -104,7 +103,7 @@ function heldByShard({ replicas, deadStoreIds }: PlanFacts): Map<number, HeldRep
   return held;
 }
 
-/** null: the shard needs no recovery. */
+/** Returns null if the shard needs no recovery. */
 function planShard(
   facts: PlanFacts,
   shardId: number,
@@ -174,7 +173,7 @@ function latestOf(record: ShardRecord | undefined, usable: readonly HeldReplica[
   return latest;
 }
 
-/** In a joint configuration both halves need their majority. */
+/** In a joint configuration, both halves need a majority. */
 function hasMajority({ replicas }: ShardRecord, isLeft: (r: Shard['replicas'][number]) => boolean): boolean {
   const { VOTER, INCOMING_VOTER, OUTGOING_VOTER, DEMOTING_VOTER } = ReplicaRole;
   const halves = [
@@ -188,8 +187,8 @@ function hasMajority({ replicas }: ShardRecord, isLeft: (r: Shard['replicas'][nu
 }
 
 /**
- * Orders by the end of the log. Of equal ones the first one wins, but for one that is about to leave the
- * shard: if its log says so already, it cannot go on.
+ * Sorts by the last log entry, newest first. Ties go to the lowest replica id, except that an outgoing voter
+ * comes last: if its log already contains its removal, it cannot restore the shard.
  */
 function newestFirst({ replica: a }: HeldReplica, { replica: b }: HeldReplica): number {
   const ends = b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex;
@@ -201,7 +200,7 @@ function isLeaving({ shard, replicaId }: SurveyedReplica): boolean {
   return role === ReplicaRole.OUTGOING_VOTER;
 }
 
-/** Another shard that has some of these keys, as it will be after the plan; null: none. */
+/** Returns the id of another shard whose range would overlap this one after the recovery, or null. */
 function overlapping(
   state: ClusterState,
   { shardId, keyspaceId, startKey, endKey }: ShardRecord,

@@ -2,22 +2,22 @@ import type { ReplicaSurvey, StoreCommand } from '../../src/gen/skerry/v1/placem
 import { surveysMax } from '../limits.js';
 import type { HeldReplica } from './recovery_plan.js';
 
-/** A question to several stores, and the answers so far. */
+/** A request to several stores to report their replicas, and the responses so far. */
 export interface Survey {
   readonly surveyId: number;
   readonly replicas: HeldReplica[];
-  /** Stores whose answer is not complete. */
+  /** The stores whose response is not complete yet. */
   readonly missing: Set<number>;
 }
 
 export interface ReplicaSurveysOptions {
   readonly send: (storeId: number, command: StoreCommand) => void;
   readonly newId: () => number;
-  /** Called when an answer came. */
+  /** Called when a response arrives. */
   readonly answered: () => void;
 }
 
-/** Asks stores which replicas they have of shards that may have lost their majority. */
+/** Collects the stores' reports on their replicas of shards that may have lost their quorum. */
 export class ReplicaSurveys {
   private readonly options: ReplicaSurveysOptions;
   private readonly running = new Map<number, Survey>();
@@ -26,7 +26,7 @@ export class ReplicaSurveys {
     this.options = options;
   }
 
-  /** null: too many surveys are running. end() must follow. */
+  /** Starts a survey, which the caller must end(). Returns null if too many are running. */
   begin(storeIds: readonly number[], deadStoreIds: readonly number[]): Survey | null {
     if (this.running.size >= surveysMax) return null;
     const surveyId = this.options.newId();

@@ -6,26 +6,27 @@ import { scrubReplyMs, scrubRequestsMax, scrubShardsInFlightMax, scrubSlowness, 
 import { type CheckedReplica, differenceLine, judge, type ScrubVerdict } from './verdict.js';
 
 /**
- * Compares the replicas of shards: all of them on a schedule, single ones when asked.
+ * The scrubber checks that the replicas of a shard are consistent. It checks all shards on a schedule, and
+ * single shards on request.
  *
  *     waiting ─▶ VerifyShard to the leader ─▶ ChecksumCommand through the shard's log
- *        ▲            │ refused                     ─▶ a checksum from each replica
- *        └────────────┘ (for a while)               ─▶ all came, or no more can ─▶ verdict
+ *        ▲            │ rejected                    ─▶ a checksum from each replica
+ *        └────────────┘ (limited retries)           ─▶ all arrived, or no more can ─▶ verdict
  *
- * Every replica computes its checksum as of the same log index, so writes go on at the same time. A
- * difference is only reported: people must decide which copy is right. The results are in the placement state
- * (ClusterState.findings), so that the next leader has them, too.
+ * Every replica computes its checksum at the same log index, so writes continue during a check. An
+ * inconsistency is only reported, because an administrator must decide which replica is correct. Results are
+ * stored in the placement state (ClusterState.findings), so they survive a change of the leader.
  */
 export interface ScrubberOptions {
   readonly view: ClusterView;
   readonly logger: Logger;
   readonly bytesPerSecond: number;
   readonly send: (storeId: number, command: StoreCommand) => void;
-  /** Ids must be unique for as long as reports may be late. */
+  /** Ids must stay unique for as long as a delayed report can arrive. */
   readonly newCheckId: () => number;
-  /** Called when a check has ended, because someone may wait for it. */
+  /** Called when a check has finished, because a request may be waiting for it. */
   readonly ended: () => void;
-  /** Called when a shard's replicas were found to differ; null: they are equal again. */
+  /** Called with a verdict when a shard's replicas differ, and with null when they are equal again. */
   readonly found?: (shardId: number, verdict: ScrubVerdict | null) => void;
 }
 
@@ -43,25 +44,25 @@ interface Member {
 
 interface RunningCheck {
   readonly check: ScrubCheck;
-  /** False: no leader has accepted the command yet. */
+  /** False until the command has been sent to a leader, and again after a leader has rejected it. */
   sent: boolean;
   checkId: number;
   members: readonly Member[];
-  /** Until when leaders are asked, and when a check that one of them accepted is given up. */
+  /** The deadline for finding a leader that accepts the command, and the deadline for the checksums. */
   readonly askUntilMs: number;
   untilMs: number;
-  /** Why the leader did not accept it. */
+  /** Why no leader has accepted the command. */
   refusal: string;
 }
 
-/** A comparison of all shards. */
+/** A scrub of all shards. */
 interface ScrubRound {
   readonly shardIds: readonly number[];
   next: number;
   readonly counts: Counts;
 }
 
-/** Finished comparisons, by outcome. */
+/** The number of finished checks, by outcome. */
 type Counts = Record<ScrubVerdict['outcome'], number>;
 const noCounts: Readonly<Counts> = { consistent: 0, inconsistent: 0, unchecked: 0 };
 
@@ -76,7 +77,7 @@ export class Scrubber {
 
   constructor(options: ScrubberOptions) {
     this.options = options;
-    // What earlier leaders found.
+    // Load the inconsistencies that earlier leaders found.
     for (const verdict of options.view.state.findings.all()) this.inconsistent.set(verdict.shardId, verdict);
   }
 
@@ -84,7 +85,7 @@ export class Scrubber {
     return this.running.size;
   }
 
-  /** Requests a check of one shard; null: too many are waiting. */
+  /** Requests a check of one shard. Returns null if too many requests are queued. */
   request(shardId: number): ScrubCheck | null {
     if (this.requests.length >= scrubRequestsMax) return null;
     const check = { shardId, verdict: null };
@@ -93,18 +94,18 @@ export class Scrubber {
     return check;
   }
 
-  /** Begins to compare all shards, unless a round is already running. */
+  /** Starts a scrub of all shards, unless one is already running. */
   startRound(): void {
     if (this.round !== null) return;
     const shardIds = [...this.options.view.state.shards.all()].map((shard) => shard.shardId).sort((a, b) => a - b);
-    // A round ends with its last check, so it needs one.
+    // A round ends when its last check finishes, so a round without checks would never end.
     if (shardIds.length === 0) return;
     this.round = { shardIds, next: 0, counts: { ...noCounts } };
     this.options.logger.info({ shards: shardIds.length }, 'comparing the replicas of all shards');
     this.startWaiting();
   }
 
-  /** A store reported a checksum. */
+  /** Handles a checksum that a store reported. */
   checksumReported(storeId: number, report: ReplicaChecksum): void {
     for (const running of this.running) {
       if (!running.sent || running.checkId !== report.checkId) continue;
@@ -115,7 +116,7 @@ export class Scrubber {
     this.startWaiting();
   }
 
-  /** The leader's store refused. It is asked again, or the next leader is. */
+  /** Handles a rejection by the leader's store. A later tick resends the command to the current leader. */
   commandResult(commandId: number, error: TypedError | undefined): void {
     for (const running of this.running) {
       if (running.checkId !== commandId || error === undefined) continue;
@@ -159,7 +160,7 @@ export class Scrubber {
     return { shardId, verdict: null };
   }
 
-  /** Compares the replicas that the shard has at this moment. One that comes later is compared next time. */
+  /** Starts a check of the shard's current replicas. A replica that is added later is not included. */
   private send(running: RunningCheck): void {
     const { view, send, newCheckId, bytesPerSecond } = this.options;
     const { shardId } = running.check;
@@ -184,7 +185,7 @@ export class Scrubber {
     if (running.sent && !waiting) this.finish(running);
   }
 
-  /** Why no report of a replica can be expected; null: it can. */
+  /** Returns why no report can be expected from a replica, or null if one can. */
   private obstacle({ check }: RunningCheck, { replicaId, storeId }: Member): string | null {
     const { view } = this.options;
     if (!view.isConnected(storeId)) return 'its store cannot be reached';
@@ -227,7 +228,7 @@ export class Scrubber {
 
   private countInRound({ outcome }: ScrubVerdict): void {
     if (this.round === null) return;
-    // A check that was requested by hand in the meantime is counted, too: the shard was compared.
+    // A manual check during the round is counted too, because its shard was compared.
     this.round.counts[outcome]++;
     if (this.round.next < this.round.shardIds.length || this.running.size > 0) return;
     const { counts } = this.round;

@@ -4,7 +4,7 @@ import type { ReplicaChecksum } from '../../src/gen/skerry/v1/placement.js';
 export interface CheckedReplica {
   readonly replicaId: number;
   readonly storeId: number;
-  /** null: there is none. */
+  /** The replica's checksum, or null if it did not report one. */
   readonly report: ReplicaChecksum | null;
   /** Why there is no report. */
   readonly reason: string;
@@ -13,7 +13,7 @@ export interface CheckedReplica {
 export interface ReplicaVerdict {
   readonly replicaId: number;
   readonly storeId: number;
-  /** odd: differs from the majority. differs: the replicas differ, and there is no majority. */
+  /** `odd` means that the replica differs from the majority, and `differs` that there is no majority. */
   readonly state: 'agrees' | 'odd' | 'differs' | 'unchecked';
   readonly reason: string;
   readonly checksum: number;
@@ -21,18 +21,21 @@ export interface ReplicaVerdict {
   readonly bytes: number;
 }
 
-/** unchecked: no difference was found, but not every replica, or only one, was compared. */
+/**
+ * The outcome `unchecked` means that no difference was found, but a replica was missed or there is only one.
+ */
 export interface ScrubVerdict {
   readonly shardId: number;
   readonly outcome: 'consistent' | 'inconsistent' | 'unchecked';
-  /** Log index of the comparison; 0: no replica was compared. */
+  /** The log index of the comparison, or 0 if no replica was compared. */
   readonly index: number;
   readonly replicas: readonly ReplicaVerdict[];
 }
 
 /**
- * Compares the checksums of a shard's replicas. One is odd only if it differs from more than half of the
- * compared ones, at least two, that are equal to each other. One without a checksum is never called sound.
+ * Compares the checksums of a shard's replicas. A replica is `odd` only if it differs from a majority of the
+ * compared replicas, and that majority has at least two members. A replica without a checksum is never
+ * reported as consistent.
  */
 export function judge(shardId: number, replicas: readonly CheckedReplica[]): ScrubVerdict {
   const groups = new Map<string, number>();
@@ -69,14 +72,14 @@ function replicaVerdict(
   return { replicaId, storeId, state: stateOf(sum), reason: '', checksum, rows, bytes };
 }
 
-/** The text that must be equal on all replicas; null: no checksum was computed. */
+/** Returns a string that must be equal on all replicas, or null if no checksum was computed. */
 function sumOf(report: ReplicaChecksum | null): string | null {
   if (report === null || report.failure !== '') return null;
   const { index, checksum, rows, bytes } = report;
   return [index, checksum, rows, bytes].join();
 }
 
-/** One line for people that names the replicas that differ. */
+/** Returns a one-line message that names the differing replicas. */
 export function differenceLine({ shardId, index, replicas }: ScrubVerdict): string {
   const odd = replicas.filter((r) => r.state === 'odd');
   const named = odd.length > 0 ? odd : replicas.filter((r) => r.state === 'differs');

@@ -4,7 +4,7 @@ import { accessWaitMs } from '../limits.js';
 import { refuseArgument } from '../typed_failure.js';
 import { atLeader, type LeaderContext } from './unary.js';
 
-/** Users, roles and tokens. The state refuses changes that would lock everybody out (INV-56). */
+/** Manages users, roles and tokens. The state rejects changes that would cause a lockout (INV-56). */
 export function accessService(member: PlacementMember): AccessServer {
   const methods = AccessService;
   return {
@@ -13,7 +13,7 @@ export function accessService(member: PlacementMember): AccessServer {
       if (tokenHashes) return { rules };
       return { rules: { ...rules, tokens: rules.tokens.map((token) => ({ ...token, hash: Buffer.alloc(0) })) } };
     }),
-    // Each change may be repeated: it finds what the first attempt did.
+    // Changes are safe to retry, because a retry finds the result of the first attempt.
     change: atLeader(member, methods.change, async ({ change }, ctx) => {
       if (change === undefined) return refuseArgument('change', 'MISSING');
       const { author } = ctx.caller;
@@ -26,7 +26,7 @@ export function accessService(member: PlacementMember): AccessServer {
   };
 }
 
-/** Waits for the connected stores. Returns those that do not judge by this version yet. */
+/** Waits for the connected stores to apply this version of the rules. Returns the stores that have not. */
 async function untilStoresKnow({ member, work, until }: LeaderContext, version: number): Promise<number[]> {
   const behind = (): number[] =>
     [...member.state.stores.all()]

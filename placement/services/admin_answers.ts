@@ -9,7 +9,7 @@ import { storeToWire } from './convert.js';
 import { serverIsBusy } from '../../src/base/wire_errors.js';
 import type { ReplicaVerdict, ScrubVerdict } from '../scrub/verdict.js';
 
-/** Answers for people that only the leader has. */
+/** Admin responses that need the leader's view. */
 
 export function decisionsToWire(ctx: LeaderContext, decisions: readonly Decision[]): { decisions: WireDecision[] } {
   const { nowMs } = ctx.work.view;
@@ -24,7 +24,10 @@ export function decisionsToWire(ctx: LeaderContext, decisions: readonly Decision
   };
 }
 
-/** Schedulers look once per round, checkers in each tick at what waits for a limit, else in turn. */
+/**
+ * Estimates when a decision is next evaluated: schedulers every round, throttled checks every tick, and other
+ * checks once per patrol.
+ */
 function looksAgainMs({ member, work }: LeaderContext, by: string, obstacle: BlockingReason | null): number {
   const { patrolIntervalMs, scheduleIntervalMs } = member.options.settings;
   if (obstacle?.kind === 'resting') return Math.max(0, obstacle.untilMs - work.view.nowMs);
@@ -33,7 +36,7 @@ function looksAgainMs({ member, work }: LeaderContext, by: string, obstacle: Blo
   return Math.ceil(member.state.shards.size / patrolPerTickMax) * patrolIntervalMs;
 }
 
-/** Progress of a store's drain or maintenance. */
+/** Returns the progress of a store's drain or transition into maintenance. */
 export function drainStatus({ member, work }: LeaderContext, storeId: number): Omit<GetDrainResponse, 'error'> {
   const store = member.state.stores.find(storeId);
   const progress = work.drains.progress(storeId);
@@ -66,7 +69,7 @@ const states: Readonly<Record<ReplicaVerdict['state'], ReplicaCheckState>> = {
   unchecked: ReplicaCheckState.UNCHECKED,
 };
 
-/** Compares the replicas of a shard now, and answers with the result. */
+/** Checks the consistency of a shard's replicas now, and returns the verdict. */
 export async function verifyShard(ctx: LeaderContext, shardId: number): Promise<Omit<VerifyShardResponse, 'error'>> {
   ctx.member.state.shards.find(shardId);
   const check = ctx.work.scrubber.request(shardId);

@@ -19,25 +19,25 @@ import { operatorToWire } from './convert.js';
 import type { LeaderContext } from './unary.js';
 
 /**
- * Operators that people request.
+ * Operators that administrators request.
  *
- * Adding or removing a replica also changes what the shard should have from then on (ShardTarget). Otherwise
- * the replica checker would undo it at once. One command records both before the operator starts, so that the
- * next placement leader continues it. If the operator fails, the command that records its end restores the
- * target.
+ * Adding or removing a replica also changes the shard's desired replicas (ShardTarget), because the replica
+ * checker would otherwise undo it immediately. One command records the operator and the target before the
+ * operator starts, so that the next placement leader can resume it. If the operator fails, the command that
+ * records its end restores the previous target.
  */
 interface RequestedChange {
   readonly plan: OperatorPlan;
-  /** Undefined: the target does not change. */
+  /** The shard's new target, if it changes. */
   readonly target?: WantedReplicas;
 }
 
-/** For the operator itself, a new shard of a split, and that shard's replicas. */
+/** The most ids that an operator needs: its own, and those of a split's new shard and its replicas. */
 const operatorIdsMax = 2 + replicaCountMax;
 
 type ChangeFor = (shard: ShardRecord) => RequestedChange;
 
-/** Starts a requested operator. With `wait` the answer comes when it has ended. */
+/** Starts a requested operator. With `wait`, the response is sent when it has finished. */
 export async function runOperator(
   ctx: LeaderContext,
   shardId: number,
@@ -49,7 +49,7 @@ export async function runOperator(
   member.state.shards.find(shardId);
   await waitUntilFree(ctx, shardId);
   if (partnerShardId !== shardId) await waitUntilFree(ctx, partnerShardId);
-  // Read only now: the operator that held the shard may have changed it.
+  // Read the shard after waiting, because the previous operator may have changed it.
   const shard = member.state.shards.find(shardId);
   if (work.view.liveLeaderOf(shardId) === undefined) {
     refuseState('NO_LEADER', `no reachable store leads shard ${shardId}`);
@@ -72,7 +72,7 @@ async function outcomeOf(
   };
 }
 
-/** For a caller that waited; undefined: the operator ended as wanted, or still runs at the deadline. */
+/** The error for a waiting caller, or undefined if the operator finished as wanted or is still running. */
 function errorOf(operator: Operator, wanted: 'success' | 'canceled', stillLeads: boolean): TypedError | undefined {
   const { operatorId, state, reason } = operator;
   if (isFinished(operator)) {
@@ -83,7 +83,7 @@ function errorOf(operator: Operator, wanted: 'success' | 'canceled', stillLeads:
   return failedPrecondition('OPERATOR_HANDED_OVER', message);
 }
 
-/** The operator reserves the shard at once, but sends nothing before it is in the log. */
+/** The operator reserves the shard immediately, but sends no command until it is recorded in the log. */
 async function begin({ member, work }: LeaderContext, shard: ShardRecord, change: RequestedChange): Promise<Operator> {
   const { controller } = work.planner;
   const admission = controller.admit(change.plan, 'record');
@@ -101,8 +101,8 @@ async function begin({ member, work }: LeaderContext, shard: ShardRecord, change
 }
 
 /**
- * Cancels an operator. The answer comes when the log has its end, or has that its merge is being taken back,
- * so that the next leader does not continue it. With `wait` it comes when the operator has ended.
+ * Cancels an operator. The response is sent once the log records its end or the rollback of its merge, so
+ * that the next leader does not resume it. With `wait`, the response is sent when the operator has finished.
  */
 export async function cancelOperator(
   ctx: LeaderContext,
@@ -117,8 +117,8 @@ export async function cancelOperator(
 }
 
 /**
- * A store is registered a moment before its first report, and a busy one reports late. Returns at once if it
- * cannot take replicas for another reason.
+ * Waits for a report from the store. A new store registers shortly before its first report, and a busy store
+ * reports late. Returns immediately if the store cannot accept replicas for another reason.
  */
 export async function untilHeard(ctx: LeaderContext, storeId: number): Promise<void> {
   const { view } = ctx.work;
@@ -133,7 +133,7 @@ async function waitUntilFree({ work, until }: LeaderContext, shardId: number): P
   const { table } = work.planner;
   const running = table.onShard(shardId);
   const passing = running === undefined || running.plan.source !== 'admin';
-  // Another person's operator may take long. Those of checkers and schedulers end soon.
+  // Wait only for operators of checkers and schedulers. Another administrator's operator may take long.
   const free = (): boolean => table.onShard(shardId) === undefined && work.hasIds(operatorIdsMax, shardId);
   if (passing) await until(free, operatorWaitMs);
   const holder = table.onShard(shardId);
@@ -142,7 +142,7 @@ async function waitUntilFree({ work, until }: LeaderContext, shardId: number): P
   refuseState('OPERATOR_RUNNING', message);
 }
 
-/** voters 0: as its keyspace says. */
+/** Normalizes a target. If it equals the keyspace's default, `voters` is 0, which deletes the target. */
 function targetOf(member: PlacementMember, shard: ShardRecord, target: WantedReplicas): WantedReplicas {
   const usual = member.state.keyspaces.get(shard.keyspaceId)?.replicaCount;
   const asUsual = target.voters === usual && target.learnerStoreIds.length === 0;
@@ -247,7 +247,7 @@ export function promoteLearner(ctx: LeaderContext, storeId: number): ChangeFor {
       throw new TypedFailure(alreadyExists(`a voter of shard ${shard.shardId} on store ${storeId}`));
     }
     return {
-      // The first step waits until the learner has caught up. A voter that is far behind would hold up the
+      // The first step waits until the learner has caught up, because a lagging voter would slow down the
       // quorum.
       plan: planOf(shard, 'promote-learner', addSteps(storeId, replica.replicaId)),
       target: {
@@ -292,7 +292,7 @@ export function splitShard(splitKey: Buffer): ChangeFor {
 }
 
 function checkSplitKey(shard: ShardRecord, splitKey: Buffer): void {
-  // Stores could not read up to a longer one.
+  // Stores do not accept a longer key as a range bound.
   if (splitKey.length > keyBytesMax)
     refuseArgument('split_key', 'KEY_TOO_LARGE', `a split key must not exceed ${keyBytesMax} bytes`);
   const inside = inRange(splitKey, shard.startKey, shard.endKey) && !splitKey.equals(shard.startKey);

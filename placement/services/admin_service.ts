@@ -34,7 +34,9 @@ import { decisionsToWire, drainStatus, verifyShard } from './admin_answers.js';
 import { explainShard, explainStore } from '../planning/explain.js';
 import { repairTime } from './time_service.js';
 
-/** The service for operators and tools. Only the leader knows what stores report: it answers most calls. */
+/**
+ * The service for administrators and tools. The leader serves most calls, because only it has store reports.
+ */
 export function adminService(member: PlacementMember): AdminServer {
   const methods = AdminService;
   return {
@@ -84,7 +86,7 @@ export function adminService(member: PlacementMember): AdminServer {
     drainStore: atLeader(member, methods.drainStore, async ({ storeId, cancel, leadersOnly }, ctx) => {
       if (!cancel && !leadersOnly) checkDrain(ctx, storeId);
       const state = cancel ? 'up' : leadersOnly ? 'maintenance' : 'draining';
-      // A drain moves the leaders, too, and a store that restarts meanwhile must not end it.
+      // Maintenance, as requested before a restart, must not cancel a drain, which moves leaders too.
       const goesOn = leadersOnly && member.state.stores.find(storeId).state === 'draining';
       if (!goesOn) await member.proposer.propose({ kind: 'setStoreState', storeId, state });
       return { store: storeToWire(member.state.stores.find(storeId), member.state, ctx.work.view) };
@@ -118,7 +120,7 @@ export function adminService(member: PlacementMember): AdminServer {
   };
 }
 
-/** This call is answered even without a leader. */
+/** This call works even without a leader, by falling back to this member's state. */
 function getClusterStatus(member: PlacementMember): AdminServer['getClusterStatus'] {
   const method = AdminService.getClusterStatus;
   const fromLeader = atLeader(member, method, (_request, { work }) => clusterStatus(member, work));
@@ -169,14 +171,14 @@ function listShards(
   return { shards, more: ids.length > limit };
 }
 
-/** Refuses a drain that could never end. */
+/** Rejects a drain that could never finish. */
 function checkDrain({ member, work }: LeaderContext, storeId: number): void {
   member.state.stores.find(storeId);
   const refusal = refusalOfDrain(work.view, storeLoads(work.view, work.planner.table), storeId);
   if (refusal !== null) throw new TypedFailure(refusal);
 }
 
-/** The state checks whether the store still holds replicas. */
+/** Removes a stopped store. The state machine checks that it holds no replicas. */
 async function removeStore({ member, work }: LeaderContext, storeId: number): Promise<object> {
   member.state.stores.find(storeId);
   if (!work.view.isSettled()) {

@@ -13,23 +13,23 @@ import { forwardedKey } from '../members/member_connections.js';
 import type { AccessAuthor } from '../state/state_records.js';
 
 /**
- * Who makes a call, and whether it may. Every member judges by its own state. One that forwards a call to the
- * leader says for whom, and the leader judges again.
+ * Authenticates and authorizes calls. Every member decides from its own state. A member that forwards a call
+ * passes on the caller's identity, and the leader authorizes it again.
  */
 
-/** What can be known of a call before it is answered. */
+/** The parts of a call that identify its caller. */
 export type GuardedCall = Pick<ServerUnaryCall<unknown, unknown>, 'getAuthContext'> & { readonly metadata: Metadata };
 
-/** For whom a call was forwarded. Only another server is believed. */
+/** The header with the original caller of a forwarded call. It is trusted only from another server. */
 const callerKey = 'skerry-caller';
 
-/** True: another member has forwarded the call, or makes it on its own account. */
+/** Whether another member forwarded the call or made it on its own behalf. */
 export function isForwarded({ metadata }: Pick<GuardedCall, 'metadata'>): boolean {
   return metadata.get(forwardedKey).length > 0;
 }
 
 export interface KnownCaller {
-  /** For its sessions. 0: it is no user that is known. */
+  /** The user number for the caller's session ids, or 0 for an unknown user. */
   readonly userNumber: number;
   readonly admission: Admission;
   readonly author: AccessAuthor;
@@ -48,7 +48,7 @@ export function identifyCaller({ access, options }: PlacementMember, call: Guard
   return { userNumber: author.isServer ? serverNumber : (known?.number ?? 0), admission, author };
 }
 
-/** Why the call is refused; null: it is not. */
+/** Returns the error with which to reject the call, or null if it is authorized. */
 export function authorizeRequest(
   { state, options }: PlacementMember,
   path: string,
@@ -59,7 +59,9 @@ export function authorizeRequest(
   return authorizeCall(need, admission, keyspaceOf(request, state), options.serversAreKnown ?? false);
 }
 
-/** Tells the audit log of an administrator's call. If it was forwarded, the member asked first did that. */
+/**
+ * Writes an administrative call to the audit log. A forwarded call is logged by the member that received it.
+ */
 export function auditCall(
   { options }: PlacementMember,
   path: string,
@@ -80,7 +82,7 @@ export function auditCall(
   });
 }
 
-/** What the leader has to know of the caller of a call that is forwarded to it. */
+/** The headers that pass the caller's credentials to the leader in a forwarded call. */
 export function headersFor(call: GuardedCall): Headers {
   const [authorization] = call.metadata.get(authorizationKey);
   const caller = { [callerKey]: JSON.stringify(identityOfCall(call)) };
@@ -91,7 +93,7 @@ function callerIdentity(call: GuardedCall): Identity {
   const identity = identityOfCall(call);
   if (identity.kind !== 'server' || !isForwarded(call)) return identity;
   const [caller] = call.metadata.get(callerKey);
-  // What members do on their own account has the mark, too.
+  // A member's own calls are also marked as forwarded, but they name no original caller.
   return caller === undefined ? identity : parseIdentity(caller.toString());
 }
 
@@ -104,7 +106,7 @@ function parseIdentity(text: string): Identity {
 
 type Keyspaces = Pick<PlacementMember['state'], 'keyspaces'>;
 
-/** The keyspace that a request names; 0: none, or one that there is not. */
+/** Returns the id of the keyspace that a request names, or 0 if it names none or an unknown one. */
 function keyspaceOf(request: object, state: Keyspaces): number {
   if ('keyspaceId' in request && typeof request.keyspaceId === 'number') return request.keyspaceId;
   const name = 'keyspace' in request ? request.keyspace : 'name' in request ? request.name : undefined;

@@ -9,13 +9,13 @@ import { backupReports } from '../view/backup_reports.js';
 import { keyspaceToWire, storeToWire } from './convert.js';
 import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
 
-/** Findings of one kind that are named. The others are counted. */
+/** Maximum issues of one kind that are listed. The others are only counted. */
 const listedIssuesMax = 5;
 
-/** A problem of the cluster. A drain is none: if it cannot go on, its shards say why. */
+/** A problem in the cluster. A drain is not a problem in itself, but its blocked shards are. */
 export interface HealthIssue {
   readonly text: string;
-  /** The command that cures it, or that says more. */
+  /** A command that fixes the problem or shows more details. */
   readonly cure: string;
 }
 
@@ -24,7 +24,7 @@ interface ShardCounts {
   underReplicated: number;
 }
 
-/** The cluster's summary for people. Without the leader's work it only has the replicated state. */
+/** Builds the cluster's status summary. Without `work`, it uses only the replicated state. */
 export function clusterStatus(
   member: PlacementMember,
   work: LeaderWork | null,
@@ -52,7 +52,7 @@ export function clusterStatus(
   };
 }
 
-/** Looks at every shard and every store. */
+/** Checks every shard and every store for health issues. */
 export function examineCluster(
   member: PlacementMember,
   work: LeaderWork | null,
@@ -65,7 +65,7 @@ export function examineCluster(
     if (work === null) continue;
     if (isUnderReplicated(work, shard)) counts.underReplicated++;
     const found = work.planner.blocked.get(shard.shardId);
-    // Whoever waits for a limit gets its turn.
+    // A throttled repair is not an issue, because it will start eventually.
     if (found === undefined || found.obstacle.kind === 'limit') continue;
     const why = `${found.wants.reason}; ${describeBlockingReason(found.obstacle, work.view.nowMs)}`;
     blocked.push({ text: `shard ${shard.shardId}: ${why}`, cure: `skerry shard why ${shard.shardId}` });
@@ -137,7 +137,7 @@ function expiry(server: string, expiresAtMs: number): HealthIssue {
   return { text: `the certificate of ${server} expires at ${at}: renew it`, cure: 'skerry cert --hosts HOSTS' };
 }
 
-/** Also without a leader: then they are what this member sees. */
+/** Finds issues of placement members. Without a leader, they reflect this member's view. */
 function memberFindings(member: PlacementMember, work: LeaderWork | null): HealthIssue[] {
   const { memberId, transport } = member.options;
   const found: HealthIssue[] = [];
@@ -161,7 +161,7 @@ function storeFindings({ state }: PlacementMember, work: LeaderWork | null): Hea
   for (const { storeId, address, state: phase } of state.stores.all()) {
     if (phase === 'tombstone') continue;
     const add = (text: string, cure: string): void => void found.push({ text: `store ${storeId} ${text}`, cure });
-    // An absent store is not a finding if it holds nothing and is being drained or counts as down.
+    // A disconnected store is not an issue if it holds no replicas and is being drained or is down.
     const isGone = state.shards.idsOn(storeId).size === 0 && (phase === 'draining' || view.isDown(storeId));
     if (!isGone && view.isSettled() && !view.isConnected(storeId)) {
       const age = view.heartbeatAgeMs(storeId);
@@ -171,7 +171,8 @@ function storeFindings({ state }: PlacementMember, work: LeaderWork | null): Hea
     }
     const report = view.report(storeId);
     if (report === undefined) continue;
-    // Normally a store in maintenance is stopped before its drain is measured.
+    // A store in maintenance is normally stopped before its drain rate is known. Report one that keeps
+    // running.
     const stays = phase === 'maintenance' && (work.drains.progress(storeId)?.perSecond ?? null) !== null;
     if (stays && view.isConnected(storeId)) {
       add('is in maintenance, so it gets no leaders or replicas', `skerry store drain ${storeId} --cancel`);

@@ -8,7 +8,7 @@ import { describeStep } from '../operators/step.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { KeyspaceRecord, ShardRecord, StoreRecord } from '../state/state_records.js';
 
-/** Conversion of records and observations to messages. */
+/** Converts state records and observations to protobuf messages. */
 
 export function keyspaceToWire(keyspace: KeyspaceRecord): Keyspace {
   const { keyspaceId, name, partitioning, replicaCount, initialShards, phase } = keyspace;
@@ -26,7 +26,7 @@ export function buildRoute(shard: ShardRecord, leaders: LeaderTable): ShardRoute
   };
 }
 
-/** Without a view, what only the leader observes stays zero. */
+/** Without a view, the fields that only the leader observes are left at their defaults. */
 export function storeToWire(store: StoreRecord, state: ClusterState, view: ClusterView | null): Store {
   const report = view?.report(store.storeId);
   return {

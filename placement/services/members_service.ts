@@ -8,14 +8,14 @@ import type { PlacementMember } from '../group/placement_member.js';
 import { refuseArgument, refuseState, TypedFailure } from '../typed_failure.js';
 import { atLeader, clusterFault, type LeaderContext, local, notInTime, serve } from './unary.js';
 
-/** Requests about the members of the placement group. The leader's Membership carries them out. */
+/** Requests about the placement group's members. The leader's Membership carries out the changes. */
 export function membersService(member: PlacementMember): MembersServer {
   const methods = MembersService;
   return {
     list: atLeader(member, methods.list, () => ({ members: statuses(member) })),
     add: atLeader(member, methods.add, async ({ address, wait }, ctx) => {
       checkAddress(address);
-      // Before the first members are recorded, their ids would be given out again.
+      // Wait until the initial members are recorded. Otherwise their ids would be allocated again.
       await until(ctx, () => allRecorded(member));
       const memberId = await member.proposer.propose({ kind: 'putMember', memberId: 0, address });
       const votes = (): boolean => member.groupStatus().confState.voters.includes(memberId);
@@ -28,7 +28,8 @@ export function membersService(member: PlacementMember): MembersServer {
       if (wait) await until(ctx, () => member.state.members.get(memberId) === undefined);
       return {};
     }),
-    // A joining member takes the list before it has a state: it may know nobody to get one from.
+    // A joining member accepts the list before it has a state, because it may know no member that could send
+    // one.
     tell: serve(member, methods.tell, ({ clusterId, list }) => {
       const fault = clusterFault(member.clusterId, clusterId);
       if (fault !== null) return Promise.reject(new TypedFailure(fault));
@@ -47,13 +48,16 @@ export function membersService(member: PlacementMember): MembersServer {
       }
       const { progress, commit } = member.groupStatus();
       const match = progress.find((p) => p.replicaId === request.memberId)?.match ?? 0;
-      // Only committed entries count: others may have been removed from its log for good reasons.
+      // Only committed entries count, because Raft may legitimately have truncated the others.
       return answerIntroduction(member.options, request, Math.min(match, commit));
     }),
   };
 }
 
-/** @throws TypedFailure if it does not hold in time. The change continues, and the caller may ask again. */
+/**
+ * Waits for a condition. After a timeout, the change continues and the caller may retry.
+ * @throws TypedFailure if the condition does not hold in time
+ */
 async function until(ctx: LeaderContext, holds: () => boolean): Promise<void> {
   await ctx.until(holds);
   if (!holds()) throw notInTime(ctx);

@@ -16,7 +16,7 @@ import type { MetadataEntry, MetadataTable } from '../state/metadata_table.js';
 import { refuseArgument } from '../typed_failure.js';
 import { atLeader, catchUp, local, type UnaryContext } from './unary.js';
 
-/** Small values for configuration and service discovery. The leader writes, and every member reads. */
+/** Small values for configuration and service discovery. The leader serves writes, and any member reads. */
 export function metadataService(member: PlacementMember): MetadataServer {
   const methods = MetadataService;
   return {
@@ -53,7 +53,7 @@ export function metadataService(member: PlacementMember): MetadataServer {
   };
 }
 
-/** The table with everything that was acknowledged before the call. With `stale` as it is on this member. */
+/** Returns the table for a linearizable read. With `stale`, it does not catch up with the leader first. */
 async function tableOf(ctx: UnaryContext, stale: boolean): Promise<MetadataTable> {
   if (!stale) await catchUp(ctx);
   return ctx.member.state.metadata;

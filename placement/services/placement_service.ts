@@ -117,7 +117,7 @@ export function placementService(member: PlacementMember): PlacementServer {
     lookupRoute: local(member, methods.lookupRoute, async ({ keyspaceId, encodedKey }, ctx) => {
       await requireKeyspace(ctx, keyspaceId);
       const shard = member.state.shards.at(keyspaceId, encodedKey);
-      // One half of a split has not been reported yet. The caller asks again.
+      // One half of a split has not been reported yet. The caller retries.
       if (shard === undefined) throw new TypedFailure(shardNotFound(0));
       const route = buildRoute(shard, member.leaders);
       return { route, stores: storesOf(member, [route]) };
@@ -125,8 +125,8 @@ export function placementService(member: PlacementMember): PlacementServer {
     listRoutes: local(member, methods.listRoutes, (request, ctx) => listRoutes(request, ctx)),
     getShardById: local(member, methods.getShardById, async ({ shardId, keyspaceId, startKey }, ctx) => {
       const byId = await findUpToDate(ctx, () => member.state.shards.get(shardId));
-      // The shard may have been merged into another one. A caller that knows its range learns who holds it
-      // now.
+      // The shard may have been merged into another one. If the caller passed its start key, return the shard
+      // that now holds that key.
       const { state } = member;
       const shard =
         byId ??
@@ -159,7 +159,7 @@ function visible(keyspace: KeyspaceRecord | undefined): KeyspaceRecord | undefin
   return keyspace?.phase === 'planning' ? undefined : keyspace;
 }
 
-/** Looks again after catching up: this member may lag behind, or may have lost its leadership. */
+/** Retries a failed lookup after catching up, because this member may lag or may have lost leadership. */
 async function findUpToDate<T>(ctx: UnaryContext, find: () => T | undefined): Promise<T | undefined> {
   const found = find();
   if (found !== undefined) return found;
@@ -213,7 +213,7 @@ function checkRegistration(request: RegisterStoreRequest): void {
   if (new Set(request.labels.map((l) => l.key)).size !== request.labels.length) refuseArgument('labels', 'LABEL_TWICE');
 }
 
-/** A store gets the address with which it registers, unless another connected store has it. */
+/** A store may register any address, unless another connected store already advertises it. */
 function checkOwner({ address, directoryId }: RegisterStoreRequest, work: LeaderWork): void {
   const owner = work.view.state.stores.atAddress(address);
   if (owner === undefined || owner.directoryId === directoryId || owner.state === 'tombstone') return;
@@ -222,7 +222,7 @@ function checkOwner({ address, directoryId }: RegisterStoreRequest, work: Leader
     const message = `store ${storeId} is connected and advertises ${address}: give this store an advertise_address of its own`;
     refuseState('ADDRESS_TAKEN', message, [storeId]);
   }
-  // A new leader does not know yet which stores are there. The store asks again.
+  // A new leader does not know yet which stores are connected. The store retries.
   if (!work.view.isSettled()) throw new TypedFailure(placementUnavailable(''));
 }
 
@@ -232,7 +232,8 @@ function watchRoutes(
 ): void {
   const { clusterId, keyspaceId } = call.request;
   const mirror = isForwarded(call);
-  // The mirror of another member has all routes, whoever watches that one.
+  // A mirror receives all routes on behalf of another member's watchers, so it is authorized as a server
+  // call.
   const { path } = mirror ? PlacementService.storeSession : PlacementService.watchRoutes;
   const denied = (): TypedError | null => authorizeRequest(member, path, call.request, identifyCaller(member, call));
   const fault =
@@ -260,7 +261,9 @@ function watchRoutes(
   call.on('close', () => watcher.close());
 }
 
-/** The first frame names the store. The session lasts until a side ends it or this member stops leading. */
+/**
+ * The first frame identifies the store. The session lasts until either side closes it or leadership is lost.
+ */
 function storeSession(
   member: PlacementMember,
   call: ServerDuplexStream<StoreSessionRequest, StoreSessionResponse>,
@@ -309,8 +312,9 @@ function storeSession(
 }
 
 /**
- * Compares with the stores that have a session: if registered ones counted, a cluster could never change its
- * settings. Two that register at the same moment miss each other here, so each session is checked, too.
+ * Compares a store's Raft timing with that of the stores that have a session. If all registered stores
+ * counted, a cluster could never change its timing. Two stores that register concurrently miss each other, so
+ * the check is repeated when a session opens.
  */
 function timingFault(
   { state }: PlacementMember,

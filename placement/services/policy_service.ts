@@ -6,7 +6,7 @@ import { planPolicy } from '../planning/rules/policy_plan.js';
 import { refuseArgument } from '../typed_failure.js';
 import type { LeaderContext } from './unary.js';
 
-/** Lists what the policy changes, and puts it in force unless this is a dry run. */
+/** Lists the changes that a policy causes, and sets the policy unless this is a dry run. */
 export async function setPolicy(
   { member, work }: LeaderContext,
   { keyspace: name, policy, plan }: SetKeyspacePolicyRequest,

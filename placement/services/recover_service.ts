@@ -12,15 +12,16 @@ import { planRecovery, type RecoveryPlan, type ShardRecovery } from '../recovery
 import { refuseState, refuseArgument, TypedFailure } from '../typed_failure.js';
 import { atLeader, type LeaderContext, notInTime } from './unary.js';
 
-/** What a person must type to have a plan applied. */
+/** The confirmation that an administrator must type to apply a plan. */
 const recoverConfirmation = 'I accept that acknowledged writes may be lost';
 
 /**
- * Recovery of shards that lost the majority of their voters. recovery/recovery_plan.ts says from which
- * replica, store/replicas/replica_recovery.ts says how.
+ * Unsafe recovery of shards that lost a majority of their voters. recovery/recovery_plan.ts chooses the
+ * replicas, and store/replicas/replica_recovery.ts restores the shards from them.
  *
- * Plans are not stored. Applying one makes it again, and continues only if its id is still the same. Shards
- * without a leader do not change, so it is the same unless stores came or went in between.
+ * Plans are not stored. To apply a plan, the service computes it again and continues only if its id is
+ * unchanged. A shard without a leader cannot change, so the id differs only if stores have started or stopped
+ * in between.
  */
 export function recoverService(member: PlacementMember): RecoverServer {
   const methods = RecoverService;
@@ -83,7 +84,10 @@ async function makePlan(ctx: LeaderContext, given: readonly number[]): Promise<{
   return { plan, planId: idOf(deadStoreIds, plan) };
 }
 
-/** The dead stores must be silent, and all others must answer: one of them may hold what is missing. */
+/**
+ * Checks that the dead stores are disconnected and all others are connected, because any of them may hold the
+ * newest data.
+ */
 function livingStores({ member, work }: LeaderContext, deadStoreIds: readonly number[]): number[] {
   if (deadStoreIds.length === 0) refuseArgument('dead_store_ids', 'NO_STORES', 'specify at least one dead store');
   for (const storeId of deadStoreIds) {
@@ -111,7 +115,7 @@ async function applyPlan(
   deadStoreIds: readonly number[],
   plan: RecoveryPlan,
 ): Promise<void> {
-  // This comes first, so that no lost majority can come back beside the recovered shard.
+  // Tombstone the stores first, so that a lost majority cannot return alongside the recovered shard.
   await member.proposer.propose({ kind: 'buryStores', storeIds: [...new Set(deadStoreIds)] });
   const records = plan.recoveries.map((r) => r.record);
   for (let at = 0; at < records.length; at += recoveriesPerCommandMax) {

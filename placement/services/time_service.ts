@@ -4,7 +4,7 @@ import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
 import { refuseState } from '../typed_failure.js';
 import type { LeaderContext } from './unary.js';
 
-/** Has every connected store repair the shards that it leads, and waits for their reports. */
+/** Tells every connected store to repair the time of the shards that it leads, and waits for the reports. */
 export async function repairTime(ctx: LeaderContext, acceptClock: boolean): Promise<Omit<RepairTimeResponse, 'error'>> {
   const { member, work } = ctx;
   const { active } = member.state.clusterVersion;

@@ -30,7 +30,7 @@ export interface UnaryContext {
   readonly caller: KnownCaller;
   /** True if the caller is a client of wire version 1. */
   readonly isVersion1Client: boolean;
-  /** For whom the leader gets a forwarded call. */
+  /** The headers that identify the caller when the call is forwarded to the leader. */
   readonly headers: () => Headers;
   /** Milliseconds until the caller's deadline; never negative. */
   remainingMs(): number;
@@ -38,16 +38,19 @@ export interface UnaryContext {
 
 export interface LeaderContext extends UnaryContext {
   readonly work: LeaderWork;
-  /** Waits until it holds: for so many milliseconds, and while this member leads and the caller waits. */
+  /** Waits until the condition holds, the timeout or the caller's deadline passes, or leadership is lost. */
   readonly until: (holds: () => boolean, timeoutMs?: number) => Promise<void>;
 }
 
-/** For a caller that would have to wait for longer. The next leader goes on with the work. */
+/** The error for a wait that ended early: a deadline, or a change of leader. The work itself continues. */
 export function notInTime({ member, work }: Pick<LeaderContext, 'member' | 'work'>): TypedFailure {
   return new TypedFailure(member.leading === work ? deadlineExceeded() : placementUnavailable(member.leaderAddress()));
 }
 
-/** Applies everything that was acknowledged before this call. @throws TypedFailure without a leader */
+/**
+ * Waits until all writes acknowledged before this call are applied on this member.
+ * @throws TypedFailure if there is no leader
+ */
 export async function catchUp(ctx: UnaryContext): Promise<void> {
   const { member } = ctx;
   const isUpToDate = await member.catchUp(Math.min(leaderWaitMs, ctx.remainingMs()));
@@ -59,14 +62,14 @@ interface UnaryReply {
   error: TypedError | undefined;
 }
 
-/** What a handler reads of a call. So one can be made for somebody who did not come by gRPC. */
+/** The parts of a call that a handler reads. The dashboard builds such calls for HTTP requests. */
 export type UnaryCall<Q> = Pick<ServerUnaryCall<Q, unknown>, 'request' | 'metadata' | 'getDeadline' | 'getAuthContext'>;
 export type UnaryHandler<Q, A> = (call: UnaryCall<Q>, callback: sendUnaryData<A>) => void;
 
 type Method<Q, A> = MethodDefinition<Q, A>;
 type Answer<A> = Omit<A, 'error'>;
 
-/** A call that any member answers from its own state. */
+/** A call that any member serves from its own state. */
 export function local<Q extends object, A extends UnaryReply>(
   member: PlacementMember,
   method: Method<Q, A>,
@@ -78,10 +81,10 @@ export function local<Q extends object, A extends UnaryReply>(
   });
 }
 
-/** Whether a call may be repeated when its answer was lost. If not, the answer is Undetermined. */
+/** Whether a call is safe to retry after its response was lost. If not, the error is Undetermined. */
 export type Repetition = 'repeatable' | 'once';
 
-/** A call that the leader answers. Any other member forwards it to the leader, once. */
+/** A call that the leader serves. Any other member forwards it to the leader, for at most one hop. */
 export function atLeader<Q extends object, A extends UnaryReply>(
   member: PlacementMember,
   method: Method<Q, A>,
@@ -134,11 +137,11 @@ async function forward<Q, A extends UnaryReply>(
   }
 }
 
-/** Refuses requests that name another cluster. Those without a cluster id (GetClusterInfo) pass. */
+/** Rejects requests for another cluster. Requests without a cluster id (GetClusterInfo) are allowed. */
 async function checkCluster(request: object, ctx: UnaryContext): Promise<void> {
   if (!('clusterId' in request) || typeof request.clusterId !== 'number') return;
   const { member } = ctx;
-  // A member that has just been added knows nothing yet.
+  // A member that has just been added has no state yet.
   if (member.state.clusterId === 0) await catchUp(ctx);
   const fault = clusterFault(member.state.clusterId, request.clusterId);
   if (fault !== null) throw new TypedFailure(fault);
@@ -149,13 +152,13 @@ export function clusterFault(actual: number, clusterId: number): TypedError | nu
   return resolveClusterId(clusterId) === actual ? null : clusterMismatch(clusterId, actual);
 }
 
-/** A call that any member answers, with no look at the cluster's id. */
+/** A call that any member serves without checking the cluster id. */
 export function serve<Q extends object, A extends UnaryReply>(
   member: PlacementMember,
   method: Method<Q, A>,
   handle: (request: Q, ctx: UnaryContext, forwarded: boolean) => Promise<Answer<A>>,
 ): UnaryHandler<Q, A> {
-  // In proto3, no bytes are a message with default values in every field.
+  // In proto3, an empty buffer decodes to a message with default values in every field.
   const refused = (error: TypedError): A => ({ ...method.responseDeserialize(Buffer.alloc(0)), error });
   return (call, callback) => {
     const ctx = contextOf(member, call);

@@ -7,7 +7,7 @@ import { refuseArgument, TypedFailure } from '../typed_failure.js';
 import type { AccessAuthor } from './state_records.js';
 
 type Change = NonNullable<AccessChange['change']>;
-/** value: the id of a new token, otherwise 0. */
+/** The rules after a change. `value` is the id of a new token, and otherwise 0. */
 interface Changed {
   readonly rules: AccessRules;
   readonly value: number;
@@ -17,12 +17,12 @@ const hashBytes = 32;
 const hasPlace: ReadonlySet<Permission> = new Set<Permission>([Permission.READ, Permission.WRITE, Permission.ADMIN]);
 
 /**
- * The rules of who may do what. They are small, so every change makes them anew, and every server gets all of
- * them.
+ * The access rules: roles, users and tokens. They are small, so every change creates a new copy, and every
+ * server receives all of them.
  *
- * While access is required, whoever changes the rules is an administrator and must still be one afterwards,
- * by the same token or certificate (INV-56). So nobody locks the cluster up by a change, not even by the one
- * that turns it on.
+ * While authentication is required, only an administrator may change the rules, and must still be an
+ * administrator afterwards with the same token or certificate (INV-56). No change can therefore cause a
+ * lockout, including the change that turns authentication on.
  */
 export class AccessTable {
   private present = AccessRules.create();
@@ -35,7 +35,10 @@ export class AccessTable {
     this.present = rules;
   }
 
-  /** The id of a new token, otherwise 0. @throws TypedFailure */
+  /**
+   * Applies a change. Returns the id of a new token, and otherwise 0.
+   * @throws TypedFailure
+   */
   apply({ change }: AccessChange, author: AccessAuthor, nowMs: number, isKeyspace: (id: number) => boolean): number {
     if (change === undefined) return refuseArgument('change', 'MISSING');
     const { rules, value } = this.changed(change, nowMs, isKeyspace);
@@ -45,7 +48,10 @@ export class AccessTable {
     return value;
   }
 
-  /** True: there were grants for the keyspace. A new one never gets its id, so this only tidies up. */
+  /**
+   * Removes a dropped keyspace's grants, and returns true if it had any. This is only cleanup, because
+   * keyspace ids are never reused.
+   */
   forgetKeyspace(keyspaceId: number): boolean {
     const { roles, version } = this.present;
     if (!roles.some(({ grants }) => grants.some((grant) => grant.keyspaceId === keyspaceId))) return false;
@@ -100,7 +106,7 @@ export class AccessTable {
     }
   }
 
-  /** A repeated request finds the token that the first one made. */
+  /** Idempotent: a retry returns the token that the first request created. */
   private addToken({ user, hash, expiresAtMs }: Token, nowMs: number): Changed {
     const { present: rules } = this;
     if (hash.length !== hashBytes) refuseArgument('hash', 'NOT_SHA256');
@@ -110,7 +116,7 @@ export class AccessTable {
     if (known !== undefined) return { rules, value: known.tokenId };
     const tokenId = rules.lastTokenId + 1;
     const token = { tokenId, user, hash: Buffer.from(hash), expiresAtMs, createdAtMs: nowMs };
-    // Those that have long expired go when a new one comes.
+    // Expired tokens are purged whenever a token is added.
     const tokens = rules.tokens.filter((one) => !hasExpired(one, nowMs));
     return { rules: { ...rules, tokens: [...tokens, token], lastTokenId: tokenId }, value: tokenId };
   }
@@ -150,7 +156,7 @@ function checkRole({ name, grants }: Role, isKeyspace: (id: number) => boolean):
   }
 }
 
-/** @throws TypedFailure when the rules may not become these */
+/** @throws TypedFailure if the new rules are too large or would lock their author out */
 function checkRules(rules: AccessRules, author: AccessAuthor, nowMs: number): void {
   const bytes = AccessRules.encode(rules).finish().length;
   if (bytes > accessBytesMax) {

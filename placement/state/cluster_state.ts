@@ -36,8 +36,9 @@ type CommandKind = PlacementCommand['kind'];
 type StateCommand<K extends CommandKind> = { [P in K]: Extract<PlacementCommand, { kind: P }> }[K];
 
 /**
- * What the placement group agrees on. Pure: the same commands in the same order make the same state on every
- * member. Who leads a shard and how a store is doing is observed by every leader anew (view/cluster_view.ts).
+ * The replicated state of the placement group. It is deterministic: the same commands in the same order
+ * produce the same state on every member. Shard leaders and store health are not part of it, because each
+ * placement leader observes them itself (view/cluster_view.ts).
  */
 export class ClusterState {
   readonly stores = new StoreTable();
@@ -70,7 +71,7 @@ export class ClusterState {
     return this.meta;
   }
 
-  /** True when the keyspace existed and was dropped. A member that lags behind may say false. */
+  /** Whether the keyspace existed and was dropped. A lagging member may wrongly return false. */
   wasDropped(keyspaceId: number): boolean {
     return keyspaceId > 0 && keyspaceId < this.meta.nextKeyspaceId && this.keyspaces.get(keyspaceId) === undefined;
   }
@@ -80,13 +81,13 @@ export class ClusterState {
     return this.targets.get(shard.shardId)?.voters ?? this.keyspaces.get(shard.keyspaceId)?.replicaCount ?? 0;
   }
 
-  /** True when it was a store of this cluster and was removed. */
+  /** Whether the store belonged to this cluster and was removed. */
   wasRemoved(storeId: number): boolean {
     const store = this.stores.get(storeId);
     return store === undefined ? storeId > 0 && storeId < this.meta.nextStoreId : store.state === 'tombstone';
   }
 
-  /** The rows that changed since the last call. */
+  /** Returns the rows that changed since the last call. */
   takeChanges(): StateChanges {
     const taken = this.changes;
     this.changes = new StateChanges();
@@ -102,7 +103,10 @@ export class ClusterState {
     }
   }
 
-  /** What each command does. Returns its result. @throws TypedFailure before it changes anything */
+  /**
+   * The handler of each command, which returns its result. A handler that rejects a command throws
+   * TypedFailure before it changes anything.
+   */
   private readonly commands: { readonly [K in CommandKind]: (command: StateCommand<K>) => number } = {
     bootstrap: (command) => this.bootstrap(command),
     registerStore: (command) => this.registerStore(command),
@@ -152,8 +156,8 @@ export class ClusterState {
     const before = this.stores.registrant(command.storeId, command.directoryId);
     const other = this.stores.atAddress(command.address);
     if (other !== undefined && other.storeId !== before?.storeId) {
-      // A store that moved to another port keeps its old address on record until it registers again. So the
-      // newcomer gets the address.
+      // The previous owner may have moved to another port without registering again yet, so the address is
+      // reassigned.
       this.putStore({ ...other, address: '' });
     }
     const storeId = before?.storeId ?? this.meta.nextStoreId;
@@ -277,7 +281,10 @@ export class ClusterState {
     return keyspaceId;
   }
 
-  /** True when the descriptor was newer and was taken (INV-40, INV-42). Reports may race with each other. */
+  /**
+   * Accepts a descriptor if it is newer (INV-40, INV-42), and returns whether it did. Reports may be
+   * reordered.
+   */
   private updateShard(given: Shard): boolean {
     const shard = toShardRecord(given);
     if (shard === null || this.keyspaces.get(shard.keyspaceId) === undefined) return false;
@@ -296,12 +303,12 @@ export class ClusterState {
     this.putShard(shard);
     const recovery = this.recoveries.get(shard.shardId);
     if (recovery !== undefined && shard.epoch.confVer >= recovery.epoch.confVer) this.endRecovery(shard.shardId);
-    // Ids in reports were allocated here. A counter behind them would give one out twice (INV-43).
+    // Keep the counter above all reported ids, so that no id is allocated twice (INV-43).
     if (highest >= this.meta.nextId) this.setMeta({ nextId: highest + 1 });
     return true;
   }
 
-  /** True for a late report of a merged shard: another one has its keys at a later version. */
+  /** Detects a delayed report of a merged shard: another shard holds its keys at a later version. */
   private wasMerged(shard: ShardRecord): boolean {
     const holder = this.shards.at(shard.keyspaceId, shard.startKey);
     return holder !== undefined && holder.epoch.version > shard.epoch.version;
@@ -318,7 +325,7 @@ export class ClusterState {
     if (this.recoveries.delete(shardId)) this.changes.recoveries.add(shardId);
   }
 
-  /** An earlier choice stays while its store is in the cluster (INV-47). */
+  /** An earlier choice is kept as long as its store is in the cluster (INV-47). */
   private recoverShards(records: readonly RecoveryRecord[]): number {
     const wanted = records.filter(({ shardId, replicaId, epoch }) => {
       const before = this.recoveries.get(shardId);
@@ -353,7 +360,7 @@ export class ClusterState {
     return operatorId;
   }
 
-  /** True: the record was taken. A record that comes after the operator's end is not. */
+  /** Returns whether the record was accepted. A record that arrives after the operator's end is ignored. */
   private recordOperator(record: OperatorRecord): boolean {
     const { operatorId, shardId } = record;
     const targetBefore = this.operators.isRunning(operatorId)
@@ -377,7 +384,7 @@ export class ClusterState {
   private recordFinding({ shardId, verdict }: ScrubFinding): boolean {
     if (this.shards.get(shardId) === undefined) return false;
     const isKnown = this.findings.get(shardId) !== undefined;
-    // Past their number only the present leader knows further ones.
+    // Above the limit, further inconsistencies are known only to the current leader.
     if (!isKnown && (verdict === null || this.findings.size >= inconsistenciesMax)) return false;
     if (verdict === null) this.findings.delete(shardId);
     else this.findings.put(verdict);
@@ -463,9 +470,9 @@ export class ClusterState {
     this.changes.shards.add(shard.shardId);
   }
 
-  /** Loads a row. As with all tables, that does not count as a change. */
+  /** Loads a row. As in all tables, loading does not count as a change. */
   restoreMeta(meta: MetaRecord): void {
-    // A record of an earlier version lacks what came since.
+    // A record written by an earlier version lacks the newer fields, so fill in their defaults.
     this.meta = { ...firstMeta, ...meta };
   }
 }
@@ -482,5 +489,5 @@ const firstMeta: MetaRecord = {
   hadDefaultKeyspace: false,
   clusterVersion: initialClusterVersion,
 };
-/** Operators end within minutes. */
+/** The retry delay when too many operators are recorded. Operators finish within minutes. */
 const operatorsBusyRetryMs = 10_000;

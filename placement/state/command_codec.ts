@@ -6,14 +6,14 @@ import type { PlacementCommand, ShardPlan } from './commands.js';
 /**
  * The format of commands in the log:
  *
- *   version u8 ‖ head length u32 ‖ head (JSON) ‖ (part length u32 ‖ part)*
+ *   version u8 ‖ header length u32 ‖ header (JSON) ‖ (part length u32 ‖ part)*
  *
- * The head is the command without its parts. Parts are shards in proto format (a planned one is a descriptor
- * without ids), or a value.
+ * The header is the command without its binary parts. A part is a protobuf shard, a metadata value or an
+ * access change. A planned shard is encoded as a descriptor without ids.
  */
 const commandVersion = 1;
 
-/** What JSON gives back as it was: a command with bytes needs a case of its own below. */
+/** The types that survive a JSON round trip. A command that contains bytes needs its own case below. */
 type Plain<T> = T extends Uint8Array ? never : T extends object ? { [K in keyof T]: Plain<T[K]> } : T;
 
 export function encodeCommand(command: PlacementCommand): Buffer {
@@ -31,7 +31,7 @@ export function encodeCommand(command: PlacementCommand): Buffer {
   }
 }
 
-/** Asserts on bytes that no encodeCommand() up to this version made: the log is not this group's. */
+/** Fails an assertion on an unknown format, which means that the log is newer or belongs to another group. */
 export function decodeCommand(bytes: Buffer): PlacementCommand {
   assert(
     bytes[0] === commandVersion,
@@ -48,7 +48,7 @@ export function decodeCommand(bytes: Buffer): PlacementCommand {
   const shards = (): Shard[] => parts.map((part) => Shard.decode(part));
   if (head.kind === 'addShards') return { ...head, shards: shards().map(shardToPlan) };
   if (head.kind === 'updateShards') return { ...head, shards: shards() };
-  // Copies, here and below: the tables keep them, and a view would keep the whole log entry in memory.
+  // Copy the bytes, here and below. The tables keep them, and a view would retain the whole log entry.
   if (head.kind === 'changeAccess')
     return { ...head, change: AccessChange.decode(Buffer.from(must(parts[0], 'a change'))) };
   if (head.kind === 'setMetadata') return { ...head, value: Buffer.from(must(parts[0], 'a value')) };

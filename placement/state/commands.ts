@@ -7,11 +7,14 @@ import type { ScrubVerdict } from '../scrub/verdict.js';
 import type { OperatorRecord } from './operator_records.js';
 import type { AccessAuthor, RecoveryRecord, WantedReplicas, StoredStoreState } from './state_records.js';
 
-/** The commands in the placement group's log. Deterministic: ids that they make come from the state. */
+/** The commands in the placement group's log. They are deterministic, and allocate ids from the state. */
 export type PlacementCommand =
   /** Gives the cluster its id, unless it has one. Result: the id. */
   | { readonly kind: 'bootstrap'; readonly clusterId: number }
-  /** storeId 0 asks for an id. A known directory gets its old one. Result: the store id. */
+  /**
+   * Registers a store. With storeId 0, a known directory gets its old id, and a new one a new id. Result: the
+   * store id.
+   */
   | {
       readonly kind: 'registerStore';
       readonly storeId: number;
@@ -42,17 +45,19 @@ export type PlacementCommand =
   | { readonly kind: 'setStoreState'; readonly storeId: number; readonly state: StoredStoreState }
   /** Removes a store without replicas. Its id is never used again. Result: the store id. */
   | { readonly kind: 'removeStore'; readonly storeId: number }
-  /** Makes a keyspace in phase planning. Result: its id. */
+  /** Creates a keyspace in the phase `planning`. Result: its id. */
   | {
       readonly kind: 'createKeyspace';
       readonly name: string;
       readonly partitioning: Partitioning;
       readonly replicaCount: number;
       readonly initialShards: number;
-      /** Absent: replicaCount voters, on any stores. */
+      /** If absent, each shard has `replicaCount` voters on any stores. */
       readonly rules?: PlacementRules;
     }
-  /** Adds shards in key order. The last one ends the planning. Result: number of shards so far. */
+  /**
+   * Adds shards in key order. The last shard ends the phase `planning`. Result: the number of shards so far.
+   */
   | { readonly kind: 'addShards'; readonly keyspaceId: number; readonly shards: readonly ShardPlan[] }
   /** Removes a keyspace that is still being planned. Result: its id. */
   | { readonly kind: 'abandonKeyspace'; readonly keyspaceId: number }
@@ -60,32 +65,36 @@ export type PlacementCommand =
   | { readonly kind: 'dropKeyspace'; readonly keyspaceId: number }
   /** Result: the keyspace id. */
   | { readonly kind: 'markKeyspaceReady'; readonly keyspaceId: number }
-  /** Sets what the keyspace wants of its replicas, their number included. Result: the keyspace id. */
+  /** Sets the keyspace's placement rules, including its replica count. Result: the keyspace id. */
   | { readonly kind: 'setKeyspaceRules'; readonly keyspaceId: number; readonly rules: PlacementRules }
-  /** Takes newer descriptors, and new shards (children of splits). Result: number of descriptors taken. */
+  /** Accepts newer descriptors and the new shards of splits. Result: the number accepted. */
   | { readonly kind: 'updateShards'; readonly shards: readonly Shard[] }
   /** Result: the first of `count` ids. */
   | { readonly kind: 'allocateIds'; readonly count: number }
   /**
-   * Records a requested operator, together with the shard's new target (voters 0: as its keyspace says; null:
-   * no change). Result: the operator id.
+   * Records a requested operator together with the shard's new target. A target with 0 voters restores the
+   * keyspace's default, and null leaves the target unchanged. Result: the operator id.
    */
   | { readonly kind: 'startOperator'; readonly operator: OperatorRecord; readonly target: WantedReplicas | null }
   /**
-   * Records how far operators are, and which ended. One that ended without success restores its shard's
-   * target. Result: number of records taken.
+   * Records the progress or end of operators. An operator that failed restores its shard's previous target.
+   * Result: the number of records accepted.
    */
   | { readonly kind: 'recordOperators'; readonly operators: readonly OperatorRecord[] }
-  /** Records results of comparisons of replicas. Result: number of findings taken. */
+  /** Records the results of consistency checks. Result: the number accepted. */
   | { readonly kind: 'recordFindings'; readonly findings: readonly ScrubFinding[] }
-  /** Makes tombstones of stores that are gone for good, whatever they held. Result: number of stores. */
+  /**
+   * Turns permanently lost stores into tombstones, even if they hold replicas. Result: the number of stores.
+   */
   | { readonly kind: 'buryStores'; readonly storeIds: readonly number[] }
   /**
-   * Chooses the replicas from which shards without a majority go on. An earlier choice stays while its store
-   * is in the cluster. Result: number of choices taken.
+   * Records the replicas from which shards without a quorum are restored. An earlier choice is kept as long
+   * as its store is in the cluster. Result: the number of choices accepted.
    */
   | { readonly kind: 'recoverShards'; readonly shards: readonly RecoveryRecord[] }
-  /** ifVersion: only if the entry has this version (0: there is none). Result: its new version. */
+  /**
+   * Sets an entry. With `ifVersion`, it must have that version, or not exist if 0. Result: its new version.
+   */
   | {
       readonly kind: 'setMetadata';
       readonly key: string;
@@ -94,27 +103,27 @@ export type PlacementCommand =
     }
   /** Result: 1 if there was an entry, otherwise 0. */
   | { readonly kind: 'deleteMetadata'; readonly key: string; readonly ifVersion: number | undefined }
-  /** Changes who may do what. wallMs: the leader's clock. Result: the id of a new token, otherwise 0. */
+  /** Changes the access rules. `wallMs` is the leader's clock. Result: the id of a new token, otherwise 0. */
   | {
       readonly kind: 'changeAccess';
       readonly change: AccessChange;
       readonly author: AccessAuthor;
       readonly wallMs: number;
     }
-  /** Records a placement member or its new address. memberId 0: a new member. Result: its id. */
+  /** Records a placement member or its new address. A memberId of 0 adds a new member. Result: its id. */
   | { readonly kind: 'putMember'; readonly memberId: number; readonly address: string }
-  /** Asks a placement member to leave. Result: its id. */
+  /** Marks a placement member as leaving. Result: its id. */
   | { readonly kind: 'removeMember'; readonly memberId: number }
-  /** Deletes the record of a leaving member that is out of the group for good. Result: its id. */
+  /** Deletes the record of a leaving member once it has left the Raft configuration. Result: its id. */
   | { readonly kind: 'forgetMember'; readonly memberId: number; readonly wallMs: number };
 
 export interface ScrubFinding {
   readonly shardId: number;
-  /** null: the shard's replicas are equal again. */
+  /** The verdict, or null if the shard's replicas are equal again. */
   readonly verdict: ScrubVerdict | null;
 }
 
-/** A new shard. The replica on the first store leads first. */
+/** A new shard. The replica on the first store is its initial leader. */
 export interface ShardPlan {
   readonly startKey: Buffer;
   readonly endKey: Buffer;

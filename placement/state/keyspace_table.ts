@@ -4,10 +4,10 @@ import { RecordTable } from './record_table.js';
 import type { KeyspaceRecord } from './state_records.js';
 
 /**
- * The keyspaces, by id and by name.
+ * The keyspaces, indexed by id and by name. A keyspace passes through these phases:
  *
- *   planning ──all shards are there──▶ creating ──every shard has a leader──▶ ready
- *      └──leader changed──▶ (gone, and its name is free) ◀──dropped, in any phase
+ *   planning ──all shards added──▶ creating ──every shard has a leader──▶ ready
+ *      └──leader changed──▶ (removed, and its name is free) ◀──dropped, in any phase
  */
 export class KeyspaceTable extends RecordTable<KeyspaceRecord> {
   private readonly idByName = new Map<string, number>();
@@ -23,14 +23,17 @@ export class KeyspaceTable extends RecordTable<KeyspaceRecord> {
     return keyspace;
   }
 
-  /** Finds by the name, unless the keyspace is still being planned. @throws TypedFailure KeyspaceNotFound */
+  /**
+   * Finds a keyspace by name, ignoring one that is still being planned.
+   * @throws TypedFailure KeyspaceNotFound
+   */
   findNamed(name: string): KeyspaceRecord {
     const keyspace = this.named(name);
     if (keyspace === undefined || keyspace.phase === 'planning') throw new TypedFailure(keyspaceNotFound(name, 0));
     return keyspace;
   }
 
-  /** Like find(), but refuses a keyspace that already has all of its shards. */
+  /** Like find(), but rejects a keyspace that already has all of its shards. */
   findInPlanning(keyspaceId: number): KeyspaceRecord {
     const keyspace = this.find(keyspaceId);
     if (keyspace.phase === 'planning') return keyspace;

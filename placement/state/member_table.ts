@@ -5,10 +5,12 @@ import type { PlacementCommand } from './commands.js';
 import type { MetaRecord } from './state_records.js';
 
 /**
- *  (added) member ──asked to go──▶ leaving ──out of the group for good──▶ (forgotten)
+ * The record of a placement member, which has this life cycle:
  *
- * A member's present role is in the Raft group's configuration. The leader changes that to match these
- * records (members/member_changes.ts).
+ *   (added) member ──removal requested──▶ leaving ──left the Raft configuration──▶ (forgotten)
+ *
+ * A member's current role is in the Raft configuration, which the leader changes to match these records
+ * (members/member_changes.ts).
  */
 export interface MemberRecord {
   readonly memberId: number;
@@ -21,13 +23,13 @@ export interface MemberRecord {
 
 export type MemberCommand = Extract<PlacementCommand, { kind: 'putMember' | 'removeMember' | 'forgetMember' }>;
 
-/** The member that a command was about, and whether its record has changed or is gone. */
+/** The member that a command affected, and whether its record was changed or deleted. */
 interface MemberOutcome {
   readonly memberId: number;
   readonly isChanged: boolean;
 }
 
-/** The wanted members. Ids are never used twice: one without a record was removed for good. */
+/** The desired members. Ids are never reused, so an allocated id without a record has been removed. */
 export class MemberTable {
   private readonly byId = new Map<number, MemberRecord>();
 
@@ -35,12 +37,15 @@ export class MemberTable {
     return this.byId.get(memberId);
   }
 
-  /** In the order of their ids. */
+  /** Returns all members in id order. */
   all(): MemberRecord[] {
     return [...this.byId.values()].sort((a, b) => a.memberId - b.memberId);
   }
 
-  /** meta: the record as it was before the command. @throws TypedFailure */
+  /**
+   * Applies a command. `meta` is the meta record before the command.
+   * @throws TypedFailure
+   */
   apply(command: MemberCommand, meta: Pick<MetaRecord, 'nextMemberId' | 'membersVersion'>): MemberOutcome {
     switch (command.kind) {
       case 'putMember':
@@ -52,7 +57,7 @@ export class MemberTable {
     }
   }
 
-  /** null: the member may leave. */
+  /** Returns the error that prevents the member's removal, or null if it may be removed. */
   checkRemoval(memberId: number): TypedError | null {
     const member = this.byId.get(memberId);
     if (member === undefined) return failedPrecondition('MEMBER_NOT_FOUND', `there is no placement member ${memberId}`);
@@ -61,7 +66,7 @@ export class MemberTable {
     return failedPrecondition('LAST_MEMBER', `placement member ${memberId} is the last remaining member`);
   }
 
-  /** Loads a record as it is. */
+  /** Loads a record without validating it. */
   put(member: MemberRecord): void {
     this.byId.set(member.memberId, member);
   }
@@ -80,7 +85,7 @@ export class MemberTable {
 
   private remove(memberId: number, { nextMemberId }: Pick<MetaRecord, 'nextMemberId'>): MemberOutcome {
     const before = this.byId.get(memberId);
-    // It is already gone: the removal was requested twice.
+    // The member has already been removed, so this is a duplicate request.
     if (before === undefined && memberId < nextMemberId) return { memberId, isChanged: false };
     const refusal = this.checkRemoval(memberId);
     if (refusal !== null) throw new TypedFailure(refusal);
@@ -94,7 +99,7 @@ export class MemberTable {
     return { memberId, isChanged };
   }
 
-  /** The id to record. memberId 0: a new member, or the one that already has the address. */
+  /** Returns the id to record. For memberId 0, this is the member that has the address, or else a new id. */
   private idFor(memberId: number, address: string, nextMemberId: number): number {
     const holder = this.all().find((member) => member.address === address);
     if (memberId === 0 && holder !== undefined && !holder.leaving) return holder.memberId;

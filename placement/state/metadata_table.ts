@@ -7,7 +7,7 @@ import { refuseState, TypedFailure } from '../typed_failure.js';
 export interface MetadataEntry {
   readonly key: string;
   readonly value: Buffer;
-  /** Version of the change that wrote the entry. Changes of the table are counted from 1. */
+  /** The version of the change that wrote the entry. The table's versions start at 1. */
   readonly version: number;
 }
 
@@ -16,7 +16,7 @@ export interface MetadataEntry {
  * UTF-16 code units. Every change gets the next version, so no version is used twice.
  */
 export class MetadataTable {
-  /** Of all keys and values. */
+  /** The total size of all keys and values. */
   bytes = 0;
   private readonly byKey = new Map<string, MetadataEntry>();
   private readonly sortedKeys: string[] = [];
@@ -40,7 +40,10 @@ export class MetadataTable {
     }
   }
 
-  /** ifVersion undefined: whatever its present version is. @throws TypedFailure when it may not be set */
+  /**
+   * Checks that an entry may be set. If `ifVersion` is undefined, any version is accepted.
+   * @throws TypedFailure if the version does not match or the table is full
+   */
   checkSet(key: string, value: Buffer, ifVersion: number | undefined): void {
     const before = this.byKey.get(key);
     this.checkVersion(key, ifVersion);
@@ -60,7 +63,10 @@ export class MetadataTable {
     this.byKey.set(key, entry);
   }
 
-  /** True: there was an entry. @throws TypedFailure when it has another version */
+  /**
+   * Returns true if the entry existed.
+   * @throws TypedFailure if the version does not match
+   */
   delete(key: string, ifVersion: number | undefined): boolean {
     this.checkVersion(key, ifVersion);
     const before = this.byKey.get(key);
@@ -79,7 +85,7 @@ export class MetadataTable {
     refuseState('VERSION_NOT_MATCH', message);
   }
 
-  /** Index of the first key that is not before this one. */
+  /** Returns the index of the first key that is greater than or equal to `key`. */
   private firstAt(key: string): number {
     return firstIndex(this.sortedKeys.length, (at) => must(this.sortedKeys[at], 'a key of the table') >= key);
   }

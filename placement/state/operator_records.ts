@@ -2,12 +2,13 @@ import { assert } from '../../src/base/assert.js';
 import { operatorHistoryMax, recordedOperatorsMax } from '../limits.js';
 import type { WantedReplicas } from './state_records.js';
 
-/** The present format of a record. A later format may have steps that this version does not know. */
+/** The current format of a record. A later format may have steps that this version does not know. */
 export const operatorRecordFormat = 1;
 
 /**
- * An operator in the log, for the next leader: operators/operator_record.ts says what the fields mean. Times
- * come from the wall clock of the member that led. They are for people, and for rests that outlive a leader.
+ * An operator as recorded in the log for the next leader. See operators/operator_record.ts for the
+ * conversion. Times come from the wall clock of the leader that wrote the record. They are used for display,
+ * and for cooldowns that outlive a leader.
  */
 export interface OperatorRecord {
   readonly format: number;
@@ -15,23 +16,25 @@ export interface OperatorRecord {
   readonly shardId: number;
   readonly kind: string;
   readonly source: string;
-  /** Why it was made. */
+  /** Why the operator was created. */
   readonly planReason: string;
   readonly steps: readonly unknown[];
   readonly currentStep: number;
   readonly state: string;
-  /** Why it was made. After its end: why it ended. */
+  /** Why the operator was created or, once it has finished, why it finished. */
   readonly reason: string;
   readonly createdAtWallMs: number;
-  /** 0: it is running. */
+  /** When the operator finished, or 0 while it is running. */
   readonly endedAtWallMs: number;
-  /** Set while a merge is being taken back: the state in which the operator ends after that. */
+  /** Set during a merge rollback. `to` is the operator's final state after the rollback. */
   readonly takingBack?: { readonly to: 'canceled' | 'timeout'; readonly why: string };
-  /** The target to restore unless the operator succeeds (voters 0: none). Absent: it changes none. */
+  /** The target to restore if the operator fails (0 voters for no target). Absent if it changes no target. */
   readonly targetBefore?: WantedReplicas;
 }
 
-/** Running operators, and the last ones that ended. Both are bounded. What has ended never runs again. */
+/**
+ * The running and the most recently finished operators, both bounded. A finished operator never runs again.
+ */
 export class OperatorRecords {
   private readonly runningById = new Map<number, OperatorRecord>();
   private readonly endedById = new Map<number, OperatorRecord>();
@@ -48,7 +51,7 @@ export class OperatorRecords {
     return this.runningById.has(operatorId);
   }
 
-  /** In the order of their ids, in which they were made. */
+  /** Returns the running operators in id order, which is their order of creation. */
   running(): OperatorRecord[] {
     return byId(this.runningById);
   }
@@ -57,7 +60,7 @@ export class OperatorRecords {
     return byId(this.endedById);
   }
 
-  /** Records a running operator. False: it has already ended, or there is no room. */
+  /** Records a running operator. Returns false if it has already finished or the table is full. */
   update(record: OperatorRecord): boolean {
     assert(record.endedAtWallMs === 0, 'an operator that ended goes into the history');
     if (this.endedById.has(record.operatorId)) return false;
@@ -66,15 +69,17 @@ export class OperatorRecords {
     return true;
   }
 
-  /** Records an end. Returns the ids that leave the history for it; false: it was already recorded. */
+  /**
+   * Records an operator's end. Returns the ids evicted from the history, or false if it was already recorded.
+   */
   end(record: OperatorRecord): readonly number[] | false {
     if (this.endedById.has(record.operatorId)) return false;
     this.runningById.delete(record.operatorId);
     this.endedById.set(record.operatorId, record);
     const dropped: number[] = [];
     while (this.endedById.size > operatorHistoryMax) {
-      // The lowest id, not the first one added: rows are loaded in the order of ids, so every member drops
-      // the same one.
+      // Evict the lowest id rather than the first inserted. Rows are loaded in id order, so only this rule
+      // makes every member evict the same record.
       const oldest = Math.min(...this.endedById.keys());
       this.endedById.delete(oldest);
       dropped.push(oldest);

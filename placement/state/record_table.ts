@@ -1,4 +1,4 @@
-/** Records by their ids, in the order in which they came. */
+/** A table of records by id, in insertion order. */
 export class RecordTable<T> {
   protected readonly byId = new Map<number, T>();
 
@@ -15,13 +15,13 @@ export class RecordTable<T> {
   }
 }
 
-/** One record per shard, where there is something to record. */
+/** A table with at most one record per shard. */
 export class ShardRecords<T extends { readonly shardId: number }> extends RecordTable<T> {
   put(record: T): void {
     this.byId.set(record.shardId, record);
   }
 
-  /** True: there was one. */
+  /** Returns true if the record existed. */
   delete(shardId: number): boolean {
     return this.byId.delete(shardId);
   }

@@ -17,7 +17,7 @@ import type { StateChanges } from './state_changes.js';
  * An entry of the metadata table is 'p' ‖ 'v' ‖ its key, with the value version u64 ‖ bytes.
  */
 const prefix = 0x70;
-/** By the names of their tables, which are also those of their changes. */
+/** The row kinds of the JSON tables, keyed by their field names in both ClusterState and StateChanges. */
 const jsonKinds = {
   stores: 0x73,
   keyspaces: 0x6b,
@@ -37,12 +37,12 @@ export interface StateRow {
   readonly value: Buffer | null;
 }
 
-/** Every row of the placement state. */
+/** The key range that contains all rows of the placement state. */
 export function rowRange(): { start: Buffer; end: Buffer } {
   return { start: Buffer.from([prefix]), end: Buffer.from([prefix + 1]) };
 }
 
-/** The row with the applied position, and the membership at that position. */
+/** The key of the row with the applied position and the Raft configuration at that position. */
 export const appliedKey = rowKey('applied', 0);
 
 export function isAppliedKey(key: Buffer): boolean {
@@ -70,11 +70,11 @@ export function changedRows(state: ClusterState, changes: StateChanges): StateRo
   return rows;
 }
 
-/** Loads a row into the state. The applied position does not belong to the state. */
+/** Loads a row into the state. It skips the applied position, which is not part of the state. */
 export function restoreRow(state: ClusterState, key: Buffer, value: Buffer): void {
   const table = jsonTables.find((name) => jsonKinds[name] === key[1]);
   if (table !== undefined) {
-    // What lies under this key was a record of the same table.
+    // The cast is safe because the row kind identifies the table that wrote the record.
     state[table].put(parse(value) as never);
     return;
   }

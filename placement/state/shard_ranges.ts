@@ -1,7 +1,7 @@
 import { assert, must } from '../../src/base/assert.js';
 import { firstIndex } from '../../src/base/first_index.js';
 
-/** The shards of one keyspace by start key. A sorted array: look-ups are frequent, and changes are rare. */
+/** The shards of one keyspace by start key. It is a sorted array, because lookups far outnumber changes. */
 export class ShardRanges {
   private readonly starts: Buffer[] = [];
   private readonly ids: number[] = [];

@@ -7,15 +7,15 @@ import { ShardRanges } from './shard_ranges.js';
 import type { ShardRecord } from './state_records.js';
 
 /**
- * The known shards. They are found by id, by key, by the store that holds a replica, and by the id of a shard
- * that was merged into them. Every index is computed from the records, so loading the rows makes them again.
+ * The known shards, indexed by id, by key, by the stores of their replicas, and by the ids of shards that
+ * were merged into them. All indexes are derived from the records, so loading the rows rebuilds them.
  */
 export class ShardTable extends RecordTable<ShardRecord> {
-  /** The shards that have taken in merged ones. Descriptors remember a limited number of these. */
+  /** Maps a merged shard to the shard that absorbed it. A descriptor remembers a limited number of merges. */
   private readonly holders = new Map<number, number>();
   private readonly ranges = new Map<number, ShardRanges>();
   private readonly idsByStore = new Map<number, Set<number>>();
-  /** Replicas by keyspace and store. */
+  /** The number of replicas, by keyspace and store. */
   private readonly replicaCounts = new Map<number, Map<number, number>>();
 
   /** @throws TypedFailure ShardNotFound */
@@ -45,7 +45,9 @@ export class ShardTable extends RecordTable<ShardRecord> {
     return this.ranges.get(keyspaceId)?.size ?? 0;
   }
 
-  /** The shard that holds an encoded key; undefined: only one half of a split has been reported yet. */
+  /**
+   * The shard that holds an encoded key, or undefined if only one half of a split has been reported so far.
+   */
   at(keyspaceId: number, encodedKey: Uint8Array): ShardRecord | undefined {
     const shard = this.found(this.ranges.get(keyspaceId)?.floor(encodedKey));
     return shard !== undefined && inRange(encodedKey, shard.startKey, shard.endKey) ? shard : undefined;
@@ -61,7 +63,7 @@ export class ShardTable extends RecordTable<ShardRecord> {
     return this.found(this.ranges.get(keyspaceId)?.before(startKey));
   }
 
-  /** Shards that share keys with [start, end), in order. An empty bound is open; without bounds: all. */
+  /** The shards that overlap [start, end), in order. An empty or omitted bound is unbounded. */
   *in(keyspaceId: number, start: Uint8Array = open, end: Uint8Array = open): IterableIterator<ShardRecord> {
     for (const id of this.ranges.get(keyspaceId)?.from(start) ?? []) {
       const shard = must(this.byId.get(id), 'a shard of the range index');
@@ -99,7 +101,7 @@ export class ShardTable extends RecordTable<ShardRecord> {
     this.forgetMerged(shard);
   }
 
-  /** Forgets a dropped keyspace, which has no shards any more. */
+  /** Removes the indexes of a dropped keyspace after its shards have been dropped. */
   forgetKeyspace(keyspaceId: number): void {
     this.ranges.delete(keyspaceId);
     this.replicaCounts.delete(keyspaceId);

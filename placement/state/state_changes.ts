@@ -1,7 +1,7 @@
-/** Ids of the rows that commands changed since the last take. */
+/** The ids of the rows that commands have changed since the last takeChanges(). */
 export class StateChanges {
   meta = false;
-  /** Who may do what. */
+  /** True if the access rules changed. */
   access = false;
   clusterVersion = false;
   readonly stores = new Set<number>();
@@ -11,7 +11,7 @@ export class StateChanges {
   readonly recoveries = new Set<number>();
   readonly members = new Set<number>();
   readonly operators = new Set<number>();
-  /** Of shards whose replicas were found to differ, or to be equal again. */
+  /** The shards whose replicas were found to differ, or to be equal again. */
   readonly findings = new Set<number>();
   /** Keys of the metadata table. */
   readonly metadata = new Set<string>();

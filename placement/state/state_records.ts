@@ -2,7 +2,7 @@ import type { ClusterVersion } from '../../src/base/cluster_version.js';
 import type { Epoch, Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
 
-/** The state that people want for a store. Whether it is connected is observed (view/cluster_view.ts). */
+/** The administrative state of a store. Its liveness is observed separately (view/cluster_view.ts). */
 export type StoredStoreState = 'up' | 'maintenance' | 'draining' | 'tombstone';
 
 export interface StoreRecord {
@@ -12,7 +12,9 @@ export interface StoreRecord {
   readonly state: StoredStoreState;
   readonly version: string;
   readonly engine: string;
-  /** Random, made once per data directory. It finds the store's id again. */
+  /**
+   * A random id, generated once per data directory. A store that does not know its id is identified by it.
+   */
   readonly directoryId: string;
 }
 
@@ -26,11 +28,11 @@ export interface KeyspaceRecord {
   readonly replicaCount: number;
   readonly initialShards: number;
   readonly phase: KeyspacePhase;
-  /** Absent: replicaCount voters, on any stores. */
+  /** If absent, each shard has `replicaCount` voters on any stores. */
   readonly rules?: PlacementRules;
 }
 
-/** A shard's descriptor as it was last accepted. In a new shard the first listed replica leads first. */
+/** The last accepted descriptor of a shard. In a new shard, the first replica is the initial leader. */
 export interface ShardRecord extends Shard {
   startKey: Buffer;
   endKey: Buffer;
@@ -40,7 +42,7 @@ export interface ShardRecord extends Shard {
 /** The replicas that a shard should have. */
 export type WantedReplicas = Omit<ShardTarget, 'shardId'>;
 
-/** What is wanted for one shard instead, because a replica was added or removed by hand. */
+/** Overrides the keyspace's replica counts for one shard, after a replica was added or removed manually. */
 export interface ShardTarget {
   readonly shardId: number;
   readonly voters: number;
@@ -49,8 +51,9 @@ export interface ShardTarget {
 }
 
 /**
- * A shard that lost its majority for good, and the replica chosen to go on alone (INV-47). The choice is made
- * once, before the store hears of it: two such replicas would make two shards with the same keys.
+ * A shard that permanently lost its quorum, and the replica chosen to restore it (INV-47). The choice is
+ * committed before the store is notified, because two chosen replicas would create two shards with the same
+ * keys.
  */
 export interface RecoveryRecord {
   readonly shardId: number;
@@ -61,17 +64,17 @@ export interface RecoveryRecord {
   readonly term: number;
 }
 
-/** Who makes a change, and by what. */
+/** The author of an access change, and how the author authenticated. */
 export interface AccessAuthor {
-  /** Empty: nobody that is known. */
+  /** The user name, or an empty string if the user is unknown. */
   readonly user: string;
-  /** 0: not by a token. */
+  /** The id of the token, or 0 if no token was used. */
   readonly tokenId: number;
-  /** A server's certificate: whoever has it may do everything anyway. */
+  /** True for a server certificate, which has all permissions. */
   readonly isServer: boolean;
 }
 
-/** A placement member that was removed for good, and may not know it. */
+/** A placement member that was permanently removed, and may not know it yet. */
 export interface FormerMember {
   /** host:port */
   readonly address: string;
@@ -81,7 +84,7 @@ export interface FormerMember {
 
 /** All replicated values that have no row of their own. */
 export interface MetaRecord {
-  /** 0: the cluster is not bootstrapped yet. */
+  /** The cluster id, or 0 before the cluster is bootstrapped. */
   readonly clusterId: number;
   /** The next id of a shard, replica or operator. */
   readonly nextId: number;
@@ -89,18 +92,18 @@ export interface MetaRecord {
   readonly nextKeyspaceId: number;
   /** Version of the last change of the metadata table. */
   readonly metadataVersion: number;
-  /** Above the id of every placement member that ever existed. */
+  /** Greater than the id of every placement member that has ever existed. */
   readonly nextMemberId: number;
-  /** Number of changes of the members so far. */
+  /** The number of membership changes so far. */
   readonly membersVersion: number;
-  /** The members that were removed last, the latest at the end. */
+  /** The most recently removed members, oldest first. */
   readonly formerMembers: readonly FormerMember[];
   /** True when the keyspace `default` exists or existed. */
   readonly hadDefaultKeyspace: boolean;
   readonly clusterVersion: ClusterVersion;
 }
 
-/** The keyspace of clients that name none. */
+/** The keyspace that clients use if they do not name one. */
 export const defaultKeyspaceName = 'default';
 
 /** True when `a` is later than `b`. Versions (splits, merges) are compared first, then membership changes. */
@@ -113,7 +116,7 @@ export function mayChooseAgain(chosen: RecoveryRecord, replicaId: number, versio
   return replicaId === chosen.replicaId && version > chosen.epoch.version;
 }
 
-/** A descriptor that shares no memory with its frame. null: it has no epoch. */
+/** Copies a descriptor so that it shares no memory with its frame. Returns null if it has no epoch. */
 export function toShardRecord(shard: Shard): ShardRecord | null {
   if (shard.epoch === undefined) return null;
   return {
@@ -124,7 +127,7 @@ export function toShardRecord(shard: Shard): ShardRecord | null {
     endKey: Buffer.from(shard.endKey),
     epoch: { confVer: shard.epoch.confVer, version: shard.epoch.version },
     replicas: shard.replicas.map((r) => ({ replicaId: r.replicaId, storeId: r.storeId, role: r.role })),
-    // It only has numbers, so it shares no memory with the frame.
+    // This field contains only numbers, so it shares no memory with the frame.
     merge: shard.merge,
   };
 }

@@ -4,7 +4,7 @@ import { refuseState, TypedFailure } from '../typed_failure.js';
 import { RecordTable } from './record_table.js';
 import type { StoreRecord } from './state_records.js';
 
-/** All stores that ever existed, by id, by data directory and by address. */
+/** The registered stores, including tombstones, indexed by id, data directory and address. */
 export class StoreTable extends RecordTable<StoreRecord> {
   private readonly idByDirectory = new Map<string, number>();
   private readonly idByAddress = new Map<string, number>();
@@ -21,8 +21,9 @@ export class StoreTable extends RecordTable<StoreRecord> {
   }
 
   /**
-   * The store that registers, by its id, or by its directory if the id is 0. Undefined: it is a new one.
-   * @throws TypedFailure when it may not register
+   * Finds a registering store by its id, or by its directory if the id is 0. Returns undefined for a new
+   * store.
+   * @throws TypedFailure if the store may not register
    */
   registrant(storeId: number, directoryId: string): StoreRecord | undefined {
     const store = storeId === 0 ? this.byId.get(this.idByDirectory.get(directoryId) ?? 0) : this.find(storeId);

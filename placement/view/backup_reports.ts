@@ -1,7 +1,7 @@
 import { backupReportPrefix, readBackupReport, type BackupReport } from '../../src/base/backup_report.js';
 import type { MetadataTable } from '../state/metadata_table.js';
 
-/** What those who make backups have reported, by place. */
+/** Lists the reports that backup runs have written to the metadata table, by destination. */
 export function* backupReports(
   metadata: MetadataTable,
 ): Generator<{ readonly place: string; readonly report: BackupReport }, void, undefined> {

@@ -11,7 +11,7 @@ import { epochIsNewer } from '../state/state_records.js';
 import { StoreUse, type Use } from './store_use.js';
 import { FlappingStores } from './flapping_stores.js';
 
-/** Silence after which a store counts as disconnected, and as down. */
+/** The times without a heartbeat after which a store counts as disconnected and as down. */
 export interface StoreTimes {
   readonly storeDisconnectMs: number;
   readonly storeDownMs: number;
@@ -22,13 +22,13 @@ export interface ShardStatus {
   readonly progress: readonly ReplicaProgress[];
   readonly approximateBytes: number;
   readonly approximateKeys: number;
-  /** False: no leader has measured the size yet. */
+  /** False if no leader has measured the size yet. */
   readonly sizeKnown: boolean;
   readonly readsPerS: number;
   readonly writesPerS: number;
 }
 
-/** The load that a shard's former leader reported. It counts until the new leader has measured one. */
+/** The load that a shard's former leader reported. It is used until the new leader has measured its own. */
 interface HeldLoad {
   readonly readsPerS: number;
   readonly writesPerS: number;
@@ -38,11 +38,11 @@ interface HeldLoad {
 interface StoreObservation {
   readonly report: StoreReport;
   readonly atMs: number;
-  /** True when the session of this report has ended, and no other has begun. */
+  /** True if the session that sent this report has closed, and no newer report has arrived. */
   sessionEnded: boolean;
 }
 
-/** What people want for a store, as others are told. */
+/** Maps the administrative state of a store to its protobuf value. */
 export const storeStates: Readonly<Record<StoredStoreState, StoreState>> = {
   up: StoreState.UP,
   maintenance: StoreState.MAINTENANCE,
@@ -50,12 +50,13 @@ export const storeStates: Readonly<Record<StoredStoreState, StoreState>> = {
   tombstone: StoreState.TOMBSTONE,
 };
 
-/** Reports that a store may miss before nothing new is begun with it. */
+/** How many reports a store may miss before no new changes are started on it. */
 const missedReportsMax = 2;
 
 /**
- * What the placement leader knows: the replicated state, and what stores report, which is not replicated. A
- * new leader begins with the shard leaders that it copied. Pure: setTime() sets the time.
+ * The placement leader's view of the cluster: the replicated state plus the stores' reports, which are not
+ * replicated. A new leader starts with the shard leaders that it mirrored. The view does no I/O, and its time
+ * is set by setTime().
  */
 export class ClusterView {
   private readonly stateOf: () => ClusterState;
@@ -64,20 +65,22 @@ export class ClusterView {
   private readonly sinceMs: number;
   private now: number;
   private readonly observations = new Map<number, StoreObservation>();
-  /** When this view first knew of a store that has not reported yet. */
+  /** When this view first saw each store. It is the reference time until the store's first report. */
   private readonly firstSeenMs = new Map<number, number>();
   private readonly statuses = new Map<number, ShardStatus>();
-  /** Quarantined replicas, with their stores. Replica ids are never used twice. */
+  /** The quarantined replicas and their locations, by replica id. Replica ids are never reused. */
   private readonly quarantined = new Map<number, { readonly storeId: number; readonly shardId: number }>();
   private readonly use = new StoreUse();
   private readonly slow = new SlowStores();
   private readonly clocks = new WallClocks();
   private readonly flapping = new FlappingStores();
-  /** Rules that a dry run tries, by keyspace. */
+  /** Temporary rules for a dry run, by keyspace. */
   private readonly rulesTried = new Map<number, PlacementRules>();
   private readonly heldLoads = new Map<number, HeldLoad>();
 
-  /** sinceMs: when this view began. No store is blamed for silence before that. */
+  /**
+   * `sinceMs` is when this view started. Missing heartbeats before that time do not count against a store.
+   */
   constructor(options: { state: () => ClusterState; leaders: LeaderTable; times: StoreTimes; sinceMs: number }) {
     this.stateOf = options.state;
     this.leaders = options.leaders;
@@ -94,7 +97,7 @@ export class ClusterView {
     return this.now;
   }
 
-  /** Milliseconds since this view began. */
+  /** Milliseconds since this view started. */
   get ageMs(): number {
     return this.now - this.sinceMs;
   }
@@ -103,7 +106,7 @@ export class ClusterView {
     this.now = Math.max(this.now, nowMs);
   }
 
-  /** A store was registered, changed or removed. The time of a new one to report begins now. */
+  /** Called when a store is registered, changed or removed. A new store's heartbeat timeout starts now. */
   noticeStore(storeId: number): void {
     if (this.state.wasRemoved(storeId)) {
       this.slow.forget(storeId);
@@ -112,7 +115,7 @@ export class ClusterView {
     if (!this.firstSeenMs.has(storeId)) this.firstSeenMs.set(storeId, this.now);
   }
 
-  /** Returns the shards with a replica there that was quarantined since the last report, or no longer is. */
+  /** Records a heartbeat. Returns the shards whose replica on that store entered or left quarantine. */
   storeHeartbeat(storeId: number, report: StoreReport): number[] {
     if (this.observations.has(storeId) && !this.isConnected(storeId)) this.flapping.cameBack(storeId, this.now);
     this.observations.set(storeId, { report, atMs: this.now, sessionEnded: false });
@@ -133,18 +136,18 @@ export class ClusterView {
     return changed;
   }
 
-  /** The store is gone, or the connection to it. It may be back in a moment. */
+  /** Called when a store's session closes. The store may reconnect shortly. */
   sessionEnded(storeId: number): void {
     const seen = this.observations.get(storeId);
     if (seen !== undefined) seen.sessionEnded = true;
   }
 
-  /** True when the replica lost data: it neither votes nor serves, and can only be replaced. */
+  /** Whether the replica lost data. It then neither votes nor serves requests, and must be replaced. */
   isQuarantined(replicaId: number): boolean {
     return this.quarantined.has(replicaId);
   }
 
-  /** `leaderChanged`: the route changed. `descriptorNewer`: the descriptor must go into the log. */
+  /** Records a shard report. Returns whether the route changed, and whether the descriptor must be logged. */
   shardReport(storeId: number, report: ShardReport): { leaderChanged: boolean; descriptorNewer: boolean } {
     const given = report.shard;
     if (given?.epoch === undefined) return { leaderChanged: false, descriptorNewer: false };
@@ -157,7 +160,7 @@ export class ClusterView {
       term: report.term,
     });
     const { progress } = report;
-    // A new leader has not measured yet. Until then the former leader's size counts.
+    // Until a new leader has measured the size, keep the size that the former leader reported.
     const { approximateBytes, approximateKeys, sizeKnown } = report.sizeKnown
       ? report
       : (this.statuses.get(given.shardId) ?? report);
@@ -168,7 +171,7 @@ export class ClusterView {
     return { leaderChanged, descriptorNewer: record === undefined || epochIsNewer(given.epoch, record.epoch) };
   }
 
-  /** Keeps the load that the former leader measured, for a while. */
+  /** Temporarily keeps the load that the former leader measured. */
   private holdLoad(shardId: number, leaderStoreId: number): void {
     const status = this.statuses.get(shardId);
     if (status === undefined || status.readsPerS + status.writesPerS === 0) return;
@@ -190,7 +193,7 @@ export class ClusterView {
     };
   }
 
-  /** Counts the shard anew, because its replicas, leader, size or load may have changed. */
+  /** Updates the per-store totals after the shard's replicas, leader, size or load may have changed. */
   shardChanged(shardId: number): void {
     const shard = this.state.shards.get(shardId);
     const status = this.statuses.get(shardId);
@@ -207,14 +210,14 @@ export class ClusterView {
     });
   }
 
-  /** A store reports that it does not lead the shard any more. True when the route changed. */
+  /** Records that a store no longer leads the shard. Returns true if the route changed. */
   noLongerLed(storeId: number, shardId: number): boolean {
     const changed = this.leaders.resign(shardId, storeId);
     if (changed) this.shardChanged(shardId);
     return changed;
   }
 
-  /** The sum over the shards on a store. */
+  /** Returns the total size and load of the shards on a store. */
   useOf(storeId: number): Use {
     return this.use.on(storeId);
   }
@@ -225,7 +228,7 @@ export class ClusterView {
     return status === undefined ? 0 : status.readsPerS + status.writesPerS;
   }
 
-  /** True when moving the shard is a matter of load: it is a large part of what its leader's store does. */
+  /** Whether the shard accounts for a large part of the load on its leader's store. */
   isHot(shardId: number): boolean {
     const work = this.workOf(shardId);
     if (work < hotShardWorkMin) return false;
@@ -241,7 +244,7 @@ export class ClusterView {
     return voters === undefined ? rules : { ...rules, voters };
   }
 
-  /** The rules for the keyspace's shards, where nobody asked for something else. */
+  /** The rules for the keyspace's shards, without per-shard overrides. */
   rulesOfKeyspace({ keyspaceId, rules, replicaCount }: KeyspaceRecord): PlacementRules {
     return this.rulesTried.get(keyspaceId) ?? rules ?? plainRules(replicaCount);
   }
@@ -261,7 +264,7 @@ export class ClusterView {
     return leadership === undefined || leadership.leaderReplicaId === 0 ? undefined : leadership;
   }
 
-  /** The leader, if its store can be reached. */
+  /** Returns the shard's leader if its store is connected. */
   liveLeaderOf(shardId: number): ShardLeader | undefined {
     const leadership = this.leaderOf(shardId);
     return leadership !== undefined && this.isConnected(leadership.leaderStoreId) ? leadership : undefined;
@@ -271,12 +274,12 @@ export class ClusterView {
     return this.statuses.get(shardId);
   }
 
-  /** Progress of one replica; undefined: its leader has not reported any. */
+  /** Returns the replication progress of a replica, or undefined if its leader has not reported any. */
   progressOf(shardId: number, replicaId: number): ReplicaProgress | undefined {
     return this.statuses.get(shardId)?.progress.find((p) => p.replicaId === replicaId);
   }
 
-  /** True when the replica follows its leader closely. */
+  /** Whether the replica is up to date with its leader. */
   isCaughtUp(shardId: number, replicaId: number): boolean {
     if (this.quarantined.has(replicaId)) return false;
     const progress = this.progressOf(shardId, replicaId);
@@ -287,7 +290,7 @@ export class ClusterView {
     return this.observations.get(storeId)?.report;
   }
 
-  /** Milliseconds since the store's last report, or -1. */
+  /** Milliseconds since the store's last report, or -1 if it has not reported. */
   heartbeatAgeMs(storeId: number): number {
     const seen = this.observations.get(storeId);
     return seen === undefined ? -1 : this.now - seen.atMs;
@@ -303,8 +306,9 @@ export class ClusterView {
   }
 
   /**
-   * True when its session is open and its reports come, so something new may begin with it. isConnected() is
-   * more patient: for changes that have begun, and for what a mere restart should not cause.
+   * Whether the store's session is open and its reports are on time, so that new changes may start on it.
+   * isConnected() is more tolerant. Use that for changes in progress, and for actions that a mere restart
+   * should not trigger.
    */
   isPresent(storeId: number): boolean {
     const seen = this.observations.get(storeId);
@@ -312,34 +316,39 @@ export class ClusterView {
     return this.now - seen.atMs <= missedReportsMax * seen.report.reportIntervalMs;
   }
 
-  /** True when the store has been silent for so long that its replicas must be rebuilt elsewhere. */
+  /** Whether the store is a tombstone, or has not reported for so long that its replicas must be rebuilt. */
   isDown(storeId: number): boolean {
     return this.state.stores.get(storeId)?.state === 'tombstone' || this.silenceMs(storeId) > this.times.storeDownMs;
   }
 
-  /** True when the store may get replicas: it is present, wanted, and has room. */
+  /** Whether the store can accept replicas: it is up and present, and its disk is not full. */
   acceptsReplicas(store: StoreRecord): boolean {
     return store.state === 'up' && this.isPresent(store.storeId) && this.report(store.storeId)?.diskFull !== true;
   }
 
-  /** True when the store may get leaders: it is present and wanted, and its disk and its clock are sound. */
+  /**
+   * Whether the store can accept leaders: it accepts replicas, is not flapping, and has a healthy disk and
+   * clock.
+   */
   acceptsLeaders(store: StoreRecord): boolean {
     const { storeId } = store;
     if (!this.acceptsReplicas(store) || this.isStalled(storeId)) return false;
     return !this.slow.has(storeId) && !this.isFlapping(storeId) && this.clocks.errorOf(storeId) === 0;
   }
 
-  /** True when the store's disk has not synced for so long that the store handed its leaderships over. */
+  /** Whether the store's disk has stalled for so long that the store has given up its leaderships. */
   isStalled(storeId: number): boolean {
     return this.report(storeId)?.diskStalled === true;
   }
 
-  /** True when the store has recently gone away and come back too often to get leaders. */
+  /** Whether the store has recently reconnected too often to get leaders. */
   isFlapping(storeId: number): boolean {
     return this.flapping.has(storeId, this.now);
   }
 
-  /** How far the store's clock is ahead of most others, seconds, below zero: behind; 0: it is right. */
+  /**
+   * The store's clock offset from the median in seconds (negative if behind), or 0 if it is within tolerance.
+   */
   clockErrorS(storeId: number): number {
     return Math.round(this.clocks.errorOf(storeId) / 1_000);
   }
@@ -352,11 +361,11 @@ export class ClusterView {
   storeState(store: StoreRecord): StoreState {
     if (store.state !== 'up') return storeStates[store.state];
     if (this.isDown(store.storeId)) return StoreState.DOWN;
-    // A store that never reported counts as disconnected only when it had time to report.
+    // A store that has never reported counts as disconnected only after it has had time to report.
     return this.silenceMs(store.storeId) > this.times.storeDisconnectMs ? StoreState.DISCONNECTED : StoreState.UP;
   }
 
-  /** True when every store had time to report. From then on silence means something. */
+  /** Whether every store has had time to report. Only then does a missing report indicate a failure. */
   isSettled(): boolean {
     if (this.now - this.sinceMs > this.times.storeDisconnectMs) return true;
     for (const store of this.state.stores.all()) {
@@ -365,7 +374,7 @@ export class ClusterView {
     return true;
   }
 
-  /** Forgets the reports of a shard that the state does not have any more. */
+  /** Forgets the reports of a shard that is no longer in the state. */
   forgetShard(shardId: number): void {
     this.statuses.delete(shardId);
     this.heldLoads.delete(shardId);
@@ -373,7 +382,7 @@ export class ClusterView {
     this.leaders.forget(shardId);
   }
 
-  /** True when each replica of the shard follows a leader that can be reached. */
+  /** Whether the shard has a reachable leader and all of its replicas are connected and caught up. */
   isHealthy(shard: ShardRecord): boolean {
     return (
       this.liveLeaderOf(shard.shardId) !== undefined &&

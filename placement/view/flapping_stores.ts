@@ -1,11 +1,11 @@
 import { flapsMax, flapsWithinMs } from '../limits.js';
 
 /**
- * Stores that recently went away and came back too often to get leaders again yet. Each loss of a store costs
- * its leaders an election, and returning leaders would lead to the next one.
+ * Tracks stores that have recently reconnected too often to get leaders. Each time a store fails, the shards
+ * that it leads need an election, so moving leaders back to a flapping store would only cause more elections.
  */
 export class FlappingStores {
-  /** When each store last came back, a few times per store. */
+  /** The times of each store's last few reconnections. */
   private readonly returns = new Map<number, number[]>();
 
   cameBack(storeId: number, nowMs: number): void {

@@ -1,11 +1,11 @@
 import { keyBandsMax, keyColumnsMax } from '../limits.js';
 import type { ClusterView } from './cluster_view.js';
 
-/** What is drawn of a shard: operations per second, or bytes. */
+/** The metrics that the key map can show: reads per second, writes per second, or bytes. */
 export const measures = ['reads', 'writes', 'bytes'] as const;
 export type KeyMeasure = (typeof measures)[number];
 
-/** The load of one keyspace at one time, by ranges of keys. Each ends where the next one begins. */
+/** The load of one keyspace at one time, by key range (band). Each band ends where the next one begins. */
 export interface Bands extends Readonly<Record<KeyMeasure, Float32Array>> {
   readonly starts: readonly Buffer[];
 }
@@ -15,7 +15,7 @@ export interface KeyColumn {
   readonly keyspaces: ReadonlyMap<number, Bands>;
 }
 
-/** The load by key and time, for the last minutes. Its size does not depend on the number of shards. */
+/** The recent load by key range and time. Its size is bounded regardless of the number of shards. */
 export class KeyColumns {
   /** Oldest first. */
   readonly all: KeyColumn[] = [];
@@ -27,7 +27,7 @@ export class KeyColumns {
     const keyspaces = new Map<number, Bands>();
     for (const { keyspaceId } of state.keyspaces.all()) {
       const count = Math.ceil(state.shards.countOf(keyspaceId) / shardsPerBand);
-      // Most keyspaces of a cluster with very many have nothing to show.
+      // Limit the number of keyspaces. In a cluster with very many, most have no load to show.
       if (count === 0 || keyspaces.size === keyBandsMax) continue;
       keyspaces.set(keyspaceId, bandsOf(view, keyspaceId, count, shardsPerBand, before?.get(keyspaceId)));
     }
@@ -57,14 +57,17 @@ function bandsOf(
     writes[band] = (writes[band] ?? 0) + status.writesPerS;
     bytes[band] = (bytes[band] ?? 0) + status.approximateBytes;
   }
-  // Mostly nothing was split, and the columns share their starts.
+  // Usually no shard was split, so consecutive columns can share one array of start keys.
   const isSame = before?.starts.length === starts.length && starts.every((start, i) => start === before.starts[i]);
   return { starts: isSame ? before.starts : starts, reads, writes, bytes };
 }
 
 const noKey = Buffer.alloc(0);
 
-/** The values for rows that begin elsewhere. What is in a band is spread evenly over the rows it meets. */
+/**
+ * Projects bands onto rows with different boundaries. A band's value is spread evenly over the rows it
+ * overlaps.
+ */
 export function project(bands: Bands, measure: KeyMeasure, rows: readonly Buffer[]): number[] {
   const out = new Array<number>(rows.length).fill(0);
   const isUpTo = (row: number, key: Buffer): boolean => Buffer.compare(rows[row] ?? noKey, key) <= 0;

@@ -16,8 +16,9 @@ export interface LeaderMirrorOptions {
 }
 
 /**
- * Keeps a member that does not lead informed about the shards' leaders, by watching the placement leader's
- * routes. Old ones stay while the connection is down: they are better than none, since stores correct them.
+ * Keeps a follower's table of shard leaders up to date by watching the placement leader's routes. Stale
+ * entries are kept while the connection is down. They are better than none, because stores redirect misrouted
+ * requests.
  */
 export class LeaderMirror {
   private readonly options: LeaderMirrorOptions;
@@ -29,7 +30,7 @@ export class LeaderMirror {
     this.options = options;
   }
 
-  /** Follows a member; 0: nobody. */
+  /** Starts to mirror a member, or stops mirroring if `memberId` is 0. */
   follow(memberId: number): void {
     if (memberId === this.followed) return;
     this.followed = memberId;

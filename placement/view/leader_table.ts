@@ -5,7 +5,7 @@ export interface ShardLeader {
   readonly term: number;
 }
 
-/** Leaders by shard and by store. Terms only grow: a report with an older term changes nothing. */
+/** Shard leaders, indexed by shard and by store. A report with an older term is ignored. */
 export class LeaderTable {
   private readonly byShard = new Map<number, ShardLeader>();
   private readonly byStore = new Map<number, Set<number>>();
@@ -23,7 +23,7 @@ export class LeaderTable {
     return this.byStore.get(storeId)?.size ?? 0;
   }
 
-  /** True when something changed. leaderReplicaId 0: no leader is known. */
+  /** Returns true if the entry changed. A leaderReplicaId of 0 means that no leader is known. */
   set(shardId: number, leadership: ShardLeader): boolean {
     const before = this.byShard.get(shardId);
     if (before !== undefined && leadership.term < before.term) return false;
@@ -40,7 +40,7 @@ export class LeaderTable {
     return true;
   }
 
-  /** The store reports that it does not lead the shard any more. True when it was the known leader. */
+  /** Records that the store no longer leads the shard. Returns true if it was the known leader. */
   resign(shardId: number, storeId: number): boolean {
     const before = this.byShard.get(shardId);
     if (before?.leaderStoreId !== storeId) return false;
@@ -54,7 +54,7 @@ export class LeaderTable {
     this.byShard.delete(shardId);
   }
 
-  /** Forgets the leaders of all other shards. */
+  /** Removes the entries of all shards for which `isThere` returns false. */
   keepOnly(isThere: (shardId: number) => boolean): void {
     for (const shardId of this.byShard.keys()) if (!isThere(shardId)) this.forget(shardId);
   }

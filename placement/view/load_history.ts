@@ -4,23 +4,23 @@ import { loadSamplesMax, samplesPerColumn } from '../limits.js';
 import type { ClusterView } from './cluster_view.js';
 import { KeyColumns } from './key_columns.js';
 
-/** The whole cluster during one interval. */
+/** The load of the whole cluster during one interval. */
 export interface LoadSample {
   readonly atWallMs: number;
   readonly readsPerS: number;
   readonly writesPerS: number;
-  /** Milliseconds; null: nothing was written. */
+  /** Write latencies in milliseconds, or null if there were no writes. */
   readonly writeP50Ms: number | null;
   readonly writeP99Ms: number | null;
 }
 
-/** The load of the last minutes. It begins anew with each placement leader. */
+/** The load of the last few minutes. The history restarts with each placement leader. */
 export class LoadHistory {
   readonly keys = new KeyColumns();
   /** Oldest first. */
   readonly samples: LoadSample[] = [];
   private readonly view: ClusterView;
-  /** Writes since the last sample, by duration. */
+  /** A latency histogram of the writes since the last sample. */
   private delays: number[] = [];
   private taken = 0;
 
@@ -28,12 +28,12 @@ export class LoadHistory {
     this.view = view;
   }
 
-  /** A store has reported. */
+  /** Adds the write latencies from a store's report. */
   heard(load: StoreLoad | undefined): void {
     if (load !== undefined) addDelays(this.delays, load.writeBuckets);
   }
 
-  /** To be called once per interval. */
+  /** Takes a sample. Call it once per interval. */
   sample(atWallMs: number): void {
     const { view } = this;
     let readsPerS = 0;

@@ -1,20 +1,22 @@
 import { slowAfterMs, slowSyncUs, healthyAfterMs } from '../limits.js';
 
 /**
- * The largest part of the stores that may count as slow; at least one may. If more are slow, they share a
- * cause that no transfer cures, such as a network disk, and the few others would get all leaders.
+ * The maximum fraction of the stores that may count as slow, although one store always may. If more are slow,
+ * they share a cause that transfers cannot fix, such as network storage, and the few others would get all
+ * leaders.
  */
 const slowPartMax = 1 / 3;
 
 interface Record {
   slow: boolean;
-  /** Since when the reports have contradicted `slow`; -1: the last one did not. */
+  /** Since when the reports have contradicted `slow`, or -1 if the last report agreed with it. */
   sinceMs: number;
 }
 
 /**
- * Stores whose disks are so slow that they should not lead: their syncs were slow for a while. They are sound
- * again after less than half of that, for a longer while. While many are slow, none counts as slow.
+ * Tracks stores whose disks are too slow to lead shards. A store becomes slow after a period of high sync
+ * latency, and recovers after a longer period below half of that latency. If many stores are slow, none
+ * counts as slow.
  */
 export class SlowStores {
   private readonly records = new Map<number, Record>();
@@ -25,7 +27,7 @@ export class SlowStores {
     return this.slowCount <= Math.max(1, this.records.size * slowPartMax);
   }
 
-  /** The store was removed: it must not keep others from counting as slow. */
+  /** Forgets a removed store, so that it does not keep other stores from counting as slow. */
   forget(storeId: number): void {
     if (this.records.get(storeId)?.slow === true) this.slowCount--;
     this.records.delete(storeId);

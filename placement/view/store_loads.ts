@@ -5,18 +5,18 @@ import type { OperatorTable } from '../operators/operator_table.js';
 import type { StoreRecord } from '../state/state_records.js';
 import type { StoreReport } from '../../src/gen/skerry/v1/placement.js';
 
-/** A store's share of the cluster, as it will be when everything in flight is done. */
+/** A store's load as it will be once all changes in flight are complete. */
 export interface StoreLoad {
   readonly store: StoreRecord;
-  /** The share that the store should have, relative to the largest store (1). */
+  /** The store's capacity relative to the largest store, which has weight 1. */
   readonly weight: number;
   replicas: number;
   /** Bytes of its replicas, as their leaders estimate them. */
   bytes: number;
-  /** Bytes that it can take before its disk counts as nearly full. */
+  /** How many more bytes it can accept before its disk counts as nearly full. */
   spareBytes: number;
   leaders: number;
-  /** Operations per second in which it takes part. */
+  /** The operations per second that its replicas handle. */
   work: number;
   /** Replica moves in flight to the store, and from it. */
   incoming: number;
@@ -29,7 +29,7 @@ export interface StoreLoad {
 
 export type StoreLoads = ReadonlyMap<number, StoreLoad>;
 
-/** Weights change in steps of a sixteenth, so that a disk that grows a little does not cause moves. */
+/** Weights change in steps of one sixteenth, so that a small change in capacity does not cause moves. */
 const weightSteps = 16;
 
 /** The loads of all stores except tombstones. */
@@ -60,18 +60,18 @@ export function storeLoads(view: ClusterView, operators: OperatorTable): Map<num
   return loads;
 }
 
-/** True when the store may get replicas that other stores could take as well. */
+/** Whether the store has enough space to accept replicas that other stores could also accept. */
 export function hasSpace(load: StoreLoad | undefined): boolean {
   return load?.acceptsReplicas === true && load.spareBytes > 0;
 }
 
-/** A store that has not reported its disk has space. */
+/** A store that has not reported its disk usage is assumed to have space. */
 function spareBytes(report: StoreReport | undefined): number {
   if (report === undefined || report.capacityBytes === 0 || report.usedBytes === 0) return Infinity;
   return report.capacityBytes * filledShareMax - report.usedBytes;
 }
 
-/** Counts a planned change as if it were done. */
+/** Adds a planned change to the loads as if it were complete. */
 export function addInFlight(loads: StoreLoads, view: ClusterView, plan: Pick<OperatorPlan, 'shardId' | 'steps'>): void {
   const { shardId } = plan;
   const effect = computePlanEffect(plan);
@@ -104,8 +104,7 @@ export function addInFlight(loads: StoreLoads, view: ClusterView, plan: Pick<Ope
 }
 
 function capacityWeight(capacityBytes: number, capacityMax: number): number {
-  // A store that has not reported its capacity counts as a large one. It will report it with its next
-  // heartbeat.
+  // A store that has not reported its capacity gets the highest weight until its next heartbeat.
   if (capacityBytes === 0) return 1;
   return Math.max(1, Math.round((capacityBytes / capacityMax) * weightSteps)) / weightSteps;
 }

@@ -1,17 +1,19 @@
 import type { Replica } from '../../src/gen/skerry/v1/meta.js';
 
-/** The sum over the shards on a store. */
+/** The total size and load of the shards on a store. */
 export interface Use {
   /** Bytes of its replicas, as their leaders estimate them. */
   readonly bytes: number;
-  /** Operations per second: all of the shards that it leads, and writes of all shards that it holds. */
+  /**
+   * Operations per second: reads and writes of the shards that it leads, plus writes of all shards it holds.
+   */
   readonly work: number;
 }
 
-/** What one shard adds. */
+/** The contribution of one shard. */
 export interface ShardUse {
   readonly replicas: readonly Replica[];
-  /** 0: no leader is known. */
+  /** The leader's store, or 0 if no leader is known. */
   readonly leaderStoreId: number;
   readonly bytes: number;
   readonly readsPerS: number;
@@ -20,7 +22,7 @@ export interface ShardUse {
 
 const nothing: Use = { bytes: 0, work: 0 };
 
-/** Sums per store, updated shard by shard. So a round of balance does not have to look at every shard. */
+/** Per-store totals that are updated incrementally, so that a balancing round need not visit every shard. */
 export class StoreUse {
   private readonly counted = new Map<number, ShardUse>();
   private readonly sums = new Map<number, { bytes: number; work: number }>();
@@ -29,7 +31,7 @@ export class StoreUse {
     return this.sums.get(storeId) ?? nothing;
   }
 
-  /** Replaces what the shard added before. */
+  /** Replaces the shard's previous contribution. */
   count(shardId: number, use: ShardUse): void {
     this.forget(shardId);
     if (use.bytes === 0 && use.readsPerS === 0 && use.writesPerS === 0) return;

@@ -1,19 +1,20 @@
 import { clockToleranceMs } from '../limits.js';
 
-/** With fewer stores nobody knows whose clock is wrong. */
+/** With fewer stores, there is no majority to show whose clock is wrong. */
 const storesMin = 3;
 
 /**
- * How the wall clocks of the stores differ. A store whose clock is wrong should not lead: a store of cluster
- * version 1 expires entries by its own clock, and any store checks certificates with it.
+ * Tracks the offsets between the stores' wall clocks. A store whose clock is wrong should not lead: at
+ * cluster version 1 it expires entries by its own clock, and at any version it validates certificates with
+ * it.
  */
 export class WallClocks {
-  /** Milliseconds by which each store's clock is ahead of a clock that is common to all. */
+  /** The offset of each store's clock from a common reference clock, in milliseconds. */
   private readonly ahead = new Map<number, number>();
-  /** null: something has changed since it was found. */
+  /** The cached median offset, or null if it must be recomputed. */
   private median: number | null = null;
 
-  /** `nowMs`: of one and the same monotonic clock in all calls. */
+  /** `nowMs` must come from the same monotonic clock in all calls. */
   heard(storeId: number, wallMs: number, nowMs: number): void {
     this.ahead.set(storeId, wallMs - nowMs);
     this.median = null;
@@ -24,7 +25,9 @@ export class WallClocks {
     this.median = null;
   }
 
-  /** How far a store's clock is ahead of most others, milliseconds, below zero: behind; 0: it is right. */
+  /**
+   * The store's offset from the median in milliseconds (negative if behind), or 0 if it is within tolerance.
+   */
   errorOf(storeId: number): number {
     const own = this.ahead.get(storeId);
     if (own === undefined || this.ahead.size < storesMin) return 0;

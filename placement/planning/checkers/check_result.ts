@@ -3,25 +3,25 @@ import type { OperatorPlan } from '../../operators/operator.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { PlanningContext } from '../planning_context.js';
 
-/** What should be done: the kind of operator that would do it, and the reason. */
+/** A desired change: the kind of operator that would make it, and the reason. */
 export interface Want {
   readonly kind: string;
   readonly reason: string;
 }
 
-/** Something that should be done, and what holds it back. */
+/** A desired change and the reason why it is blocked. */
 export interface Blocked {
   readonly wants: Want;
   readonly obstacle: BlockingReason;
 }
 
-/** What a checker finds about one shard. */
+/** The result of checking one shard. The kind `sound` means that the shard needs no change. */
 export type CheckResult =
   | { readonly kind: 'sound' }
   | { readonly kind: 'plan'; readonly plan: OperatorPlan }
-  /** Something should be done and cannot be. The cluster's findings tell it to people. */
+  /** A necessary change is blocked. The cluster's health report lists it. */
   | ({ readonly kind: 'blocked' } & Blocked)
-  /** Something may be done and can wait. It is not a finding, but `skerry shard why` tells it. */
+  /** An optional change is deferred. It is not a health issue, but `skerry shard why` shows it. */
   | ({ readonly kind: 'resting' } & Blocked);
 
 export type Checker = (context: PlanningContext, shard: ShardRecord) => CheckResult;

@@ -9,8 +9,8 @@ import { checkSplit } from './split_checker.js';
 import { isJointShard } from '../../operators/step.js';
 
 /**
- * In order: the first finding is worked on first. Learners come before voters, because one that was left
- * behind may be the missing voter. Mere improvements come last.
+ * The checkers in order of priority. Learners are checked before voters, because an orphaned learner may
+ * become the missing voter. Optimizations come last.
  */
 export const checkers: readonly (readonly [name: string, check: Checker])[] = [
   ['joint', checkJoint],
@@ -26,7 +26,7 @@ export const checkers: readonly (readonly [name: string, check: Checker])[] = [
 /** Checks one shard. A shard without a leader cannot be repaired: its group must elect one first. */
 export function checkShard(context: PlanningContext, shard: ShardRecord): CheckResult {
   if (context.view.liveLeaderOf(shard.shardId) === undefined) return leaderless;
-  // Its stores refuse any change until the merge has ended, either way.
+  // The stores reject any change until the merge has completed or been rolled back.
   if (shard.merge?.into !== undefined) return blocked('merge-shards', 'a merge is in progress', { kind: 'merging' });
   let waiting = sound;
   for (const [, check] of checkers) {
@@ -40,7 +40,7 @@ export function checkShard(context: PlanningContext, shard: ShardRecord): CheckR
 /** The result for every shard without a leader. */
 export const leaderless: CheckResult = blocked('elect-leader', 'its group has to elect a leader', { kind: 'noLeader' });
 
-/** Leaves a joint configuration that was left behind: it tolerates fewer failures than either half of it. */
+/** Leaves an abandoned joint configuration, which tolerates fewer failures than either of its halves. */
 function checkJoint(_context: PlanningContext, shard: ShardRecord): CheckResult {
   if (!isJointShard(shard)) return sound;
   return repair(shard, 'leave-joint', 'a joint configuration was left behind', [{ kind: 'leaveJoint' }]);

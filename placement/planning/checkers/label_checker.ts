@@ -11,7 +11,7 @@ import { blocked, type CheckResult, repair, sound } from './check_result.js';
 
 const kind = 'move-misplaced-replica';
 
-/** Moves a voter that is not where the rules want it, by host, labels, leader's place and zone. */
+/** Moves a voter that violates the rules for hosts, labels, the leader's location or zones. */
 export function checkLabels(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view } = context;
   const rules = view.rulesOf(shard);
@@ -31,7 +31,8 @@ export function checkLabels(context: PlanningContext, shard: ShardRecord): Check
       computeRuleFit(rules, [...voterHolders(view, shard, replica.storeId), found.store]),
     );
     if (better === null) continue;
-    // A disk that is nearly full is for replicas that no other store can take, and this one has a store.
+    // A nearly full disk is reserved for replicas that no other store can accept, so do not use it for an
+    // optional move.
     const isWish = better === 'crowd' || (better === 'spread' && rules.spreadOver === 0);
     if (isWish && !hasSpace(context.loads.get(found.store.storeId))) continue;
     const steps = moveSteps(view, shard, replica.storeId, found.store.storeId, context.loads);
@@ -40,7 +41,7 @@ export function checkLabels(context: PlanningContext, shard: ShardRecord): Check
   return unmet(rules, fit, voters.length, rejected);
 }
 
-/** Saves the search, which looks at every store for every voter. */
+/** A fast path that avoids the search, which examines every store for every voter. */
 function isOptimal(context: PlanningContext, rules: PlacementRules, fit: Fit, voters: number): boolean {
   if (fit.sharedHosts > 0 || fit.strays > 0 || !fit.hasLeaderPlace) return false;
   const zones = context.spreadValues(rules);
@@ -63,7 +64,9 @@ function reasonOf(better: keyof Fit, rules: PlacementRules, fromStoreId: number,
   }
 }
 
-/** A broken rule that no move can repair. Zones are only a wish, unless the policy names their number. */
+/**
+ * Reports a violation that no move can repair. Zones are only a preference unless the policy sets a number.
+ */
 function unmet(rules: PlacementRules, fit: Fit, voters: number, rejected: readonly Rejection[]): CheckResult {
   const unmovable = (reason: string): CheckResult => blocked(kind, reason, { kind: 'noCandidate', rejected });
   if (fit.sharedHosts > 0) return unmovable('two of its replicas share a host');
@@ -78,7 +81,7 @@ function unmet(rules: PlacementRules, fit: Fit, voters: number, rejected: readon
   return blocked(kind, reason, { kind: 'label', label: 'the policy', wanted: `${wanted} values of ${rules.spread}` });
 }
 
-/** Transfers leadership to a voter that is where the policy wants the leader. */
+/** Transfers leadership to a voter whose store has the policy's leader labels. */
 export function checkLeaderPlace(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view } = context;
   const { leaderOn } = view.rulesOf(shard);

@@ -10,11 +10,11 @@ import { blocked, type CheckResult, repair, sound } from './check_result.js';
 import type { LearnerRule } from '../../../src/gen/skerry/v1/admin.js';
 
 /**
- * Takes care of two kinds of learners:
+ * Handles two kinds of learners:
  *
  * - A requested learner that lost its data is replaced on the same store.
- * - A learner that nobody requested was left behind by an operator. It becomes a voter if one is missing, or
- *   if it can replace a voter that is damaged or on a store that is down or draining. Otherwise it is
+ * - A learner that was not requested has been orphaned by an operator. It is promoted if a voter is missing,
+ *   or if it can replace a voter that is corrupt or on a store that is down or draining. Otherwise it is
  *   removed.
  */
 export function checkLearners({ view, loads }: PlanningContext, shard: ShardRecord): CheckResult {
@@ -44,7 +44,7 @@ export function checkLearners({ view, loads }: PlanningContext, shard: ShardReco
   return repair(shard, 'remove-learner', 'a learner was left behind', steps);
 }
 
-/** Whether the learner may become a voter in place of the one on withoutStoreId. */
+/** Whether the learner may be promoted to replace the voter on `withoutStoreId`. */
 function isSound(view: ClusterView, shard: ShardRecord, learner: Replica, withoutStoreId: number): boolean {
   const store = view.state.stores.get(learner.storeId);
   if (store === undefined || !view.acceptsReplicas(store) || view.isQuarantined(learner.replicaId)) return false;
@@ -53,7 +53,7 @@ function isSound(view: ClusterView, shard: ShardRecord, learner: Replica, withou
   return isApart(store, others);
 }
 
-/** Adds the learners that the policy asks for. */
+/** Adds the learners that the policy requires. */
 export function checkLearnerRules({ view, loads }: PlanningContext, shard: ShardRecord): CheckResult {
   const kind = 'add-learner';
   const missing = learnersWanted(view, shard).missing[0];
@@ -66,9 +66,9 @@ export function checkLearnerRules({ view, loads }: PlanningContext, shard: Shard
 }
 
 /**
- * Sorts a shard's learners: those that a person or a rule asked for, and the rest. None is wanted on a store
- * that is down or draining. Another one replaces it if a rule asked for it, also where the labels are wrong.
- * missing: the rule of each missing learner.
+ * Classifies a shard's learners as `wanted`, by an administrator or a rule, or `stray`. A learner on a store
+ * that is down or draining is never wanted. If a rule required it, it is replaced, and so is a learner whose
+ * store has the wrong labels. `missing` has the rule of each missing learner.
  */
 function learnersWanted(
   view: ClusterView,

@@ -14,12 +14,13 @@ import { type CheckResult, repair, sound } from './check_result.js';
 const kind = 'merge-shards';
 
 /**
- * Merges a shard that has become small with a neighbour. Only in keyspaces that have more shards than they
- * were created with, and than an ordered one grows to by itself. Why it does not undo splits:
+ * Merges a small shard into a neighbour. A keyspace never shrinks below the number of shards with which it
+ * was created, or to which an ordered keyspace is split early. These rules keep merges from undoing splits:
  *
- * - Both shards together are at most half of what is split, by every measure.
- * - Shards that were just split or merged rest.
- * - A new placement leader that does not know what was just split waits as long before it merges anything.
+ * - The merged shard is at most half of every split threshold.
+ * - A shard has a cooldown after a split or merge.
+ * - A new placement leader may not know about recent splits, so it waits for one cooldown before it merges
+ *   anything.
  */
 export function checkMerge(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view, sizes } = context;
@@ -56,7 +57,7 @@ function isSmall({ view, sizes }: PlanningContext, shard: ShardRecord): boolean 
   );
 }
 
-/** Running merges count as done. */
+/** Whether the keyspace has more than its minimum number of shards. Running merges count as complete. */
 function hasSpareShards(context: PlanningContext, shard: ShardRecord): boolean {
   const { view, operators } = context;
   const { keyspaceId } = shard;
@@ -71,7 +72,7 @@ function hasSpareShards(context: PlanningContext, shard: ShardRecord): boolean {
   return count - merging > initial;
 }
 
-/** The shard is as its policy wants it, without exceptions, and all are voters that follow closely. */
+/** Whether the shard is healthy, has only voters, has no manual target and is not being merged. */
 function isAtRest(view: ClusterView, shard: ShardRecord): boolean {
   return (
     view.isHealthy(shard) &&
@@ -81,12 +82,12 @@ function isAtRest(view: ClusterView, shard: ShardRecord): boolean {
   );
 }
 
-/** Whether two shards together stay below the allowed part of a split limit. limit 0: there is none. */
+/** Whether a combined value stays within the allowed fraction of a split threshold. 0 means no threshold. */
 function fits(together: number, limit: number): boolean {
   return limit === 0 || together <= limit * mergedShareMax;
 }
 
-/** Why the neighbour cannot take the shard in; null: it can. */
+/** Returns why the shard cannot be merged into the neighbour, or null if it can. */
 function findRejection(
   context: PlanningContext,
   shard: ShardRecord,
@@ -104,7 +105,7 @@ function findRejection(
   return staysWhole ? placeRejection(context, shard, neighbour) : 'tooLarge';
 }
 
-/** Why the shard's replicas cannot be where the neighbour's are; null: they can. */
+/** Returns why the shard's replicas cannot move to the neighbour's stores, or null if they can. */
 function placeRejection(
   { view, loads }: PlanningContext,
   shard: ShardRecord,
@@ -119,7 +120,7 @@ function placeRejection(
   return setback(fit(shard), fit(neighbour)) === null ? null : 'misplaced';
 }
 
-/** The neighbours to the right and left that exist. */
+/** Returns the right and left neighbours, if they exist. */
 function neighboursOf(view: ClusterView, shard: ShardRecord): ShardRecord[] {
   const { state } = view;
   const neighbours: ShardRecord[] = [];

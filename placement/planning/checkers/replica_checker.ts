@@ -11,12 +11,12 @@ import type { PlanningContext } from '../planning_context.js';
 import { blocked, type CheckResult, repair, sound } from './check_result.js';
 
 /**
- * Gives a shard the voters that it should have. It replaces damaged voters and those on stores that are down
- * or being drained, adds missing ones, and removes extra ones.
+ * Maintains the voters of a shard. It replaces corrupt voters and those on stores that are down or being
+ * drained, adds missing voters, and removes extra ones.
  *
- * A replaced voter leaves in the same joint change in which its successor comes, so the number of voters
- * never falls. There is one exception: a damaged voter that no other store can replace. It takes part in
- * nothing, so it can be removed first, and its own store then gets the successor.
+ * A voter is removed in the same joint change that promotes its replacement, so the number of voters never
+ * drops. The exception is a corrupt voter that no other store can replace. It does not participate in Raft,
+ * so it is removed first and then recreated on the same store.
  */
 export function checkReplicas(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view } = context;
@@ -50,7 +50,7 @@ function replace(
   return repair(shard, kind, reason, moveSteps(view, shard, replica.storeId, store.storeId, loads));
 }
 
-/** At once, because what is lost does not come back; one at a time, so that enough voters remain. */
+/** Replaces a corrupt voter without a grace period, but only one at a time, so that enough voters remain. */
 function replaceDamaged(
   { view, loads }: PlanningContext,
   shard: ShardRecord,

@@ -8,14 +8,15 @@ import type { PlanningContext } from '../planning_context.js';
 import { type CheckResult, repair, sound } from './check_result.js';
 
 const kind = 'split-shard';
-/** Empty: the store looks for a key near the middle. */
+/** An empty split key makes the store choose a key near the middle. */
 const nearTheMiddle = Buffer.alloc(0);
-/** Encoded tokens of one slot. A shard of a hash keyspace has whole slots. */
+/** The number of encoded tokens per slot. A shard of a hash keyspace consists of whole slots. */
 const tokensPerSlot = 4;
 
 /**
  * Splits a shard that has too many bytes or keys, or too much load. While an ordered keyspace has few shards,
- * less is too much: with a quarter of the shards that it should have, a quarter.
+ * the thresholds are scaled down: with a quarter of its target number of shards, they are a quarter of their
+ * values.
  */
 export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view, operators, sizes } = context;
@@ -28,8 +29,8 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
   if (obstacle !== null && !(share < 1 && hasRested(obstacle, sizes, view.nowMs))) {
     return { kind: 'resting', wants, obstacle };
   }
-  // Every store must make its half. One that cannot be reached would later find a shard that it does not
-  // know.
+  // Every store must apply the split. An unreachable store would later receive messages for a shard that it
+  // does not know.
   if (!view.isHealthy(shard)) return { kind: 'resting', wants, obstacle: { kind: 'unhealthy' } };
   const leader = replicaOn(shard, view.leaderOf(shard.shardId)?.leaderStoreId ?? 0);
   if (leader === undefined) return { kind: 'resting', wants, obstacle: { kind: 'noLeader' } };
@@ -44,7 +45,7 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
   ]);
 }
 
-/** The limit that the shard exceeds, as text; null: none. */
+/** Describes the threshold that the shard exceeds, or returns null if there is none. */
 function excessOf(status: ShardStatus, sizes: ShardSizes, share: number): string | null {
   const splitBytes = Math.ceil(sizes.splitBytes * share);
   const splitKeys = Math.ceil(sizes.splitKeys * share);
@@ -57,12 +58,12 @@ function excessOf(status: ShardStatus, sizes: ShardSizes, share: number): string
   return null;
 }
 
-/** Whether the rest after an earlier split is long enough for a keyspace that grows. */
+/** Whether the shorter cooldown of a growing keyspace has passed since the last split. */
 function hasRested(obstacle: BlockingReason, { restMs }: ShardSizes, nowMs: number): boolean {
   return obstacle.kind === 'resting' && obstacle.untilMs - restMs + growingRestMs <= nowMs;
 }
 
-/** The number of parts into which the shard could be split; Infinity in a range keyspace. */
+/** The number of parts into which the shard could be split, which is Infinity in an ordered keyspace. */
 function slotsOf(shard: ShardRecord): number {
   if (shard.partitioning !== Partitioning.HASH) return Infinity;
   const token = (key: Buffer, open: number): number => (key.length === 0 ? open : ((key[0] ?? 0) << 8) | (key[1] ?? 0));

@@ -8,11 +8,13 @@ export interface Fit {
   readonly sharedHosts: number;
   /** Voters on stores without the required labels. */
   readonly strays: number;
-  /** True when a voter is where the leader should be. */
+  /** True if a voter is on a store with the leader labels. */
   readonly hasLeaderPlace: boolean;
-  /** Different values of the label that keeps voters apart, as many as count. */
+  /** The number of distinct values of the spread label, capped at the number that the policy requires. */
   readonly spread: number;
-  /** Voters in the fullest zone beyond those that the shard can lose and keep its majority. */
+  /**
+   * The number of voters by which the fullest zone exceeds what the shard can lose without losing its quorum.
+   */
   readonly crowd: number;
 }
 
@@ -30,18 +32,20 @@ export function crowdOf(rules: PlacementRules, stores: readonly StoreRecord[]): 
   return Math.max(0, largestShare(stores, rules.spread) - zoneVotersMax(rules));
 }
 
-/** The smallest crowd of a shard whose voters can be in so many zones. */
+/** The lowest possible `crowd` if the voters can be spread over this many zones. */
 export function leastCrowd(rules: PlacementRules, zones: number): number {
   return Math.max(0, Math.ceil(rules.voters / Math.max(1, zones)) - zoneVotersMax(rules));
 }
 
-/** Voters that one zone may have: a minority, or an equal part where the policy is content with few zones. */
+/** Maximum voters per zone: a minority, or an equal share if the policy requires only a few zones. */
 function zoneVotersMax({ voters, spreadOver }: PlacementRules): number {
   const minority = Math.floor((voters - 1) / 2);
   return spreadOver === 0 ? minority : Math.max(minority, Math.ceil(voters / spreadOver));
 }
 
-/** What a change improves, the most important first; null: nothing, or it also makes something worse. */
+/**
+ * Returns the most important criterion that a change affects, if the change improves it, and otherwise null.
+ */
 export function improvement(before: Fit, after: Fit): keyof Fit | null {
   if (after.sharedHosts !== before.sharedHosts) return after.sharedHosts < before.sharedHosts ? 'sharedHosts' : null;
   if (after.strays !== before.strays) return after.strays < before.strays ? 'strays' : null;
@@ -50,7 +54,7 @@ export function improvement(before: Fit, after: Fit): keyof Fit | null {
   return after.crowd < before.crowd ? 'crowd' : null;
 }
 
-/** What a change makes worse; null: nothing. */
+/** Returns the first criterion that a change makes worse, or null if there is none. */
 export function setback(before: Fit, after: Fit): keyof Fit | null {
   if (after.sharedHosts > before.sharedHosts) return 'sharedHosts';
   if (after.strays > before.strays) return 'strays';

@@ -1,12 +1,12 @@
 import type { LabelRule, PlacementPolicy } from '../../../src/gen/skerry/v1/admin.js';
 import type { Label } from '../../../src/gen/skerry/v1/meta.js';
 
-/** What a keyspace, or a single shard, wants of its replicas: a policy that was checked. */
+/** A validated placement policy for the replicas of a keyspace or of a single shard. */
 export type PlacementRules = Readonly<PlacementPolicy>;
 
 export const spreadDefault = 'zone';
 
-/** Rules that only ask for a number of voters. */
+/** Returns rules that specify only the number of voters. */
 export function plainRules(voters: number): PlacementRules {
   return { voters, votersOn: [], spread: spreadDefault, spreadOver: 0, leaderOn: [], learners: [] };
 }
@@ -16,12 +16,12 @@ export function hasLabels(store: { readonly labels: readonly Label[] }, wanted: 
   return wanted.every((w) => store.labels.some((l) => l.key === w.key && w.values.includes(l.value)));
 }
 
-/** For example `zone=a|b,disk=ssd`. */
+/** Formats label rules, for example as `zone=a|b,disk=ssd`. */
 export function labelsText(labels: readonly LabelRule[]): string {
   return labels.map((l) => `${l.key}=${l.values.join('|')}`).join(',');
 }
 
-/** How many different values count, out of those that there are. */
+/** Caps a number of distinct label values at the number that the policy requires. */
 export function spreadCounted({ spreadOver }: PlacementRules, values: number): number {
   return spreadOver === 0 ? values : Math.min(values, spreadOver);
 }

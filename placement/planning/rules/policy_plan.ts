@@ -6,8 +6,8 @@ import { addInFlight } from '../../view/store_loads.js';
 import type { PlacementRules } from './placement_rules.js';
 
 /**
- * What a policy would change: the checkers look at each shard of the keyspace as if it were in force. Only
- * the first change of each is listed; what follows shows when that is done.
+ * Previews a policy by running the checkers on each shard of the keyspace as if the policy were set. Only the
+ * first change of each shard is listed, because later changes depend on its result.
  */
 export function planPolicy(context: PlanningContext, keyspaceId: number, rules: PlacementRules): string[] {
   const { view, loads } = context;
@@ -22,7 +22,7 @@ export function planPolicy(context: PlanningContext, keyspaceId: number, rules: 
       } else if (result.kind === 'plan') {
         count(kinds, result.plan.kind);
         for (const storeId of computePlanEffect(result.plan).adds) count(arrivals, storeId);
-        // Counted, so that the next shard's choice takes it into account.
+        // Count the plan as in flight, so that the choice for the next shard takes it into account.
         addInFlight(loads, view, result.plan);
       }
     }

@@ -10,9 +10,9 @@ import type { PlanningContext } from '../planning_context.js';
 import { evenEnough, fairShare, planRound } from './scheduler.js';
 
 /**
- * Makes the number of leaders per unit of weight equal, only by transfers. Of a few shards the one goes that
- * brings the load nearest to even, too. A hot shard goes only if no other can, and where that evens the load:
- * hotShards would move it back otherwise.
+ * Equalizes the number of leaders per unit of weight, using only leader transfers. Among a few candidates, it
+ * picks the shard that also evens out the load best. A hot shard is transferred only if no other shard can
+ * be, and only if that evens out the load. Otherwise hotShards would move it back.
  */
 export function balanceLeaders(context: PlanningContext): OperatorPlan[] {
   return planRound(context, (taken) => nextTransfer(context, taken));
@@ -35,7 +35,7 @@ function nextTransfer(context: PlanningContext, taken: ReadonlySet<number>): Ope
   return null;
 }
 
-/** Why no leadership should go from one store to the other; null: it may. */
+/** Returns why no leadership should be transferred from one store to the other, or null if it may be. */
 export function leaderPairObstacle(
   { limits }: Pick<PlanningContext, 'limits'>,
   source: StoreLoad,
@@ -88,7 +88,7 @@ function findTransfer(
   return best ?? hot;
 }
 
-/** The work of each leader that goes, if work and number of leaders are to be even at the same time. */
+/** The ideal load of a transferred leader, with which load and leader count become even at the same time. */
 function fittingWork(source: StoreLoad, successor: StoreLoad): number {
   const more = source.work / source.weight - successor.work / successor.weight;
   return more / (leaderScore(source) - leaderScore(successor));
@@ -106,7 +106,7 @@ function transferOf(shardId: number, source: StoreLoad, successor: StoreLoad): O
   };
 }
 
-/** Why balance leaves the shard's leader where it is; null: it may go. */
+/** Returns why balancing may not transfer the shard's leadership, or null if it may. */
 export function transferableObstacle(
   { view, operators }: Pick<PlanningContext, 'view' | 'operators'>,
   shard: ShardRecord,
@@ -116,7 +116,7 @@ export function transferableObstacle(
   return isJointShard(shard) ? { kind: 'unhealthy' } : null;
 }
 
-/** Why the shard's leadership should not go from one store to the other; null: it may. */
+/** Returns why this shard's leadership should not go from one store to the other, or null if it may. */
 export function successorObstacle(
   context: Pick<PlanningContext, 'view' | 'limits'>,
   shard: ShardRecord,

@@ -14,14 +14,15 @@ import type { PlanningContext } from '../planning_context.js';
 import { evenEnough, fairShare, planRound } from './scheduler.js';
 
 /**
- * Makes use per unit of weight equal. Every move goes from a store above its share to one below, and only
- * while the difference is worth it. So each move lowers the spread, and none is undone later.
+ * Equalizes the stores' usage per unit of weight. Every move goes from a store with a higher score to one
+ * with a lower score, and only if the difference exceeds the tolerance. Each move therefore reduces the
+ * imbalance, and none is undone later.
  */
 export function balanceReplicas(context: PlanningContext): OperatorPlan[] {
-  // Repairs and drains put replicas where there are fewest. What looks uneven on the way is not.
+  // Repairs and drains already choose the emptiest stores, so an imbalance during them is temporary.
   if (isRepairing(context)) return [];
   for (const choice of choices) {
-    // Each choice has its own budget. Otherwise one that finds nothing would keep the next one from looking.
+    // Each choice gets its own budget, so that one that finds nothing cannot starve the next one.
     context.cursors.refill();
     const plans = planRound(context, (taken) => nextMove(context, choice, taken));
     if (plans.length > 0) return plans;
@@ -36,7 +37,7 @@ function isRepairing({ operators }: PlanningContext): boolean {
   return false;
 }
 
-/** The kind of shards that one pass looks at. */
+/** The class of shards that one pass considers. */
 interface Choice {
   readonly name: string;
   readonly leaders: boolean;
@@ -45,12 +46,12 @@ interface Choice {
 }
 
 /**
- * In order of preference:
+ * The classes of shards, in order of preference:
  *
- * - Followers go first, because moving a leader also costs a transfer.
- * - Shards go first whose keyspace has little on the target, so that each keyspace is spread, too.
- * - Hot shards go last, because copying them costs most. But they do go: where all shards are hot, a new
- *   store would otherwise stay empty.
+ * - Followers move first, because moving a leader also costs a transfer.
+ * - Shards whose keyspace has few replicas on the target move first, so that each keyspace is spread as well.
+ * - Hot shards move last, because copying them costs most. They are not excluded, because a new store would
+ *   stay empty if all shards were hot.
  */
 const choices: readonly Choice[] = [
   { name: 'spreading followers', leaders: false, spreads: true, hot: false },
@@ -84,15 +85,15 @@ function nextMove(context: PlanningContext, choice: Choice, taken: ReadonlySet<n
   return null;
 }
 
-/** Stores whose disks are nearly full get replicas only of others like them. */
+/** A store whose disk is nearly full accepts replicas only from other nearly full stores. */
 export function mayRelieve(source: StoreLoad, target: StoreLoad): boolean {
   return hasSpace(target) || (target.acceptsReplicas && !hasSpace(source));
 }
 
-/** Stores to which a shard is offered: those with the smallest shares. */
+/** How many target stores are considered for each source, lowest score first. */
 const targetsPerSourceMax = 16;
 
-/** Why nothing should move from one store to the other; null: something may. */
+/** Returns why no replica should move from one store to the other, or null if one may. */
 export function pairObstacle(
   { limits }: Pick<PlanningContext, 'limits'>,
   source: StoreLoad,
@@ -134,14 +135,14 @@ function findMove(
   return null;
 }
 
-/** Why balance leaves the shard where it is, whatever the stores; null: it may move. */
+/** Returns why balancing may not move the shard to any store, or null if it may. */
 export function movableObstacle(
   { view, operators }: Pick<PlanningContext, 'view' | 'operators'>,
   shard: ShardRecord,
 ): BlockingReason | null {
   const held = operators.moveObstacle(shard.shardId, view.nowMs);
   if (held !== null) return held;
-  // Requested learners stay where they are. Any other learner is about to become a voter or to go.
+  // Requested learners are not moved. Any other learner is about to be promoted or removed.
   if (!view.isHealthy(shard) || shard.replicas.some((r) => r.role !== ReplicaRole.VOTER)) return { kind: 'unhealthy' };
   return null;
 }
@@ -155,12 +156,12 @@ function spreads({ view }: PlanningContext, shard: ShardRecord, source: StoreLoa
 
 function mayMove(context: PlanningContext, shard: ShardRecord, source: StoreLoad, target: StoreLoad): boolean {
   const use = shardUse(context.view, shard.shardId);
-  // After the move the source must still have at least as large a share as the target.
+  // After the move, the source's score must still be at least as high as the target's.
   if ((useOf(source) - use) / source.weight < (useOf(target) + use) / target.weight) return false;
   return placeRejection(context, shard, source, target) === null;
 }
 
-/** Why a replica cannot go from one store to the other because of hosts, labels or zones; null: it can. */
+/** Returns the host, label or zone constraint that forbids the move, or null if there is none. */
 export function placeRejection(
   { view }: Pick<PlanningContext, 'view'>,
   shard: ShardRecord,

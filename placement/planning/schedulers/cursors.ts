@@ -1,8 +1,9 @@
 import { candidatesPerRoundMax } from '../../limits.js';
 
 /**
- * Where rounds stopped in large sets of shards. A round may look at a limited number of shards, and the next
- * one continues there. So shards at the end of a set get their turn. The sets may change in between.
+ * Remembers where scheduler rounds stopped in large sets of shards. A round examines a limited number of
+ * shards, and the next round continues from there, so shards at the end of a set are not starved. The sets
+ * may change between rounds.
  */
 export class SchedulerCursors {
   private readonly iterators = new Map<string, { readonly of: ReadonlySet<number>; at: IterableIterator<number> }>();
@@ -13,12 +14,15 @@ export class SchedulerCursors {
     this.left = candidatesPerRoundMax;
   }
 
-  /** True when this round has looked at as many shards as it may. */
+  /** True if this round has used up its budget. */
   get isSpent(): boolean {
     return this.left <= 0;
   }
 
-  /** The members of the set, from where the last round with this name stopped. Each comes at most once. */
+  /**
+   * Iterates over the set from where the last round with this name stopped, yielding each member at most
+   * once.
+   */
   *through(name: string, set: ReadonlySet<number>): IterableIterator<number> {
     let cursor = this.iterators.get(name);
     if (cursor?.of !== set) this.iterators.set(name, (cursor = { of: set, at: set.values() }));

@@ -9,9 +9,9 @@ import { addInFlight } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
 
 /**
- * Moves leaders away from four kinds of stores:
+ * Transfers leadership away from four kinds of stores:
  *
- * - stores being drained, before their replicas go, so that requests leave early;
+ * - stores that are being drained, so that requests leave them before their replicas do;
  * - stores in maintenance, which keep their replicas;
  * - stores with a slow disk;
  * - stores whose clock is wrong (view/wall_clocks.ts).
@@ -37,7 +37,7 @@ export function evictLeaders({ view, operators, limits, loads }: PlanningContext
   return plans;
 }
 
-/** Why a store should lead nothing; null: it may lead. */
+/** Returns why a store should not lead any shard, or null if it may lead. */
 export function evictionReason(view: ClusterView, store: StoreRecord): string | null {
   if (store.state === 'draining') return `store ${store.storeId} is being drained`;
   if (store.state === 'maintenance') return `store ${store.storeId} is in maintenance`;

@@ -8,9 +8,9 @@ import type { PlanningContext } from '../planning_context.js';
 import { planRound } from './scheduler.js';
 
 /**
- * Balances the stores' operations per second by transferring the leadership of hot shards. With the
- * leadership go the reads and half of the cost of writes; the other half stays with the replicas, wherever
- * the leader is. A shard that is too hot for any store is not moved, but split (checkers/split_checker.ts).
+ * Balances the stores' operations per second by transferring the leadership of hot shards. A transfer moves
+ * the reads and half of the cost of writes. The other half stays with the replicas regardless of the leader.
+ * A shard that is too hot for any store is split instead (checkers/split_checker.ts).
  */
 export function hotShards(context: PlanningContext): OperatorPlan[] {
   return planRound(context, (taken) => nextTransfer(context, taken));
@@ -44,8 +44,8 @@ function hottestTransfer(
     const shard = view.state.shards.get(shardId);
     if (shard === undefined || isJointShard(shard)) continue;
     for (const successor of rankSuccessors(context, shard, source.store.storeId)) {
-      // The source must have clearly more load before, and still at least as much afterwards. So no transfer
-      // is reversed later.
+      // The source must have clearly more load before the transfer, and at least as much after it, so that
+      // the transfer is never reversed.
       if (source.work - successor.work <= tolerance || source.work - work < successor.work + work) continue;
       if (best === null || work > best.work || successor.work < best.successor.work)
         best = { shardId, work, successor };

@@ -13,10 +13,10 @@ import type { PlanningContext } from '../planning_context.js';
 import { evenEnough, fairShare } from './scheduler.js';
 
 /**
- * Spreads each keyspace over the stores. A keyspace that began as one shard and was split has all of its
- * replicas on a few stores, which balance over all keyspaces does not notice. This moves one shard of one
- * keyspace per round, and only to a store that stays within the tolerance of balance. So balance does not
- * undo it.
+ * Spreads each keyspace over the stores. A keyspace that grew from one shard by splits has all of its
+ * replicas on a few stores, which cluster-wide balancing does not notice. This scheduler moves one replica
+ * per round, and only if the stores stay within the balancing tolerance, so that balancing does not undo the
+ * move.
  */
 export function scatterKeyspaces(context: PlanningContext): OperatorPlan[] {
   for (const keyspace of context.view.state.keyspaces.all()) {
@@ -45,7 +45,7 @@ function scatter(context: PlanningContext, { keyspaceId }: KeyspaceRecord): Oper
   const [largest, smallest] = [shares[0], shares.at(-1)];
   if (largest === undefined || smallest === undefined) return null;
   const mean = shares.reduce((sum, s) => sum + s.share, 0) / shares.length;
-  // As elsewhere: moving one replica changes the difference by two.
+  // Moving one replica changes the difference by two, so the tolerance must be at least two.
   const tolerance = Math.max(2, mean * scatterTolerance);
   if (largest.share - smallest.share <= tolerance) return null;
   const fair = fairShare(stores, useOf);
@@ -81,14 +81,14 @@ function findMove(
   return costly === null ? null : moveOf(context, costly, source, target);
 }
 
-/** Whether the stores are still even for balance after the move, so that balance does not undo it. */
+/** Whether the stores stay within the balancing tolerance after the move, so that it is not undone. */
 function staysEven(view: ClusterView, shardId: number, source: StoreLoad, target: StoreLoad, fair: number): boolean {
   const use = shardUse(view, shardId);
   const after = (useOf(target) + use) / target.weight - (useOf(source) - use) / source.weight;
   return after <= evenEnough(fair);
 }
 
-/** Whether balance can answer the move with a shard of a keyspace that has too many on the target. */
+/** Whether balancing can compensate by moving back a shard of a keyspace with too many on the target. */
 function maySwap({ view }: PlanningContext, keyspaceId: number, source: StoreLoad, target: StoreLoad): boolean {
   if (Math.abs(replicaScore(source) - replicaScore(target)) > 1) return false;
   for (const other of view.state.keyspaces.all()) {
