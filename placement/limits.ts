@@ -296,3 +296,5 @@ export const versionCheckMs = 500;
 export const versionQueryTimeoutMs = 2_000;
 /** How long the first store of a new cluster waits for the version to rise, in milliseconds. */
 export const firstVersionWaitMs = 1_000;
+/** How long one RepairTime call waits for the stores, in milliseconds. They continue afterwards. */
+export const timeRepairWaitMs = 120_000;

@@ -62,6 +62,10 @@ export class StoreSessions {
     return this.byStore.size;
   }
 
+  get(storeId: number): StoreSession | undefined {
+    return this.byStore.get(storeId);
+  }
+
   has(storeId: number): boolean {
     return this.byStore.has(storeId);
   }

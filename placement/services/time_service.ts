@@ -1,6 +1,7 @@
 import { shardTimeVersion } from '../../src/base/cluster_version.js';
 import type { RepairTimeResponse } from '../../src/gen/skerry/v1/admin.js';
 import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
+import { timeRepairWaitMs } from '../limits.js';
 import { refuseState } from '../typed_failure.js';
 import type { LeaderContext } from './unary.js';
 
@@ -20,7 +21,11 @@ export async function repairTime(ctx: LeaderContext, acceptClock: boolean): Prom
   for (const storeId of connected) work.sessions.send(storeId, { commandId: repairId, command });
   const reportOf = (storeId: number): ClockReport | undefined => work.view.report(storeId)?.clock;
   const isFinished = (storeId: number): boolean => reportOf(storeId)?.repairId === repairId;
-  await ctx.until(() => connected.every((storeId) => isFinished(storeId) || !work.view.isConnected(storeId)));
+  // A command is lost with the session in which it was sent.
+  const sessions = new Map(connected.map((storeId) => [storeId, work.sessions.get(storeId)]));
+  const isLost = (storeId: number): boolean =>
+    work.sessions.get(storeId) !== sessions.get(storeId) || !work.view.isConnected(storeId);
+  await ctx.until(() => connected.every((storeId) => isFinished(storeId) || isLost(storeId)), timeRepairWaitMs);
   const finished = connected.filter(isFinished);
   return {
     shardsAhead: finished.reduce((sum, storeId) => sum + (reportOf(storeId)?.shardsAhead ?? 0), 0),

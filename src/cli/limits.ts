@@ -28,3 +28,5 @@ export const backupParallelDefault = 4;
 export const drainCheckMs = 500;
 /** How many times `cluster repair-time` attempts the repair while shards are still ahead. */
 export const timeRepairAttemptsMax = 5;
+/** The pause before each repetition, in milliseconds. It allows for an election. */
+export const timeRepairPauseMs = 2_000;

@@ -29,6 +29,7 @@ const bugSeeds = [
   { seed: 929, bug: 'a store that asks only a removed placement member whether its replica is wanted' },
   { seed: 1206, bug: 'a placement member that missed its removal, and knows only members that are gone' },
   { seed: 4271, bug: 'a joining placement member that is removed while it knows nobody' },
+  { seed: 127, bug: 'a time repair that waits for a store that has restarted' },
   { seed: 770_248, bug: 'a store that starts again and knows only placement members that were removed' },
 ];
 

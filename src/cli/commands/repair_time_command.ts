@@ -1,7 +1,8 @@
+import { setTimeout } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { adminCommand } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
-import { timeRepairAttemptsMax } from '../limits.js';
+import { timeRepairAttemptsMax, timeRepairPauseMs } from '../limits.js';
 import { message, print } from '../output.js';
 
 /** `skerry cluster repair-time`. */
@@ -14,8 +15,10 @@ export function repairTimeCommand(): Command {
     )
     .run(async (admin, flags: { readonly acceptClocks?: boolean }) => {
       let result = await admin.repairTime(flags);
-      // A shard whose leader changed during the repair is still ahead.
-      for (let attempts = 1; result.shardsAhead > 0 && attempts < timeRepairAttemptsMax; attempts++) {
+      // Shards remain ahead if their leader changed or their store restarted during the repair.
+      const isIncomplete = (): boolean => result.shardsAhead > 0 || result.unfinishedStoreIds.length > 0;
+      for (let attempts = 1; isIncomplete() && attempts < timeRepairAttemptsMax; attempts++) {
+        await setTimeout(timeRepairPauseMs);
         result = await admin.repairTime();
       }
       const { shardsAhead, unfinishedStoreIds, unverifiedStoreIds } = result;

@@ -187,3 +187,14 @@ for (const withRestart of [false, true]) {
     t.ok(await has(kv, 'a/session'));
   });
 }
+
+{
+  const world = await start();
+  await world.test(t, 'a repair does not wait for a store that restarted during it', async (t) => {
+    const machine = must(world.cluster.stores[0], 'a store');
+    const result = repair(world, true);
+    await world.pass(500);
+    restart(world, 0, [machine]);
+    t.match(await result, { unfinishedStoreIds: [machine.storeId] });
+  });
+}
