@@ -16,21 +16,21 @@ export const protobufFileName = 'skerry/v1/access.proto';
 /** Permission is something that a role can allow. */
 export const Permission = {
   UNSPECIFIED: 0,
-  /** READ - Reading keys and watching them. This and the next two are for a keyspace, or for the keys with a prefix. */
+  /** READ - Read and watch keys. This and the next two permissions apply to a keyspace or to a key prefix in it. */
   READ: 1,
-  /** WRITE - Writing keys, without reading them. */
+  /** WRITE - Write keys. It does not include reading. */
   WRITE: 2,
-  /** ADMIN - Both of these, and in a whole keyspace its policy and its end. */
+  /** ADMIN - Read and write keys. On a whole keyspace, it also allows changing its policy and dropping it. */
   ADMIN: 3,
-  /** CLUSTER_READ - Looking at stores, shards and operators. */
+  /** CLUSTER_READ - View stores, shards and operators. */
   CLUSTER_READ: 4,
-  /** CLUSTER - Changing them, too. */
+  /** CLUSTER - View and change stores, shards and operators. */
   CLUSTER: 5,
-  /** RECOVER - Recovering shards that lost their majority. */
+  /** RECOVER - Recover shards that have lost their quorum. */
   RECOVER: 6,
-  /** METADATA_READ - Reading the metadata table. */
+  /** METADATA_READ - Read the metadata table. */
   METADATA_READ: 7,
-  /** METADATA - Writing it, too. */
+  /** METADATA - Read and write the metadata table. */
   METADATA: 8,
   UNRECOGNIZED: -1,
 } as const;
@@ -50,12 +50,12 @@ export namespace Permission {
   export type UNRECOGNIZED = typeof Permission.UNRECOGNIZED;
 }
 
-/** Grant allows one thing. */
+/** Grant is one permission with its scope. */
 export interface Grant {
   permission: Permission;
-  /** 0: every keyspace, also those to come. */
+  /** 0 means all keyspaces, including future ones. */
   keyspaceId: number;
-  /** Only user keys that begin with it. */
+  /** Limits the grant to user keys with this prefix. */
   prefix: Uint8Array;
 }
 
@@ -65,36 +65,36 @@ export interface Role {
   grants: Grant[];
 }
 
-/** User is somebody who identifies itself by a certificate with this name, or by a token. */
+/** User is an account that authenticates with a token, or with a certificate for this name. */
 export interface User {
   name: string;
   roles: string[];
-  /** Given by the cluster. The ids of the user's sessions have it. */
+  /** Assigned by the cluster. It is embedded in the ids of the user's sessions. */
   number: number;
 }
 
 /** Token lets its bearer act as a user. */
 export interface Token {
-  /** Given by the cluster. */
+  /** Assigned by the cluster. */
   tokenId: number;
   user: string;
   /** SHA-256 of the token's text. */
   hash: Uint8Array;
-  /** Milliseconds since the Unix epoch; 0: never. */
+  /** Milliseconds since the Unix epoch, or 0 if the token does not expire. */
   expiresAtMs: number;
   createdAtMs: number;
 }
 
-/** AccessRules is everything that a server needs to judge a request. */
+/** AccessRules is everything that a server needs to authenticate and authorize a request. */
 export interface AccessRules {
   /** Grows with every change. */
   version: number;
-  /** False: the rules are kept, and everybody may do everything. */
+  /** If false, the rules are stored but not enforced. */
   required: boolean;
   roles: Role[];
   users: User[];
   tokens: Token[];
-  /** Ids of tokens are never used again. */
+  /** Token ids are never reused. */
   lastTokenId: number;
   lastUserNumber: number;
 }
@@ -103,18 +103,21 @@ export interface AccessRules {
 export interface AccessChange {
   change:
     | //
-      /** Makes the role, or gives it other grants. */
+      /** Creates a role or replaces its grants. */
       { $case: 'putRole'; value: Role } //
-      /** A role that no user has. */
+      /** Deletes a role. No user may have it. */
     | { $case: 'deleteRole'; value: string } //
-    /** Makes the user, or gives it other roles. */
+    /** Creates a user or replaces its roles. */
     | { $case: 'putUser'; value: User } //
-    /** Its tokens go, too. */
+    /** Deletes a user and its tokens. */
     | { $case: 'deleteUser'; value: string } //
-    /** Without an id. The same hash for the same user again changes nothing. */
+    /** Registers a token without an id. Repeating the same hash for the same user has no effect. */
     | { $case: 'putToken'; value: Token }
     | { $case: 'deleteToken'; value: number } //
-    /** While this is true, whoever changes the rules must be an administrator and stay one. */
+    /**
+     * Enables or disables authentication. While it is enabled, only an administrator can change the rules,
+     * and must remain an administrator after the change.
+     */
     | { $case: 'require'; value: boolean }
     | undefined;
 }
@@ -122,33 +125,33 @@ export interface AccessChange {
 /** AccessGetRequest asks for the rules. */
 export interface AccessGetRequest {
   clusterId: number;
-  /** True: with the hashes of tokens, for a backup. */
+  /** Includes the token hashes, for a backup. */
   tokenHashes: boolean;
 }
 
-/** AccessGetResponse has them. */
+/** AccessGetResponse contains the rules. */
 export interface AccessGetResponse {
   error: Error | undefined;
   rules: AccessRules | undefined;
 }
 
-/** AccessChangeRequest has the change. */
+/** AccessChangeRequest contains one change. */
 export interface AccessChangeRequest {
   clusterId: number;
   change: AccessChange | undefined;
 }
 
 /**
- * AccessChangeResponse comes when every connected store judges by the new rules, or shortly before the caller's
- * deadline.
+ * AccessChangeResponse is sent when every connected store enforces the new rules, or shortly before the
+ * caller's deadline.
  */
 export interface AccessChangeResponse {
   error: Error | undefined;
-  /** Of the rules with this change. */
+  /** The version of the rules after this change. */
   version: number;
-  /** Of a new token. */
+  /** The id of the new token, if the change created one. */
   tokenId: number;
-  /** Stores that still judge by earlier rules. They get the new ones once they reach the placement leader. */
+  /** Stores that still enforce older rules. They get the new ones when they reach the placement leader. */
   storesBehind: number[];
 }
 
@@ -1082,12 +1085,13 @@ export const AccessChangeResponse: MessageFns<AccessChangeResponse> = {
 };
 
 /**
- * Access manages who may do what. The placement members keep the rules; every store gets them and judges by
- * itself. A token is random and made by the client: servers only ever see its hash when it is made.
+ * Access manages users, roles and tokens. The placement members store the rules, and every store receives
+ * them and enforces them locally. A client generates a new token itself and sends only its hash to register
+ * it.
  */
 export type AccessService = typeof AccessService;
 export const AccessService = {
-  /** Get reads the rules, without the hashes of tokens unless they are asked for. */
+  /** Get reads the rules. Token hashes are omitted unless they are requested. */
   get: {
     path: '/skerry.v1.Access/Get' as const,
     requestStream: false as const,
@@ -1111,7 +1115,7 @@ export const AccessService = {
 } as const;
 
 export interface AccessServer extends UntypedServiceImplementation {
-  /** Get reads the rules, without the hashes of tokens unless they are asked for. */
+  /** Get reads the rules. Token hashes are omitted unless they are requested. */
   get: handleUnaryCall<AccessGetRequest, AccessGetResponse>;
   /** Change makes one change and waits until the connected stores have it. */
   change: handleUnaryCall<AccessChangeRequest, AccessChangeResponse>;

@@ -95,21 +95,22 @@ export interface Operator {
   /** For example: move-replica, balance-leader, replace-down-replica. */
   kind: string;
   state: OperatorState;
-  /** Readable, in order. */
+  /** Human-readable descriptions of the steps, in order. */
   steps: string[];
   currentStep: number;
   ageMs: number;
-  /** Why it was made, or why it ended. */
+  /** Why it was created or why it finished. */
   reason: string;
-  /** Who asked for it: admin, checker or scheduler. */
+  /** What created it: admin, checker or scheduler. */
   source: string;
-  /** Milliseconds since it ended; absent: it is running. */
+  /** Milliseconds since it finished. Absent while it is running. */
   endedAgeMs?: number | undefined;
 }
 
 /**
- * CreateKeyspaceRequest: shards counts hash shards (0: 16, at most 16,384). A range keyspace gives split keys
- * instead. Without a partitioning, shards make a hash keyspace; otherwise it is a range keyspace.
+ * CreateKeyspaceRequest describes a new keyspace. A hash keyspace uses `shards` (default 16, at most 16,384),
+ * and a range keyspace uses `split_keys`. Without a partitioning, it is a hash keyspace if `shards` is set,
+ * and a range keyspace otherwise.
  */
 export interface CreateKeyspaceRequest {
   clusterId: number;
@@ -117,22 +118,22 @@ export interface CreateKeyspaceRequest {
   partitioning: Partitioning;
   shards: number;
   splitKeys: Uint8Array[];
-  /** 0: 3. */
+  /** 0 selects the default of 3. */
   replicaCount: number;
-  /** True: answer only when every shard has a leader. */
+  /** If true, the call returns only when every shard has a leader. */
   wait: boolean;
-  /** How many replicas the keyspace has, and where; absent: replica_count voters. */
+  /** The number and location of the replicas. The default is replica_count voters. */
   policy: PlacementPolicy | undefined;
-  /** True: create nothing, and answer where the shards would go. */
+  /** If true, this is a dry run that reports where the shards would be placed. */
   plan: boolean;
 }
 
 /** CreateKeyspaceResponse describes the new keyspace. */
 export interface CreateKeyspaceResponse {
   error: Error | undefined;
-  /** Absent in the answer to a plan. */
+  /** Absent for a dry run. */
   keyspace: Keyspace | undefined;
-  /** Of a plan: a line per store that would get replicas. */
+  /** For a dry run, one line for each store that would get replicas. */
   changes: string[];
 }
 
@@ -143,26 +144,26 @@ export interface DropKeyspaceRequest {
 }
 
 /**
- * DropKeyspaceResponse describes the dropped keyspace. It is sent as soon as no new client finds the
- * keyspace. Stores then delete its rows; a store that is away does so when it comes back.
+ * DropKeyspaceResponse describes the dropped keyspace. It is sent as soon as new clients can no longer find
+ * the keyspace. Stores then delete its rows, and a disconnected store does so when it reconnects.
  */
 export interface DropKeyspaceResponse {
   error: Error | undefined;
   keyspace: Keyspace | undefined;
 }
 
-/** ListKeyspacesRequest lists all. */
+/** ListKeyspacesRequest requests all keyspaces. */
 export interface ListKeyspacesRequest {
   clusterId: number;
 }
 
-/** ListKeyspacesResponse has all. */
+/** ListKeyspacesResponse contains all keyspaces. */
 export interface ListKeyspacesResponse {
   error: Error | undefined;
   keyspaces: Keyspace[];
 }
 
-/** ListShardsRequest: keyspace empty means all; store_id 0 means any. */
+/** ListShardsRequest requests a page of shards. An empty keyspace or a store_id of 0 disables that filter. */
 export interface ListShardsRequest {
   clusterId: number;
   keyspace: string;
@@ -181,7 +182,7 @@ export interface ShardStatus {
   operator: Operator | undefined;
 }
 
-/** ListShardsResponse is a page, by shard id. */
+/** ListShardsResponse is one page, ordered by shard id. */
 export interface ListShardsResponse {
   error: Error | undefined;
   shards: ShardStatus[];
@@ -194,15 +195,15 @@ export interface GetShardRequest {
   shardId: number;
 }
 
-/** GetShardResponse shows it. */
+/** GetShardResponse contains the status of the shard. */
 export interface GetShardResponse {
   error: Error | undefined;
   shard: ShardStatus | undefined;
 }
 
 /**
- * SplitShardRequest: split_key is a user key in a range keyspace and an encoded key in a hash keyspace;
- * empty: near the middle.
+ * SplitShardRequest splits a shard. split_key is a user key in a range keyspace and an encoded key in a hash
+ * keyspace. If it is empty, the shard is split near the middle.
  */
 export interface SplitShardRequest {
   clusterId: number;
@@ -218,8 +219,8 @@ export interface SplitShardResponse {
 }
 
 /**
- * MergeShardsRequest: the shard's keys go to the target, and the shard ends. The target must be its neighbour
- * and have replicas on the same stores.
+ * MergeShardsRequest merges a shard into the target and removes it. The target must be adjacent and have its
+ * replicas on the same stores.
  */
 export interface MergeShardsRequest {
   clusterId: number;
@@ -234,7 +235,7 @@ export interface MergeShardsResponse {
   operator: Operator | undefined;
 }
 
-/** AddReplicaRequest adds a voter (at first as a learner), or with learner true a learner. */
+/** AddReplicaRequest adds a learner, and promotes it to a voter unless `learner` is true. */
 export interface AddReplicaRequest {
   clusterId: number;
   shardId: number;
@@ -306,20 +307,21 @@ export interface TransferLeaderResponse {
   operator: Operator | undefined;
 }
 
-/** ListStoresRequest lists all. */
+/** ListStoresRequest requests all stores. */
 export interface ListStoresRequest {
   clusterId: number;
 }
 
-/** ListStoresResponse has all. */
+/** ListStoresResponse contains all stores. */
 export interface ListStoresResponse {
   error: Error | undefined;
   stores: Store[];
 }
 
 /**
- * DrainStoreRequest: cancel true ends a drain or a maintenance. leaders_only true begins a maintenance:
- * leaders move away, replicas stay. Both true end only a maintenance. With leaders_only a drain goes on.
+ * DrainStoreRequest starts a drain. With leaders_only it starts maintenance instead, which moves leaders but
+ * keeps replicas. With cancel it stops either one, and with both flags it stops only maintenance. A request
+ * with leaders_only never stops a drain.
  */
 export interface DrainStoreRequest {
   clusterId: number;
@@ -352,8 +354,8 @@ export interface GetDrainRequest {
 }
 
 /**
- * GetDrainResponse has what is left on the store, the recent rates, and the time that remains. For a store
- * without a drain or maintenance: FailedPrecondition NOT_DRAINING.
+ * GetDrainResponse reports what remains on the store, the recent rates and the estimated time left. A store
+ * that is neither draining nor in maintenance gives FailedPrecondition NOT_DRAINING.
  */
 export interface GetDrainResponse {
   error: Error | undefined;
@@ -362,12 +364,12 @@ export interface GetDrainResponse {
   replicas: number;
   /** Bytes of the remaining replicas, as their leaders report them. */
   bytes: number;
-  /** False: the rates were not measured for long enough, and are 0. */
+  /** If false, the rates have not been measured for long enough and are 0. */
   measured: boolean;
   leadersPerS: number;
   replicasPerS: number;
   bytesPerS: number;
-  /** Absent: unknown, because the rate was not measured for long enough, or is 0. */
+  /** Absent if the rate is 0 or has not been measured for long enough. */
   remainingMs?: number | undefined;
 }
 
@@ -375,43 +377,43 @@ export interface GetDrainResponse {
 export interface Schedule {
   /** balance-window or scrub. */
   name: string;
-  /** Five fields in the time zone of the placement leader. */
+  /** A five-field cron expression in the time zone of the placement leader. */
   cron: string;
-  /** How long the window stays open; 0: only the start is scheduled. */
+  /** How long the window stays open, or 0 if only the start is scheduled. */
   minutes: number;
-  /** Absent: not within four years. */
+  /** Absent if there is no run within four years. */
   nextRunUnixMs?: number | undefined;
-  /** A window that is open now. */
+  /** True for a window that is open now. */
   open: boolean;
 }
 
-/** ListSchedulesRequest asks for all. */
+/** ListSchedulesRequest requests all schedules. */
 export interface ListSchedulesRequest {
   clusterId: number;
 }
 
-/** ListSchedulesResponse: as the placement leader is configured. */
+/** ListSchedulesResponse contains the schedules in the placement leader's configuration. */
 export interface ListSchedulesResponse {
   error: Error | undefined;
   schedules: Schedule[];
 }
 
-/** ListOperatorsRequest: history true adds finished ones; shard_id 0 means those of any shard. */
+/** ListOperatorsRequest lists operators. `history` includes finished ones, and shard_id 0 means all shards. */
 export interface ListOperatorsRequest {
   clusterId: number;
   history: boolean;
   shardId: number;
 }
 
-/** ListOperatorsResponse has them, newest last. */
+/** ListOperatorsResponse contains the operators, oldest first. */
 export interface ListOperatorsResponse {
   error: Error | undefined;
   operators: Operator[];
 }
 
 /**
- * CancelOperatorRequest names an operator. If the stores have begun a merge, the operator runs until they
- * have undone it. With wait, the answer comes after that, and is an error if the merge was not undone.
+ * CancelOperatorRequest names an operator. If a merge has started, the operator runs until the stores have
+ * rolled it back. With `wait`, the call returns after that, and fails if the merge was not rolled back.
  */
 export interface CancelOperatorRequest {
   clusterId: number;
@@ -419,7 +421,7 @@ export interface CancelOperatorRequest {
   wait: boolean;
 }
 
-/** CancelOperatorResponse shows it. */
+/** CancelOperatorResponse contains the operator. */
 export interface CancelOperatorResponse {
   error: Error | undefined;
   operator: Operator | undefined;
@@ -448,22 +450,22 @@ export interface VerifyShardResponse {
   error: Error | undefined;
   shardId: number;
   outcome: VerifyOutcome;
-  /** Log index of the comparison; 0: no replica was checked. */
+  /** The log index of the comparison, or 0 if no replica was checked. */
   index: number;
   replicas: ReplicaCheck[];
 }
 
-/** Decision is what one part of placement wants to do, and what prevents it. */
+/** Decision is what one scheduling component wants to do, and what blocks it. */
 export interface Decision {
-  /** A checker, a scheduler, or the operator at work. */
+  /** The checker, scheduler or running operator that made the decision. */
   by: string;
-  /** Empty: nothing. */
+  /** The intended action, or empty if there is none. */
   wants: string;
-  /** The kind of obstacle, for example limit, noCandidate, label, tolerance or windowClosed; empty: none. */
+  /** The blocking reason, such as limit, noCandidate, label, tolerance or windowClosed. Empty if not blocked. */
   heldBy: string;
-  /** The same for people. */
+  /** A human-readable form of the blocking reason. */
   detail: string;
-  /** Milliseconds until it tries again, at most. */
+  /** The maximum time until it retries, in milliseconds. */
   looksAgainMs: number;
 }
 
@@ -473,7 +475,7 @@ export interface WhyShardRequest {
   shardId: number;
 }
 
-/** WhyShardResponse has every part's decision. */
+/** WhyShardResponse contains the decision of each component. */
 export interface WhyShardResponse {
   error: Error | undefined;
   decisions: Decision[];
@@ -508,16 +510,16 @@ export interface PlacementPolicy {
   voters: number;
   /** All of the labels that a store needs to hold a voter. */
   votersOn: LabelRule[];
-  /** Voters are spread over the values of this label; empty: zone. No two replicas share a host in any case. */
+  /** Voters are spread over the values of this label, by default zone. Two replicas never share a host. */
   spread: string;
-  /** How many different values are required, and enough; 0: as many as possible. */
+  /** The number of distinct values that is required and sufficient. 0 means as many as possible. */
   spreadOver: number;
-  /** Labels of the store that should lead; empty: any voter's. */
+  /** The labels of the preferred leader's store. If empty, any voter may lead. */
   leaderOn: LabelRule[];
   learners: LearnerRule[];
 }
 
-/** SetKeyspacePolicyRequest: plan true changes nothing and says what would change. */
+/** SetKeyspacePolicyRequest sets a policy. With `plan` it is a dry run that only reports the changes. */
 export interface SetKeyspacePolicyRequest {
   clusterId: number;
   keyspace: string;
@@ -561,17 +563,17 @@ export interface GetClusterStatusResponse {
   /** Shards with fewer voters than wanted, or with a replica that is down. */
   shardsUnderReplicated: number;
   operatorsRunning: number;
-  /** One line per problem. The cluster is sound if there is none and stores_unheard is false. */
+  /** One line per health issue. The cluster is healthy if there are none and stores_unheard is false. */
   findings: string[];
   /** The placement leader is new, and not all stores have reported to it: findings may be wrong or missing. */
   storesUnheard: boolean;
-  /** Other machines may connect, and there is no TLS: `insecure: true` in the configuration says so. */
+  /** True if other machines can connect without TLS, as allowed by `insecure: true` in the configuration. */
   insecure: boolean;
-  /** For each finding, the command that cures it or says more. */
+  /** For each finding, a command that fixes it or gives more detail. */
   cures: string[];
-  /** Absent: the placement member is of version 1. */
+  /** Absent if the placement member is of version 1. */
   clusterVersion: ClusterVersion | undefined;
-  /** True: an operator holds the cluster version back (`skerry cluster version hold`). */
+  /** True if an administrator has put the cluster version on hold (`skerry cluster version hold`). */
   versionHeld: boolean;
   /** The servers that keep the cluster version from rising, one sentence each. */
   versionBlockers: string[];
@@ -580,7 +582,7 @@ export interface GetClusterStatusResponse {
 /** RepairTimeRequest starts a repair on all connected stores and waits for it. */
 export interface RepairTimeRequest {
   clusterId: number;
-  /** True: each store first accepts its wall clock as it is now, including any jump. */
+  /** If true, each store first accepts its current wall clock, including any jump. */
   acceptClocks: boolean;
 }
 
@@ -5720,7 +5722,7 @@ export const RepairTimeResponse: MessageFns<RepairTimeResponse> = {
   },
 };
 
-/** Admin serves operators and their tools, at every placement member. */
+/** Admin is the administration API. Every placement member serves it. */
 export type AdminService = typeof AdminService;
 export const AdminService = {
   /** CreateKeyspace creates a keyspace and all of its shards. */
@@ -5862,7 +5864,7 @@ export const AdminService = {
     responseSerialize: (value: ListStoresResponse): Buffer => Buffer.from(ListStoresResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListStoresResponse => ListStoresResponse.decode(value),
   },
-  /** DrainStore moves all replicas off a store, or ends the drain. */
+  /** DrainStore moves all replicas off a store, or cancels the drain. */
   drainStore: {
     path: '/skerry.v1.Admin/DrainStore' as const,
     requestStream: false as const,
@@ -5873,8 +5875,9 @@ export const AdminService = {
     responseDeserialize: (value: Buffer): DrainStoreResponse => DrainStoreResponse.decode(value),
   },
   /**
-   * RemoveStore removes a store that holds no replicas and is not connected (otherwise FailedPrecondition
-   * STORE_NOT_EMPTY, STORE_CONNECTED). Its old directory is refused from then on.
+   * RemoveStore removes a store that has no replicas and is not connected. Otherwise it fails with
+   * FailedPrecondition STORE_NOT_EMPTY or STORE_CONNECTED. The store's data directory cannot rejoin
+   * afterwards.
    */
   removeStore: {
     path: '/skerry.v1.Admin/RemoveStore' as const,
@@ -5885,7 +5888,7 @@ export const AdminService = {
     responseSerialize: (value: RemoveStoreResponse): Buffer => Buffer.from(RemoveStoreResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RemoveStoreResponse => RemoveStoreResponse.decode(value),
   },
-  /** GetDrain says what is still on a store that is being drained, and how long it may take. */
+  /** GetDrain reports what remains on a store that is being drained, and estimates the remaining time. */
   getDrain: {
     path: '/skerry.v1.Admin/GetDrain' as const,
     requestStream: false as const,
@@ -5917,7 +5920,7 @@ export const AdminService = {
       Buffer.from(ListOperatorsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListOperatorsResponse => ListOperatorsResponse.decode(value),
   },
-  /** CancelOperator stops an operator at its present step. A merge that the stores have begun is undone. */
+  /** CancelOperator stops an operator at its current step. A merge that has started is rolled back. */
   cancelOperator: {
     path: '/skerry.v1.Admin/CancelOperator' as const,
     requestStream: false as const,
@@ -5929,7 +5932,7 @@ export const AdminService = {
       Buffer.from(CancelOperatorResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): CancelOperatorResponse => CancelOperatorResponse.decode(value),
   },
-  /** VerifyShard compares the checksums of a shard's replicas at one log index. It answers with the result. */
+  /** VerifyShard compares the checksums of a shard's replicas at one log index and returns the result. */
   verifyShard: {
     path: '/skerry.v1.Admin/VerifyShard' as const,
     requestStream: false as const,
@@ -5939,7 +5942,7 @@ export const AdminService = {
     responseSerialize: (value: VerifyShardResponse): Buffer => Buffer.from(VerifyShardResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): VerifyShardResponse => VerifyShardResponse.decode(value),
   },
-  /** WhyShard says what placement wants to do with a shard, what prevents it, and when it tries again. */
+  /** WhyShard explains what placement wants to do with a shard, what blocks it, and when it will retry. */
   whyShard: {
     path: '/skerry.v1.Admin/WhyShard' as const,
     requestStream: false as const,
@@ -5949,7 +5952,7 @@ export const AdminService = {
     responseSerialize: (value: WhyShardResponse): Buffer => Buffer.from(WhyShardResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): WhyShardResponse => WhyShardResponse.decode(value),
   },
-  /** WhyStore says the same for a store. */
+  /** WhyStore explains the same for a store. */
   whyStore: {
     path: '/skerry.v1.Admin/WhyStore' as const,
     requestStream: false as const,
@@ -5959,7 +5962,7 @@ export const AdminService = {
     responseSerialize: (value: WhyStoreResponse): Buffer => Buffer.from(WhyStoreResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): WhyStoreResponse => WhyStoreResponse.decode(value),
   },
-  /** SetKeyspacePolicy sets how many replicas a keyspace has, and where; or only says what would change. */
+  /** SetKeyspacePolicy sets the number and location of a keyspace's replicas, or previews the change. */
   setKeyspacePolicy: {
     path: '/skerry.v1.Admin/SetKeyspacePolicy' as const,
     requestStream: false as const,
@@ -6034,28 +6037,29 @@ export interface AdminServer extends UntypedServiceImplementation {
   transferLeader: handleUnaryCall<TransferLeaderRequest, TransferLeaderResponse>;
   /** ListStores lists every store. */
   listStores: handleUnaryCall<ListStoresRequest, ListStoresResponse>;
-  /** DrainStore moves all replicas off a store, or ends the drain. */
+  /** DrainStore moves all replicas off a store, or cancels the drain. */
   drainStore: handleUnaryCall<DrainStoreRequest, DrainStoreResponse>;
   /**
-   * RemoveStore removes a store that holds no replicas and is not connected (otherwise FailedPrecondition
-   * STORE_NOT_EMPTY, STORE_CONNECTED). Its old directory is refused from then on.
+   * RemoveStore removes a store that has no replicas and is not connected. Otherwise it fails with
+   * FailedPrecondition STORE_NOT_EMPTY or STORE_CONNECTED. The store's data directory cannot rejoin
+   * afterwards.
    */
   removeStore: handleUnaryCall<RemoveStoreRequest, RemoveStoreResponse>;
-  /** GetDrain says what is still on a store that is being drained, and how long it may take. */
+  /** GetDrain reports what remains on a store that is being drained, and estimates the remaining time. */
   getDrain: handleUnaryCall<GetDrainRequest, GetDrainResponse>;
   /** ListSchedules lists balance windows and scrubs, with their next runs. */
   listSchedules: handleUnaryCall<ListSchedulesRequest, ListSchedulesResponse>;
   /** ListOperators lists running operators and the last finished ones. */
   listOperators: handleUnaryCall<ListOperatorsRequest, ListOperatorsResponse>;
-  /** CancelOperator stops an operator at its present step. A merge that the stores have begun is undone. */
+  /** CancelOperator stops an operator at its current step. A merge that has started is rolled back. */
   cancelOperator: handleUnaryCall<CancelOperatorRequest, CancelOperatorResponse>;
-  /** VerifyShard compares the checksums of a shard's replicas at one log index. It answers with the result. */
+  /** VerifyShard compares the checksums of a shard's replicas at one log index and returns the result. */
   verifyShard: handleUnaryCall<VerifyShardRequest, VerifyShardResponse>;
-  /** WhyShard says what placement wants to do with a shard, what prevents it, and when it tries again. */
+  /** WhyShard explains what placement wants to do with a shard, what blocks it, and when it will retry. */
   whyShard: handleUnaryCall<WhyShardRequest, WhyShardResponse>;
-  /** WhyStore says the same for a store. */
+  /** WhyStore explains the same for a store. */
   whyStore: handleUnaryCall<WhyStoreRequest, WhyStoreResponse>;
-  /** SetKeyspacePolicy sets how many replicas a keyspace has, and where; or only says what would change. */
+  /** SetKeyspacePolicy sets the number and location of a keyspace's replicas, or previews the change. */
   setKeyspacePolicy: handleUnaryCall<SetKeyspacePolicyRequest, SetKeyspacePolicyResponse>;
   /** GetKeyspacePolicy shows a keyspace's policy. */
   getKeyspacePolicy: handleUnaryCall<GetKeyspacePolicyRequest, GetKeyspacePolicyResponse>;

@@ -13,10 +13,10 @@ export const protobufPackage = 'skerry.v1';
 
 export const protobufFileName = 'skerry/v1/dashboard.proto';
 
-/** LookRequest names a page, and what it is about. */
+/** LookRequest specifies a page and its parameters. */
 export interface LookRequest {
   clusterId: number;
-  /** One of the answers in src/dashboard/answers.ts. */
+  /** One of the pages in src/dashboard/answers.ts. */
   page: string;
   about: { [key: string]: string };
 }
@@ -26,10 +26,10 @@ export interface LookRequest_AboutEntry {
   value: string;
 }
 
-/** LookResponse is for the pages of the same version only: other programs use Admin. */
+/** LookResponse is only for a dashboard of the same version. Other programs should use Admin. */
 export interface LookResponse {
   error: Error | undefined;
-  /** An answer of src/dashboard/answers.ts. */
+  /** The page's data, with a type from src/dashboard/answers.ts. */
   json: string;
 }
 
@@ -257,10 +257,10 @@ export const LookResponse: MessageFns<LookResponse> = {
   },
 };
 
-/** Dashboard answers the pages that placement serves to browsers. Any member asks the leader on their behalf. */
+/** Dashboard provides the data for the web dashboard. Any member queries the leader on behalf of the browser. */
 export type DashboardService = typeof DashboardService;
 export const DashboardService = {
-  /** Look answers what one page shows. It changes nothing. */
+  /** Look returns the data of one page. It is read-only. */
   look: {
     path: '/skerry.v1.Dashboard/Look' as const,
     requestStream: false as const,
@@ -273,7 +273,7 @@ export const DashboardService = {
 } as const;
 
 export interface DashboardServer extends UntypedServiceImplementation {
-  /** Look answers what one page shows. It changes nothing. */
+  /** Look returns the data of one page. It is read-only. */
   look: handleUnaryCall<LookRequest, LookResponse>;
 }
 

@@ -13,11 +13,11 @@ export const protobufPackage = 'skerry.v1';
 export const protobufFileName = 'skerry/v1/error.proto';
 
 /**
- * Error is the typed error of every Skerry reply. gRPC status codes describe only the transport. Each detail
- * says what to do.
+ * Error is the typed error in every Skerry response. gRPC status codes describe only the transport. The
+ * detail tells the client how to recover.
  */
 export interface Error {
-  /** For people. Programs use detail. */
+  /** A human-readable description. Programs should use the detail instead. */
   message: string;
   detail:
     | { $case: 'notLeader'; value: NotLeader }
@@ -44,26 +44,26 @@ export interface Error {
     | undefined;
 }
 
-/** NotLeader: this replica does not lead. Nothing was proposed. Cure: ask the named leader. */
+/** NotLeader means that this replica is not the leader. Nothing was proposed. Retry at the named leader. */
 export interface NotLeader {
   shardId: number;
-  /** 0: no leader is known right now; back off. */
+  /** 0 if no leader is known. In that case, back off and retry. */
   leaderReplicaId: number;
   leaderStoreId: number;
   term: number;
 }
 
-/** EpochNotMatch: the request was routed by another configuration. Cure: use the shards given. */
+/** EpochNotMatch means that the request used a different shard epoch. Update the routes from current_shards. */
 export interface EpochNotMatch {
   currentShards: Shard[];
 }
 
-/** ShardNotFound: this store has no replica of the shard. Cure: look the route up again. */
+/** ShardNotFound means that this store has no replica of the shard. Refresh the route and retry. */
 export interface ShardNotFound {
   shardId: number;
 }
 
-/** KeyNotInShard: the key lies outside of the shard's range. Cure: look the route up again. */
+/** KeyNotInShard means that the key is outside the shard's range. Refresh the route and retry. */
 export interface KeyNotInShard {
   shardId: number;
   key: Uint8Array;
@@ -71,19 +71,19 @@ export interface KeyNotInShard {
   endKey: Uint8Array;
 }
 
-/** StoreNotMatch: the request was meant for another store. Cure: refresh store addresses. */
+/** StoreNotMatch means that the request was meant for another store. Refresh the store addresses and retry. */
 export interface StoreNotMatch {
   requestedStoreId: number;
   actualStoreId: number;
 }
 
-/** ClusterMismatch: the request names another cluster. Final. */
+/** ClusterMismatch means that the request was meant for another cluster. Do not retry. */
 export interface ClusterMismatch {
   requestedClusterId: number;
   actualClusterId: number;
 }
 
-/** ServerIsBusy: a named limit was reached; nothing was proposed. Cure: back off. */
+/** ServerIsBusy means that a limit was reached. Nothing was proposed. Back off and retry. */
 export interface ServerIsBusy {
   /** The limit that was reached. */
   limit: string;
@@ -93,13 +93,13 @@ export interface ServerIsBusy {
 /** DeadlineExceeded: the deadline passed before anything was proposed. */
 export interface DeadlineExceeded {}
 
-/** Undetermined: the write may or may not take effect. Cure: retry with the same session and sequence. */
+/** Undetermined means that the write may or may not be applied. Retry with the same session and sequence. */
 export interface Undetermined {
   shardId: number;
   leaderStoreId: number;
 }
 
-/** InvalidArgument: the request can never succeed. Final. */
+/** InvalidArgument means that the request can never succeed. Do not retry. */
 export interface InvalidArgument {
   /** Name of the field at fault. */
   field: string;
@@ -113,7 +113,7 @@ export interface KeyspaceNotFound {
   keyspaceId: number;
 }
 
-/** AlreadyExists: the thing to be created exists. */
+/** AlreadyExists means that the resource to be created already exists. */
 export interface AlreadyExists {
   resource: string;
 }
@@ -122,11 +122,11 @@ export interface AlreadyExists {
 export interface FailedPrecondition {
   /** A stable reason, for example NOT_BOOTSTRAPPED, OPERATOR_RUNNING, TOO_FEW_STORES. */
   reason: string;
-  /** The stores that are the reason, if any. */
+  /** The stores that cause the failure, if any. */
   storeIds: number[];
 }
 
-/** PlacementUnavailable: this placement member knows no leader right now. Cure: ask another member. */
+/** PlacementUnavailable means that this member cannot serve the request now. Retry at another member. */
 export interface PlacementUnavailable {
   leaderAddress: string;
 }
@@ -137,8 +137,8 @@ export interface SessionExpired {
 }
 
 /**
- * DiskFull: the disk is full except for a reserve, and the store refuses writes that need space. Cure: back
- * off, free space.
+ * DiskFull means that only the disk reserve is left, so the store rejects writes that need space. Free some
+ * space and retry.
  */
 export interface DiskFull {
   storeId: number;
@@ -154,20 +154,26 @@ export interface OperatorNotFound {
   operatorId: number;
 }
 
-/** KeyLocked: an unfinished transaction has the key. Cure: back off. If its client is gone, the store ends it. */
+/**
+ * KeyLocked means that an unfinished transaction has locked the key. Back off and retry. If the coordinator
+ * has crashed, the store resolves the lock.
+ */
 export interface KeyLocked {}
 
-/** PermissionDenied: the caller may not do all of this, and nothing was done. Cure: a role with the grant. */
+/**
+ * PermissionDenied means that the caller lacks a grant. The request had no effect. Give the user a role with
+ * that grant.
+ */
 export interface PermissionDenied {
-  /** Who asked; empty: nobody that is known. */
+  /** The name of the user, or empty if the caller is not a known user. */
   user: string;
   /** The missing grant, for example read or cluster. */
   grant: string;
-  /** Where it is missing; 0: in every keyspace, or it is not for keyspaces. */
+  /** The keyspace for which the grant is missing, or 0 if it is not specific to one keyspace. */
   keyspaceId: number;
 }
 
-/** Unauthenticated: the caller has to say who it is. Cure: a certificate, or a token that counts. */
+/** Unauthenticated means that the caller must present a client certificate or a valid token. */
 export interface Unauthenticated {
   /** MISSING, TOKEN_UNKNOWN (or revoked) or TOKEN_EXPIRED. */
   reason: string;

@@ -19,9 +19,9 @@ export const Consistency = {
   UNSPECIFIED: 0,
   /** LINEARIZABLE - The default: sees every write that was acknowledged before the read began. */
   LINEARIZABLE: 1,
-  /** FOLLOWER - As linearizable, served by the asked replica after a ReadIndex round with its leader. */
+  /** FOLLOWER - Linearizable, but served by the contacted replica after it gets a read index from its leader. */
   FOLLOWER: 2,
-  /** STALE - What the asked replica has applied; may be old. */
+  /** STALE - Reads what the contacted replica has applied, which may be out of date. */
   STALE: 3,
   UNRECOGNIZED: -1,
 } as const;
@@ -36,7 +36,7 @@ export namespace Consistency {
   export type UNRECOGNIZED = typeof Consistency.UNRECOGNIZED;
 }
 
-/** Folding says how. */
+/** Folding selects the counter operation. */
 export const Folding = { UNSPECIFIED: 0, SUM: 1, MIN: 2, MAX: 3, UNRECOGNIZED: -1 } as const;
 
 export type Folding = (typeof Folding)[keyof typeof Folding];
@@ -75,25 +75,25 @@ export namespace ReplicaState {
 
 /** RequestHeader says which cluster, shard and store a unary request is for. */
 export interface RequestHeader {
-  /** 0 is refused: every request names its cluster. */
+  /** Required. A value of 0 is rejected. */
   clusterId: number;
-  /** 0: the store finds its own shard from keyspace_id and key. */
+  /** If 0, the store finds its local shard from keyspace_id and the key. */
   shardId: number;
-  /** Absent: not checked beyond the key being in the shard. */
+  /** If absent, the store checks only that the key is in the shard. */
   epoch: Epoch | undefined;
   /** Used when shard_id is 0. */
   keyspaceId: number;
-  /** Milliseconds until the caller's deadline; 0: the store's default. */
+  /** Milliseconds until the caller's deadline. 0 selects the store's default. */
   timeoutMs: number;
   consistency: Consistency;
-  /** True: a replica that does not lead forwards the request to the leader, once. */
+  /** If true, a follower forwards the request to the leader. It is forwarded at most once. */
   allowForward: boolean;
-  /** Writes: a retried write with equal session and sequence takes effect once. 0: no session. */
+  /** Deduplicates writes: attempts with the same session and sequence are applied once. 0 means no session. */
   sessionId: number;
   sequence: number;
   ackedBelow: number;
   retry: boolean;
-  /** The store that the request is for; 0: not checked. */
+  /** The store that the request is meant for. 0 skips this check. */
   storeId: number;
 }
 
@@ -119,13 +119,13 @@ export interface GetRequest {
   key: Uint8Array;
 }
 
-/** GetResponse holds the value; absent when the key has none. */
+/** GetResponse contains the value, which is absent if the key does not exist. */
 export interface GetResponse {
   error: Error | undefined;
   value?: Uint8Array | undefined;
-  /** Of the write that the value came with: larger than that of any earlier write to the key. */
+  /** The revision of the write that set the value. It is higher than that of any earlier write to the key. */
   revision: number;
-  /** Milliseconds since the Unix epoch, on the shard's clock; 0: never. */
+  /** The expiry by the shard's clock, in milliseconds since the Unix epoch, or 0 for none. */
   expiresAtMs: number;
   /** How the value is encoded; see Mutation.tag. */
   tag: number;
@@ -149,7 +149,7 @@ export interface ExistsRequest {
   key: Uint8Array;
 }
 
-/** ExistsResponse answers it. */
+/** ExistsResponse says whether the key exists. */
 export interface ExistsResponse {
   error: Error | undefined;
   exists: boolean;
@@ -162,9 +162,9 @@ export interface ExistsResponse {
 export interface ScanRequest {
   header: RequestHeader | undefined;
   startKey: Uint8Array;
-  /** Empty: the end of the shard. */
+  /** An empty key means the end of the shard. */
   endKey: Uint8Array;
-  /** Maximum number of rows; 0: the store's default. */
+  /** The maximum number of rows. 0 selects the store's default. */
   limit: number;
   reverse: boolean;
   keysOnly: boolean;
@@ -176,7 +176,7 @@ export interface ScanRequest {
 export interface KeyValue {
   key: Uint8Array;
   value: Uint8Array;
-  /** These three as in GetResponse. */
+  /** See GetResponse for the following three fields. */
   revision: number;
   expiresAtMs: number;
   tag: number;
@@ -186,7 +186,7 @@ export interface KeyValue {
 export interface ScanResponse {
   error: Error | undefined;
   rows: KeyValue[];
-  /** True: the shard has more rows in the range, from next_key on (an encoded bound, as start_key). */
+  /** True if the shard has more rows in the range. They start at next_key, which has the format of start_key. */
   more: boolean;
   nextKey: Uint8Array;
 }
@@ -201,7 +201,7 @@ export interface BatchGetRequest {
 export interface BatchGetResponse {
   error: Error | undefined;
   rows: KeyValue[];
-  /** True: the values are too large for one answer; next_key is the first of the keys that was not read. */
+  /** True if the values do not fit in one response. next_key is then the first key that was not read. */
   more: boolean;
   nextKey: Uint8Array;
 }
@@ -214,15 +214,18 @@ export interface Mutation {
     | { $case: 'delete'; value: boolean }
     | { $case: 'compareAndSwap'; value: Swap } //
     /**
-     * Deletes every row from `key` up to this one, which stays. Both are encoded keys here, and empty is the
+     * Deletes the rows from `key` up to this exclusive end. Both are encoded keys, and an empty end means the
      * end of the keyspace. The whole range must be in the shard.
      */
     | { $case: 'deleteRange'; value: Uint8Array }
     | { $case: 'fold'; value: Fold } //
-    /** Sets when the entry expires and changes nothing else, not even its revision. Without a time: never. Without an entry it does nothing. */
+    /**
+     * Sets the entry's expiry without changing its value or revision. If no time is given, it removes the
+     * expiry. It has no effect on a missing entry.
+     */
     | { $case: 'touch'; value: boolean }
     | undefined;
-  /** The entry that is written expires after so many milliseconds; 0: never. */
+  /** The TTL of the written entry in milliseconds, or 0 for none. */
   expireInMs: number;
   /**
    * How the value is encoded: 0 bytes, 1 JSON, 2 UTF-8 text, 3 V8's serialization, 4 a counter. 16 to 255 are
@@ -237,8 +240,8 @@ export interface Mutation {
 }
 
 /**
- * Fold combines a counter with a number. A counter is a signed integer of 64 bits, big-endian. Without an
- * entry the number becomes the counter. It fails on an entry that is no counter, and when a sum overflows.
+ * Fold is an atomic operation on a counter, which is a signed 64-bit big-endian integer. If the entry does
+ * not exist, the operand becomes its value. It fails if the value is not a counter or if a sum overflows.
  */
 export interface Fold {
   by: Folding;
@@ -247,57 +250,59 @@ export interface Fold {
 }
 
 /**
- * Check holds if the entry at key has this revision; 0: if there is no entry; 2^53 - 1: in any case. The last one is for
- * transactions that keep writers away while they read.
+ * Check is an optimistic concurrency condition that passes if the entry has this revision. Revision 0
+ * requires that the entry does not exist. Revision 2^53 - 1 always passes, and lets a transaction take a read
+ * lock.
  */
 export interface Check {
   key: Uint8Array;
   revision: number;
 }
 
-/** Swap: expected absent means "the key has no value"; value absent means "delete". */
+/** Swap is a compare-and-swap. An absent `expected` matches a missing key, and an absent `value` deletes it. */
 export interface Swap {
   expected?: Uint8Array | undefined;
   value?: Uint8Array | undefined;
 }
 
 /**
- * WriteCommand is the unit that a Raft entry is made of: these bytes go from the client's frame to
- * the log, the peers and the state machine as they are. All mutations take effect or none does
- * (one failed compare_and_swap fails all). At most 16 of them are a touch or compare_and_swap.
+ * WriteCommand is an atomic write, and the unit of which Raft entries are made. Its bytes pass unchanged from
+ * the client's frame to the log, the peers and the state machine. If one compare_and_swap fails, no mutation
+ * is applied. At most 16 mutations may be a touch or compare_and_swap.
  */
 export interface WriteCommand {
   sessionId: number;
   sequence: number;
-  /** Every lower sequence of this session, for keys of this shard, has been answered. */
+  /** The session's low watermark: the client has a response for every lower sequence in this shard. */
   ackedBelow: number;
-  /** True: an earlier attempt with this sequence may have been proposed. */
+  /** True if an earlier attempt with this sequence may have been proposed. */
   retry: boolean;
   mutations: Mutation[];
   /**
-   * Sequences of larger writes of which this one is a part, ascending. Each may have taken effect before a
-   * split separated its keys: then this one is a duplicate. Once a part has taken effect, they never do.
+   * The sequences of the larger writes from which this one was split, in ascending order. If one of them was
+   * applied before the shard split, this write is a duplicate. Once this write is applied, they never will
+   * be.
    */
   partOf: number[];
-  /** All must hold, otherwise nothing takes effect. */
+  /** The write is applied only if all checks pass. */
   checks: Check[];
-  /** True: the answer says what each mutation found. */
+  /** If true, the response includes a result for each mutation. */
   report: boolean;
-  /** Absent: the write is for this shard alone. */
+  /** Absent for a single-shard write. */
   transaction: TransactionStep | undefined;
   /**
-   * Of a deletion that goes on in other shards: where it ends, an encoded key; empty: the end of the keyspace. The
-   * caller must be allowed all of it.
+   * For a range delete that spans shards, the encoded end of the whole range. Empty means the end of the
+   * keyspace. The caller needs permission for the whole range.
    */
   rangeEnd?: Uint8Array | undefined;
   /**
-   * The revision of the write is greater than this one, which may be of another shard. No effect if it is far ahead
-   * of the shard's clock.
+   * The write's revision will be greater than this one, which may come from another shard. It is ignored if
+   * it is far ahead of the shard's clock.
    */
   after: number;
 }
 
-/** TransactionStep is one step of a write over several shards; docs/protocol.md has their order. */
+/** TransactionStep is one step of the two-phase commit of a cross-shard write. See docs/protocol.md. */
 export interface TransactionStep {
   step:
     | { $case: 'prepare'; value: PrepareStep }
@@ -309,27 +314,27 @@ export interface TransactionStep {
 
 /** TransactionId names one attempt of a write over several shards. */
 export interface TransactionId {
-  /** Of the client that coordinates it. */
+  /** The session of the client that coordinates the transaction. */
   sessionId: number;
-  /** Chosen by that client, never twice. */
+  /** Chosen by that client and never reused. */
   number: number;
 }
 
 /**
- * PrepareStep: if the command's checks hold, its mutations are kept, and its keys are locked: those of
- * mutations for everybody, those of checks for writers.
+ * PrepareStep is the first phase. If the command's checks pass, the shard stores its mutations and locks its
+ * keys. Mutations take write locks, which block all access. Checks take read locks, which block only writers.
  */
 export interface PrepareStep {
   id: TransactionId | undefined;
-  /** A key of the shard that decides. */
+  /** A key in the primary shard, which decides the outcome. */
   primaryKey: Uint8Array;
-  /** The shard's clock moves past it. */
+  /** The shard's revision is raised above this value. */
   clock: number;
 }
 
 /**
- * CommitStep: the command takes effect, and with it the transaction, unless it comes too late. Then the result
- * has applied = false and, as its revision, the shard's clock.
+ * CommitStep applies the command in the primary shard, which commits the transaction. If the commit deadline
+ * has passed, the result has applied = false and the shard's current revision.
  */
 export interface CommitStep {
   id: TransactionId | undefined;
@@ -337,67 +342,74 @@ export interface CommitStep {
   /** The least and the greatest revision of the prepare steps. */
   earliest: number;
   latest: number;
-  /** What is written in other shards. Kept as the transaction's record at primary_key. None: no record is needed. */
+  /**
+   * The keys written in other shards. They are stored in the commit record at primary_key. If there are none,
+   * no record is needed.
+   */
   keys: Uint8Array[];
 }
 
-/** SettleStep ends what transactions have at some keys: locks, and records. */
+/** SettleStep resolves the locks and removes the commit records of transactions at some keys. */
 export interface SettleStep {
   settlements: Settlement[];
 }
 
-/** Settlement does nothing if the transaction has nothing at the key. */
+/** Settlement resolves one transaction at one key. It has no effect if there is no such lock or record. */
 export interface Settlement {
   id: TransactionId | undefined;
   key: Uint8Array;
-  /** Of the commit: what was prepared takes effect. 0: it never does. */
+  /** The commit revision, with which the prepared write is applied. 0 rolls it back. */
   revision: number;
 }
 
 /**
- * AskStep asks the primary shard for the fate of a transaction. Committed: the result has its revision, and the
- * keys of its record. Not committed, and never to be: applied without a revision. Open: not applied.
+ * AskStep queries the primary shard for the status of a transaction. If it has committed, the result has its
+ * revision and the keys of its commit record. If it can never commit, the result has applied = true and no
+ * revision. If it is still undecided, the result has applied = false.
  */
 export interface AskStep {
   id: TransactionId | undefined;
   primaryKey: Uint8Array;
-  /** Of one of its locks. */
+  /** The revision of one of the transaction's locks. */
   revision: number;
-  /** The shard's clock moves past it. */
+  /** The shard's revision is raised above this value. */
   clock: number;
 }
 
-/** KeyLocks is a row of its own beside an entry: what transactions have at its key. */
+/** KeyLocks holds the locks and commit records of one key. It is stored in a row separate from the entry. */
 export interface KeyLocks {
   locks: Lock[];
   records: CommitRecord[];
 }
 
-/** Lock keeps others from writing a key. If the transaction writes the key, it keeps them from reading it, too. */
+/** Lock blocks other writers of a key. If the transaction writes the key, it also blocks readers. */
 export interface Lock {
   id: TransactionId | undefined;
   primaryKey: Uint8Array;
-  /** Of the prepare step. */
+  /** The revision of the prepare step. */
   revision: number;
-  /** Absent: the transaction only checks the key. */
+  /** Absent for a read lock. */
   write: PreparedWrite | undefined;
-  /** The shard's time at the prepare step, in milliseconds since the Unix epoch; 0: it equals the revision. */
+  /**
+   * The shard's time at the prepare step, in milliseconds since the Unix epoch. If 0, the revision is the
+   * time.
+   */
   timeMs: number;
 }
 
 /** PreparedWrite is what a commit will do to an entry. */
 export interface PreparedWrite {
-  /** Absent: it deletes the entry. */
+  /** Absent for a delete. */
   value?: Uint8Array | undefined;
   tag: number;
-  /** 0: that of the commit. */
+  /** If 0, the commit revision is used. */
   revision: number;
-  /** From the commit on; 0: expires_at_ms counts. */
+  /** The TTL, counted from the commit. If 0, expires_at_ms applies. */
   expireInMs: number;
   expiresAtMs: number;
 }
 
-/** CommitRecord says that a transaction was committed, until all its locks are gone. */
+/** CommitRecord records that a transaction has committed. It is kept until all its locks are resolved. */
 export interface CommitRecord {
   id: TransactionId | undefined;
   revision: number;
@@ -408,13 +420,13 @@ export interface CommitRecord {
 /** EntryPayload is the content of a normal Raft entry: the proposals of one shard in one turn. */
 export interface EntryPayload {
   /**
-   * The cluster time at the proposing leader, in milliseconds since the Unix epoch; 0: it has not verified its
-   * clock. It advances the shard's revision and the shard's time.
+   * The cluster time at the proposing leader, in milliseconds since the Unix epoch, or 0 if the leader has
+   * not verified its clock. It advances the shard's revision and the shard's time.
    */
   stampMs: number;
-  /** Commands of clients, in order: WriteCommand each (stores), or the placement service's own. */
+  /** The commands in order. On stores each is a WriteCommand, and placement has its own format. */
   commands: Uint8Array[];
-  /** AdminCommand each; in order with the commands around them. */
+  /** Encoded AdminCommands. Their order relative to `commands` is their order on the wire. */
   adminCommands: Uint8Array[];
   /**
    * The cluster version whose rules apply to this entry; 0 stands for version 1. A replica that does not support
@@ -486,9 +498,8 @@ export interface RollbackMergeCommand {
 }
 
 /**
- * ChecksumCommand changes nothing: each replica computes the checksum of its rows and sessions as of this
- * entry, and its store reports it to placement. A version that does not know it ignores it, on every replica
- * alike.
+ * ChecksumCommand makes each replica compute a checksum of its rows and sessions as of this entry, which its
+ * store reports to placement. It changes no data.
  */
 export interface ChecksumCommand {
   /** Chosen by placement; the reports carry it. */
@@ -511,7 +522,7 @@ export interface SplitCommand {
 export interface ConfChangeContext {
   /** The change is refused when applied at another epoch. */
   epoch: Epoch | undefined;
-  /** The stores of the replicas that the change adds. */
+  /** The replicas that the change adds, with their stores. */
   replicas: Replica[];
 }
 
@@ -523,13 +534,14 @@ export interface ReplicaRecord {
   shard: Shard | undefined;
   appliedIndex: number;
   appliedTerm: number;
-  /** INSTALLING: the staged file's name. */
+  /** The name of the staged snapshot file, in state INSTALLING. */
   stagedFile: string;
 }
 
 /**
- * SessionRecord is a client session's row: the writes that were applied and may still be retried. The row of
- * session 0 is the table's own: it has only the fields that name session 0.
+ * SessionRecord is the deduplication state of one client session: the applied writes that may still be
+ * retried. The row of session 0 holds the state of the table itself, and uses only the fields marked "Session
+ * 0".
  */
 export interface SessionRecord {
   ackedBelow: number;
@@ -539,20 +551,17 @@ export interface SessionRecord {
   lastIndex: number;
   /** Sequences at or above acked_below that must not take effect any more, ascending. */
   refused: number[];
-  /**
-   * The shard dropped this session before, or may have: a retry without a record may have taken effect
-   * earlier.
-   */
+  /** True if the shard may have evicted this session before, so an unrecorded retry may already be applied. */
   droppedBefore: boolean;
   /** The revision of each applied write, in the same order. */
   revisions: number[];
-  /** What applied writes found that asked for a report. */
+  /** The mutation results of the applied writes that requested a report. */
   reports: KeptReport[];
   /** Session 0: the last revision of the shard, in microseconds since the Unix epoch. */
   clock: number;
   /** Session 0: the shard has had an entry with an expiry. */
   mayExpire: boolean;
-  /** Session 0: the highest id of the dropped sessions of each user who lost one, ascending. */
+  /** Session 0: the highest evicted session id of each user, in ascending order. */
   droppedUpTo: number[];
   /**
    * Session 0: the time that decides expiry, in milliseconds since the Unix epoch; 0: `clock` decides, as in
@@ -563,7 +572,7 @@ export interface SessionRecord {
   timeEpoch: number;
 }
 
-/** KeptReport is what a write found, kept for its retries. */
+/** KeptReport holds the mutation results of a write, to be returned to its retries. */
 export interface KeptReport {
   sequence: number;
   findings: Finding[];
@@ -571,13 +580,13 @@ export interface KeptReport {
 
 /** Finding is the result of one mutation. It is empty for compare_and_swap and delete_range. */
 export interface Finding {
-  /** delete, touch: whether there was an entry. */
+  /** For delete, touch and fold, whether the entry existed. */
   found: boolean;
-  /** fold: the counter after it. */
+  /** For fold, the new value of the counter. */
   counter: Uint8Array;
   /**
-   * set: when the entry expires, in milliseconds since the Unix epoch. Absent if it does not expire, in a write
-   * over several shards, and in cluster version 1, where the expiry follows from the revision.
+   * For set, the expiry in milliseconds since the Unix epoch. Absent if the entry does not expire, in a
+   * cross-shard write, and in cluster version 1, where the expiry follows from the revision.
    */
   expiresAtMs?: number | undefined;
 }
@@ -586,17 +595,17 @@ export interface Finding {
 export interface BatchWriteRequest {
   header: RequestHeader | undefined;
   mutations: Mutation[];
-  /** These two as in WriteCommand. */
+  /** See WriteCommand for the following two fields. */
   checks: Check[];
   report: boolean;
 }
 
-/** BatchWriteResponse says what became of the write. */
+/** BatchWriteResponse contains the outcome of the write. */
 export interface BatchWriteResponse {
   error: Error | undefined;
   /** False when a check or a compare_and_swap failed: nothing took effect. */
   applied: boolean;
-  /** These three as in WriteResult. */
+  /** See WriteResult for the following three fields. */
   revision: number;
   failedChecks: number[];
   findings: Finding[];
@@ -616,7 +625,7 @@ export interface CompareAndSwapRequest {
   value?: Uint8Array | undefined;
 }
 
-/** CompareAndSwapResponse says whether the swap took effect and, if not, has the present value. */
+/** CompareAndSwapResponse says whether the swap was applied. If not, it contains the current value. */
 export interface CompareAndSwapResponse {
   error: Error | undefined;
   swapped: boolean;
@@ -630,8 +639,9 @@ export interface BatchRequest {
   storeId: number;
   ops: BatchOp[];
   /**
-   * By which the client identifies itself, in the first frame of a stream. Until the token is accepted, a
-   * client without a certificate sends frames of at most 4 KiB. Absent: by its certificate, if it has one.
+   * The client's access token, sent in the first frame of a stream. Until the token is accepted, a client
+   * without a certificate may send frames of at most 4 KiB. Without a token, the certificate identifies the
+   * client.
    */
   token?: string | undefined;
   /**
@@ -658,11 +668,11 @@ export interface BatchOp {
     | { $case: 'batchGet'; value: KeyList }
     | { $case: 'scan'; value: ScanOp } //
     /**
-     * Asks for all later changes of the keys in a range; of ScanOp only the bounds and the prefix count. It is
-     * answered more than once, and stays open until an error ends it.
+     * Subscribes to all later changes in a range. Only the bounds and the prefix of ScanOp are used. A watch
+     * gets many results, and stays open until it is cancelled or fails.
      */
     | { $case: 'watch'; value: ScanOp } //
-    /** For the open watch with the same id. */
+    /** Flow control for the open watch with the same id. */
     | { $case: 'watchMore'; value: WatchMore }
     | { $case: 'copy'; value: CopyOp }
     | undefined;
@@ -671,24 +681,24 @@ export interface BatchOp {
 }
 
 /**
- * CopyOp reads a page of entries as of one moment of their shard, for backups. The first page opens a view, and
- * later ones name it. A view that is not asked for a while is closed.
+ * CopyOp exports a page of entries from a consistent snapshot of a shard, for backups. The first page opens a
+ * view, and later pages refer to it. An idle view is closed after a timeout.
  */
 export interface CopyOp {
-  /** Encoded keys. Empty end: as far as the shard goes. */
+  /** The bounds are encoded keys. An empty end means the end of the shard. */
   startKey: Uint8Array;
   endKey: Uint8Array;
-  /** 0: a new one. */
+  /** The id of an open view, or 0 to open a new one. */
   view: number;
-  /** SHA-256 of what the caller has of this range. If the page is the same, its content is not sent. */
+  /** The SHA-256 hash of the caller's content for this range. If the page matches, its content is not sent. */
   sha256: Uint8Array;
 }
 
-/** WatchMore lets a watch send more results. It has no answer of its own. */
+/** WatchMore grants a watch credit to send more results. It has no response of its own. */
 export interface WatchMore {
   /**
-   * So many results beyond those allowed before. The first result of a watch needs no permission, all others do.
-   * 0 ends the watch, and nothing more comes for it.
+   * The number of additional results. Only the first result of a watch needs no credit. 0 cancels the watch,
+   * after which it sends nothing more.
    */
   results: number;
 }
@@ -731,17 +741,20 @@ export interface BatchResult {
 
 /** CopyPage holds all entries from the start key up to next_key. */
 export interface CopyPage {
-  /** For the next page. 0: the view had no more, and is closed. */
+  /** The view for the next page, or 0 if this is the last page and the view is closed. */
   view: number;
-  /** Of the shard, as of the view. */
+  /** The shard's revision when the view was opened. */
   revision: number;
-  /** An encoded key; empty: the end of the keyspace. */
+  /** An encoded key. Empty means the end of the keyspace. */
   nextKey: Uint8Array;
   entries: number;
   sha256: Uint8Array;
   /**
-   * For each entry: 2 as u8 | length of the key u32 | length of the row u32 | encoded key | row (see ValueResult).
-   * Absent: as the caller has it.
+   * The entries, each in this format (see ValueResult for the row):
+   *
+   *   2 as u8 | key length u32 | row length u32 | encoded key | row
+   *
+   * Absent if the caller already has the content.
    */
   content?: Uint8Array | undefined;
 }
@@ -749,17 +762,17 @@ export interface CopyPage {
 /** WriteResult: applied is false when a check or a compare_and_swap failed. */
 export interface WriteResult {
   applied: boolean;
-  /** The present value that a failed compare_and_swap found. */
+  /** The current value that a failed compare_and_swap found. */
   current?: Uint8Array | undefined;
-  /** Of all that was written. */
+  /** The revision of the write. */
   revision: number;
-  /** The checks that failed, by their place in the command. */
+  /** The indexes of the checks that failed. */
   failedChecks: number[];
   /** One for each mutation, if the command asked for a report. */
   findings: Finding[];
-  /** To an AskStep: the keys that the transaction has locked in other shards. */
+  /** For an AskStep, the keys that the transaction has locked in other shards. */
   lockedKeys: Uint8Array[];
-  /** To a write run: the revisions of the following writes that took effect, in their order. */
+  /** For a write run, the revisions of the following writes that were applied, in order. */
   followingRevisions: number[];
 }
 
@@ -774,30 +787,31 @@ export interface ValueResult {
   row?: Uint8Array | undefined;
 }
 
-/** RowsResult answers batch_get and scan, more and next_key as in BatchGetResponse and ScanResponse. */
+/** RowsResult is the result of batch_get and scan. See BatchGetResponse and ScanResponse for its fields. */
 export interface RowsResult {
   rows: KeyRow[];
   more: boolean;
   nextKey: Uint8Array;
 }
 
-/** KeyRow is a user key with its row (see ValueResult). A scan for keys only has the head of the row. */
+/** KeyRow is a user key with its row (see ValueResult). A keys-only scan returns only the row header. */
 export interface KeyRow {
   key: Uint8Array;
   row: Uint8Array;
 }
 
-/** WatchResult tells of changes, each at least once. Per key the revisions grow, except in repetitions. */
+/** WatchResult delivers changes at least once. Apart from repeats, the revisions of each key increase. */
 export interface WatchResult {
   /**
-   * The last state of keys that changed. A key that has no entry any more has, instead of a row:
+   * The latest state of each changed key. A removed key has this tombstone instead of a row:
    *
    *   0 u8 | cause u8 (0 deleted, 1 expired) | revision u64
    */
   changes: KeyRow[];
   /**
-   * Not 0: read the range now. All later changes are told; those of a transaction may have a smaller revision. In
-   * the first result, and whenever more changed than the client took.
+   * If not 0, the client must read the range now. All later changes are delivered, although those of a
+   * transaction may have a lower revision. It is set in the first result, and whenever the client fell too
+   * far behind.
    */
   sinceRevision: number;
 }
@@ -6898,8 +6912,8 @@ export const WatchResult: MessageFns<WatchResult> = {
 };
 
 /**
- * Kv serves keys and values on every store. Keys on the wire are user keys; the store computes
- * tokens. Unary calls are for anyone with a gRPC client; the routing client uses Batch.
+ * Kv is the key-value API of every store. Keys on the wire are user keys, and the store computes their hash
+ * tokens. The unary calls work with any gRPC client. Skerry's own client uses Batch.
  */
 export type KvService = typeof KvService;
 export const KvService = {
@@ -6973,7 +6987,7 @@ export const KvService = {
     responseSerialize: (value: BatchWriteResponse): Buffer => Buffer.from(BatchWriteResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): BatchWriteResponse => BatchWriteResponse.decode(value),
   },
-  /** CompareAndSwap replaces a value if the present one is as expected. */
+  /** CompareAndSwap replaces a value if the current one equals the expected one. */
   compareAndSwap: {
     path: '/skerry.v1.Kv/CompareAndSwap' as const,
     requestStream: false as const,
@@ -7012,7 +7026,7 @@ export interface KvServer extends UntypedServiceImplementation {
   batchGet: handleUnaryCall<BatchGetRequest, BatchGetResponse>;
   /** BatchWrite applies several writes of one shard atomically. */
   batchWrite: handleUnaryCall<BatchWriteRequest, BatchWriteResponse>;
-  /** CompareAndSwap replaces a value if the present one is as expected. */
+  /** CompareAndSwap replaces a value if the current one equals the expected one. */
   compareAndSwap: handleUnaryCall<CompareAndSwapRequest, CompareAndSwapResponse>;
   /** Batch carries many operations per frame in both directions; replies come in any order. */
   batch: handleBidiStreamingCall<BatchRequest, BatchResponse>;

@@ -46,7 +46,7 @@ export interface MemberList {
   members: MemberAddress[];
   /** Grows with every change, so that an older list is recognized. */
   version: number;
-  /** Ids below this one that are not listed belong to members that were removed for good. */
+  /** Unlisted ids below this one belong to members that were permanently removed. */
   nextMemberId: number;
   /** The id that the members use for their group. A new member needs it. */
   transportId: number;
@@ -60,7 +60,7 @@ export interface MemberStatus {
   leader: boolean;
   /** It is being removed. */
   leaving: boolean;
-  /** The leader heard from it lately. */
+  /** The leader has heard from it recently. */
   reachable: boolean;
   /** The number of log entries that it lacks. */
   lag: number;
@@ -68,33 +68,33 @@ export interface MemberStatus {
   waitsFor: string;
 }
 
-/** MembersListRequest asks for all. */
+/** MembersListRequest requests all members. */
 export interface MembersListRequest {
   clusterId: number;
 }
 
-/** MembersListResponse has them, by id. */
+/** MembersListResponse contains the members, ordered by id. */
 export interface MembersListResponse {
   error: Error | undefined;
   members: MemberStatus[];
 }
 
-/** MembersAddRequest has the address of the new member. wait: answer when it votes. */
+/** MembersAddRequest has the address of the new member. With `wait`, the call returns once it is a voter. */
 export interface MembersAddRequest {
   clusterId: number;
   address: string;
   wait: boolean;
 }
 
-/** MembersAddResponse gives its id. */
+/** MembersAddResponse contains the id of the new member. */
 export interface MembersAddResponse {
   error: Error | undefined;
   memberId: number;
 }
 
 /**
- * MembersRemoveRequest names a member. wait: answer when it is removed. force: even if stores know none of
- * the remaining members.
+ * MembersRemoveRequest names a member. With `wait`, the call returns once it is removed. `force` removes it
+ * even if some stores know none of the remaining members.
  */
 export interface MembersRemoveRequest {
   clusterId: number;
@@ -108,7 +108,7 @@ export interface MembersRemoveResponse {
   error: Error | undefined;
 }
 
-/** MembersTellRequest names the present members. */
+/** MembersTellRequest contains the current member list. */
 export interface MembersTellRequest {
   clusterId: number;
   list: MemberList | undefined;
@@ -126,20 +126,20 @@ export interface MembersMeetRequest {
   memberId: number;
   /** A random id of the data directory. */
   directoryId: string;
-  /** Term and index of the last entry in its log. */
+  /** The index of the last entry in its log. */
   lastIndex: number;
-  /** Absent: the member is of version 1. */
+  /** Absent if the member is of version 1. */
   supportedVersions: VersionRange | undefined;
 }
 
-/** MembersMeetResponse has the same about the member that answers. */
+/** MembersMeetResponse identifies the responding member and its data directory. */
 export interface MembersMeetResponse {
   error: Error | undefined;
   memberId: number;
   directoryId: string;
-  /** It takes part in the group already. */
+  /** True if the responding member already participates in the group. */
   takesPart: boolean;
-  /** The group may have started without the introduced directory. */
+  /** True if the group may have started without the caller's directory. */
   late: boolean;
 }
 
@@ -1185,7 +1185,7 @@ export const MembersMeetResponse: MessageFns<MembersMeetResponse> = {
   },
 };
 
-/** Members changes the membership of the placement group while it runs. Any member answers. */
+/** Members changes the membership of the running placement group. Any member serves it. */
 export type MembersService = typeof MembersService;
 export const MembersService = {
   /** List shows the members and their progress. */
@@ -1212,8 +1212,8 @@ export const MembersService = {
     responseDeserialize: (value: Buffer): MembersAddResponse => MembersAddResponse.decode(value),
   },
   /**
-   * Remove removes a member. A leader hands over first. Idempotent. Refused with FailedPrecondition
-   * STORES_NOT_TOLD while a store knows none of the remaining voters, unless force is set.
+   * Remove removes a member. A leader transfers its leadership first. It is idempotent. Unless `force` is
+   * set, it fails with FailedPrecondition STORES_NOT_TOLD while a store knows none of the remaining voters.
    */
   remove: {
     path: '/skerry.v1.Members/Remove' as const,
@@ -1226,8 +1226,8 @@ export const MembersService = {
     responseDeserialize: (value: Buffer): MembersRemoveResponse => MembersRemoveResponse.decode(value),
   },
   /**
-   * Tell is a call between members without a connection: it sends the present members to one that may only
-   * know older ones.
+   * Tell is an internal call that sends the current member list to a disconnected member, whose own list may
+   * be out of date.
    */
   tell: {
     path: '/skerry.v1.Members/Tell' as const,
@@ -1239,9 +1239,9 @@ export const MembersService = {
     responseDeserialize: (value: Buffer): MembersTellResponse => MembersTellResponse.decode(value),
   },
   /**
-   * Meet introduces a member's data directory to another member, at each start, before it votes. Refused with
-   * FailedPrecondition: DIRECTORY_MISMATCH if the other member knows another directory under the same id,
-   * DIRECTORY_RESTORED if the directory lacks entries that the member had acknowledged.
+   * Meet is the handshake in which a starting member presents its data directory to another member before it
+   * votes. It fails with FailedPrecondition DIRECTORY_MISMATCH if another directory is known for the same id,
+   * or DIRECTORY_RESTORED if the directory lacks entries that the member had acknowledged.
    */
   meet: {
     path: '/skerry.v1.Members/Meet' as const,
@@ -1263,19 +1263,19 @@ export interface MembersServer extends UntypedServiceImplementation {
    */
   add: handleUnaryCall<MembersAddRequest, MembersAddResponse>;
   /**
-   * Remove removes a member. A leader hands over first. Idempotent. Refused with FailedPrecondition
-   * STORES_NOT_TOLD while a store knows none of the remaining voters, unless force is set.
+   * Remove removes a member. A leader transfers its leadership first. It is idempotent. Unless `force` is
+   * set, it fails with FailedPrecondition STORES_NOT_TOLD while a store knows none of the remaining voters.
    */
   remove: handleUnaryCall<MembersRemoveRequest, MembersRemoveResponse>;
   /**
-   * Tell is a call between members without a connection: it sends the present members to one that may only
-   * know older ones.
+   * Tell is an internal call that sends the current member list to a disconnected member, whose own list may
+   * be out of date.
    */
   tell: handleUnaryCall<MembersTellRequest, MembersTellResponse>;
   /**
-   * Meet introduces a member's data directory to another member, at each start, before it votes. Refused with
-   * FailedPrecondition: DIRECTORY_MISMATCH if the other member knows another directory under the same id,
-   * DIRECTORY_RESTORED if the directory lacks entries that the member had acknowledged.
+   * Meet is the handshake in which a starting member presents its data directory to another member before it
+   * votes. It fails with FailedPrecondition DIRECTORY_MISMATCH if another directory is known for the same id,
+   * or DIRECTORY_RESTORED if the directory lacks entries that the member had acknowledged.
    */
   meet: handleUnaryCall<MembersMeetRequest, MembersMeetResponse>;
 }

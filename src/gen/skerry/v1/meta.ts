@@ -132,7 +132,7 @@ export interface Shard {
   endKey: Uint8Array;
   epoch: Epoch | undefined;
   replicas: Replica[];
-  /** Absent: the shard takes part in no merge, and did not lately. */
+  /** Absent if the shard has no current or recent merge. */
   merge: MergeState | undefined;
 }
 
@@ -159,14 +159,14 @@ export interface MergingInto {
   term: number;
 }
 
-/** MergedShard is a shard that is gone for good. */
+/** MergedShard is a shard that was merged into another one and no longer exists. */
 export interface MergedShard {
   shardId: number;
-  /** The version that the target got by the merge. */
+  /** The target's version after the merge. */
   version: number;
 }
 
-/** ShardRoute is what a router needs: a shard and its leader. leader_replica_id 0: not known. */
+/** ShardRoute is a shard with its leader. leader_replica_id is 0 if the leader is unknown. */
 export interface ShardRoute {
   shard: Shard | undefined;
   leaderReplicaId: number;
@@ -210,9 +210,9 @@ export interface Store {
   leaderCount: number;
   version: string;
   engine: string;
-  /** Milliseconds since the last heartbeat, at the placement member that answers; -1: none yet. */
+  /** Milliseconds since the responding placement member saw a heartbeat, or -1 if it has seen none. */
   lastHeartbeatAgeMs: number;
-  /** True: the store does not take new replicas because its disk is nearly full. */
+  /** True if the store accepts no new replicas because its disk is nearly full. */
   diskFull: boolean;
 }
 

@@ -14,7 +14,7 @@ export const protobufPackage = 'skerry.v1';
 export const protobufFileName = 'skerry/v1/metadata.proto';
 
 /**
- * MetadataEntry is one entry. Every change of the table has a version of its own; the entry's is that of
+ * MetadataEntry is one entry. Every change of the table gets a new version, and an entry has the version of
  * the change that wrote it.
  */
 export interface MetadataEntry {
@@ -24,8 +24,8 @@ export interface MetadataEntry {
 }
 
 /**
- * MetadataSetRequest: with if_version, only if the entry still has that version (0: only if there is
- * none); else FailedPrecondition VERSION_NOT_MATCH.
+ * MetadataSetRequest writes an entry. With if_version, the entry must have that version, or must not exist if
+ * it is 0. Otherwise the call fails with FailedPrecondition VERSION_NOT_MATCH.
  */
 export interface MetadataSetRequest {
   clusterId: number;
@@ -40,14 +40,14 @@ export interface MetadataSetResponse {
   version: number;
 }
 
-/** MetadataGetRequest: stale true reads what the asked member has applied, however old. */
+/** MetadataGetRequest reads an entry. With `stale`, it reads the contacted member's state, however old. */
 export interface MetadataGetRequest {
   clusterId: number;
   key: string;
   stale: boolean;
 }
 
-/** MetadataGetResponse has no entry when there is none. */
+/** MetadataGetResponse contains the entry, if it exists. */
 export interface MetadataGetResponse {
   error: Error | undefined;
   entry: MetadataEntry | undefined;
@@ -85,9 +85,9 @@ export interface MetadataListRequest {
   prefix: string;
   /** Only keys after this one, which is the last key of the previous page. */
   after: string;
-  /** Maximum number of entries; 0: the member's default. */
+  /** The maximum number of entries. 0 selects the member's default. */
   limit: number;
-  /** True: without values. */
+  /** If true, the values are omitted. */
   keysOnly: boolean;
   stale: boolean;
 }
@@ -970,11 +970,11 @@ export const MetadataListResponse: MessageFns<MetadataListResponse> = {
 };
 
 /**
- * Metadata is a small replicated table for configuration and service discovery, kept by the placement
- * members. The leader writes; every member reads, linearizably unless the request says stale. A write whose
- * answer was lost may have taken effect: Undetermined. Keys, values, their number and their sum are bounded;
- * beyond that, writes are refused with InvalidArgument (KEY_TOO_LARGE, VALUE_TOO_LARGE) or FailedPrecondition
- * (METADATA_FULL).
+ * Metadata is a small replicated table for configuration and service discovery, stored by the placement
+ * members. The leader handles writes. Every member serves reads, which are linearizable unless the request
+ * sets `stale`. A write whose response was lost fails with Undetermined and may have been applied. The sizes
+ * of keys and values, the number of entries and their total size are limited. A write above a limit fails
+ * with InvalidArgument (KEY_TOO_LARGE, VALUE_TOO_LARGE) or FailedPrecondition (METADATA_FULL).
  */
 export type MetadataService = typeof MetadataService;
 export const MetadataService = {
@@ -1022,7 +1022,7 @@ export const MetadataService = {
       Buffer.from(MetadataExistsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): MetadataExistsResponse => MetadataExistsResponse.decode(value),
   },
-  /** List reads the entries whose keys begin with a prefix, a page at a time. Each page is one point in time. */
+  /** List reads the entries with a key prefix, a page at a time. Each page is a consistent snapshot. */
   list: {
     path: '/skerry.v1.Metadata/List' as const,
     requestStream: false as const,
@@ -1044,7 +1044,7 @@ export interface MetadataServer extends UntypedServiceImplementation {
   delete: handleUnaryCall<MetadataDeleteRequest, MetadataDeleteResponse>;
   /** Exists asks for the presence of a key. */
   exists: handleUnaryCall<MetadataExistsRequest, MetadataExistsResponse>;
-  /** List reads the entries whose keys begin with a prefix, a page at a time. Each page is one point in time. */
+  /** List reads the entries with a key prefix, a page at a time. Each page is a consistent snapshot. */
   list: handleUnaryCall<MetadataListRequest, MetadataListResponse>;
 }
 

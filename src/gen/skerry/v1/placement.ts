@@ -46,13 +46,13 @@ export interface GetClusterInfoResponse {
   error: Error | undefined;
   clusterId: number;
   members: PlacementMember[];
-  /** 0: none known. */
+  /** 0 if no leader is known. */
   leaderId: number;
   memberId: number;
   memberList: MemberList | undefined;
-  /** The cluster versions that this member supports. Absent: the member is of version 1 or older. */
+  /** The cluster versions that this member supports. Absent if the member is of version 1 or older. */
   supportedVersions: VersionRange | undefined;
-  /** Absent: the member is of version 1 or older. */
+  /** Absent if the member is of version 1 or older. */
   clusterVersion: ClusterVersion | undefined;
 }
 
@@ -63,7 +63,7 @@ export interface BootstrapRequest {}
 export interface BootstrapResponse {
   error: Error | undefined;
   clusterId: number;
-  /** Absent: the placement leader is of version 1 or older. */
+  /** Absent if the placement leader is of version 1 or older. */
   clusterVersion: ClusterVersion | undefined;
 }
 
@@ -77,9 +77,9 @@ export interface RegisterStoreRequest {
   engine: string;
   /** A random token of the data directory, so that a repeated registration gets the same id. */
   directoryId: string;
-  /** Absent: not known, and not compared with other stores. */
+  /** If absent, the timing is not compared with that of other stores. */
   raftTiming?: RaftTiming | undefined;
-  /** Absent: the store is of version 1 or older. */
+  /** Absent if the store is of version 1 or older. */
   supportedVersions: VersionRange | undefined;
 }
 
@@ -100,42 +100,45 @@ export interface StoreReport {
   diskFull: boolean;
   fsyncP99Us: number;
   /**
-   * Quarantined replicas: they lost data to damage, neither vote nor serve, and wait to be replaced. At most
-   * as many as fit in a report.
+   * Replicas that lost data to corruption. They neither vote nor serve, and wait to be replaced. The list is
+   * truncated to fit in a report.
    */
   quarantined: HeldReplica[];
   /** The number of all quarantined replicas. */
   quarantinedCount: number;
-  /** True: the disk has not synced for so long that the store gave its leaderships away. */
+  /** True if a disk sync has taken so long that the store transferred its leaderships. */
   diskStalled: boolean;
-  /** Version of the newest MemberList that this process received; 0: none yet. */
+  /** The version of the newest MemberList that the store has, or 0 if it has none. */
   membersVersion: number;
   /** Milliseconds from one report to the next. */
   reportIntervalMs: number;
   /** The store's own advertised address. Placement may have another one on record. */
   address: string;
   raftTiming?: RaftTiming | undefined;
-  /** Version of the AccessRules by which the store judges; 0: it has none. */
+  /** The version of the AccessRules that the store enforces, or 0 if it has none. */
   accessVersion: number;
-  /** Absent: not measured. */
+  /** Absent until the load has been measured. */
   load: StoreLoad | undefined;
-  /** When the store's certificate expires, in milliseconds since 1970, if it should have been renewed by now; else 0. */
+  /**
+   * If the store's certificate is overdue for renewal, its expiry in milliseconds since the Unix epoch.
+   * Otherwise 0.
+   */
   certificateExpiresAtMs: number;
-  /** The store's clock, in milliseconds since 1970; 0: not told. */
+  /** The store's wall clock in milliseconds since the Unix epoch, or 0 if it is not reported. */
   wallMs: number;
-  /** Absent: the store is of version 1 or older. */
+  /** Absent if the store is of version 1 or older. */
   supportedVersions: VersionRange | undefined;
   /** The cluster version that the store has recorded in its data directory. */
   clusterVersion: ClusterVersion | undefined;
-  /** Absent: the store is of version 1. */
+  /** Absent if the store is of version 1. */
   clock: ClockReport | undefined;
 }
 
 /** ClockReport describes the clock of a store and the time of the shards that it leads. */
 export interface ClockReport {
-  /** How far the wall clock has jumped without the store following it, in milliseconds; negative: backward. */
+  /** How far the wall clock has jumped without the store following it, in milliseconds. Negative if backward. */
   jumpMs: number;
-  /** True: the store has not been able to confirm the time with the other stores, and rejects writes with an expiry. */
+  /** True if the store could not confirm the time with the other stores. It then rejects writes with a TTL. */
   unverified: boolean;
   /** The number of shards whose time is ahead of the cluster time, and the largest lead in milliseconds. */
   shardsAhead: number;
@@ -150,20 +153,20 @@ export interface StoreLoad {
   readsPerS: number;
   writesPerS: number;
   /**
-   * Writes by their duration at the store, from proposal to outcome. Bucket n holds those of up to
-   * 2^(n/2) / 4 milliseconds, the last one the others.
+   * A histogram of write latency from proposal to outcome. Bucket n counts latencies up to 2^(n/2) / 4
+   * milliseconds, and the last bucket counts all longer ones.
    */
   writeBuckets: number[];
-  /** How late timers fired, the 99th percentile. */
+  /** The 99th percentile of event loop delay. */
   eventLoopLagP99Us: number;
 }
 
 /** ReplicaProgress is a replica's progress, as its leader sees it. */
 export interface ReplicaProgress {
   replicaId: number;
-  /** True: the leader has not heard from it for an election timeout. */
+  /** True if the leader has not heard from the replica for several seconds. */
   down: boolean;
-  /** True: it still needs a snapshot, or a long part of the log. */
+  /** True if the replica still needs a snapshot or is far behind in the log. */
   pending: boolean;
   matchIndex: number;
 }
@@ -176,14 +179,14 @@ export interface ShardReport {
   progress: ReplicaProgress[];
   approximateBytes: number;
   approximateKeys: number;
-  /** Operations per second, averaged by the store over some seconds; 0: none, or not known yet. */
+  /** Operations per second, averaged over several seconds. 0 if the shard is idle or not yet measured. */
   readsPerS: number;
   writesPerS: number;
-  /** False: the leader has not measured the size yet. */
+  /** False until the leader has measured the size. */
   sizeKnown: boolean;
 }
 
-/** CommandResult answers a StoreCommand that could not be carried out, or one that asks for an answer. */
+/** CommandResult reports the failure of a StoreCommand. */
 export interface CommandResult {
   commandId: number;
   error: Error | undefined;
@@ -194,19 +197,19 @@ export interface StoreSessionRequest {
   clusterId: number;
   storeId: number;
   store: StoreReport | undefined;
-  /** Shards led here whose report changed; in the first frames of a session: all shards led here. */
+  /** The changed reports of shards that this store leads. The first frames of a session include all of them. */
   shards: ShardReport[];
-  /** Shards that are no longer led here since the last report. */
+  /** Shards that this store has stopped leading since the last report. */
   noLongerLed: number[];
   results: CommandResult[];
   /**
-   * All replicas on this store, in the first frames of a session, so that placement finds those that should
-   * be gone.
+   * All replicas on this store. They are sent at the start of a session, so that placement can find stale
+   * ones.
    */
   held: HeldReplica[];
   /** Checksums for VerifyShard commands. */
   checksums: ReplicaChecksum[];
-  /** Answers to SurveyReplicas commands, each in as many parts as it takes. */
+  /** Responses to SurveyReplicas commands. Each may have several parts. */
   surveys: ReplicaSurvey[];
 }
 
@@ -228,7 +231,7 @@ export interface SurveyedReplica {
   lastTerm: number;
   commitIndex: number;
   appliedIndex: number;
-  /** It lost data to damage, or waits for its first snapshot: nothing can be recovered from it. */
+  /** True if the replica is corrupt or awaits its first snapshot, so that nothing can be recovered from it. */
   unusable: boolean;
 }
 
@@ -243,7 +246,7 @@ export interface ReplicaChecksum {
   /** Rows and sessions, and the bytes of their keys and values. */
   rows: number;
   bytes: number;
-  /** Non-empty: the reason why there is no checksum; the fields above are then meaningless. */
+  /** If not empty, the reason why there is no checksum. The checksum and counts are then meaningless. */
   failure: string;
 }
 
@@ -252,7 +255,7 @@ export interface HeldReplica {
   shardId: number;
   replicaId: number;
   epoch: Epoch | undefined;
-  /** 0: not known yet. */
+  /** 0 if the replica does not know its keyspace yet. */
   keyspaceId: number;
 }
 
@@ -272,14 +275,14 @@ export interface ReplicaChange {
 }
 
 /**
- * ChangeReplicas: propose this change if the shard still has the given epoch. No changes: leave the joint
- * configuration.
+ * ChangeReplicas proposes a membership change if the shard still has the given epoch. An empty list of
+ * changes leaves the joint configuration.
  */
 export interface ChangeReplicas {
   shardId: number;
   epoch: Epoch | undefined;
   changes: ReplicaChange[];
-  /** True: enter a joint configuration, which a later empty change leaves. */
+  /** If true, the shard enters a joint configuration, which a later empty change leaves. */
   joint: boolean;
 }
 
@@ -296,7 +299,7 @@ export interface SplitInto {
   replicaIds: number[];
 }
 
-/** SplitShard: split at split_key (an encoded key), or in the middle by size when it is empty. */
+/** SplitShard splits a shard at split_key, an encoded key. If it is empty, the median key is used. */
 export interface SplitShard {
   shardId: number;
   epoch: Epoch | undefined;
@@ -315,9 +318,10 @@ export interface MergeShard {
 }
 
 /**
- * CancelMerge: cancel the merge that this epoch belongs to, or would lead to. If it has not begun, it can no
- * longer begin. If it has begun, the target's log rules it out, unless the merge has taken effect by then.
- * The store answers as soon as the cancellation has begun; the shard's descriptor shows how it ended.
+ * CancelMerge cancels the merge that belongs to this epoch or would start from it. A merge that has not
+ * started can no longer start. One that has started is aborted through the target's log, unless it commits
+ * first. The store responds as soon as the cancellation has started, and the shard's descriptor shows the
+ * outcome.
  */
 export interface CancelMerge {
   shardId: number;
@@ -334,9 +338,8 @@ export interface SurveyReplicas {
 }
 
 /**
- * ForceReplica makes a replica the only member of its shard, which lost the majority of its voters for good.
- * Everything in its log counts as committed. A replica that has this epoch already, or a later one, is not
- * changed.
+ * ForceReplica makes a replica the only member of a shard that has permanently lost its quorum. Everything in
+ * its log is treated as committed. A replica that already has this epoch or a later one is not changed.
  */
 export interface ForceReplica {
   shardId: number;
@@ -377,7 +380,7 @@ export interface VerifyShard {
  */
 export interface RepairTime {
   repairId: number;
-  /** True: the store first accepts its wall clock as it is now. */
+  /** If true, the store first accepts its current wall clock. */
   acceptClock: boolean;
 }
 
@@ -406,11 +409,11 @@ export interface StoreSessionResponse {
   commands: StoreCommand[];
   /** Changed store addresses, all of them in the first frame. A removed store is a tombstone without an address. */
   stores: Store[];
-  /** Non-empty: this member does not lead; connect to this address. */
+  /** If not empty, this member is not the leader, and the store should connect to this address. */
   leaderAddress: string;
   /** The placement members: in the first frame, and after each change. */
   memberList: MemberList | undefined;
-  /** Who may do what: in the first frame, and after each change. */
+  /** The access rules, sent in the first frame and after each change. */
   access: AccessRules | undefined;
   /** Sent in the first frame and after each change. */
   clusterVersion: ClusterVersion | undefined;
@@ -421,8 +424,8 @@ export interface AllocateIdsRequest {
   clusterId: number;
   count: number;
   /**
-   * True: the id is for a client's session, one at a time. It says whose session it is, so that no other user can
-   * write in its name.
+   * If true, a single id for a client session is allocated. It embeds the user's number, so that no other
+   * user can write in that session.
    */
   session: boolean;
 }
@@ -440,7 +443,7 @@ export interface GetKeyspaceRequest {
   name: string;
 }
 
-/** GetKeyspaceResponse describes it. */
+/** GetKeyspaceResponse contains the keyspace. */
 export interface GetKeyspaceResponse {
   error: Error | undefined;
   keyspace: Keyspace | undefined;
@@ -460,13 +463,13 @@ export interface LookupRouteResponse {
   stores: Store[];
 }
 
-/** ListRoutesRequest: empty bounds are open. */
+/** ListRoutesRequest specifies a key range. An empty bound is unbounded. */
 export interface ListRoutesRequest {
   clusterId: number;
   keyspaceId: number;
   startKey: Uint8Array;
   endKey: Uint8Array;
-  /** Maximum number of routes; 0: the member's default. */
+  /** The maximum number of routes. 0 selects the member's default. */
   limit: number;
 }
 
@@ -483,8 +486,8 @@ export interface GetShardByIdRequest {
   clusterId: number;
   shardId: number;
   /**
-   * Keyspace and start of a range that the shard had. If the shard is gone, the answer has the shard that now
-   * holds this key.
+   * The keyspace and start key of a range that the shard had. If the shard no longer exists, the response has
+   * the shard that now holds this key.
    */
   keyspaceId: number;
   startKey: Uint8Array;
@@ -499,7 +502,7 @@ export interface GetShardByIdResponse {
   route: ShardRoute | undefined;
 }
 
-/** WatchRoutesRequest names the keyspace to follow; 0: all keyspaces. */
+/** WatchRoutesRequest names the keyspace to watch. 0 means all keyspaces. */
 export interface WatchRoutesRequest {
   clusterId: number;
   keyspaceId: number;
@@ -521,7 +524,7 @@ export interface ListStoreAddressesRequest {
   clusterId: number;
 }
 
-/** ListStoreAddressesResponse lists them. */
+/** ListStoreAddressesResponse contains all stores. */
 export interface ListStoreAddressesResponse {
   error: Error | undefined;
   stores: Store[];
@@ -5272,8 +5275,8 @@ export const ListStoreAddressesResponse: MessageFns<ListStoreAddressesResponse> 
 };
 
 /**
- * Placement knows stores, keyspaces and shards. Any member answers. It forwards to the leader what only the
- * leader can answer.
+ * Placement tracks stores, keyspaces and shards. Any member serves it, and forwards the calls that need the
+ * leader.
  */
 export type PlacementService = typeof PlacementService;
 export const PlacementService = {
@@ -5311,8 +5314,8 @@ export const PlacementService = {
     responseDeserialize: (value: Buffer): RegisterStoreResponse => RegisterStoreResponse.decode(value),
   },
   /**
-   * StoreSession is a store's connection to the placement leader: heartbeats up, commands down. Another
-   * member ends it with the leader's address.
+   * StoreSession is a store's connection to the placement leader. The store sends heartbeats and receives
+   * commands. A member that is not the leader closes the stream with the leader's address.
    */
   storeSession: {
     path: '/skerry.v1.Placement/StoreSession' as const,
@@ -5411,8 +5414,8 @@ export interface PlacementServer extends UntypedServiceImplementation {
   /** RegisterStore gives a new store its id, or checks a known one and records its new address. */
   registerStore: handleUnaryCall<RegisterStoreRequest, RegisterStoreResponse>;
   /**
-   * StoreSession is a store's connection to the placement leader: heartbeats up, commands down. Another
-   * member ends it with the leader's address.
+   * StoreSession is a store's connection to the placement leader. The store sends heartbeats and receives
+   * commands. A member that is not the leader closes the stream with the leader's address.
    */
   storeSession: handleBidiStreamingCall<StoreSessionRequest, StoreSessionResponse>;
   /** AllocateIds returns ids that are unique in the cluster and never repeated. */

@@ -73,7 +73,7 @@ export interface RaftMessage {
   vote: number;
   reject: boolean;
   rejectHint: number;
-  /** Id of a read round or of a transfer; 0: none. */
+  /** The id of a read index round or a leader transfer, or 0. */
   context: number;
   snapshot: SnapshotMeta | undefined;
 }
@@ -86,26 +86,23 @@ export interface Hello {
   /** Grows with every start of the process. */
   incarnation: number;
   protocolVersion: number;
-  /** Absent: the host runs no Raft groups. */
+  /** Absent if the host runs no Raft groups. */
   raftTiming?: RaftTiming | undefined;
 }
 
 /**
- * StoreBeat is the one heartbeat of a store pair. Its columns hold one heartbeat per awake shard
- * that needs one: position i of every column belongs together.
+ * StoreBeat is the coalesced heartbeat between two stores. It has one row for each awake shard that needs a
+ * heartbeat, stored in columns: position i of every column belongs to the same shard.
  */
 export interface StoreBeat {
   sequence: number;
-  /**
-   * How long the sender's oldest write to its Raft log has waited for its sync, in milliseconds; 0: none
-   * waits.
-   */
+  /** How long the sender's oldest unsynced Raft log write has waited, in milliseconds, or 0 if there is none. */
   syncAgeMs: number;
   heartbeats: HeartbeatColumns | undefined;
   responses: HeartbeatColumns | undefined;
-  /** The sender's disk is full: it should get no leaderships. */
+  /** True if the sender's disk is full, so leaderships should not be transferred to it. */
   diskFull: boolean;
-  /** Absent: the sender is a placement member, or a store of cluster version 1. */
+  /** Absent if the sender is a placement member or a store of cluster version 1. */
   clock: ClockSample | undefined;
 }
 
@@ -138,8 +135,8 @@ export interface HeartbeatColumns {
   commits: number[];
   contexts: number[];
   /**
-   * Hibernation. In heartbeats: 1, the leader asks the replica to hibernate; 2, the leader's replica was
-   * stopped. In responses: 1, this replica now hibernates. Empty: 0 everywhere.
+   * Hibernation flags. In a heartbeat, 1 asks the replica to hibernate, and 2 means that the leader's replica
+   * has stopped. In a response, 1 means that the replica now hibernates. An empty column means all zeros.
    */
   sleeps: number[];
 }
@@ -150,20 +147,20 @@ export interface ForwardRequest {
   payload: Uint8Array;
 }
 
-/** ForwardResponse answers it. payload is a BatchResult. */
+/** ForwardResponse is the response to a ForwardRequest. payload is a BatchResult. */
 export interface ForwardResponse {
   id: number;
   payload: Uint8Array;
 }
 
-/** GoneReplica tells a sender that the replica it wrote to, or it itself, is no longer a member. */
+/** GoneReplica tells the sender of a message that its source or destination replica is no longer a member. */
 export interface GoneReplica {
   shardId: number;
   replicaId: number;
   epoch: Epoch | undefined;
 }
 
-/** Envelope is one frame between two stores, all groups in it. */
+/** Envelope is one frame between two stores, with the messages of all groups. */
 export interface Envelope {
   hello: Hello | undefined;
   messages: RaftMessage[];
@@ -174,8 +171,8 @@ export interface Envelope {
 }
 
 /**
- * SnapshotHead opens a snapshot transfer. After a broken stream the same head, with the same snapshot_id,
- * opens another one; the first ack says from which chunk to continue.
+ * SnapshotHead is the header that opens a snapshot transfer. To resume after a failure, the sender opens a
+ * new stream with the same header and snapshot_id. The first ack says from which chunk to continue.
  */
 export interface SnapshotHead {
   hello: Hello | undefined;
@@ -201,13 +198,13 @@ export interface SnapshotEnd {
 }
 
 /**
- * SnapshotAck is sent by the receiving side: chunks taken so far, and the outcome at the end. A sender that
- * gives up sends one with its failure.
+ * SnapshotAck reports the number of chunks received so far and, at the end, the outcome. A sender that aborts
+ * the transfer also sends one, with its failure.
  */
 export interface SnapshotAck {
   chunks: number;
   done: boolean;
-  /** Empty: no failure. */
+  /** Empty unless the transfer failed. */
   failure: string;
 }
 
@@ -2143,8 +2140,9 @@ export const SnapshotFrame: MessageFns<SnapshotFrame> = {
 };
 
 /**
- * RaftTransport joins two stores (or two placement members). The lower id dials. The service only describes
- * the two kinds of streams between them: they travel as frames over TCP (docs/protocol.md), not over gRPC.
+ * RaftTransport connects two stores or two placement members. The one with the lower id dials. The service
+ * only describes the two kinds of streams between them, which use frames over TCP (docs/protocol.md), not
+ * gRPC.
  */
 export type RaftTransportService = typeof RaftTransportService;
 export const RaftTransportService = {

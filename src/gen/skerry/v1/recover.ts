@@ -41,7 +41,7 @@ export interface UnrecoverableShard {
   reason: string;
 }
 
-/** RecoverPlanRequest names the stores that are gone for good. */
+/** RecoverPlanRequest names the stores that are permanently lost. */
 export interface RecoverPlanRequest {
   clusterId: number;
   deadStoreIds: number[];
@@ -50,7 +50,7 @@ export interface RecoverPlanRequest {
 /** RecoverPlanResponse has the plan. */
 export interface RecoverPlanResponse {
   error: Error | undefined;
-  /** A hash of everything in the plan: another plan has another one. */
+  /** A hash of the plan's content, which identifies it. */
   planId: string;
   shards: ShardRecovery[];
   unrecoverable: UnrecoverableShard[];
@@ -64,7 +64,7 @@ export interface RecoverApplyRequest {
   deadStoreIds: number[];
   planId: string;
   confirmation: string;
-  /** True: answer only when every shard of the plan has a leader. */
+  /** If true, the call returns only when every shard of the plan has a leader. */
   wait: boolean;
 }
 
@@ -75,7 +75,7 @@ export interface RecoverApplyResponse {
   underWay: number;
 }
 
-/** RecoverStatusRequest asks for all. */
+/** RecoverStatusRequest requests all running recoveries. */
 export interface RecoverStatusRequest {
   clusterId: number;
 }
@@ -85,7 +85,7 @@ export interface ShardRecoveryStatus {
   shardId: number;
   replicaId: number;
   storeId: number;
-  /** Why it has not ended; empty: no obstacle is known. */
+  /** What blocks the recovery, or empty if nothing is known. */
   detail: string;
 }
 
@@ -955,8 +955,9 @@ export const RecoverStatusResponse: MessageFns<RecoverStatusResponse> = {
 };
 
 /**
- * Recover recovers shards that lost the majority of their voters for good, from the newest remaining replica.
- * Writes that only the lost stores had are lost. Any placement member answers.
+ * Recover performs unsafe recovery of shards that have permanently lost their quorum, from the most
+ * up-to-date surviving replica. Writes that only the lost stores had are lost. Any placement member serves
+ * it.
  */
 export type RecoverService = typeof RecoverService;
 export const RecoverService = {
@@ -974,8 +975,9 @@ export const RecoverService = {
     responseDeserialize: (value: Buffer): RecoverPlanResponse => RecoverPlanResponse.decode(value),
   },
   /**
-   * Apply applies a plan if nothing has changed since: it removes the dead stores for good, then makes each
-   * chosen replica the only member of its shard. After an interruption, a new plan has the rest.
+   * Apply executes a plan if nothing has changed since it was made. It permanently removes the dead stores,
+   * then makes each chosen replica the only member of its shard. After an interruption, a new plan covers the
+   * rest.
    */
   apply: {
     path: '/skerry.v1.Recover/Apply' as const,
@@ -1007,8 +1009,9 @@ export interface RecoverServer extends UntypedServiceImplementation {
    */
   plan: handleUnaryCall<RecoverPlanRequest, RecoverPlanResponse>;
   /**
-   * Apply applies a plan if nothing has changed since: it removes the dead stores for good, then makes each
-   * chosen replica the only member of its shard. After an interruption, a new plan has the rest.
+   * Apply executes a plan if nothing has changed since it was made. It permanently removes the dead stores,
+   * then makes each chosen replica the only member of its shard. After an interruption, a new plan covers the
+   * rest.
    */
   apply: handleUnaryCall<RecoverApplyRequest, RecoverApplyResponse>;
   /** Status lists the running recoveries. */

@@ -25,7 +25,7 @@ export namespace ReadStatus {
 
 /** WriteStatus says whether a write took effect. */
 export const WriteStatus = {
-  /** UNSPECIFIED - It failed, and must not be tried again. */
+  /** UNSPECIFIED - The write failed and must not be retried. */
   UNSPECIFIED: 0,
   SUCCESS: 1,
   CHECK_FAILURE: 2,
@@ -69,11 +69,11 @@ export namespace MutationKind {
   export type UNRECOGNIZED = typeof MutationKind.UNRECOGNIZED;
 }
 
-/** Encoding says what the bytes of a value are. */
+/** Encoding is the format of a value's bytes. */
 export const Encoding = {
   UNSPECIFIED: 0,
   V8: 1,
-  /** LE64 - 64 bits without a sign, little-endian. */
+  /** LE64 - An unsigned 64-bit little-endian integer. */
   LE64: 2,
   BYTES: 3,
   UNRECOGNIZED: -1,
@@ -89,27 +89,27 @@ export namespace Encoding {
   export type UNRECOGNIZED = typeof Encoding.UNRECOGNIZED;
 }
 
-/** SnapshotRead reads ranges of keys as of one moment. */
+/** SnapshotRead reads key ranges from a consistent snapshot. */
 export interface SnapshotRead {
   ranges: ReadRange[];
 }
 
-/** ReadRange is from a key on, up to another one that does not belong to it. */
+/** ReadRange is the key range [start, end). */
 export interface ReadRange {
   start: Uint8Array;
   end: Uint8Array;
-  /** Entries at most. */
+  /** The maximum number of entries. */
   limit: number;
-  /** From the end of the range on. */
+  /** If true, the range is read in descending order. */
   reverse: boolean;
 }
 
 /** SnapshotReadOutput has what was found in each range, in the order of the request. */
 export interface SnapshotReadOutput {
   ranges: RangeOutput[];
-  /** For version 2; later ones look at the status. */
+  /** Used by protocol version 2. Later versions use `status`. */
   readDisabled: boolean;
-  /** False: the ranges are not of one moment. */
+  /** False if the ranges were not read from one consistent snapshot. */
   readIsStronglyConsistent: boolean;
   status: ReadStatus;
 }
@@ -128,14 +128,14 @@ export interface Entry {
   versionstamp: Uint8Array;
 }
 
-/** AtomicWrite takes effect as a whole if all checks hold. */
+/** AtomicWrite is applied atomically if all its checks pass. */
 export interface AtomicWrite {
   checks: VersionCheck[];
   mutations: EntryMutation[];
   enqueues: Enqueue[];
 }
 
-/** VersionCheck holds if the entry still has this versionstamp; empty: if there is none. */
+/** VersionCheck passes if the entry has this versionstamp or, if that is empty, does not exist. */
 export interface VersionCheck {
   key: Uint8Array;
   versionstamp: Uint8Array;
@@ -146,16 +146,16 @@ export interface EntryMutation {
   key: Uint8Array;
   value: EncodedValue | undefined;
   kind: MutationKind;
-  /** Milliseconds since the Unix epoch; 0: never. */
+  /** Milliseconds since the Unix epoch, or 0 for no expiry. */
   expireAtMs: number;
-  /** Bounds of a sum of V8 values; empty: none. */
+  /** The bounds of a sum of V8 values. An empty bound is unbounded. */
   sumMin: Uint8Array;
   sumMax: Uint8Array;
-  /** A sum beyond its bounds becomes the bound. Otherwise the write is refused. */
+  /** If true, a sum outside its bounds is clamped. Otherwise the write is rejected. */
   sumClamp: boolean;
 }
 
-/** EncodedValue is a value with what its bytes are. */
+/** EncodedValue is a value with its encoding. */
 export interface EncodedValue {
   data: Uint8Array;
   encoding: Encoding;
@@ -167,31 +167,31 @@ export interface Enqueue {
   payload: Uint8Array;
   /** When it is due, milliseconds since the Unix epoch. */
   deadlineMs: number;
-  /** Get the payload once the last attempt to deliver it has failed. */
+  /** Keys to which the payload is written if the last delivery attempt fails. */
   keysIfUndelivered: Uint8Array[];
-  /** Milliseconds from each failed attempt to the next; none left: the last one has failed. */
+  /** The delay in milliseconds after each failed attempt. When the list is exhausted, delivery stops. */
   backoffSchedule: number[];
 }
 
-/** AtomicWriteOutput says what became of a write. */
+/** AtomicWriteOutput contains the outcome of a write. */
 export interface AtomicWriteOutput {
   status: WriteStatus;
   versionstamp: Uint8Array;
-  /** Places of the checks that did not hold. */
+  /** The indexes of the checks that failed. */
   failedChecks: number[];
 }
 
-/** Watch asks to be told of changes to some keys. */
+/** Watch subscribes to changes of some keys. */
 export interface Watch {
   keys: WatchedKey[];
 }
 
-/** WatchedKey is one of them. */
+/** WatchedKey is one key of a watch. */
 export interface WatchedKey {
   key: Uint8Array;
 }
 
-/** WatchOutput tells the state of all watched keys at one moment. */
+/** WatchOutput is a consistent snapshot of all watched keys. */
 export interface WatchOutput {
   status: ReadStatus;
   keys: WatchedKeyOutput[];
@@ -199,9 +199,9 @@ export interface WatchOutput {
 
 /** WatchedKeyOutput is about one key, in the order of the request. */
 export interface WatchedKeyOutput {
-  /** Since the last output. */
+  /** True if the key has changed since the last output. */
   changed: boolean;
-  /** Absent: there is none. */
+  /** Absent if the entry does not exist or has not changed. */
   entryIfChanged: Entry | undefined;
 }
 
