@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import t from 'tap';
 import { backoffMs } from '../../src/base/backoff.js';
 
-t.test('delays double up to their bound, and their upper half is random', async (t) => {
+t.test('delays double up to the maximum, with jitter in the upper half', async (t) => {
   const bounds = { firstMs: 50, maxMs: 500 };
   const longest = [0, 1, 2, 3, 4, 5, 1_000].map((attempt) => backoffMs(attempt, bounds, 1));
   t.same(longest, [50, 100, 200, 400, 500, 500, 500]);

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { BucketCounts } from '../../src/base/bucket_counts.js';
 
-t.test('a value counts for the first bound that it does not exceed and for all above, or for none', (t) => {
+t.test('cumulative counts include a value from the first bound that it does not exceed', (t) => {
   const counts = new BucketCounts([1, 10, 100]);
   t.strictSame(counts.cumulative, [0, 0, 0, 0]);
   for (const value of [0, 1, 1.5, 10, 100, 101]) counts.add(value);
@@ -10,7 +10,7 @@ t.test('a value counts for the first bound that it does not exceed and for all a
   t.end();
 });
 
-t.test('bounds ascend', (t) => {
+t.test('rejects bounds that are empty or not ascending', (t) => {
   t.throws(() => new BucketCounts([1, 1]), /bounds ascend/);
   t.throws(() => new BucketCounts([]), /bounds ascend/);
   t.end();

@@ -10,7 +10,7 @@ function bucketsOf(delaysMs: readonly number[]): number[] {
   return cumulative.map((count, n) => count - (cumulative[n - 1] ?? 0));
 }
 
-t.test('a percentile of the delays of several stores is right to within a bucket', async (t) => {
+t.test('a percentile across several stores is accurate to one bucket', async (t) => {
   const delays = fc.array(fc.double({ min: 0.2, max: 10_000, noNaN: true }), { minLength: 1 });
   fc.assert(
     fc.property(delays, delays, fc.constantFrom(0.5, 0.99), (first, second, fraction) => {

@@ -11,14 +11,14 @@ const limits: DelayWindowLimits = {
   growthOps: 16,
 };
 
-/** A window with so many operations under way. */
+/** Creates a window with this many operations in flight. */
 function windowOf(ops: number): DelayWindow {
   const window = new DelayWindow(limits);
   for (let i = 0; i < ops; i++) window.enter();
   return window;
 }
 
-t.test('the window halves from what was under way when everything takes longer than the target', async (t) => {
+t.test('the window shrinks to half of the operations in flight when all exceed the target', async (t) => {
   const window = windowOf(200);
   t.equal(window.opsMax, 1_024);
   window.observe(0, 501);
@@ -35,7 +35,7 @@ t.test('one slow operation among fast ones changes nothing', async (t) => {
   t.equal(window.opsMax, 1_024);
 });
 
-t.test('after a decrease only operations that began later count, so that one queue is not counted twice', async (t) => {
+t.test('after a decrease, only newer operations are measured', async (t) => {
   const window = windowOf(200);
   window.observe(0, 600);
   for (let nowMs = 700; nowMs < 2_000; nowMs += 50) window.observe(599, nowMs);
@@ -44,7 +44,7 @@ t.test('after a decrease only operations that began later count, so that one que
   t.equal(window.opsMax, 50);
 });
 
-t.test('it grows in steps while the target is kept, and doubles far below it, up to its bound', async (t) => {
+t.test('the window grows additively within the target and doubles far below it, up to its maximum', async (t) => {
   const window = windowOf(200);
   window.observe(0, 600);
   window.observe(700, 1_000);
@@ -55,20 +55,20 @@ t.test('it grows in steps while the target is kept, and doubles far below it, up
   t.equal(window.opsMax, 1_024);
 });
 
-t.test('it begins with little, and doubles each interval while that takes little time', async (t) => {
+t.test('a small initial window doubles each interval while latency is low', async (t) => {
   const window = new DelayWindow({ ...limits, opsFirst: 16 });
   t.equal(window.opsMax, 16);
   for (let nowMs = 100; nowMs <= 300; nowMs += 100) window.observe(nowMs - 1, nowMs);
   t.equal(window.opsMax, 64);
 });
 
-t.test('it never gets smaller than its least', async (t) => {
+t.test('the window never shrinks below its minimum', async (t) => {
   const window = windowOf(200);
   for (let nowMs = 0; nowMs < 60_000; nowMs += 600) window.observe(nowMs, nowMs + 600);
   t.equal(window.opsMax, 8);
 });
 
-t.test('a few slow operations are no queue', async (t) => {
+t.test('a few slow operations do not shrink the window', async (t) => {
   const window = windowOf(limits.opsMin);
   window.observe(0, 5_000);
   t.equal(window.opsMax, 1_024);
@@ -77,8 +77,8 @@ t.test('a few slow operations are no queue', async (t) => {
   t.equal(window.opsMax, limits.opsMin);
 });
 
-t.test('a server at three times its rate settles at a delay about the target, and stays busy', async (t) => {
-  // A queue served at 2 operations a millisecond; 6 come, and are taken while there is room.
+t.test('a server under threefold overload stays busy with a latency near the target', async (t) => {
+  // The queue serves 2 operations per millisecond. 6 arrive, and are admitted while the window allows.
   const window = new DelayWindow({ ...limits, opsFirst: 100_000, opsMax: 100_000 });
   const queue: number[] = [];
   let served = 0;

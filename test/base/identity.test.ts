@@ -1,7 +1,7 @@
 import t from 'tap';
 import { anonymous, identityOfNames, identityUri, type Identity } from '../../src/base/identity.js';
 
-t.test('an identity stands among the names of a certificate', async (t) => {
+t.test('reads an identity from the alternative names of a certificate', async (t) => {
   const named: Exclude<Identity, { kind: 'anonymous' }>[] = [
     { kind: 'server', role: 'store' },
     { kind: 'server', role: 'placement' },
@@ -13,7 +13,7 @@ t.test('an identity stands among the names of a certificate', async (t) => {
   }
 });
 
-t.test('a certificate that names nobody, or several, is anonymous', async (t) => {
+t.test('a certificate with no identity or several is anonymous', async (t) => {
   const others = [
     undefined,
     '',

@@ -5,7 +5,7 @@ import { nodeRuntime } from '../../src/base/node_runtime.js';
 import type { Runtime } from '../../src/base/runtime.js';
 
 for (const kind of ['after', 'every'] as const) {
-  t.test(`after a stall of the event loop, what came meanwhile is read before a timer judges (${kind})`, async (t) => {
+  t.test(`after an event loop stall, pending input is read before a timer fires (${kind})`, async (t) => {
     const runtime = nodeRuntime();
     const server = createServer().listen(0, '127.0.0.1');
     await once(server, 'listening');
@@ -32,7 +32,7 @@ for (const kind of ['after', 'every'] as const) {
   });
 }
 
-t.test('a timer that was cancelled does not fire, also not when its time had come', async (t) => {
+t.test('a cancelled timer does not fire, even if it was already due', async (t) => {
   const runtime = nodeRuntime();
   const fail = (): void => void t.fail('it fired');
   const timers = [runtime.after(0, fail), runtime.every(1, fail)];
@@ -41,8 +41,8 @@ t.test('a timer that was cancelled does not fire, also not when its time had com
       for (const timer of timers) timer.cancel();
       runtime.after(5, resolve);
     }, 1);
-    // All are due when Node.js next looks at its timers: it runs them in one pass, this one last, before the
-    // turn of the others comes.
+    // Make all timers due together. Node.js then runs them in one pass, with this one last, before the
+    // deferred callbacks of the others.
     spinMs(runtime, 5);
   });
 });

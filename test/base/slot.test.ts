@@ -29,7 +29,7 @@ t.test('slots are those that Redis Cluster gives the same keys', async (t) => {
   );
 });
 
-t.test('the token is the slot with the two left-over bits of the CRC below it', async (t) => {
+t.test('the token is the slot followed by the two remaining bits of the CRC', async (t) => {
   const keys = Array.from({ length: 1000 }, (_, i) => Buffer.from(`key-${i}`));
   const wrong = keys.filter((key) => slotOf(key) !== (crc16(key) & 0x3fff) || (tokenOf(key) & 3) !== crc16(key) >> 14);
   t.same(wrong.map(String), []);

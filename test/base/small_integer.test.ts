@@ -14,7 +14,7 @@ import { SlotPool } from '../../src/raftlog/segments/slot_pool.js';
 setFlagsFromString('--allow-natives-syntax');
 const isSmall = runInThisContext('(value) => %IsSmi(value)') as (value: number) => boolean;
 
-t.test('a small integer is the same number, and one that V8 does not box', async (t) => {
+t.test('smallInteger() preserves the value and avoids boxing where possible', async (t) => {
   const boxed = new Float64Array([0, 1, -1, 2 ** 31 - 1, -(2 ** 31), 2 ** 31, 2 ** 53 - 1, 1.5]);
   for (let i = 0; i < boxed.length; i++) {
     const value = boxed[i] ?? 0;

@@ -34,7 +34,7 @@ t.test('entries fire at the first advance past their time, never before it, what
           wheel.advance(nowMs, (one) => {
             if (!live.delete(one) || one.dueMs > nowMs) early.push(one);
           });
-          // Within a tick of the time nothing is owed yet.
+          // An entry may fire up to two ticks late.
           if (early.length > 0 || [...live].some((one) => one.dueMs <= nowMs - 2 * wheelTickMs)) return false;
           if (wheel.size !== live.size) return false;
         }

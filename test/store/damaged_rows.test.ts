@@ -16,7 +16,7 @@ async function twoShards(): Promise<StoreWorld> {
   return world;
 }
 
-/** Damages the row of 'a' on a store that has just been started, so that nobody has it in memory. */
+/** Corrupts the row of 'a' on a freshly restarted store, so that it is not cached. */
 async function damageOn(world: StoreWorld, storeId: number): Promise<void> {
   await world.clock.advance(1_000);
   await world.stopStore(storeId);
@@ -38,7 +38,7 @@ const ways: Record<string, (world: StoreWorld, storeId: number) => Promise<unkno
 };
 
 for (const [name, meet] of Object.entries(ways)) {
-  t.test(`${name} that meets a damaged row ends its replica, and no other`, async (t) => {
+  t.test(`${name} that hits a corrupt row quarantines only its own replica`, async (t) => {
     const world = await twoShards();
     await damageOn(world, 3);
     const besides = world.submit(3, OpKind.get, Buffer.from('n'), { ...stale, shardId: 2 });
@@ -52,9 +52,9 @@ for (const [name, meet] of Object.entries(ways)) {
   });
 }
 
-t.test('replicas whose rows were lost while the store was off are quarantined for good', async (t) => {
+t.test('replicas that lost rows while the store was down stay quarantined across restarts', async (t) => {
   const world = await twoShards();
-  // Until the engine has the writes.
+  // Wait until the writes have reached the engine.
   await world.clock.advance(2_000);
   const keys = must(world.store(3).store.replicas.machine(1), 'a replica').shardKeys;
   await world.stopStore(3);
@@ -67,7 +67,7 @@ t.test('replicas whose rows were lost while the store was off are quarantined fo
   await world.close();
 });
 
-t.test('a leader whose rows are damaged gives way', async (t) => {
+t.test('a leader with corrupt rows steps down', async (t) => {
   const world = await twoShards();
   const leader = await world.leaderOf(1);
   await world.clock.advance(1_000);
@@ -80,7 +80,7 @@ t.test('a leader whose rows are damaged gives way', async (t) => {
   await world.close();
 });
 
-t.test('a split that meets damage while it looks for the middle ends the replica, not the store', async (t) => {
+t.test('corruption found while choosing a split key quarantines the replica without stopping the store', async (t) => {
   const world = await twoShards();
   const leader = await world.leaderOf(1);
   await world.clock.advance(1_000);

@@ -12,7 +12,7 @@ async function oneShard(stores = 3): Promise<StoreWorld> {
   return world;
 }
 
-/** Leaves the disks of these stores this many free bytes, and the stores time to look. */
+/** Sets the free space on these stores' disks and waits for them to notice. */
 async function leave(world: StoreWorld, storeIds: number | readonly number[], freeBytes: number): Promise<void> {
   for (const storeId of [storeIds].flat()) {
     const { disk } = world.store(storeId);
@@ -27,7 +27,7 @@ function lastReport(world: StoreWorld, storeId: number): { readonly diskFull: bo
   return world.placement.frames.filter((f) => f.storeId === storeId && f.store !== undefined).at(-1)?.store;
 }
 
-t.test('one full disk of three stops no writes: another store leads', async (t) => {
+t.test('one full disk out of three moves the leadership and does not block writes', async (t) => {
   const world = await oneShard();
   const leader = await world.leaderOf(1);
   await leave(world, leader, diskReserveBytes * 0.8);
@@ -39,24 +39,27 @@ t.test('one full disk of three stops no writes: another store leads', async (t) 
   await world.close();
 });
 
-t.test('with all disks full writes are refused by a typed error; reads, deletes and removals go on', async (t) => {
-  const world = await oneShard();
-  await leave(world, all, diskReserveBytes * 0.8);
-  const leader = await world.leaderOf(1);
-  t.match(lastReport(world, leader), { diskFull: true }, 'placement is told');
-  t.same(await world.write(leader, [set('b', '1')]), { error: 'diskFull' });
-  t.same(await world.write(leader, [del('a'), set('b', '1')]), { error: 'diskFull' }, 'nor half of a write');
-  t.same(await world.get(leader, 'a'), { value: '1' });
-  t.match(await world.write(leader, [del('a')]), { applied: true });
-  t.same(await world.get(leader, 'a'), { value: null });
-  const { store } = world.store(leader);
-  const gone = leader === 3 ? 2 : 3;
-  await world.changeReplicas([{ role: ReplicaRole.UNSPECIFIED, replicaId: 10 + gone, storeId: gone }]);
-  await world.clock.until(() => store.replicas.machine(1)?.shard.replicas.length === 2, 'a replica is removed');
-  await world.close();
-});
+t.test(
+  'with all disks full, writes fail with a typed error while reads, deletes and replica removals work',
+  async (t) => {
+    const world = await oneShard();
+    await leave(world, all, diskReserveBytes * 0.8);
+    const leader = await world.leaderOf(1);
+    t.match(lastReport(world, leader), { diskFull: true }, 'placement is told');
+    t.same(await world.write(leader, [set('b', '1')]), { error: 'diskFull' });
+    t.same(await world.write(leader, [del('a'), set('b', '1')]), { error: 'diskFull' }, 'nor half of a write');
+    t.same(await world.get(leader, 'a'), { value: '1' });
+    t.match(await world.write(leader, [del('a')]), { applied: true });
+    t.same(await world.get(leader, 'a'), { value: null });
+    const { store } = world.store(leader);
+    const gone = leader === 3 ? 2 : 3;
+    await world.changeReplicas([{ role: ReplicaRole.UNSPECIFIED, replicaId: 10 + gone, storeId: gone }]);
+    await world.clock.until(() => store.replicas.machine(1)?.shard.replicas.length === 2, 'a replica is removed');
+    await world.close();
+  },
+);
 
-t.test('writes are taken again by themselves once there is room', async (t) => {
+t.test('writes are accepted again once space is free', async (t) => {
   const world = await oneShard();
   await leave(world, all, diskReserveBytes - 1);
   const leader = await world.leaderOf(1);
@@ -70,7 +73,7 @@ t.test('writes are taken again by themselves once there is room', async (t) => {
 });
 
 t.test(
-  'a follower with a full disk follows on, until half of its reserve is gone; then the others go on',
+  'a follower with a full disk replicates until half of its reserve is used, and the others continue',
   async (t) => {
     const world = await oneShard();
     const leader = await world.leaderOf(1);
@@ -93,7 +96,7 @@ t.test(
   },
 );
 
-t.test('a store with a full disk takes no snapshot until there is room', async (t) => {
+t.test('a store with a full disk accepts no snapshot until space is free', async (t) => {
   const world = await oneShard(4);
   await leave(world, 4, diskReserveBytes * 0.8);
   await world.changeReplicas([{ role: ReplicaRole.LEARNER, replicaId: 14, storeId: 4 }]);
@@ -106,7 +109,7 @@ t.test('a store with a full disk takes no snapshot until there is room', async (
   await world.close();
 });
 
-t.test('a snapshot is given up when its rows would not fit above the reserve beside the staged file', async (t) => {
+t.test('a snapshot is aborted if its rows and staged file together would use the reserve', async (t) => {
   const world = await oneShard(4);
   const leader = await world.leaderOf(1);
   const value = 'v'.repeat(64 * 1024);

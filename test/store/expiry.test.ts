@@ -50,7 +50,7 @@ async function lead(world: StoreWorld, storeId: number): Promise<void> {
   await world.clock.until(leads, `store ${storeId} leads`);
 }
 
-t.test('what has expired is soon removed from every replica, with its hints, and nothing else is', async (t) => {
+t.test('expired entries and their hints are removed from every replica, and live ones stay', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [setFor('a', 2_000), setFor('b', 9_000), set('c', 'v'), setFor('d', 2_000), setFor('e', 2_000)]);
   await world.write(1, [touch('d', 8_000), del('e'), touch('c', 2_500)]);
@@ -65,7 +65,7 @@ t.test('what has expired is soon removed from every replica, with its hints, and
   await world.close();
 });
 
-t.test('an entry that is set again and again has few hints, and goes in time', async (t) => {
+t.test('an entry that is set repeatedly has few hints and expires on time', async (t) => {
   const world = await StoreWorld.withShard();
   const suspend = async (ms: number): Promise<void> => {
     for (const { runtime } of world.stores.values()) runtime.sleep();
@@ -101,7 +101,7 @@ t.test('entries expire in time although the wall clock of the leader was set bac
   await world.close();
 });
 
-t.test('hints follow a replica to another store, and end where it was', async (t) => {
+t.test('hints move with a replica to another store and are removed from the old one', async (t) => {
   const world = await StoreWorld.withShard(4);
   await world.write(1, [setFor('a', 20_000), set('b', 'v'), setFor('c', 20_000)]);
   const change = async (role: ReplicaRole, replicaId: number, storeId: number): Promise<void> => {
@@ -119,7 +119,7 @@ t.test('hints follow a replica to another store, and end where it was', async (t
   await world.close();
 });
 
-t.test('hints that the leader does not have are settled while the shard rests', async (t) => {
+t.test('hints that only a follower has are processed while the shard is idle', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [setFor('a', 30_000), set('b', 'v')]);
   await world.clock.advance(500);
@@ -136,7 +136,7 @@ t.test('hints that the leader does not have are settled while the shard rests', 
   await world.close();
 });
 
-t.test('an entry that is written while its removal is under way stays', async (t) => {
+t.test('an entry that is written during its removal survives', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [setFor('a', 2_000), setFor('b', 2_000)]);
   const { store, runtime } = world.store(1);
@@ -173,7 +173,7 @@ t.test('an entry that is locked is not removed, and its hint is kept', async (t)
   await world.close();
 });
 
-t.test('when very much expires at once, it is removed in small parts with pauses, and beside the log', async (t) => {
+t.test('mass expiry is swept in small pages with pauses, outside the Raft log', async (t) => {
   const world = await StoreWorld.withShard();
   const count = 4 * expiryPageRowsMax;
   for (let from = 0; from < count; from += expiryPageRowsMax) {
@@ -201,7 +201,7 @@ t.test('when very much expires at once, it is removed in small parts with pauses
   await world.close();
 });
 
-t.test('a store that lost its hints to damage makes them anew', async (t) => {
+t.test('a store that lost its hints to corruption rebuilds them', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [setFor('a', 20_000), set('b', 'v')]);
   await world.clock.advance(500);

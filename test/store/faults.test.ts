@@ -9,9 +9,10 @@ import { set, write } from './support/machine_driver.js';
 import { type OpResult, StoreWorld } from './support/store_world.js';
 
 /**
- * Whole stores under crashes, cut connections, splits, moved replicas and leaders. Each key has one client.
- * It writes one value after the other, retries each with the same session and sequence until it is
- * acknowledged, and must then read this value. At the end faults stop, and every client must finish.
+ * Runs complete stores under crashes, partitions, splits, replica moves and leader transfers. Each key has
+ * one client, which writes a series of values. It retries each write with the same session and sequence until
+ * it is acknowledged, and must then read that value. At the end the faults stop, and every client must
+ * finish.
  */
 const keys = ['a', 'g', 'm', 's'];
 const writesPerKey = 12;
@@ -65,7 +66,7 @@ class Client {
     return true;
   }
 
-  /** Asks any store; the shard is the one that this store believes in. */
+  /** Sends to a random store, and lets that store's own routing choose the shard. */
   private send(kind: OpKind, body: Buffer): Promise<OpResult> {
     const ids = [...this.world.stores.keys()];
     const storeId = ids[this.prng.int(0, ids.length - 1)];
@@ -73,13 +74,13 @@ class Client {
     const shardId = this.world.store(storeId).store.kv.findShard(1, Buffer.from(this.key));
     if (shardId === 0) return Promise.resolve({ error: 'no shard' });
     const change = { shardId, allowForward: this.prng.chance(0.5), timeoutMs: 2_000 };
-    // A store that crashes takes its answer with it.
+    // A store that crashes never responds.
     const lost = sleep(this.runtime, 2_500).then(() => ({ error: 'no answer' }));
     return Promise.race([this.world.submit(storeId, kind, body, change), lost]);
   }
 }
 
-/** Breaks and changes things, one at a time, never a majority at once. */
+/** Injects faults and changes one at a time, and never crashes a majority. */
 class Faults {
   private readonly world: StoreWorld;
   private readonly prng: Prng;

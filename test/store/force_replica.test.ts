@@ -33,7 +33,7 @@ function isAlone(world: StoreWorld, storeId = 1): boolean {
   return ids.length === 1 && ids[0] === 10 + storeId && replicas.group(1)?.isLeader() === true;
 }
 
-t.test('a replica that lost the others goes on alone with all that it had', async (t) => {
+t.test('a replica that lost its peers recovers alone with all its data', async (t) => {
   const world = await threeReplicas();
   await world.crashStore(2);
   await world.crashStore(3);
@@ -54,11 +54,11 @@ t.test('a replica that lost the others goes on alone with all that it had', asyn
   await world.close();
 });
 
-t.test('what it had not known to be committed counts as committed', async (t) => {
+t.test('recovery commits the uncommitted suffix of the log', async (t) => {
   const world = await threeReplicas();
   await world.crashStore(2);
   await world.crashStore(3);
-  // Into the log of the leader, which has nobody left to tell.
+  // The write reaches the log of the leader, which has no followers left.
   t.same(await world.write(1, [set('a', '2')]), { error: 'undetermined' });
   await untilLeaderless(world);
   force(world);
@@ -67,13 +67,13 @@ t.test('what it had not known to be committed counts as committed', async (t) =>
   await world.close();
 });
 
-t.test('power fails at any moment of it: the replica is as it was, or alone', async (t) => {
+t.test('a power failure during recovery leaves the replica either unchanged or recovered', async (t) => {
   let alone = 0;
   for (let seed = 1; seed <= 10; seed++) {
     const world = await threeReplicas(seed);
     await world.crashStore(2);
     await world.crashStore(3);
-    // It has something left to apply, which takes until the next look.
+    // Leave an entry to apply, so that the recovery lasts until the next poll.
     t.same(await world.write(1, [set('a', '2')]), { error: 'undetermined' });
     await untilLeaderless(world);
     force(world);
@@ -95,7 +95,7 @@ t.test('power fails at any moment of it: the replica is as it was, or alone', as
   t.ok(alone > 0 && alone < 10, `${alone} of 10 had got there`);
 });
 
-t.test('a replica of the old group that comes back finds that it is gone, and removes itself', async (t) => {
+t.test('a returning replica of the old group discovers its removal and destroys itself', async (t) => {
   const world = await threeReplicas();
   await world.crashStore(2);
   await world.crashStore(3);
@@ -111,7 +111,7 @@ t.test('a replica of the old group that comes back finds that it is gone, and re
   await world.close();
 });
 
-t.test('a replica that has a leader, or is another one, is left alone', async (t) => {
+t.test('recovery is rejected if the replica has a leader or a different id', async (t) => {
   const world = await threeReplicas();
   const first = force(world);
   await world.clock.advance(1_000);
@@ -124,7 +124,7 @@ t.test('a replica that has a leader, or is another one, is left alone', async (t
   await world.close();
 });
 
-t.test('a survey names the replicas of shards that lost a store, and how far they are', async (t) => {
+t.test('a survey lists the replicas of shards that lost a store, with their log positions', async (t) => {
   const world = await threeReplicas();
   await world.crashStore(2);
   await world.crashStore(3);

@@ -24,7 +24,7 @@ t.test('a key is found in the shard whose range holds it', async (t) => {
   t.equal(index.find(2, key('d')), undefined, 'another keyspace');
 });
 
-t.test('a shard that is set again has its new range only', async (t) => {
+t.test('setting a shard again replaces its range', async (t) => {
   const index = new HeldRanges();
   index.set(range(1, 'a', 'z'));
   index.set(range(1, 'a', 'm'));
@@ -45,7 +45,7 @@ t.test('a reverse scan begins in the last shard below its end', async (t) => {
   t.equal(index.below(1, key('n'))?.shardId, 3);
 });
 
-t.test('the index answers as a list that is searched from end to end', async () => {
+t.test('the index agrees with a linear search', async () => {
   const bound = fc.stringMatching(/^[a-e]{0,3}$/);
   fc.assert(
     fc.property(
@@ -66,7 +66,7 @@ t.test('the index answers as a list that is searched from end to end', async () 
         const [low, high] = [a, b].sort() as [string, string];
         const touched = ranges.filter((r) => rangesOverlap(r.startKey, r.endKey, key(low), key(high)));
         const found = index.overlapping(1, key(low), key(high), 100);
-        // An empty interval touches nothing in the one and may be said to touch in the other.
+        // The two may disagree on whether an empty interval overlaps anything.
         if (low !== high && found.map((r) => r.shardId).join() !== touched.map((r) => r.shardId).join())
           throw new Error('overlap');
       },

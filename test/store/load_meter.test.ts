@@ -3,7 +3,7 @@ import { delayAt } from '../../src/base/delay_buckets.js';
 import { noKvCounts } from '../../store/kv/kv_call.js';
 import { LoadMeter } from '../../store/load_meter.js';
 
-t.test('a report says what was done since the one before', async (t) => {
+t.test('a report covers the load since the previous one', async (t) => {
   const counters = { ...noKvCounts };
   const meter = new LoadMeter(counters, 1_000);
   const lag = (): number => 7;

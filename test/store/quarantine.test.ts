@@ -8,7 +8,7 @@ import { type OpResult, StoreWorld } from './support/store_world.js';
 const shardId = 1;
 
 /**
- * Flips a bit of an entry in a store's Raft log, on disk and for good. Returns how often the text was found.
+ * Flips a bit in each occurrence of a text in a store's Raft log on disk. Returns the number of occurrences.
  */
 function damage(world: StoreWorld, storeId: number, text: string): number {
   const { disk } = world.store(storeId);
@@ -27,7 +27,7 @@ async function write(world: StoreWorld, key: string, value: string): Promise<OpR
   return world.write(await world.leaderOf(shardId), [set(key, value)]);
 }
 
-/** Store 3 lost an entry of its log in the middle while it was off, and is on again. */
+/** Restarts store 3 with a corrupt entry in the middle of its log. */
 async function withDamagedReplica(stores = 3): Promise<StoreWorld> {
   const world = await StoreWorld.withShard(stores);
   await write(world, 'a', 'the damaged one');
@@ -44,7 +44,7 @@ function rolesOf(world: StoreWorld, storeId: number): string[] {
   return shard.replicas.map((r) => `${r.storeId} ${r.role === ReplicaRole.VOTER ? 'voter' : 'other'}`).sort();
 }
 
-t.test('a replica whose log is damaged is not started, and says so to placement', async (t) => {
+t.test('a replica with a corrupt log is not started and is reported to placement', async (t) => {
   const world = await withDamagedReplica();
   t.same(world.quarantinedOn(3), [13]);
   const { store } = world.store(3);
@@ -82,13 +82,13 @@ t.test('a quarantined replica neither votes nor acknowledges, however often its 
   await world.close();
 });
 
-t.test('damage that a read finds while the leader runs stops it at once; the others lead', async (t) => {
+t.test('a leader that reads a corrupt log entry stops immediately, and another replica takes over', async (t) => {
   const world = await StoreWorld.withShard(3, 1, { raftLogCacheBytes: 4 * 1024 * 1024 });
   const first = await world.leaderOf(shardId);
   const behind = first === 3 ? 2 : 3;
   await world.crashStore(behind);
   await write(world, 'a', 'the damaged one');
-  // Past the cache of the leader's log, so that the one that is behind makes it read from disk.
+  // Overflow the leader's log cache, so that catching up the follower requires a disk read.
   const filler = 'x'.repeat(256 * 1024);
   for (let i = 0; i < 24; i++) await write(world, `fill${i}`, filler);
   t.equal(damage(world, first, 'the damaged one'), 1);
@@ -109,7 +109,7 @@ t.test('damage that a read finds while the leader runs stops it at once; the oth
   await world.close();
 });
 
-t.test('with three stores, a damaged replica is made anew on its own store', async (t) => {
+t.test('with three stores, a corrupt replica is rebuilt on its own store', async (t) => {
   const world = await withDamagedReplica();
   const placement = new PlannerDriver(world, 3);
   await placement.until(() => placement.finished.length > 0, 'the repair ends');
@@ -129,7 +129,7 @@ t.test('with three stores, a damaged replica is made anew on its own store', asy
   await world.close();
 });
 
-t.test('with a fourth store, a damaged replica moves there, and its own store drops what it held', async (t) => {
+t.test('with a fourth store, a corrupt replica is replaced there and dropped from its own store', async (t) => {
   const world = await withDamagedReplica(4);
   const placement = new PlannerDriver(world, 3);
   await placement.until(() => placement.finished.length > 0, 'the repair ends');
@@ -173,7 +173,7 @@ t.test('a destroyed replica that a leader still writes to is reported, so that p
   await world.close();
 });
 
-t.test('a replica that was removed while nobody could tell it asks whether it still belongs', async (t) => {
+t.test('a replica that was removed during a partition asks placement and destroys itself', async (t) => {
   const world = await StoreWorld.withShard(4);
   await world.changeReplicas([{ replicaId: 99, storeId: 4, role: ReplicaRole.LEARNER }]);
   const there = (): boolean => world.store(4).store.replicas.machine(shardId)?.phase === 'normal';
@@ -201,8 +201,7 @@ t.test('a removed replica is destroyed only when no power failure can make its v
   await world.clock.until(told, 'placement is told');
   const gone = (): boolean => world.store(away).store.replicas.machine(shardId) === undefined;
   await world.clock.until(gone, 'the removed replica is destroyed');
-  // Everything that was not synced is gone on all stores, and so, perhaps, is the knowledge that the change
-  // is committed.
+  // All stores lose their unsynced data, which may include the fact that the change is committed.
   for (const storeId of [1, 2, 3]) await world.crashStore(storeId);
   for (const storeId of [1, 2, 3]) await world.startStore(storeId);
   t.match(await write(world, 'b', '2'), { applied: true }, 'the two that are left elect a leader');

@@ -39,7 +39,7 @@ async function sixShards(): Promise<StoreWorld> {
   return world;
 }
 
-/** Asks the stores as placement does. */
+/** Surveys the stores and plans a recovery, as placement does. */
 async function plan(world: StoreWorld, driver: PlannerDriver, deadStoreIds: readonly number[]): Promise<RecoveryPlan> {
   const surveys = new ReplicaSurveys({
     send: (storeId, { command }) => world.placement.command(storeId, must(command, 'a command')),
@@ -75,63 +75,69 @@ function recoveryOf(world: StoreWorld, driver: PlannerDriver): RecoveryDriver {
   });
 }
 
-t.test('two of five stores are lost for good: their shards go on from what is left, and are whole again', async (t) => {
-  const world = await sixShards();
-  const driver = new PlannerDriver(world, 3);
-  await driver.until(() => driver.state.shards.size === places.length, 'all shards are reported');
-  // Every replica has heard what is committed.
-  await world.clock.advance(5_000);
-  await world.crashStore(1);
-  await world.crashStore(2);
-  await driver.until(() => !driver.view.isConnected(1) && !driver.view.isConnected(2), 'both are silent');
-  await driver.until(() => lost.every((id) => driver.view.liveLeaderOf(id) === undefined), 'the shards have no leader');
-
-  const found = await plan(world, driver, [1, 2]);
-  t.same(
-    found.recoveries.map((r) => [r.record.shardId, r.record.storeId, r.votersLeft]),
-    [
-      [1, 3, 1],
-      [2, 4, 1],
-      [3, 5, 1],
-    ],
-  );
-  t.same(found.unrecoverable, []);
-  driver.state.apply({ kind: 'buryStores', storeIds: [1, 2] });
-  driver.state.apply({ kind: 'recoverShards', shards: found.recoveries.map((r) => r.record) });
-  const recovery = recoveryOf(world, driver);
-  await driver.until(() => {
-    recovery.tick();
-    return driver.state.recoveries.size === 0;
-  }, 'the chosen replicas go on');
-  const isWhole = (): boolean =>
-    [...driver.state.shards.all()].every(
-      (shard) => shard.replicas.length === 3 && shard.replicas.every((r) => [3, 4, 5].includes(r.storeId)),
+t.test(
+  'after two of five stores are permanently lost, their shards are recovered and fully replicated again',
+  async (t) => {
+    const world = await sixShards();
+    const driver = new PlannerDriver(world, 3);
+    await driver.until(() => driver.state.shards.size === places.length, 'all shards are reported');
+    // Wait until every replica knows the commit index.
+    await world.clock.advance(5_000);
+    await world.crashStore(1);
+    await world.crashStore(2);
+    await driver.until(() => !driver.view.isConnected(1) && !driver.view.isConnected(2), 'both are silent');
+    await driver.until(
+      () => lost.every((id) => driver.view.liveLeaderOf(id) === undefined),
+      'the shards have no leader',
     );
-  await driver.until(isWhole, 'every shard has three replicas on the stores that are left', 600_000);
-  for (const [at, key] of keys.entries()) {
-    const shardId = at + 1;
-    const leader = await world.leaderOf(shardId);
-    t.same(await world.get(leader, key, { shardId }), { value: 'before' }, `shard ${shardId} has its row`);
-    t.same(await world.write(leader, [set(key, 'after')], {}, { shardId }), applied, 'and takes writes');
-  }
-  t.same((await plan(world, driver, [1, 2])).recoveries, [], 'nothing is left to recover');
 
-  // One that comes back although it was given up finds that none of its replicas is a member any more.
-  await world.startStore(1);
-  const { replicas } = world.store(1).store;
-  await driver.until(() => [...replicas.machines()].length === 0, 'its replicas removed themselves', 600_000);
-  for (const [at, key] of keys.entries()) {
-    const shardId = at + 1;
-    t.same(await world.get(await world.leaderOf(shardId), key, { shardId }), { value: 'after' });
-  }
-  t.same(
-    [...world.stores.values()].flatMap((s) => s.fatals),
-    [],
-  );
-  await world.close();
-});
+    const found = await plan(world, driver, [1, 2]);
+    t.same(
+      found.recoveries.map((r) => [r.record.shardId, r.record.storeId, r.votersLeft]),
+      [
+        [1, 3, 1],
+        [2, 4, 1],
+        [3, 5, 1],
+      ],
+    );
+    t.same(found.unrecoverable, []);
+    driver.state.apply({ kind: 'buryStores', storeIds: [1, 2] });
+    driver.state.apply({ kind: 'recoverShards', shards: found.recoveries.map((r) => r.record) });
+    const recovery = recoveryOf(world, driver);
+    await driver.until(() => {
+      recovery.tick();
+      return driver.state.recoveries.size === 0;
+    }, 'the chosen replicas go on');
+    const isWhole = (): boolean =>
+      [...driver.state.shards.all()].every(
+        (shard) => shard.replicas.length === 3 && shard.replicas.every((r) => [3, 4, 5].includes(r.storeId)),
+      );
+    await driver.until(isWhole, 'every shard has three replicas on the stores that are left', 600_000);
+    for (const [at, key] of keys.entries()) {
+      const shardId = at + 1;
+      const leader = await world.leaderOf(shardId);
+      t.same(await world.get(leader, key, { shardId }), { value: 'before' }, `shard ${shardId} has its row`);
+      t.same(await world.write(leader, [set(key, 'after')], {}, { shardId }), applied, 'and takes writes');
+    }
+    t.same((await plan(world, driver, [1, 2])).recoveries, [], 'nothing is left to recover');
 
-t.test('a store that is lost alone leaves every majority: nothing is planned', async (t) => {
+    // A removed store that returns finds that none of its replicas is still a member.
+    await world.startStore(1);
+    const { replicas } = world.store(1).store;
+    await driver.until(() => [...replicas.machines()].length === 0, 'its replicas removed themselves', 600_000);
+    for (const [at, key] of keys.entries()) {
+      const shardId = at + 1;
+      t.same(await world.get(await world.leaderOf(shardId), key, { shardId }), { value: 'after' });
+    }
+    t.same(
+      [...world.stores.values()].flatMap((s) => s.fatals),
+      [],
+    );
+    await world.close();
+  },
+);
+
+t.test('losing one store leaves every quorum intact, so nothing is planned', async (t) => {
   const world = await sixShards();
   const driver = new PlannerDriver(world, 3);
   await driver.until(() => driver.state.shards.size === places.length, 'all shards are reported');

@@ -14,7 +14,7 @@ import { anyKeys } from './support/watching_client.js';
 const applied = { applied: true, current: null };
 const noSession = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [] };
 
-/** Has the leader of shard 1 change its replicas, and gives it the time. */
+/** Requests a membership change of shard 1 and waits for it. */
 async function changeReplicas(world: StoreWorld, changes: ReplicaChange[], joint = false): Promise<void> {
   await world.changeReplicas(changes, joint);
   await world.clock.advance(3_000);
@@ -49,7 +49,7 @@ t.test('a write on the leader is read back by every kind of read', async (t) => 
   await world.close();
 });
 
-t.test('a follower names the leader, or passes the operation on once if it may', async (t) => {
+t.test('a follower returns the leader, or forwards the operation if that is allowed', async (t) => {
   const world = await StoreWorld.withShard();
   t.same(await world.write(2, [set('a', '1')]), { error: 'notLeader 1' });
   t.same(await world.get(2, 'a'), { error: 'notLeader 1' });
@@ -59,7 +59,7 @@ t.test('a follower names the leader, or passes the operation on once if it may',
   await world.close();
 });
 
-t.test('a follower read sees every acknowledged write, a stale one what is there', async (t) => {
+t.test('a follower read sees every acknowledged write, and a stale read sees the local state', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [set('a', '1')]);
   t.same(await world.get(3, 'a', { consistency: Consistency.FOLLOWER }), { value: '1' });
@@ -100,7 +100,7 @@ t.test('every bad request gets its own typed error', async (t) => {
   await world.close();
 });
 
-t.test('a write of any length leaves its shard able to replicate the next one', async (t) => {
+t.test('an oversized write is rejected and does not block replication', async (t) => {
   const world = await StoreWorld.withShard();
   const write = encodeWriteCommand({ ...noSession, mutations: [set('a', '1')] });
   // A field that no version knows, so that the length does not come from keys and values.
@@ -116,7 +116,7 @@ t.test('a write of any length leaves its shard able to replicate the next one', 
   await world.close();
 });
 
-t.test('a write changes a counter or an expiry once, and is part of so many others at most', async (t) => {
+t.test('a write may change a counter or expiry only once, and its partOf list is limited', async (t) => {
   const world = await StoreWorld.withShard();
   const touch = { kind: 'touch', key: Buffer.from('a'), expireInMs: 9_000 } as const;
   const twice = { error: 'invalidArgument KEY_TWICE' };
@@ -218,23 +218,20 @@ async function split(world: StoreWorld, key: string): Promise<number> {
   return commandId;
 }
 
-t.test(
-  'a split makes a second shard that is led at once from the same store, and routes learn of it by error',
-  async (t) => {
-    const world = await StoreWorld.withShard();
-    await world.write(1, [set('a', '1'), set('x', '2')]);
-    await split(world, 'm');
-    t.equal(await world.leaderOf(2), 1);
-    t.same(await world.get(1, 'x', { shardId: 2 }), { value: '2' });
-    t.same(await world.get(1, 'x'), { error: 'keyNotInShard' });
-    t.same(await world.get(1, 'x', { confVer: 1, version: 1 }), { error: 'epochNotMatch 1,2' });
-    t.match(world.placement.reports.get(2)?.shard, { startKey: Buffer.from('m'), epoch: { version: 2 } });
-    t.match(world.placement.reports.get(1)?.shard, { endKey: Buffer.from('m'), epoch: { version: 2 } });
-    await world.close();
-  },
-);
+t.test('the new shard of a split is led by the same store, and old routes get errors', async (t) => {
+  const world = await StoreWorld.withShard();
+  await world.write(1, [set('a', '1'), set('x', '2')]);
+  await split(world, 'm');
+  t.equal(await world.leaderOf(2), 1);
+  t.same(await world.get(1, 'x', { shardId: 2 }), { value: '2' });
+  t.same(await world.get(1, 'x'), { error: 'keyNotInShard' });
+  t.same(await world.get(1, 'x', { confVer: 1, version: 1 }), { error: 'epochNotMatch 1,2' });
+  t.match(world.placement.reports.get(2)?.shard, { startKey: Buffer.from('m'), epoch: { version: 2 } });
+  t.match(world.placement.reports.get(1)?.shard, { endKey: Buffer.from('m'), epoch: { version: 2 } });
+  await world.close();
+});
 
-t.test('a split in the middle finds a key by itself, and one of another epoch is refused', async (t) => {
+t.test('a split without a key chooses the median, and one with a stale epoch is rejected', async (t) => {
   const world = await StoreWorld.withShard();
   t.equal(world.placement.failures.get(await split(world, '')), 'failedPrecondition', 'an empty shard has no middle');
   await world.write(
@@ -255,62 +252,56 @@ t.test('a split in the middle finds a key by itself, and one of another epoch is
   await world.close();
 });
 
-t.test(
-  'a replica is added by snapshot, takes the place of another, and the old one leaves nothing behind',
-  async (t) => {
-    const world = await StoreWorld.withShard(4);
-    await world.write(
-      1,
-      Array.from({ length: 200 }, (_, at) => set(`k${at}`, `v${at}`)),
-      { sessionId: 5, sequence: 1 },
-    );
-    await changeReplicas(world, [{ role: ReplicaRole.LEARNER, replicaId: 14, storeId: 4 }]);
-    t.equal(world.store(4).store.replicas.machine(1)?.phase, 'normal');
-    await changeReplicas(
-      world,
-      [
-        { role: ReplicaRole.VOTER, replicaId: 14, storeId: 4 },
-        { role: ReplicaRole.UNSPECIFIED, replicaId: 13, storeId: 3 },
-      ],
-      true,
-    );
-    await changeReplicas(world, []);
-    t.same([...world.placement.failures], []);
-    t.match(world.placement.reports.get(1)?.shard?.epoch, { confVer: 4 });
-    await world.clock.until(() => world.store(3).store.replicas.machine(1) === undefined, 'the old replica is gone');
-    t.same(await world.get(4, 'k7', { consistency: Consistency.FOLLOWER }), { value: 'v7' });
-    const leader = await world.leaderOf(1);
-    t.same(await world.write(leader, [set('k0', 'again')], { sessionId: 5, sequence: 1, retry: true }), applied);
-    t.same(await world.get(leader, 'k0'), { value: 'v0' });
-    t.same(await world.get(3, 'k7', { consistency: Consistency.STALE }), { error: 'shardNotFound' });
-    await world.close();
-  },
-);
+t.test('a replica is added by snapshot and replaces another, which is destroyed', async (t) => {
+  const world = await StoreWorld.withShard(4);
+  await world.write(
+    1,
+    Array.from({ length: 200 }, (_, at) => set(`k${at}`, `v${at}`)),
+    { sessionId: 5, sequence: 1 },
+  );
+  await changeReplicas(world, [{ role: ReplicaRole.LEARNER, replicaId: 14, storeId: 4 }]);
+  t.equal(world.store(4).store.replicas.machine(1)?.phase, 'normal');
+  await changeReplicas(
+    world,
+    [
+      { role: ReplicaRole.VOTER, replicaId: 14, storeId: 4 },
+      { role: ReplicaRole.UNSPECIFIED, replicaId: 13, storeId: 3 },
+    ],
+    true,
+  );
+  await changeReplicas(world, []);
+  t.same([...world.placement.failures], []);
+  t.match(world.placement.reports.get(1)?.shard?.epoch, { confVer: 4 });
+  await world.clock.until(() => world.store(3).store.replicas.machine(1) === undefined, 'the old replica is gone');
+  t.same(await world.get(4, 'k7', { consistency: Consistency.FOLLOWER }), { value: 'v7' });
+  const leader = await world.leaderOf(1);
+  t.same(await world.write(leader, [set('k0', 'again')], { sessionId: 5, sequence: 1, retry: true }), applied);
+  t.same(await world.get(leader, 'k0'), { value: 'v0' });
+  t.same(await world.get(3, 'k7', { consistency: Consistency.STALE }), { error: 'shardNotFound' });
+  await world.close();
+});
 
-t.test(
-  'a replica comes back to a store that it left, and late messages to the old one leave the new one alone',
-  async (t) => {
-    const world = await StoreWorld.withShard();
-    await world.write(1, [set('a', '1')]);
-    const replicas = world.store(3).store.replicas;
-    await changeReplicas(world, [{ role: ReplicaRole.UNSPECIFIED, replicaId: 13, storeId: 3 }]);
-    await world.clock.until(() => replicas.machine(1) === undefined, 'the replica is gone');
-    const learner = (replicaId: number): ReplicaChange => ({ role: ReplicaRole.LEARNER, replicaId, storeId: 3 });
-    await changeReplicas(world, [learner(5)]);
-    t.match(world.placement.reports.get(1)?.shard?.replicas, { length: 2 }, 'no later replica has a lower id');
-    await changeReplicas(world, [learner(14)]);
-    t.match(replicas.machine(1), { phase: 'normal', replicaId: 14 });
-    for (const type of [MsgType.MsgApp, MsgType.MsgHeartbeat, MsgType.MsgSnap]) {
-      replicas.unknownGroup(1, 1, newMessage(type, 11, 13));
-    }
-    await world.clock.advance(3_000);
-    t.match(replicas.machine(1), { phase: 'normal', replicaId: 14 });
-    t.same(await world.get(3, 'a', { consistency: Consistency.FOLLOWER }), { value: '1' });
-    await world.close();
-  },
-);
+t.test('a replica can return to a store, and delayed messages to the old replica do not affect it', async (t) => {
+  const world = await StoreWorld.withShard();
+  await world.write(1, [set('a', '1')]);
+  const replicas = world.store(3).store.replicas;
+  await changeReplicas(world, [{ role: ReplicaRole.UNSPECIFIED, replicaId: 13, storeId: 3 }]);
+  await world.clock.until(() => replicas.machine(1) === undefined, 'the replica is gone');
+  const learner = (replicaId: number): ReplicaChange => ({ role: ReplicaRole.LEARNER, replicaId, storeId: 3 });
+  await changeReplicas(world, [learner(5)]);
+  t.match(world.placement.reports.get(1)?.shard?.replicas, { length: 2 }, 'no later replica has a lower id');
+  await changeReplicas(world, [learner(14)]);
+  t.match(replicas.machine(1), { phase: 'normal', replicaId: 14 });
+  for (const type of [MsgType.MsgApp, MsgType.MsgHeartbeat, MsgType.MsgSnap]) {
+    replicas.unknownGroup(1, 1, newMessage(type, 11, 13));
+  }
+  await world.clock.advance(3_000);
+  t.match(replicas.machine(1), { phase: 'normal', replicaId: 14 });
+  t.same(await world.get(3, 'a', { consistency: Consistency.FOLLOWER }), { value: '1' });
+  await world.close();
+});
 
-t.test('a crash of every store at once loses no acknowledged write', async (t) => {
+t.test('a simultaneous crash of all stores loses no acknowledged write', async (t) => {
   const world = await StoreWorld.withShard();
   for (let at = 0; at < 30; at++)
     t.same(await world.write(1, [set(`k${at}`, `v${at}`)], { sessionId: 5, sequence: at + 1 }), applied);
@@ -330,7 +321,7 @@ t.test('a crash of every store at once loses no acknowledged write', async (t) =
   await world.close();
 });
 
-t.test('a store that stops in order comes back with everything', async (t) => {
+t.test('a store keeps all data across a graceful restart', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [set('a', '1')]);
   for (const storeId of [1, 2, 3]) await world.stopStore(storeId);
@@ -339,7 +330,7 @@ t.test('a store that stops in order comes back with everything', async (t) => {
   await world.close();
 });
 
-t.test('a write without a quorum is undetermined at its deadline, a read has merely missed it', async (t) => {
+t.test('without a quorum, a write times out as undetermined and a read as deadline exceeded', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [set('a', '1')]);
   await world.crashStore(2);
@@ -353,7 +344,7 @@ t.test('a write without a quorum is undetermined at its deadline, a read has mer
   await world.close();
 });
 
-t.test('a session reports what is held and led, then only changes', async (t) => {
+t.test('a session first reports all replicas and led shards, and then only changes', async (t) => {
   const world = await StoreWorld.withShard();
   await world.clock.advance(10_000);
   const first = world.placement.frames.length;
@@ -391,7 +382,7 @@ t.test('a replica that is down is reported as such, and as up again', async (t) 
   await world.close();
 });
 
-t.test('a replica that was removed while its store was away asks and destroys itself', async (t) => {
+t.test('a replica that was removed while its store was down asks placement and destroys itself', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [set('a', '1')]);
   await world.crashStore(3);
@@ -407,7 +398,7 @@ t.test('a replica that was removed while its store was away asks and destroys it
   await world.close();
 });
 
-t.test('commands may come twice, and what cannot be done is answered', async (t) => {
+t.test('repeated commands are harmless, and invalid ones report an error', async (t) => {
   const world = await StoreWorld.withShard();
   await world.create(world.shard(1, [1, 2, 3]));
   t.same([...world.placement.failures], [], 'creating what is there is no failure');
@@ -447,7 +438,7 @@ t.test('commands may come twice, and what cannot be done is answered', async (t)
   await world.close();
 });
 
-t.test('a store serves while placement is away, and reports everything when it is back', async (t) => {
+t.test('a store serves while placement is down, and reports everything when it returns', async (t) => {
   const world = await StoreWorld.withShard();
   world.placement.reachable = false;
   for (const session of [...world.placement.sessions.values()]) session.closed('gone');
@@ -459,7 +450,7 @@ t.test('a store serves while placement is away, and reports everything when it i
   await world.close();
 });
 
-t.test('past the bound of a shard operations are refused, and taken again when there is room', async (t) => {
+t.test('operations above a shard’s limit are rejected until capacity is released', async (t) => {
   const world = await StoreWorld.withShard();
   const { admission } = world.store(1).store.kv;
   t.equal(admission.admit(null, 1, shardBytesMax - 1_000), null);
@@ -470,7 +461,7 @@ t.test('past the bound of a shard operations are refused, and taken again when t
   await world.close();
 });
 
-t.test('a store whose disk is nearly full refuses writes that need space and takes deletes', async (t) => {
+t.test('a store with a nearly full disk rejects writes that need space but accepts deletes', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [set('a', '1')]);
   world.store(1).store.kv.diskFull = true;
@@ -480,14 +471,14 @@ t.test('a store whose disk is nearly full refuses writes that need space and tak
   await world.close();
 });
 
-t.test('a store that stops refuses what is new', async (t) => {
+t.test('a stopping store rejects new operations', async (t) => {
   const world = await StoreWorld.withShard();
   world.store(1).store.kv.stopping = true;
   t.same(await world.get(1, 'a'), { error: 'serverIsBusy stopping' });
   await world.close();
 });
 
-t.test('a leading store that leaves hands its shards over first', async (t) => {
+t.test('a store transfers its leaderships before it stops', async (t) => {
   const world = await StoreWorld.withShard();
   await world.clock.resolve(world.store(1).store.leave());
   t.not(await world.leaderOf(1), 1);

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { StoreDirectory, StoreDirectoryError } from '../../store/store_directory.js';
 
-t.test('a new directory gets an identity that stays, and counts its starts', async (t) => {
+t.test('a new directory gets a persistent identity and counts its starts', async (t) => {
   const path = join(t.testdir(), 'data');
   const first = StoreDirectory.open(path);
   t.match(first.identity, { formatVersion: 2, clusterId: 0, storeId: 0, incarnation: 1 });
@@ -27,7 +27,7 @@ t.test('a directory that is open is refused, also within one process', async (t)
   StoreDirectory.open(path).close();
 });
 
-t.test('the lock of a process that is gone, or whose pid another one has now, does not hold', async (t) => {
+t.test('a lock is stale if its process has exited or its pid has been reused', async (t) => {
   const path = join(t.testdir(), 'data');
   StoreDirectory.open(path).close();
   for (const content of ['999999999 123\n', `${process.ppid} 1\n`, `${process.pid} 1\n`, 'nonsense\n']) {
@@ -37,7 +37,7 @@ t.test('the lock of a process that is gone, or whose pid another one has now, do
   t.notOk(existsSync(join(path, 'lock')));
 });
 
-t.test('another format version and a damaged identity are refused with what to do', async (t) => {
+t.test('an unknown format version or a corrupt identity is rejected with advice', async (t) => {
   const path = join(t.testdir(), 'data');
   StoreDirectory.open(path).close();
   const identity = JSON.parse(readFileSync(join(path, 'identity'), 'utf8')) as object;

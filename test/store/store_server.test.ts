@@ -73,7 +73,7 @@ class PlacementStub {
     });
   }
 
-  /** Waits until a frame from the store fits. */
+  /** Waits for a frame from the store that matches a predicate. */
   async heard(fits: (frame: StoreSessionRequest) => boolean): Promise<void> {
     while (!this.frames.some(fits)) await new Promise<void>((resolve) => (this.frameSeen = resolve));
   }
@@ -132,7 +132,7 @@ function httpGet(address: string, path: string): Promise<{ status: number; body:
 }
 
 t.test(
-  'a store registers, makes its shard, serves unary and batch calls, and has it all after a restart',
+  'a store registers, creates its shard, serves unary and batch calls, and keeps its data on restart',
   async (t) => {
     const placement = new PlacementStub();
     await placement.start();
@@ -192,7 +192,7 @@ t.test(
   },
 );
 
-/** One Get over the batch stream, as raw frames, ended by the client before the answer. */
+/** Sends one Get as a raw batch frame, and half-closes the stream before the response arrives. */
 function batch(client: Client, key: Buffer): Promise<ReturnType<typeof decodeBatchResponse>> {
   const asIs = (bytes: Buffer): Buffer => bytes;
   const stream = client.makeBidiStreamRequest('/skerry.v1.Kv/Batch', asIs, asIs);
@@ -207,7 +207,7 @@ function batch(client: Client, key: Buffer): Promise<ReturnType<typeof decodeBat
   });
 }
 
-t.test('a directory in use, an address in use and a refusal by placement are told apart', async (t) => {
+t.test('a directory in use, an address in use and a rejection by placement give distinct errors', async (t) => {
   const placement = new PlacementStub();
   await placement.start();
   t.teardown(() => placement.close());
@@ -230,60 +230,63 @@ t.test('a directory in use, an address in use and a refusal by placement are tol
   await known.server.close();
 });
 
-t.test('a store that remembers an address of another cluster goes on, and serves nothing from there', async (t) => {
-  const calls: string[] = [];
-  const countOf = (name: string): number => calls.filter((call) => call === name).length;
-  const error = clusterMismatch(clusterId, 1);
-  const implementation: Partial<PlacementServer> = {
-    registerStore: (_call, callback) => {
-      calls.push('refused');
-      callback(null, { error, clusterId: 0, storeId: 0 });
-    },
-    storeSession: (call) => {
-      calls.push('refused');
-      call.write({ ...StoreSessionResponse.create(), error });
-      call.end();
-    },
-    getClusterInfo: (_call, callback) => {
-      calls.push('getClusterInfo');
-      // The last answer ends the client's attempt, so that the test need not wait for its deadline.
-      const last = countOf('getClusterInfo') < 3 ? undefined : error;
-      callback(null, { ...GetClusterInfoResponse.create(), error: last, clusterId: 1 });
-    },
-    getKeyspace: (_call, callback) => {
-      calls.push('getKeyspace');
-      callback(null, { error: keyspaceNotFound('redis', 0), keyspace: undefined });
-    },
-  };
-  const elsewhere = await startGrpcServer({
-    address: '127.0.0.1:0',
-    services: [{ definition: PlacementService, implementation: implementation as PlacementServer }],
-    closeGraceMs: 10,
-  });
-  t.teardown(() => elsewhere.close());
-  const placement = new PlacementStub();
-  const members = [{ memberId: 1, address: `127.0.0.1:${elsewhere.port}` }];
-  placement.memberList = MemberList.create({ version: 1, members });
-  await placement.start();
-  const dataDir = join(t.testdir(), 'store');
-  const first = await startStore(placement, dataDir);
-  await placement.heard((frame) => frame.store?.membersVersion === 1);
-  await first.server.close();
-  const { address } = placement;
-  await placement.close();
-  const { server, fatals } = await startStore(placement, dataDir, {
-    placement: [address],
-    redis_address: '127.0.0.1:0',
-  });
-  t.teardown(() => server.close());
-  while (countOf('refused') < 2 || countOf('getClusterInfo') < 3) {
-    await new Promise<void>((resolve) => setTimeout(resolve, 50));
-  }
-  t.equal(countOf('getKeyspace'), 0, 'Redis clients wait for their own cluster');
-  t.same(fatals, []);
-});
+t.test(
+  'a store keeps running if a remembered address now belongs to another cluster, and does not use it',
+  async (t) => {
+    const calls: string[] = [];
+    const countOf = (name: string): number => calls.filter((call) => call === name).length;
+    const error = clusterMismatch(clusterId, 1);
+    const implementation: Partial<PlacementServer> = {
+      registerStore: (_call, callback) => {
+        calls.push('refused');
+        callback(null, { error, clusterId: 0, storeId: 0 });
+      },
+      storeSession: (call) => {
+        calls.push('refused');
+        call.write({ ...StoreSessionResponse.create(), error });
+        call.end();
+      },
+      getClusterInfo: (_call, callback) => {
+        calls.push('getClusterInfo');
+        // The last answer ends the client's attempt, so that the test need not wait for its deadline.
+        const last = countOf('getClusterInfo') < 3 ? undefined : error;
+        callback(null, { ...GetClusterInfoResponse.create(), error: last, clusterId: 1 });
+      },
+      getKeyspace: (_call, callback) => {
+        calls.push('getKeyspace');
+        callback(null, { error: keyspaceNotFound('redis', 0), keyspace: undefined });
+      },
+    };
+    const elsewhere = await startGrpcServer({
+      address: '127.0.0.1:0',
+      services: [{ definition: PlacementService, implementation: implementation as PlacementServer }],
+      closeGraceMs: 10,
+    });
+    t.teardown(() => elsewhere.close());
+    const placement = new PlacementStub();
+    const members = [{ memberId: 1, address: `127.0.0.1:${elsewhere.port}` }];
+    placement.memberList = MemberList.create({ version: 1, members });
+    await placement.start();
+    const dataDir = join(t.testdir(), 'store');
+    const first = await startStore(placement, dataDir);
+    await placement.heard((frame) => frame.store?.membersVersion === 1);
+    await first.server.close();
+    const { address } = placement;
+    await placement.close();
+    const { server, fatals } = await startStore(placement, dataDir, {
+      placement: [address],
+      redis_address: '127.0.0.1:0',
+    });
+    t.teardown(() => server.close());
+    while (countOf('refused') < 2 || countOf('getClusterInfo') < 3) {
+      await new Promise<void>((resolve) => setTimeout(resolve, 50));
+    }
+    t.equal(countOf('getKeyspace'), 0, 'Redis clients wait for their own cluster');
+    t.same(fatals, []);
+  },
+);
 
-t.test('a server may listen on an address that nobody can dial, but never advertises it', async (t) => {
+t.test('a server may listen on a wildcard address but not advertise it', async (t) => {
   const problemsOf = (values: Record<string, unknown>): readonly string[] =>
     storeConfigProblems(configOf({ placement: ['127.0.0.1:1'], data_dir: 'x', ...values }));
   const insecure = true;

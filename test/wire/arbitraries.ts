@@ -1,7 +1,7 @@
 import { deepStrictEqual } from 'node:assert/strict';
 import fc from 'fast-check';
 
-/** Numbers below 2^53, with those around the steps of the encoding more often. */
+/** Numbers below 2^53, biased toward the boundaries of the varint encoding. */
 export const id: fc.Arbitrary<number> = fc.oneof(
   fc.maxSafeNat(),
   fc.nat({ max: 300 }),
@@ -18,7 +18,7 @@ export const bytes: fc.Arbitrary<Buffer> = fc.oneof(
   fc.integer({ min: 120, max: 300 }).map((length) => Buffer.alloc(length, length)),
 );
 
-/** Fails with both in hexadecimal unless they are equal. */
+/** Throws with both encodings in hexadecimal unless they are equal. */
 export function same(ours: Uint8Array, theirs: Uint8Array): void {
   const [a, b] = [Buffer.from(ours), Buffer.from(theirs)];
   if (!a.equals(b)) throw new Error(`encodings differ:\n  ours   ${a.toString('hex')}\n  theirs ${b.toString('hex')}`);
@@ -29,7 +29,9 @@ export function record<T>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arb
   return fc.record<T>(model, { noNullPrototype: true });
 }
 
-/** Fails unless both are deeply equal. For properties, which check too often to report every check. */
+/**
+ * Throws unless both are deeply equal. Property tests use it because they check too often to report each one.
+ */
 export function alike(actual: unknown, expected: unknown): void {
   deepStrictEqual(actual, expected);
 }

@@ -116,7 +116,7 @@ const scan: fc.Arbitrary<wire.ScanOp> = record({
 
 type GenOp = NonNullable<gen.BatchOp['op']>;
 
-/** A body of each kind beside what the generated code makes of it. */
+/** A body of each kind, with its equivalent for the generated code. */
 const content: fc.Arbitrary<{ kind: wire.OpKind; body: Buffer; op: GenOp }> = fc.oneof(
   command.map((c) => ({
     kind: wire.OpKind.write,
@@ -302,7 +302,7 @@ t.test('batch responses are byte for byte those of the generated code, both ways
   t.end();
 });
 
-t.test('the content of a copy may follow its frame', (t) => {
+t.test('the content of a copy page can be appended after the encoded frame', (t) => {
   const content = Buffer.alloc(1_000, 'row');
   const page = { view: 5, revision: 300, nextKey: Buffer.from('k'), entries: 2, sha256: Buffer.alloc(32, 1) };
   const results = [
@@ -385,7 +385,7 @@ t.test('an operation that this version does not know is read as unknown, with it
     kind: wire.OpKind.unknown,
     body: Buffer.alloc(0),
   });
-  // Field 100, which nothing has.
+  // Field 100 is not defined.
   const decoded = wire.decodeOp(Buffer.concat([known, Buffer.from([0xa2, 0x06, 2, 1, 2])]));
   t.match(decoded, { id: 9, shardId: 2, kind: wire.OpKind.unknown });
   t.match(wire.decodeResult(Buffer.from([8, 5, (15 << 3) | 0, 1])), { id: 5, kind: wire.ResultKind.unknown });
@@ -406,7 +406,7 @@ t.test('decoded byte strings are views of the frame', (t) => {
   t.end();
 });
 
-t.test('a mutation without an operation, or a delete that says false, is malformed', (t) => {
+t.test('a mutation without an operation, or with delete set to false, is malformed', (t) => {
   const bad = (m: gen.Mutation): Buffer =>
     Buffer.from(
       gen.WriteCommand.encode({

@@ -9,7 +9,7 @@ import { varintSize, Writer } from '../../src/wire/writer.js';
 import { alike, bytes, id } from './arbitraries.js';
 import { command, decoders, samples } from './samples.js';
 
-/** 'value' or 'WireError'; any other error comes through. */
+/** Returns 'value' or 'WireError', and rethrows any other error. */
 function outcome(decode: (frame: Buffer) => unknown, frame: Buffer): 'value' | 'WireError' {
   try {
     decode(frame);
@@ -47,12 +47,12 @@ t.test('a frame with any one byte changed gives a value or a WireError', (t) => 
   t.end();
 });
 
-t.test('a frame that ends early never reads what lies behind it', (t) => {
+t.test('decoding a truncated frame never reads beyond its end', (t) => {
   for (const [name, sample] of Object.entries(samples)) {
     const decode = must(decoders[name], name);
     let refused = 0;
     for (let length = 0; length < sample.length; length++) {
-      // The rest of the sample lies right behind the view.
+      // The rest of the sample is in memory right after the view.
       if (outcome(decode, sample.subarray(0, length)) === 'WireError') refused++;
     }
     t.ok(refused > sample.length / 2, `${name}: ${refused} of ${sample.length} prefixes refused`);
@@ -61,13 +61,13 @@ t.test('a frame that ends early never reads what lies behind it', (t) => {
 });
 
 t.test('a nested message cannot reach past its own end', (t) => {
-  // The mutation says that it has 4 bytes, its key that it has 100.
+  // The mutation declares a length of 4 bytes, but its key declares 100.
   const inner = Buffer.from([(5 << 3) | 2, 4, (1 << 3) | 2, 100, 1, 2]);
   t.throws(() => wire.decodeWriteCommand(Buffer.concat([inner, Buffer.alloc(200)])), { name: 'WireError' });
   t.end();
 });
 
-t.test('unknown fields of every wire type are passed over', (t) => {
+t.test('unknown fields of every wire type are skipped', (t) => {
   const unknown = Buffer.from([
     ...[((100 << 3) & 0x7f) | 0x80, 100 >> 4, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01],
     ...[(14 << 3) | 1, 1, 2, 3, 4, 5, 6, 7, 8],
@@ -81,14 +81,14 @@ t.test('unknown fields of every wire type are passed over', (t) => {
   t.end();
 });
 
-t.test('a token that is too long is refused before anybody hashes it', (t) => {
+t.test('an oversized token is rejected before it is hashed', (t) => {
   const frame = (length: number): Buffer => wire.encodeBatchRequest(1, 2, [], 'x'.repeat(length));
   t.equal(wire.decodeBatchRequest(frame(tokenBytesMax)).token?.length, tokenBytesMax);
   t.throws(() => wire.decodeBatchRequest(frame(tokenBytesMax + 1)), { message: /a token has at most/ });
   t.end();
 });
 
-t.test('a write with very many small parts is decoded without copying them again and again', (t) => {
+t.test('a write with very many small parts is decoded without repeated copying', (t) => {
   const count = 200_000;
   const parts = Buffer.alloc(4 * count);
   // An empty check, and the number 1 by itself.
@@ -151,7 +151,7 @@ t.test('a frame with more operations than the limit is refused', (t) => {
   t.end();
 });
 
-t.test('a writer refuses to hand out a buffer that is not full', (t) => {
+t.test('finish() throws if the buffer is not full', (t) => {
   fc.assert(
     fc.property(bytes, (value) => {
       const writer = new Writer(value.length + 1);

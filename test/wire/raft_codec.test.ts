@@ -220,7 +220,7 @@ t.test('messages without packed fields are byte for byte those of the generated 
   t.end();
 });
 
-t.test('columns and lists that come unpacked are read too', (t) => {
+t.test('unpacked columns and lists are decoded', (t) => {
   const unpacked = Buffer.from([...[(3 << 3) | 2, 14, (3 << 3) | 2, 12], ...[8, 5, 16, 1, 24, 2, 32, 3, 40, 4, 48, 0]]);
   t.same(decodeEnvelope(unpacked).beat?.heartbeats, [
     { groupId: 5, from: 1, to: 2, term: 3, commit: 4, context: 0, sleep: 0 },
@@ -248,7 +248,7 @@ t.test('columns of different lengths are malformed', (t) => {
   t.end();
 });
 
-t.test('message types that stay in their process, and unknown ones, are refused on the wire', (t) => {
+t.test('local and unknown message types are rejected on the wire', (t) => {
   const withType = (type: number): Buffer =>
     Buffer.from(gen.Envelope.encode(gen.Envelope.create({ messages: [{ type, shardId: 1 }] })).finish());
   for (const type of [

@@ -1,7 +1,7 @@
 import { MsgType, newMessage } from '../../src/raft/message.js';
 import * as wire from '../../src/wire/index.js';
 
-/** What a test needs of each decoder of frames: the function, and bytes that it reads. */
+/** The frame decoders by name. `samples` has valid input for them. */
 
 export const decoders: Readonly<Record<string, (frame: Buffer) => unknown>> = {
   decodeBatchRequest: wire.decodeBatchRequest,

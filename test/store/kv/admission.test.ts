@@ -10,34 +10,31 @@ import {
   streamOpsMax,
 } from '../../../store/limits.js';
 
-/** The length of an operation of which two fill a bound. */
+/** The body size at which two operations exactly reach a byte limit. */
 const halfOf = (bytesMax: number): number => bytesMax / 2 - opOverheadBytes;
 
-t.test(
-  'past each bound the operation is refused by the name of the limit, and room that is given back is used',
-  async (t) => {
-    for (const [limit, bodyBytes, count] of [
-      ['stream_in_flight', 10, streamOpsMax],
-      ['stream_in_flight', halfOf(streamBytesMax), 2],
-      ['shard_in_flight', 10, shardOpsMax],
-      ['shard_in_flight', halfOf(shardBytesMax), 2],
-      ['store_in_flight', 10, storeOpsMax],
-      ['store_in_flight', halfOf(storeBytesMax), 2],
-    ] as const) {
-      const admission = new StoreAdmission();
-      const stream = limit === 'stream_in_flight' ? new Load() : null;
-      const shardOf = (n: number): number => (limit === 'shard_in_flight' ? 1 : n);
-      let taken = 0;
-      while (admission.admit(stream, shardOf(taken), bodyBytes) === null) taken++;
-      t.equal(taken, count);
-      t.equal(admission.refusals[limit], 1, 'counted for its limit');
-      admission.release(stream, shardOf(0), bodyBytes);
-      t.equal(admission.admit(stream, shardOf(0), bodyBytes), null, 'after a release');
-    }
-  },
-);
+t.test('each limit rejects operations under its own name, and released capacity is reused', async (t) => {
+  for (const [limit, bodyBytes, count] of [
+    ['stream_in_flight', 10, streamOpsMax],
+    ['stream_in_flight', halfOf(streamBytesMax), 2],
+    ['shard_in_flight', 10, shardOpsMax],
+    ['shard_in_flight', halfOf(shardBytesMax), 2],
+    ['store_in_flight', 10, storeOpsMax],
+    ['store_in_flight', halfOf(storeBytesMax), 2],
+  ] as const) {
+    const admission = new StoreAdmission();
+    const stream = limit === 'stream_in_flight' ? new Load() : null;
+    const shardOf = (n: number): number => (limit === 'shard_in_flight' ? 1 : n);
+    let taken = 0;
+    while (admission.admit(stream, shardOf(taken), bodyBytes) === null) taken++;
+    t.equal(taken, count);
+    t.equal(admission.refusals[limit], 1, 'counted for its limit');
+    admission.release(stream, shardOf(0), bodyBytes);
+    t.equal(admission.admit(stream, shardOf(0), bodyBytes), null, 'after a release');
+  }
+});
 
-t.test('one shard at its bound does not stop another, nor one stream another', async (t) => {
+t.test('a shard or stream at its limit does not block others', async (t) => {
   const admission = new StoreAdmission();
   const stream = new Load();
   for (let i = 0; i < 2; i++) t.equal(admission.admit(null, 1, halfOf(shardBytesMax)), null);
@@ -48,7 +45,7 @@ t.test('one shard at its bound does not stop another, nor one stream another', a
   t.equal(admission.admit(null, 5, 10), null, 'a unary call has no stream');
 });
 
-t.test('a refused operation takes nothing', async (t) => {
+t.test('a rejected operation uses no capacity', async (t) => {
   const admission = new StoreAdmission();
   const stream = new Load();
   t.equal(admission.admit(stream, 1, shardBytesMax), null, 'the first of a shard is always taken');

@@ -10,7 +10,7 @@ import { StoreWorld } from '../support/store_world.js';
 const frames = 400;
 const opsPerFrame = 8;
 
-/** The message in which each kind of operation has its content; '': a key. */
+/** The message type of each operation's body. An empty name means a plain key. */
 const contents: readonly (readonly [OpKind, string])[] = [
   [OpKind.write, 'WriteCommand'],
   [OpKind.write, 'WriteCommand'],
@@ -24,7 +24,7 @@ const contents: readonly (readonly [OpKind, string])[] = [
 ];
 
 for (const partitioning of [Partitioning.HASH, Partitioning.RANGE]) {
-  t.test(`stores answer any request, and live on (partitioning ${partitioning})`, async (t) => {
+  t.test(`stores respond to any request without crashing (partitioning ${partitioning})`, async (t) => {
     const world = await StoreWorld.start();
     await world.create(world.shard(1, [1, 2, 3], { partitioning }));
     const prng = new Prng(1);
@@ -50,7 +50,7 @@ for (const partitioning of [Partitioning.HASH, Partitioning.RANGE]) {
     };
     for (let frame = 0; frame < frames; frame++) {
       const ops = Array.from({ length: opsPerFrame }, newOp);
-      // A watch goes on, or ends.
+      // Grant credit to a random watch, or cancel it.
       const more = { ...newOp(), id: prng.int(1, id), kind: OpKind.watchMore, body: maker.message('WatchMore') };
       maker.pick(streams).frame(encodeBatchRequest(77, 0, [...ops, more]));
       waiting.delete(id);
@@ -60,7 +60,7 @@ for (const partitioning of [Partitioning.HASH, Partitioning.RANGE]) {
     await world.clock.advance(20_000);
     t.same([...waiting.values()], []);
     for (const { fatals } of world.stores.values()) t.same(fatals, []);
-    // What they have written can be read again.
+    // The stores must be able to reload what they have written.
     for (const storeId of [1, 2, 3]) {
       await world.crashStore(storeId);
       await world.startStore(storeId);

@@ -23,12 +23,12 @@ import {
 } from '../../../store/limits.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 
-/** A service that keeps what it is given, and a connection that can push back. */
+/** A fake service that records operations, and a connection that can apply backpressure. */
 class Harness {
   readonly pending: { readonly op: WireOp; readonly caller: Caller }[] = [];
   readonly frames: WireResult[][] = [];
   readonly events: string[] = [];
-  /** Bytes of answers that the connection has not taken. */
+  /** Bytes of responses that the connection has not sent yet. */
   held = 0;
   writable = true;
   flushes = 0;
@@ -78,7 +78,7 @@ class Harness {
     }
   }
 
-  /** Resolves after the pass that answered: before any other event of the event loop. */
+  /** Resolves after the current microtasks, before any other event. */
   passEnds(): Promise<void> {
     return Promise.resolve();
   }
@@ -96,7 +96,7 @@ const emptyOp: WireOp = {
   body: Buffer.from('k'),
 };
 
-t.test('results of one pass leave with it, in one frame', async (t) => {
+t.test('results of one turn are sent together in one frame', async (t) => {
   const harness = new Harness();
   harness.send([1, 2, 3]);
   t.equal(harness.flushes, 1, 'a frame ends with one flush');
@@ -110,7 +110,7 @@ t.test('results of one pass leave with it, in one frame', async (t) => {
   );
 });
 
-t.test('a frame for another cluster or store is refused operation by operation', async (t) => {
+t.test('every operation of a frame for another cluster or store is rejected', async (t) => {
   const harness = new Harness();
   harness.send([1, 2], 8);
   harness.send([3], 7, 2);
@@ -126,7 +126,7 @@ t.test('an operation without a shard is refused', async (t) => {
   t.match(decodeErrorResult(must(harness.frames[0]?.[0], 'a result').body).detail, { $case: 'invalidArgument' });
 });
 
-t.test('a connection that pushes back gets nothing more until it drains, then everything', async (t) => {
+t.test('a blocked connection gets no frames until it drains, and then gets all results', async (t) => {
   const harness = new Harness();
   harness.send([1, 2, 3]);
   harness.writable = false;
@@ -145,7 +145,7 @@ t.test('a connection that pushes back gets nothing more until it drains, then ev
   );
 });
 
-t.test('more results than a frame holds leave in several', async (t) => {
+t.test('results above the count limit are split into several frames', async (t) => {
   const harness = new Harness();
   harness.send(Array.from({ length: replyResultsMax + 5 }, (_, id) => id + 1));
   harness.answer(replyResultsMax + 5);
@@ -156,7 +156,7 @@ t.test('more results than a frame holds leave in several', async (t) => {
   );
 });
 
-t.test('more bytes than a frame holds leave in several, and one large result in its own', async (t) => {
+t.test('results above the byte limit are split into several frames', async (t) => {
   const harness = new Harness();
   harness.send([1, 2, 3]);
   harness.answer(3, encodeValueResult(Buffer.alloc(replyBytesMax)), ResultKind.get);
@@ -167,7 +167,7 @@ t.test('more bytes than a frame holds leave in several, and one large result in 
   );
 });
 
-t.test('a client that does not read is not read from, until it does again', async (t) => {
+t.test('the store stops reading from a client until it reads its responses', async (t) => {
   const harness = new Harness();
   const count = Math.ceil(streamReplyBytesMax / replyBytesMax) + 2;
   harness.send(Array.from({ length: count }, (_, id) => id + 1));
@@ -182,7 +182,7 @@ t.test('a client that does not read is not read from, until it does again', asyn
   t.same(harness.events, ['pause', 'resume']);
 });
 
-t.test('a stranger that does not take its refusals is gone at once, and nothing is held for it', async (t) => {
+t.test('an unauthenticated client that does not read its errors is disconnected immediately', async (t) => {
   const harness = new Harness();
   harness.writable = false;
   harness.send([1, 2], 8);
@@ -192,7 +192,7 @@ t.test('a stranger that does not take its refusals is gone at once, and nothing 
   t.equal(harness.held, 0);
 });
 
-t.test('a client that takes nothing for longer than any caller waits is gone; a slow one stays', async (t) => {
+t.test('a client that is blocked beyond the maximum timeout is disconnected, but a slow one is not', async (t) => {
   const harness = new Harness();
   harness.writable = false;
   harness.send([1, 2, 3]);
@@ -209,7 +209,7 @@ t.test('a client that takes nothing for longer than any caller waits is gone; a 
   t.equal(harness.held, 0);
 });
 
-t.test('a malformed frame ends the stream and says why', async (t) => {
+t.test('a malformed frame closes the stream with the reason', async (t) => {
   const harness = new Harness();
   harness.stream.frame(Buffer.from([0xff, 0xff]));
   t.match(harness.events[0], /^end malformed frame: /);
@@ -217,7 +217,7 @@ t.test('a malformed frame ends the stream and says why', async (t) => {
   t.same(harness.pending, [], 'nothing is taken after it');
 });
 
-t.test('a client that has sent everything still gets its answers, then the end', async (t) => {
+t.test('a client that has finished sending gets its responses before the stream closes', async (t) => {
   const harness = new Harness();
   harness.send([1]);
   harness.stream.clientEnded();
@@ -228,7 +228,7 @@ t.test('a client that has sent everything still gets its answers, then the end',
   t.same(harness.events, ['end']);
 });
 
-t.test('nothing counts as held for a client whose stream ended, however it did', async (t) => {
+t.test('a closed stream releases its response budget, however it was closed', async (t) => {
   for (const end of [
     (h: Harness) => h.stream.clientEnded(),
     (h: Harness) => h.stream.frame(Buffer.from([0xff, 0xff])),
@@ -244,7 +244,7 @@ t.test('nothing counts as held for a client whose stream ended, however it did',
   }
 });
 
-t.test('answers to a client that is gone are dropped', async (t) => {
+t.test('responses to a disconnected client are dropped', async (t) => {
   const harness = new Harness();
   harness.writable = false;
   harness.send([1, 2, 3]);

@@ -25,7 +25,7 @@ interface Owner {
   teardown(fn: () => unknown): unknown;
 }
 
-/** A port with client streams of a service that answers each operation with as many bytes as it is told. */
+/** A listener for client streams, whose service responds to each operation with `answerBytes` bytes. */
 class Port {
   readonly address: string;
   readonly clients: ClientStreams;
@@ -69,7 +69,7 @@ class Port {
   }
 }
 
-/** Timers of connections of clients, that a test lets pass. */
+/** Captures the keepalive timers of client connections, so that a test can fire them. */
 function tickedBy(ticks: (() => void)[]): Runtime['every'] {
   return (periodMs, tick) => {
     if (periodMs === clientPace.intervalMs) ticks.push(tick);
@@ -96,7 +96,7 @@ async function nextIds(stream: RawStream): Promise<number[]> {
   return decodeBatchResponse(await stream.next()).map(({ id }) => id);
 }
 
-t.test('operations are answered, also in a first frame that is larger than a host’s may be', async (t) => {
+t.test('a client’s first frame may exceed the limit for a host’s first frame', async (t) => {
   const port = await Port.open(t);
   const stream = port.dial(t);
   stream.write(request(1, firstFrameBytesMax + 1));
@@ -105,7 +105,7 @@ t.test('operations are answered, also in a first frame that is larger than a hos
   t.same(await nextIds(stream), [2]);
 });
 
-t.test('a malformed frame ends its connection with the reason, and no other', async (t) => {
+t.test('a malformed frame closes only its own connection, with the reason', async (t) => {
   const port = await Port.open(t);
   const [good, bad] = [port.dial(t), port.dial(t)];
   good.write(request(1));
@@ -116,12 +116,12 @@ t.test('a malformed frame ends its connection with the reason, and no other', as
   t.same(await nextIds(good), [2]);
 });
 
-t.test('from a client that does not read its answers nothing more is read, until it does', async (t) => {
+t.test('the store stops reading from a client until it reads its responses', async (t) => {
   const port = await Port.open(t, { ...nodeRuntime(), every: tickedBy([]) });
   port.answerBytes = 1024 * 1024;
   const stream = port.dial(t);
   stream.socket.pause();
-  // Each request is more than one read, so that reading can stop between any two.
+  // Each request spans several socket reads, so that reading can pause between any two requests.
   const requestBytes = 256 * 1024;
   const count = 256;
   for (let id = 1; id <= count; id++) stream.write(request(id, requestBytes));
@@ -138,7 +138,7 @@ t.test('from a client that does not read its answers nothing more is read, until
   t.equal(new Set(ids).size, count, 'all are answered in the end');
 });
 
-t.test('a client that reads nothing is given up, although nothing is read from it either', async (t) => {
+t.test('a client that never reads is disconnected even while the store has paused reading', async (t) => {
   const ticks: (() => void)[] = [];
   const port = await Port.open(t, { ...nodeRuntime(), every: tickedBy(ticks) });
   port.answerBytes = streamReplyBytesMax;
@@ -146,7 +146,7 @@ t.test('a client that reads nothing is given up, although nothing is read from i
   stream.socket.pause();
   const count = 64;
   for (let id = 1; id <= count; id++) stream.write(request(id, 256 * 1024));
-  // It hears that it was cut when it writes: what RawStream says of its life is not answered.
+  // The client notices the disconnect when RawStream writes its next keepalive.
   let isCut = false;
   stream.socket.once('close', () => (isCut = true));
   while (!isCut) {
@@ -156,7 +156,7 @@ t.test('a client that reads nothing is given up, although nothing is read from i
   t.ok(port.executed < count, `${port.executed} were taken`);
 });
 
-t.test('a client that says nothing any more is given up after its intervals', async (t) => {
+t.test('a silent client is disconnected after the keepalive timeout', async (t) => {
   const ticks: (() => void)[] = [];
   const port = await Port.open(t, { ...nodeRuntime(), every: tickedBy(ticks) });
   const socket = dialRaw(port.address);
@@ -166,7 +166,7 @@ t.test('a client that says nothing any more is given up after its intervals', as
   await once(socket, 'data');
   const closed = once(socket, 'close');
   const tick = must(ticks[0], 'the connection ticks');
-  // The first one had bytes to hear.
+  // The first interval does not count as silent, because it had traffic.
   for (let i = 0; i < clientPace.silentIntervalsMax; i++) tick();
   socket.write(frame(request(2)));
   let heard = 0;
@@ -181,7 +181,7 @@ t.test('a client that says nothing any more is given up after its intervals', as
   await closed;
 });
 
-t.test('past the limit on connections a client is refused, until one has gone', async (t) => {
+t.test('a client above the connection limit is refused until another disconnects', async (t) => {
   const port = await Port.open(t, nodeRuntime(), 2);
   const [first, second] = [port.dial(t), port.dial(t)];
   for (const stream of [first, second]) {
@@ -190,7 +190,7 @@ t.test('past the limit on connections a client is refused, until one has gone', 
   }
   t.match(await port.dial(t).over, { kind: 'refused', reason: /limit of 2 client connections/ });
   first.close();
-  // The store hears of it in its own time.
+  // The store notices the disconnect asynchronously.
   for (let answered = false; !answered;) {
     const stream = port.dial(t);
     stream.write(request(2));
@@ -200,7 +200,7 @@ t.test('past the limit on connections a client is refused, until one has gone', 
   t.same(await nextIds(second), [3]);
 });
 
-t.test('a store that stops ends the connections of its clients', async (t) => {
+t.test('a stopping store closes its client connections', async (t) => {
   const port = await Port.open(t);
   const stream = port.dial(t);
   stream.write(request(1));

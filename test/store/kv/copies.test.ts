@@ -36,7 +36,7 @@ function entriesOf({ content }: CopyPage): string[] {
   return found;
 }
 
-t.test('all pages of a copy are as of its beginning', async (t) => {
+t.test('all pages of a copy come from one consistent snapshot', async (t) => {
   const world = await oneShard();
   const large = 'old'.repeat(copyPageBytesMax / 4);
   for (const key of ['a', 'b', 'c']) await world.write(1, [set(key, large)]);
@@ -58,7 +58,7 @@ t.test('all pages of a copy are as of its beginning', async (t) => {
   await world.close();
 });
 
-t.test('what the caller has is not sent', async (t) => {
+t.test('content that the caller already has is not sent', async (t) => {
   const world = await oneShard();
   await world.write(1, [set('a', '1'), set('b', '2')]);
   const { content, sha256 } = await pageOf(world, { endKey: Buffer.from('b') });
@@ -69,7 +69,7 @@ t.test('what the caller has is not sent', async (t) => {
   await world.close();
 });
 
-t.test('copies are bounded, and end when nobody asks for their pages', async (t) => {
+t.test('the number of copies is limited, and idle ones are closed', async (t) => {
   const world = await oneShard();
   await world.write(1, [set('a', '1'), set('b', '2')]);
   const endKey = Buffer.from('b');
@@ -86,7 +86,7 @@ t.test('copies are bounded, and end when nobody asks for their pages', async (t)
   await world.close();
 });
 
-t.test('a copy whose page could not be read ends, too', async (t) => {
+t.test('a copy is also closed after a failed page read', async (t) => {
   const world = await oneShard();
   await world.write(1, [set('a', '1')]);
   const { engine } = world.store(1);
@@ -101,7 +101,7 @@ t.test('a copy whose page could not be read ends, too', async (t) => {
   await world.close();
 });
 
-t.test('a page may be asked for again while it is read', async (t) => {
+t.test('a page may be requested again while it is being read', async (t) => {
   const world = await oneShard();
   await world.write(1, [set('a', '1'), set('b', '2')]);
   const endKey = Buffer.from('b');

@@ -53,7 +53,7 @@ function makeWheel(): Made {
   return { clock, wheel, timers, probe };
 }
 
-t.test('a deadline passes not before its time and soon after it', async (t) => {
+t.test('a deadline fires shortly after its time and never before', async (t) => {
   const { clock, probe } = makeWheel();
   await clock.advance(1_234);
   const probes = [0, 5, 10, 999, 30_000].map((delayMs) => ({ delayMs, startMs: clock.nowMs, due: probe(delayMs) }));
@@ -64,7 +64,7 @@ t.test('a deadline passes not before its time and soon after it', async (t) => {
   }
 });
 
-t.test('what was removed does not expire, and an empty wheel has no timer', async (t) => {
+t.test('a removed deadline does not fire, and an empty wheel has no timer', async (t) => {
   const { clock, wheel, timers, probe } = makeWheel();
   const [a, b, c] = [probe(100), probe(100), probe(100)];
   wheel.remove(b);
@@ -76,7 +76,7 @@ t.test('what was removed does not expire, and an empty wheel has no timer', asyn
   t.equal(timers.size, 0);
 });
 
-t.test('a deadline longer than one round of the wheel waits its rounds', async (t) => {
+t.test('a deadline longer than one rotation of the wheel does not fire early', async (t) => {
   const { clock, probe } = makeWheel();
   const due = probe(60_000);
   await clock.advance(59_000);
@@ -85,7 +85,7 @@ t.test('a deadline longer than one round of the wheel waits its rounds', async (
   t.ok(due.expiredAtMs >= 60_000);
 });
 
-t.test('a wheel that was empty for long takes new deadlines from now', async (t) => {
+t.test('a wheel that was idle counts new deadlines from the current time', async (t) => {
   const { clock, probe } = makeWheel();
   probe(10);
   await clock.advance(100_000);

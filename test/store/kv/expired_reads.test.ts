@@ -30,7 +30,7 @@ async function oneShard(): Promise<StoreWorld> {
 }
 
 for (const [name, kind, body, nothing] of kinds) {
-  t.test(`${name}: what has expired is gone at once, and stays gone whoever leads`, async (t) => {
+  t.test(`${name}: an expired entry disappears immediately and does not return after a leader change`, async (t) => {
     const world = await oneShard();
     // The next leader's clock is a minute behind.
     world.store(2).runtime.stepWall(-60_000);
@@ -56,7 +56,7 @@ t.test('a large value that has expired does not exist', async (t) => {
   await world.close();
 });
 
-t.test('reads that find the clock behind share its moves, and see what was renewed meanwhile', async (t) => {
+t.test('reads share the writes that advance the clock, and see a concurrent renewal', async (t) => {
   const world = await oneShard();
   await world.write(1, [setFor('b', '2', 1_000)]);
   const { store, runtime } = world.store(1);
@@ -74,7 +74,7 @@ t.test('reads that find the clock behind share its moves, and see what was renew
   await world.close();
 });
 
-t.test('a leader that cannot move the clock shows nothing', async (t) => {
+t.test('a leader that cannot advance the clock fails the read of an expired entry', async (t) => {
   const world = await oneShard();
   await world.clock.advance(990);
   for (const other of [2, 3]) world.network.partition(1, other);

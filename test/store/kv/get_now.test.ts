@@ -4,7 +4,7 @@ import { SkerryClient } from '../../../src/client/index.js';
 import { MachineCluster } from '../../../src/testing/machines/machine_cluster.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 
-t.test('a client in the process of a store reads without a message what that store leads', async (t) => {
+t.test('a client in the store process reads directly from the shards that the store leads', async (t) => {
   const clock = new VirtualClock();
   const cluster = new MachineCluster(clock, { stores: 1, placements: 1, clockDrift: 0, syncMs: 1 }, 1, {
     note: () => undefined,
@@ -30,7 +30,7 @@ t.test('a client in the process of a store reads without a message what that sto
     for (const machine of [...cluster.stores, ...cluster.placements]) machine.kill();
   });
 
-  t.test('a value that was written is there at once', async (t) => {
+  t.test('a written value is readable synchronously', async (t) => {
     await clock.resolve(client.set('a', 'none'));
     await clock.advance(1_000);
     const revision = await clock.resolve(client.set('a', 'first'));

@@ -18,7 +18,7 @@ function judge(mutations: readonly Mutation[], more: Partial<WriteCommand> = {})
   return checkWrite(shard, keys, new ShardWrite({ ...head, mutations, ...more }, keys), { allows: () => true });
 }
 
-t.test('a step that settles brings no writes or checks past their limits into the log', async (t) => {
+t.test('a settle step with mutations or checks is rejected', async (t) => {
   const settle = TransactionStep.fromPartial({ step: { $case: 'settle', value: { settlements: [] } } });
   const transaction = Buffer.from(TransactionStep.encode(settle).finish());
   t.equal(judge([], { transaction }), null);
@@ -27,7 +27,7 @@ t.test('a step that settles brings no writes or checks past their limits into th
   t.match(judge([], { transaction, checks }), { detail: { value: { reason: 'MALFORMED' } } });
 });
 
-t.test('a commit names only keys that there can be: others could never be settled', async (t) => {
+t.test('a commit may list only valid keys, because others could never be resolved', async (t) => {
   const outcome = (key: string): TypedError | null => {
     const primaryKey = Buffer.from('a');
     const value = { id: { sessionId: 1, number: 1 }, primaryKey, earliest: 0, latest: 0, keys: [Buffer.from(key)] };
@@ -39,7 +39,7 @@ t.test('a commit names only keys that there can be: others could never be settle
   t.match(outcome(''), { detail: { value: { reason: 'KEY_EMPTY' } } });
 });
 
-t.test('a write may touch some entries, whose size nobody knows, and each only once', async (t) => {
+t.test('a write may touch a limited number of entries, each only once', async (t) => {
   const touches = Array.from({ length: wholeEntriesMax - 1 }, (_, at) => touch(`k${at}`));
   t.equal(judge([...touches, set('a', '1')]), null);
   t.match(judge([...touches, touch('a'), touch('b')]), { detail: { value: { reason: 'BATCH_TOO_LARGE' } } });
@@ -47,7 +47,7 @@ t.test('a write may touch some entries, whose size nobody knows, and each only o
   t.equal(judge([touch('a'), set('b', '1'), set('b', '2')]), null);
 });
 
-t.test('a write deletes a few ranges at most, because each is compared with all locks and watches', async (t) => {
+t.test('the number of range deletes in a write is limited', async (t) => {
   const ranges = Array.from({ length: deletedRangesMax }, (_, at) => delRange(`${at}`, `${at}x`));
   t.equal(judge(ranges), null);
   t.match(judge([...ranges, delRange('y', 'z')]), { detail: { value: { reason: 'BATCH_TOO_LARGE' } } });

@@ -29,7 +29,7 @@ async function oneShard(): Promise<StoreWorld> {
   return world;
 }
 
-/** A client that takes no answer before it is told to. */
+/** A client that reads its responses only when take() is called. */
 class SlowClient {
   readonly load = new Load();
   readonly answers: string[] = [];
@@ -68,7 +68,7 @@ class SlowClient {
   }
 }
 
-t.test('a client has no more answers in memory than there is room for; others are served beside it', async (t) => {
+t.test('the unread responses of a slow client are bounded, and other clients are still served', async (t) => {
   const world = await oneShard();
   await world.write(1, [set('large', 'v'.repeat(valueBytesMax)), set('small', 'v')]);
   const { kv } = world.store(1).store;
@@ -97,7 +97,7 @@ t.test('a client has no more answers in memory than there is room for; others ar
   await world.close();
 });
 
-t.test('what failed compareAndSwaps found waits for room, too', async (t) => {
+t.test('the values returned by failed compareAndSwaps count against the response budget', async (t) => {
   const world = await oneShard();
   await world.write(1, [set('large', 'v'.repeat(valueBytesMax))]);
   const client = new SlowClient(world.store(1).store.kv);
@@ -117,7 +117,7 @@ t.test('what failed compareAndSwaps found waits for room, too', async (t) => {
   await world.close();
 });
 
-t.test('the keys of a transaction wait for room, too', async (t) => {
+t.test('the keys returned by a transaction status query count against the response budget', async (t) => {
   const world = await oneShard();
   const { store, runtime } = world.store(1);
   const stepOf = (step: NonNullable<TransactionStep['step']>): Buffer =>
@@ -144,7 +144,7 @@ t.test('the keys of a transaction wait for room, too', async (t) => {
   await world.close();
 });
 
-t.test('what the limits of keys and values allow is taken, whatever its framing takes', async (t) => {
+t.test('a write within the key and value limits is accepted regardless of framing overhead', async (t) => {
   const world = await oneShard();
   const [old, next] = ['o', 'n'].map((byte) => byte.repeat(valueBytesMax));
   const key = 'k'.repeat(keyBytesMax);
@@ -158,7 +158,7 @@ t.test('what the limits of keys and values allow is taken, whatever its framing 
   await world.close();
 });
 
-t.test('values that are too large for one answer come in several', async (t) => {
+t.test('values that are too large for one response are paginated', async (t) => {
   const world = await oneShard();
   const keys = ['a', 'b', 'c', 'd', 'e'];
   const value = 'v'.repeat(fetchBytesMax / 2 - rowHeadBytesMax);
@@ -175,7 +175,7 @@ t.test('values that are too large for one answer come in several', async (t) => 
   await world.close();
 });
 
-t.test('a write that looks at more than is read at once keeps only the heads of the entries', async (t) => {
+t.test('a write that checks more data than one fetch allows keeps only the row headers', async (t) => {
   const world = await StoreWorld.start(1);
   await world.create(world.shard(1, [1]));
   const value = 'x'.repeat(valueBytesMax);

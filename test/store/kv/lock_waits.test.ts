@@ -6,7 +6,7 @@ import { StoreWorld } from '../support/store_world.js';
 
 const key = Buffer.from('a');
 
-t.test('reads that met a lock and gave up leave nothing behind while it stays', async (t) => {
+t.test('reads that time out on a lock are removed from its waiters', async (t) => {
   const world = await StoreWorld.start();
   await world.create(world.shard(1, [1, 2, 3]));
   const step = TransactionStep.fromPartial({

@@ -54,8 +54,8 @@ const writeOp: WireOp = {
 };
 
 /**
- * Sends so many operations in one turn, from streams of at most `perStream`. Returns the refusals, and the
- * number of other answers once all came.
+ * Sends `count` operations in one turn, with at most `perStream` on each stream. Waits for all responses, and
+ * returns the rejections and the number of operations served.
  */
 async function flood(
   { world, kv }: { world: StoreWorld; kv: KvService },
@@ -84,24 +84,21 @@ async function flood(
   return { refusals, served };
 }
 
-t.test(
-  'past what one client may have in flight it is refused with a hint when to return, and served again then',
-  async (t) => {
-    const parts = await oneShard();
-    const { refusals, served } = await flood(parts, streamOpsMax + 3, streamOpsMax + 3);
-    t.equal(served, streamOpsMax, 'what was taken in is served');
-    t.same(
-      refusals.map(({ limit, retryAfterMs }) => [limit, retryAfterMs]),
-      [1, 2, 3].map(() => ['stream_in_flight', busyRetryAfterMs]),
-    );
-    t.equal(parts.kv.counters.busy, 3);
-    t.equal(parts.kv.admission.store.ops, 0, 'nothing is left in flight');
-    t.equal((await flood(parts, 5, 5)).served, 5);
-    await parts.world.close();
-  },
-);
+t.test('rejects a client above its in-flight limit with a retry delay, and accepts the retry', async (t) => {
+  const parts = await oneShard();
+  const { refusals, served } = await flood(parts, streamOpsMax + 3, streamOpsMax + 3);
+  t.equal(served, streamOpsMax, 'what was taken in is served');
+  t.same(
+    refusals.map(({ limit, retryAfterMs }) => [limit, retryAfterMs]),
+    [1, 2, 3].map(() => ['stream_in_flight', busyRetryAfterMs]),
+  );
+  t.equal(parts.kv.counters.busy, 3);
+  t.equal(parts.kv.admission.store.ops, 0, 'nothing is left in flight');
+  t.equal((await flood(parts, 5, 5)).served, 5);
+  await parts.world.close();
+});
 
-t.test('past what one shard may have in flight everybody is refused there, with the hint', async (t) => {
+t.test('rejects all clients of a shard above its in-flight limit, with a retry delay', async (t) => {
   const parts = await oneShard();
   const { refusals, served } = await flood(parts, shardOpsMax + 2, streamOpsMax);
   t.equal(served, shardOpsMax);
@@ -112,7 +109,7 @@ t.test('past what one shard may have in flight everybody is refused there, with 
   await parts.world.close();
 });
 
-t.test('past what the store may have in flight a shard that is not busy is refused as well', async (t) => {
+t.test('rejects operations on an idle shard when the store is at its in-flight limit', async (t) => {
   const parts = await oneShard();
   const { admission } = parts.kv;
   const perShard = storeOpsMax / 16;
@@ -128,7 +125,7 @@ t.test('past what the store may have in flight a shard that is not busy is refus
   await parts.world.close();
 });
 
-t.test('writes are refused while the engine is behind, and taken when it has caught up', async (t) => {
+t.test('rejects writes while the engine is behind, and accepts them when it has caught up', async (t) => {
   const { world, kv } = await oneShard();
   const leader = await world.leaderOf(1);
   const { engine } = world.store(leader).store.replicas;
@@ -143,7 +140,7 @@ t.test('writes are refused while the engine is behind, and taken when it has cau
 });
 
 t.test(
-  'while all writes take too long new ones are refused with that time as the hint, and reads are not',
+  'rejects writes but not reads while write latency is high, and suggests that latency as the delay',
   async (t) => {
     const parts = await oneShard();
     const { world, kv } = parts;
@@ -174,7 +171,7 @@ t.test(
   },
 );
 
-t.test('a write whose caller has given up counts until its outcome is there', async (t) => {
+t.test('a timed-out write counts as in flight until its outcome is known', async (t) => {
   const { world, kv } = await oneShard();
   world.network.setDefaultPolicy({ ...calmLink, delayMinMs: 100, delayMaxMs: 100 });
   const result = await world.write(await world.leaderOf(1), [set('a', '1')], {}, { timeoutMs: 20 });

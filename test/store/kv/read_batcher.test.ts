@@ -12,7 +12,7 @@ import { StoreAdmission } from '../../../store/kv/store_admission.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { MachineDriver, set, write } from '../support/machine_driver.js';
 
-t.test('reads that went to the engine together are answered in one pass', async (t) => {
+t.test('reads that are fetched together complete in the same turn', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(write([set('a', '1')]), write([set('b', '2')]));
   const runtime = new VirtualRuntime(new VirtualClock(), 1);
@@ -21,7 +21,7 @@ t.test('reads that went to the engine together are answered in one pass', async 
   const batcher = new ReadBatcher({ engine, damaged: () => undefined }, (error) => t.fail(String(error)));
   const counters = { ...noKvCounts };
   const context = { admission: new StoreAdmission(), deadlines, counters, lockConflict: () => undefined };
-  // What is read without a read point does not ask it.
+  // A stale read does not use the group.
   const group = {} as unknown as Group;
   const op = { id: 1, shardId: 1, confVer: 0, version: 0, timeoutMs: 0, allowForward: false, body: Buffer.alloc(0) };
   const events: string[] = [];
@@ -49,7 +49,7 @@ t.test('reads that went to the engine together are answered in one pass', async 
   t.same(events, ['1', '2', 'the pass is over']);
 });
 
-t.test('also under constant load a read that was put aside has its turn again', async (t) => {
+t.test('a parked read is not starved under constant load', async (t) => {
   const begun: ShardRead[] = [];
   let finished = (): void => undefined;
   const begin = ([read]: readonly ShardRead[]): Promise<void> => {

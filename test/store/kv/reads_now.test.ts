@@ -6,7 +6,7 @@ import { encodeKeyList, OpKind, ResultKind } from '../../../src/wire/kv_codec.js
 import { set, swap } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
 
-/** The kind of the answer that an operation gets before execute() returns; null: it has to wait. */
+/** Returns the kind of the result if execute() responds synchronously, and null otherwise. */
 function answerNow(world: StoreWorld, storeId: number, kind: OpKind, body: Buffer, consistency = 0): ResultKind | null {
   const { kv } = world.store(storeId).store;
   const head = { id: 1, shardId: 1, confVer: 0, version: 0, timeoutMs: 1_000, allowForward: false };
@@ -20,7 +20,7 @@ function answerNow(world: StoreWorld, storeId: number, kind: OpKind, body: Buffe
 
 const keyA = Buffer.from('a');
 
-t.test('the leader answers reads of values in memory before the frame ends', async (t) => {
+t.test('the leader serves cached values synchronously', async (t) => {
   const world = await StoreWorld.start();
   await world.create(world.shard(1, [1, 2, 3]));
   await world.write(1, [set('a', '1')]);
@@ -38,7 +38,7 @@ t.test('the leader answers reads of values in memory before the frame ends', asy
   await world.close();
 });
 
-t.test('a read at once sees every write that was acknowledged', async (t) => {
+t.test('a fast-path read sees every acknowledged write', async (t) => {
   const world = await StoreWorld.start();
   await world.create(world.shard(1, [1, 2, 3]));
   for (let i = 0; i < 50; i++) {
@@ -48,7 +48,7 @@ t.test('a read at once sees every write that was acknowledged', async (t) => {
   await world.close();
 });
 
-t.test('a leader that was cut off answers no read once another one took a write', async (t) => {
+t.test('a partitioned leader serves no fast-path read once a new leader has accepted a write', async (t) => {
   const world = await StoreWorld.start();
   await world.create(world.shard(1, [1, 2, 3]));
   await world.write(1, [set('a', 'old')]);

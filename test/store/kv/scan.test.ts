@@ -28,7 +28,7 @@ class CountingEngine extends MemoryEngine {
   }
 }
 
-t.test('a prefix in a hash keyspace is looked for in few steps, however few rows are wanted', async (t) => {
+t.test('a prefix scan in a hash keyspace takes few steps, even with a small limit', async (t) => {
   const engine = new CountingEngine();
   const keys = new ShardKeys(shard);
   const batch = engine.newBatch();
@@ -50,7 +50,7 @@ t.test('a prefix in a hash keyspace is looked for in few steps, however few rows
   t.ok(engine.rows <= 40, `${engine.rows} rows were read for 10 that lie close`);
 });
 
-/** Finds a row first, and the next time none, as behind many deleted rows. */
+/** Returns rows for the first scan and none for the next, as when many deleted rows follow. */
 class SlowEngine extends MemoryEngine {
   private wasAsked = false;
 
@@ -61,7 +61,7 @@ class SlowEngine extends MemoryEngine {
   }
 }
 
-t.test('a scan in several steps waits for a committed entry behind its last row, which is still locked', async (t) => {
+t.test('a multi-step scan waits for a locked key after its last row', async (t) => {
   const engine = new SlowEngine();
   const keys = new ShardKeys(shard);
   const [first, second] = ['p/1', 'p/2'].map((key) => keys.engineKey(Buffer.from(key))).sort((a, b) => a.compare(b));
@@ -79,7 +79,7 @@ t.test('a scan in several steps waits for a committed entry behind its last row,
 
 const refused = { error: 'invalidArgument KEY_TOO_LARGE' };
 
-t.test('a bound or prefix that is longer than any key is refused, and the store goes on', async (t) => {
+t.test('a bound or prefix longer than any key is rejected without stopping the store', async (t) => {
   const world = await StoreWorld.start(1);
   await world.create(world.shard(1, [1]));
   const long = Buffer.alloc(keyBytesMax + 8);
@@ -88,7 +88,7 @@ t.test('a bound or prefix that is longer than any key is refused, and the store 
   const scans = [{ startKey: long }, { endKey: long, reverse: true }, { prefix: long }];
   for (const change of scans) t.same(await world.op(1, OpKind.scan, encodeScanOp({ ...scan, ...change })), refused);
   t.same(await world.op(1, OpKind.copy, copy), refused);
-  // One row with the longest key: the next page begins right behind it.
+  // After a row with the longest key, the next page starts at a bound that is one byte longer.
   const longest = Buffer.alloc(keyBytesMax);
   const startKey = Buffer.concat([longest, Buffer.from([0])]);
   t.match(await world.op(1, OpKind.scan, encodeScanOp({ ...scan, startKey })), { rows: [] });

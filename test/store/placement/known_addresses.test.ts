@@ -9,7 +9,7 @@ import { PlacementCalls } from '../../../store/placement/placement_calls.js';
 
 const registration = { address: 's1:1', recorded: () => undefined };
 
-t.test('a removed store is forgotten for good', async (t) => {
+t.test('a removed store is forgotten permanently', async (t) => {
   const engine = new MemoryEngine();
   const calls: string[] = [];
   const transport = {
@@ -31,14 +31,14 @@ t.test('a removed store is forgotten for good', async (t) => {
   await addresses.updateStores(
     [2, 3].map((storeId) => Store.create({ storeId, address: `s${storeId}:1`, state: StoreState.UP })),
   );
-  // It has no address: its record is gone, or another store has its address by now.
+  // A tombstone has no address, because its record was deleted or another store has taken the address.
   await addresses.updateStores([Store.create({ storeId: 2, state: StoreState.TOMBSTONE })]);
   t.same(calls.splice(0), ['2 at s2:1', '3 at s3:1', '2 gone']);
   await open().load();
   t.same(calls, ['3 at s3:1']);
 });
 
-t.test('a store that starts again knows placement members that its configuration does not name', async (t) => {
+t.test('a restarted store remembers placement members that are not in its configuration', async (t) => {
   let engine = new MemoryEngine();
   const start = async () => {
     const members = new PlacementCalls(['removed:1'], nodeRuntime());

@@ -25,7 +25,7 @@ interface World {
   readonly asked: readonly string[];
 }
 
-/** A new store of two members that give these answers. */
+/** A new store with two placement members, whose errors `answer` determines. */
 function worldOf(answer: (address: string, at: number) => TypedError | undefined): World {
   const clock = new VirtualClock();
   const runtime = new VirtualRuntime(clock, 1);
@@ -47,24 +47,24 @@ function worldOf(answer: (address: string, at: number) => TypedError | undefined
   return { clock, registration, asked };
 }
 
-/** Asks two members that give these answers in turn, then a good one. Returns whom it asked. */
+/** Registers against members that return these errors and then succeed. Returns the contacted addresses. */
 async function ask(answers: readonly TypedError[]): Promise<readonly string[]> {
   const { clock, registration, asked } = worldOf((_address, at) => answers[at]);
   await clock.resolve(registration.waitForIds());
   return asked;
 }
 
-t.test('a member that is late, busy, unsure or not the leader is asked again, and so are the others', async (t) => {
+t.test('transient errors are retried at each member in turn', async (t) => {
   const passing = [deadlineExceeded(), undetermined(0, 0), placementUnavailable(''), serverIsBusy('queue', 10)];
   for (const error of passing) t.same(await ask([error]), ['a:1', 'b:1'], error.message);
   t.same(await ask(passing), ['a:1', 'b:1', 'a:1', 'b:1', 'a:1']);
 });
 
-t.test('a member that names its leader sends the store there', async (t) => {
+t.test('the store follows a redirect to the leader', async (t) => {
   t.same(await ask([placementUnavailable('leader:1')]), ['a:1', 'leader:1']);
 });
 
-t.test('calls that fail together at one member go on to the next one, not past it', async (t) => {
+t.test('concurrent failures at one member advance to the next member only once', async (t) => {
   const { clock, registration, asked } = worldOf((address) =>
     address === 'a:1' ? placementUnavailable('') : undefined,
   );
@@ -72,7 +72,7 @@ t.test('calls that fail together at one member go on to the next one, not past i
   t.same(asked, ['a:1', 'a:1', 'b:1', 'b:1']);
 });
 
-t.test('a question about a shard goes to another member if one does not answer, or does not know', async (t) => {
+t.test('a shard lookup switches members if one fails or does not know the shard', async (t) => {
   const members = new PlacementCalls(['gone:1', 'stranger:1', 'b:1'], new VirtualRuntime(new VirtualClock(), 1));
   const asked: string[] = [];
   const nobody = (): never => t.fail('nobody asks for that') as never;
@@ -91,6 +91,6 @@ t.test('a question about a shard goes to another member if one does not answer, 
   t.same(asked, ['gone:1', 'stranger:1', 'b:1', 'b:1']);
 });
 
-t.test('an error that does not pass by itself is a refusal', async (t) => {
+t.test('a permanent error is a PlacementRefusal', async (t) => {
   await t.rejects(ask([failedPrecondition('STORE_REMOVED')]), PlacementRefusal);
 });

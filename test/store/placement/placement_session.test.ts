@@ -111,7 +111,7 @@ class Line {
   }
 }
 
-t.test('placement hears at once, and from then on, which list of its members a store has', async (t) => {
+t.test('a store reports a new member list version immediately and in every later heartbeat', async (t) => {
   const line = new Line();
   t.same(line.heard(), [0], 'none yet');
   await line.receive(4);
@@ -128,7 +128,7 @@ t.test('placement hears at once, and from then on, which list of its members a s
   t.equal(line.heard()[0], 6, 'a session begins with it');
 });
 
-t.test('a store counts as connected to placement once it is answered, not while it tries', async (t) => {
+t.test('a store counts as connected only after placement has responded', async (t) => {
   const line = new Line();
   const { session } = line;
   t.notOk(session.connected, 'it has only begun to connect');
@@ -144,7 +144,7 @@ t.test('a store counts as connected to placement once it is answered, not while 
   t.notOk(session.connected);
 });
 
-t.test('a store goes on to the next member when one accepts and says nothing', async (t) => {
+t.test('a store switches members when one accepts the connection but never responds', async (t) => {
   const runtime = nodeRuntime();
   const silent = await standingStill(t);
   let heard: (storeId: number) => void = () => undefined;
@@ -171,7 +171,7 @@ t.test('a store goes on to the next member when one accepts and says nothing', a
   t.equal(await hears, 7);
 });
 
-t.test('members of another cluster end a store only where its configuration names them', async (t) => {
+t.test('a member of another cluster is fatal only if its address is in the configuration', async (t) => {
   const clock = new VirtualClock();
   const runtime = new VirtualRuntime(clock, 1);
   const members = new PlacementCalls(['configured:1'], runtime);

@@ -12,12 +12,12 @@ interface World {
   readonly clock: VirtualClock;
   readonly registration: Registration;
   readonly members: PlacementCalls;
-  /** Addresses that placement was told. */
+  /** The addresses that the store registered. */
   readonly told: readonly string[];
   readonly refusals: readonly PlacementRefusal[];
 }
 
-/** A store at s:1 whose registrations are answered with these errors in turn, then well. */
+/** A store at s:1 whose registrations fail with these errors and then succeed. */
 function worldOf(errors: readonly TypedError[], clusterVersion = { active: 2, required: 2 }): World {
   const clock = new VirtualClock();
   const runtime = new VirtualRuntime(clock, 1);
@@ -59,7 +59,7 @@ for (const version of [0, 3]) {
   });
 }
 
-t.test('a store whose address is not on record tells it again', async (t) => {
+t.test('a store registers again when placement has a different address for it', async (t) => {
   const { clock, registration, told } = worldOf([]);
   registration.recorded('s:1');
   await clock.advance(10);
@@ -73,7 +73,7 @@ t.test('a store whose address is not on record tells it again', async (t) => {
   t.same(told, ['s:1', 's:1']);
 });
 
-t.test('while another store has the address it goes on and asks again; any other refusal is for good', async (t) => {
+t.test('a store retries while its address is taken, and treats any other rejection as permanent', async (t) => {
   const { clock, registration, told, refusals } = worldOf([
     failedPrecondition('ADDRESS_TAKEN'),
     failedPrecondition('STORE_TOMBSTONE'),
@@ -87,7 +87,7 @@ t.test('while another store has the address it goes on and asks again; any other
   t.match(refusals, [{ typed: { detail: { value: { reason: 'STORE_TOMBSTONE' } } } }]);
 });
 
-t.test('a remembered member that is of another cluster by now is passed over, a configured one is not', async (t) => {
+t.test('a remembered member that now belongs to another cluster is skipped, but a configured one is not', async (t) => {
   for (const error of [clusterMismatch(7, 8), failedPrecondition('NOT_BOOTSTRAPPED')]) {
     const { clock, registration, members, told, refusals } = worldOf([error, error]);
     members.learn(MemberList.create({ version: 1, members: [{ memberId: 1, address: 'remembered:1' }] }));

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { ShardLoads } from '../../../store/placement/shard_reports.js';
 
-/** A shard that takes operations at a steady rate, looked at once a second. */
+/** A shard with a steady rate of operations, sampled once a second. */
 function world(): {
   loads: ShardLoads;
   run: (seconds: number, readsPerS: number, writesPerS: number) => number;
@@ -25,7 +25,7 @@ function world(): {
   return { loads, run };
 }
 
-t.test('a steady load is reported as it is, in few reports', (t) => {
+t.test('a steady load is reported accurately with few reports', (t) => {
   const { loads, run } = world();
   const reports = run(120, 400, 100);
   const { readsPerS, writesPerS } = loads.report(7);
@@ -44,7 +44,7 @@ t.test('the end of a load is reported', (t) => {
   t.end();
 });
 
-t.test('what came before the first look counts for nothing, and an unused shard takes no memory', (t) => {
+t.test('operations before the first sample are ignored, and an unused shard takes no memory', (t) => {
   let nowMs = 0;
   const loads = new ShardLoads({ nowMs: () => nowMs });
   loads.look({ shardId: 1, readsTaken: 0, writesTaken: 0 });
@@ -60,7 +60,7 @@ t.test('what came before the first look counts for nothing, and an unused shard 
   t.end();
 });
 
-t.test('looks that follow too soon count together', (t) => {
+t.test('samples that are too close together are combined', (t) => {
   let nowMs = 0;
   const loads = new ShardLoads({ nowMs: () => nowMs });
   const shard = { shardId: 1, readsTaken: 1, writesTaken: 0 };

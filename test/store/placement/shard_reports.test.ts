@@ -78,7 +78,7 @@ t.test('a replica that caught up is reported once, at the next short interval', 
   t.end();
 });
 
-t.test('a look takes so many shards, and the next one goes on with the others', (t) => {
+t.test('each check covers a limited number of shards, and the next continues with the rest', (t) => {
   const led = new LedShards(catchingUpShardsMax + 10);
   const reports = new ShardReports(led.replicas(), runtime);
   reports.reset();
@@ -91,7 +91,7 @@ t.test('a look takes so many shards, and the next one goes on with the others', 
   t.end();
 });
 
-t.test('a small shard that lost its keys is reported: placement would split it for keys that it no longer has', (t) => {
+t.test('a small shard whose keys were deleted is reported, so that placement does not split it', (t) => {
   const reports = new ShardReports(new LedShards(1).replicas(), runtime);
   reports.reset();
   reports.setSize(1, { bytes: 3_000, keys: 153 });
@@ -103,21 +103,28 @@ t.test('a small shard that lost its keys is reported: placement would split it f
   t.end();
 });
 
-t.test('a size is reported once all of it was counted: a shard that looks small would be merged', async (t) => {
-  const world = await StoreWorld.start(1);
-  const { engine } = world.store(1).store.replicas;
-  let size = { bytes: 512 * 1024, keys: 64, complete: false };
-  engine.approximateSize = () => Promise.resolve(size);
-  await world.create(world.shard(1, [1]));
-  await world.leaderOf(1);
-  await world.clock.advance(5_000);
-  t.equal(world.placement.reports.get(1)?.sizeKnown, false);
-  size = { ...size, complete: true };
-  await world.clock.advance(5_000);
-  t.match(world.placement.reports.get(1), { sizeKnown: true, approximateKeys: 64 });
-  // Somebody writes faster than the store counts.
-  size = { bytes: 2 * partialSizeMin, keys: 70_000, complete: false };
-  await world.clock.advance(5_000);
-  t.match(world.placement.reports.get(1), { approximateKeys: 70_000 }, 'a shard that must be split waits for nothing');
-  await world.close();
-});
+t.test(
+  'a small size is reported only when the count is complete, so that the shard is not merged by mistake',
+  async (t) => {
+    const world = await StoreWorld.start(1);
+    const { engine } = world.store(1).store.replicas;
+    let size = { bytes: 512 * 1024, keys: 64, complete: false };
+    engine.approximateSize = () => Promise.resolve(size);
+    await world.create(world.shard(1, [1]));
+    await world.leaderOf(1);
+    await world.clock.advance(5_000);
+    t.equal(world.placement.reports.get(1)?.sizeKnown, false);
+    size = { ...size, complete: true };
+    await world.clock.advance(5_000);
+    t.match(world.placement.reports.get(1), { sizeKnown: true, approximateKeys: 64 });
+    // The shard grows faster than the store can count it.
+    size = { bytes: 2 * partialSizeMin, keys: 70_000, complete: false };
+    await world.clock.advance(5_000);
+    t.match(
+      world.placement.reports.get(1),
+      { approximateKeys: 70_000 },
+      'a shard that must be split waits for nothing',
+    );
+    await world.close();
+  },
+);

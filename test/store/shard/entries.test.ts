@@ -28,7 +28,7 @@ function revisionOf(outcome: WriteOutcome | undefined): number {
   return outcome.revision;
 }
 
-t.test('revisions follow the clock of the leaders, and grow when it goes back', async (t) => {
+t.test('revisions follow the leader’s clock and still increase when it goes back', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   const at = async (stampMs: number): Promise<number> => {
     driver.stampMs = stampMs;
@@ -42,7 +42,7 @@ t.test('revisions follow the clock of the leaders, and grow when it goes back', 
   t.equal((await entryOf(driver, 'a'))?.revision, 2_000_000);
 });
 
-t.test('a write with checks takes effect if all hold, and otherwise names those that do not', async (t) => {
+t.test('a write is applied if all checks pass, and otherwise lists the failed ones', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   const revision = revisionOf((await driver.entry(write([set('a', '1')])))[0]);
   const attempt = async (...checks: Check[]): Promise<WriteOutcome | undefined> =>
@@ -69,7 +69,7 @@ t.test('a retried write with checks gets the answer of its first attempt, also a
   t.same(await (await driver.restarted()).entry(write(mutations, { ...one, retry: true })), [first]);
 });
 
-t.test('an entry expires by the shard’s clock, and then is not there for anyone', async (t) => {
+t.test('an entry expires by the shard’s clock and is then invisible to all operations', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   driver.stampMs = 10_000;
   const revision = revisionOf((await driver.entry(write([setFor('a', 5_000)])))[0]);
@@ -110,7 +110,7 @@ t.test('a touch changes the expiry and keeps the revision', async (t) => {
   t.match(await entryOf(driver, 'a'), { revision, expiresAtMs: 0 });
 });
 
-t.test('counters add up, keep the least and the most, and refuse what does not fit', async (t) => {
+t.test('counters support sum, min and max, and reject overflows and other values', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   const count = async (by: Folding, operand: bigint): Promise<bigint | WriteOutcome | undefined> => {
     const [outcome] = await driver.entry(write([fold('n', by, operand)], { report: true }));

@@ -41,7 +41,7 @@ t.test('two neighbours become one shard with the union of their ranges and a ver
   }
 });
 
-t.test('shards that do not fit are not merged, and each refusal says why', async (t) => {
+t.test('incompatible shards are not merged, and each rejection has its reason', async (t) => {
   const cases: [Partial<Shard>, Partial<Shard>, string][] = [
     [{ epoch: { confVer: 2, version: 1 } }, {}, 'epoch'],
     [{}, { startKey: Buffer.from('n') }, 'notNeighbours'],
@@ -59,7 +59,7 @@ t.test('shards that do not fit are not merged, and each refusal says why', async
   t.equal(commitMerge(later, { source: prepared(left, right) }), 'epoch');
 });
 
-t.test('the state of the target shows whether a merge is open, done, ruled out, or forgotten', async (t) => {
+t.test('the target’s descriptor shows whether a merge is open, committed, aborted or forgotten', async (t) => {
   const into = must(prepared(left, right).merge?.into, 'a target');
   const state = (version: number, confVer: number, merged: number[]): Shard => ({
     ...right,
@@ -74,7 +74,7 @@ t.test('the state of the target shows whether a merge is open, done, ruled out, 
   t.equal(findMergeOutcome(1, into, state(200, 1, many)), 'forgotten', 'past the bound nobody guesses');
 });
 
-t.test('a source that waits takes no write, no split and no membership change, until it is taken back', async (t) => {
+t.test('a prepared source rejects writes and splits until it is rolled back', async (t) => {
   const driver = new MachineDriver(new MemoryEngine(), left);
   const epoch = { confVer: 1, version: 1 };
   await driver.entry(admin({ $case: 'prepareMerge', value: { epoch, target: right } }));
@@ -93,7 +93,7 @@ t.test('a source that waits takes no write, no split and no membership change, u
   t.match(await restarted.entry(write([set('a', '1')])), [{ kind: 'written' }]);
 });
 
-t.test('the target takes rows and sessions in and leaves the source’s tombstone in the same batch', async (t) => {
+t.test('the target absorbs the rows and sessions and writes the source’s tombstone in one batch', async (t) => {
   const engine = new MemoryEngine();
   const source = new MachineDriver(engine, left);
   const target = new MachineDriver(engine, { ...right, replicas: right.replicas });
@@ -136,44 +136,38 @@ async function waiting(): Promise<{ source: MachineDriver; target: MachineDriver
   return { source, target, commit, forbid: admin({ $case: 'forbidMerge', value: { epoch } }) };
 }
 
-t.test(
-  'ruled out first: the target never takes the source in, by whichever state one looks, and the source serves again',
-  async (t) => {
-    const { source, target, commit, forbid } = await waiting();
-    const into = must(source.machine.shard.merge?.into, 'a target');
-    t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'open', 'a snapshot of before leaves it open');
-    // In one batch, as a replica applies them that was behind.
-    const [first, second] = await target.batch([[forbid], [commit]]);
-    t.match([first, second], [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
-    t.equal(target.machine.readiness([commit]), 'alone', 'a replica without the source need not wait for it');
-    t.same(target.host.merges.ended, [], 'the source was not taken');
-    t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'ruledOut');
-    const restarted = await target.restarted();
-    t.match(await restarted.entry(commit), [{ kind: 'refused', reason: 'epoch' }], 'nor does it after a restart');
-    t.equal(findMergeOutcome(1, into, snapshotOf(restarted)), 'ruledOut');
-    const back = admin({ $case: 'rollbackMerge', value: { epoch: source.machine.shard.epoch } });
-    t.match(await source.batch([[back], [back]]), [[{ kind: 'changed' }], [{ kind: 'refused' }]], 'once');
-    t.match(await source.entry(write([set('a', '2')])), [{ kind: 'written' }]);
-    t.equal((await recordOf(target.engine, 1))?.state, ReplicaState.NORMAL);
-  },
-);
+t.test('if ForbidMerge comes first, the target never absorbs the source, which serves again', async (t) => {
+  const { source, target, commit, forbid } = await waiting();
+  const into = must(source.machine.shard.merge?.into, 'a target');
+  t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'open', 'a snapshot of before leaves it open');
+  // Apply both in one batch, as a lagging replica does.
+  const [first, second] = await target.batch([[forbid], [commit]]);
+  t.match([first, second], [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
+  t.equal(target.machine.readiness([commit]), 'alone', 'a replica without the source need not wait for it');
+  t.same(target.host.merges.ended, [], 'the source was not taken');
+  t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'ruledOut');
+  const restarted = await target.restarted();
+  t.match(await restarted.entry(commit), [{ kind: 'refused', reason: 'epoch' }], 'nor does it after a restart');
+  t.equal(findMergeOutcome(1, into, snapshotOf(restarted)), 'ruledOut');
+  const back = admin({ $case: 'rollbackMerge', value: { epoch: source.machine.shard.epoch } });
+  t.match(await source.batch([[back], [back]]), [[{ kind: 'changed' }], [{ kind: 'refused' }]], 'once');
+  t.match(await source.entry(write([set('a', '2')])), [{ kind: 'written' }]);
+  t.equal((await recordOf(target.engine, 1))?.state, ReplicaState.NORMAL);
+});
 
-t.test(
-  'taken in first: nothing rules the merge out any more, and no state of the target gives the source back',
-  async (t) => {
-    const { source, target, commit, forbid } = await waiting();
-    const into = must(source.machine.shard.merge?.into, 'a target');
-    const [first, second] = await target.batch([[commit], [forbid]]);
-    t.match([first, second], [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
-    t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'merged');
-    const restarted = await target.restarted();
-    t.match(await restarted.entry(forbid), [{ kind: 'refused' }]);
-    t.equal(findMergeOutcome(1, into, snapshotOf(restarted)), 'merged');
-    t.equal((await recordOf(target.engine, 1))?.state, ReplicaState.TOMBSTONE);
-  },
-);
+t.test('if CommitMerge comes first, the merge can no longer be aborted', async (t) => {
+  const { source, target, commit, forbid } = await waiting();
+  const into = must(source.machine.shard.merge?.into, 'a target');
+  const [first, second] = await target.batch([[commit], [forbid]]);
+  t.match([first, second], [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
+  t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'merged');
+  const restarted = await target.restarted();
+  t.match(await restarted.entry(forbid), [{ kind: 'refused' }]);
+  t.equal(findMergeOutcome(1, into, snapshotOf(restarted)), 'merged');
+  t.equal((await recordOf(target.engine, 1))?.state, ReplicaState.TOMBSTONE);
+});
 
-t.test('what rolls one merge back does nothing to the next one of the same shards', async (t) => {
+t.test('the rollback of one merge does not affect the next merge of the same shards', async (t) => {
   const { source, target, commit, forbid } = await waiting();
   const old = admin({ $case: 'rollbackMerge', value: { epoch: source.machine.shard.epoch } });
   await target.entry(forbid);
@@ -187,7 +181,7 @@ t.test('what rolls one merge back does nothing to the next one of the same shard
   t.equal(source.machine.isMerging, true);
 });
 
-t.test('a merge that has not begun is ruled out in its own log, and one that has is not', async (t) => {
+t.test('ForbidMerge in the source’s log aborts a merge only before it is prepared', async (t) => {
   const { epoch } = left;
   const prepare = admin({ $case: 'prepareMerge', value: { epoch, target: right } });
   const forbid = admin({ $case: 'forbidMerge', value: { epoch } });

@@ -10,7 +10,7 @@ t.setTimeout(120_000);
 
 const applied = { applied: true, current: null };
 const bounds = ['', 'b', 'c', 'd', 'e'].map((key) => Buffer.from(key));
-/** Aligned, apart by one store, by two, and by all three. */
+/** The stores of each shard. Neighbours differ by zero, one or two stores. */
 const stores = [
   [1, 2, 3],
   [1, 2, 3],
@@ -36,31 +36,34 @@ async function fiveShards(t: Test): Promise<StoreWorld> {
   return world;
 }
 
-t.test('small shards become as many as their keyspace began with, wherever their replicas are', async (t) => {
-  const world = await fiveShards(t);
-  const driver = new PlannerDriver(world, 3, undefined, { ...shardSizesDefault, perStore: 0, restMs: 0 });
-  await driver.until(() => driver.state.shards.size === 5, 'all shards are reported');
-  await driver.until(() => driver.state.shards.size === 1, 'one shard is left', 600_000);
-  const left = must([...driver.state.shards.all()][0], 'a shard');
-  t.same([left.startKey.length, left.endKey.length], [0, 0], 'it has the whole keyspace');
-  const { shardId } = left;
-  const leader = await world.leaderOf(shardId);
-  for (const key of ['a', 'b', 'c', 'd', 'e']) {
-    t.same(await world.get(leader, key, { shardId }), { value: key });
-    t.same(await world.write(leader, [set(key, '2')], {}, { shardId }), applied);
-  }
-  t.ok(
-    driver.finished.filter((o) => o.plan.kind === 'merge-shards' && o.state === 'success').length >= 4,
-    'it was operators that did it',
-  );
-  t.same(
-    [...world.stores.values()].flatMap((s) => s.fatals),
-    [],
-  );
-  await world.close();
-});
+t.test(
+  'small shards are merged down to the initial count of their keyspace, wherever their replicas are',
+  async (t) => {
+    const world = await fiveShards(t);
+    const driver = new PlannerDriver(world, 3, undefined, { ...shardSizesDefault, perStore: 0, restMs: 0 });
+    await driver.until(() => driver.state.shards.size === 5, 'all shards are reported');
+    await driver.until(() => driver.state.shards.size === 1, 'one shard is left', 600_000);
+    const left = must([...driver.state.shards.all()][0], 'a shard');
+    t.same([left.startKey.length, left.endKey.length], [0, 0], 'it has the whole keyspace');
+    const { shardId } = left;
+    const leader = await world.leaderOf(shardId);
+    for (const key of ['a', 'b', 'c', 'd', 'e']) {
+      t.same(await world.get(leader, key, { shardId }), { value: key });
+      t.same(await world.write(leader, [set(key, '2')], {}, { shardId }), applied);
+    }
+    t.ok(
+      driver.finished.filter((o) => o.plan.kind === 'merge-shards' && o.state === 'success').length >= 4,
+      'it was operators that did it',
+    );
+    t.same(
+      [...world.stores.values()].flatMap((s) => s.fatals),
+      [],
+    );
+    await world.close();
+  },
+);
 
-t.test('shards rest before they are merged, and what is switched off merges nothing', async (t) => {
+t.test('no shards are merged during the cooldown or when merging is disabled', async (t) => {
   for (const change of [{ restMs: 3_600_000 }, { restMs: 0, mergeBytes: 0 }]) {
     const world = await fiveShards(t);
     const driver = new PlannerDriver(world, 3, undefined, { ...shardSizesDefault, perStore: 0, ...change });

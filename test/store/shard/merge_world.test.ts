@@ -25,7 +25,7 @@ async function twoShards(rightLeader = 1, seed = 1): Promise<StoreWorld> {
   return world;
 }
 
-/** Asks for shard 2 to become a part of shard 1. */
+/** Requests a merge of shard 2 into shard 1. */
 async function ask(world: StoreWorld): Promise<void> {
   const leader = await world.leaderOf(2);
   const epoch = descriptor(world, leader, 2)?.epoch;
@@ -46,7 +46,7 @@ async function untilMerged(world: StoreWorld): Promise<void> {
   await world.clock.until(() => stores.every((id) => isMerged(world, id)), 'every store has merged');
 }
 
-/** As placement does: a store refuses while a replica is not up to date. */
+/** Repeats the request as placement does, because a store rejects it while a replica lags. */
 async function untilMergedByAsking(world: StoreWorld): Promise<void> {
   for (let asked = 0; asked < 20 && ![1, 2, 3].every((id) => isMerged(world, id)); asked++) {
     await ask(world);
@@ -57,9 +57,8 @@ async function untilMergedByAsking(world: StoreWorld): Promise<void> {
 }
 
 /**
- * The merge has begun, and the source waits: placement looks for lagging replicas before it begins, and a
- * store is lost right after. Without it nothing is merged, and unless someone asks nothing is taken back at
- * once.
+ * Leaves a merge prepared but stuck. A store crashes just after the check for lagging replicas, so the merge
+ * cannot commit. It is rolled back only after a timeout or a cancellation.
  */
 async function untilItWaits(world: StoreWorld, leader = 1): Promise<void> {
   await ask(world);
@@ -67,7 +66,7 @@ async function untilItWaits(world: StoreWorld, leader = 1): Promise<void> {
   await world.clock.until(() => descriptor(world, leader, 2)?.merge?.into !== undefined, 'the source waits');
 }
 
-t.test('a shard becomes a part of its neighbour on every store, wherever the two led', async (t) => {
+t.test('a shard is merged into its neighbour on every store, wherever their leaders are', async (t) => {
   for (const rightLeader of [1, 2, 3]) {
     const world = await twoShards(rightLeader);
     await ask(world);
@@ -87,31 +86,28 @@ t.test('a shard becomes a part of its neighbour on every store, wherever the two
   }
 });
 
-t.test(
-  'while it waits the source serves nothing; without a replica nothing is merged, and it serves again',
-  async (t) => {
-    const world = await twoShards();
-    await untilItWaits(world);
-    t.same(await world.get(1, 'x', { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
-    t.same(await world.write(1, [set('x', '9')], {}, { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
-    t.same(await world.get(1, 'a'), { value: '1' }, 'the target serves its own keys');
-    await world.clock.advance(2 * mergeRollbackAfterMs);
-    t.equal(descriptor(world, 1, 2)?.merge?.into, undefined);
-    t.match(descriptor(world, 1, 1), { endKey: Buffer.from('m'), epoch: { version: 2 } }, 'the target ruled it out');
-    t.same(await world.write(await world.leaderOf(2), [set('x', '9')], {}, { shardId: 2 }), applied);
-    await world.startStore(3);
-    await untilMergedByAsking(world);
-    t.same(await world.get(await world.leaderOf(1), 'x'), { value: '9' });
-    await world.close();
-  },
-);
+t.test('a prepared source serves nothing, and serves again after a missing replica aborts the merge', async (t) => {
+  const world = await twoShards();
+  await untilItWaits(world);
+  t.same(await world.get(1, 'x', { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
+  t.same(await world.write(1, [set('x', '9')], {}, { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
+  t.same(await world.get(1, 'a'), { value: '1' }, 'the target serves its own keys');
+  await world.clock.advance(2 * mergeRollbackAfterMs);
+  t.equal(descriptor(world, 1, 2)?.merge?.into, undefined);
+  t.match(descriptor(world, 1, 1), { endKey: Buffer.from('m'), epoch: { version: 2 } }, 'the target ruled it out');
+  t.same(await world.write(await world.leaderOf(2), [set('x', '9')], {}, { shardId: 2 }), applied);
+  await world.startStore(3);
+  await untilMergedByAsking(world);
+  t.same(await world.get(await world.leaderOf(1), 'x'), { value: '9' });
+  await world.close();
+});
 
-/** Placement gives the merge of shard 2 up. */
+/** Cancels the merge of shard 2, as placement does. */
 async function cancel(world: StoreWorld, epoch: Shard['epoch']): Promise<number> {
   return world.placement.command(await world.leaderOf(2), { $case: 'cancelMerge', value: { shardId: 2, epoch } });
 }
 
-t.test('a merge that has begun is taken back when placement asks, wherever the two lead', async (t) => {
+t.test('a prepared merge is rolled back on request, wherever the leaders are', async (t) => {
   for (const rightLeader of [1, 2]) {
     const world = await twoShards(rightLeader);
     await untilItWaits(world, rightLeader);
@@ -148,27 +144,24 @@ t.test('a merge that has not begun cannot begin after it was canceled', async (t
   await world.close();
 });
 
-t.test(
-  'while the target has no majority nobody can take the merge back; when it has one, the source serves',
-  async (t) => {
-    const world = await twoShards();
-    await untilItWaits(world);
-    // The source has two of three left, the target one.
-    await world.clock.resolve(world.store(2).store.replicas.destroy(1, 12));
-    await cancel(world, descriptor(world, 1, 2)?.epoch);
-    await world.clock.advance(4 * mergeRollbackAfterMs);
-    t.not(descriptor(world, 1, 2)?.merge?.into, undefined, 'it waits');
-    t.same(await world.get(await world.leaderOf(2), 'x', { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
-    await world.startStore(3);
-    await world.clock.until(() => descriptor(world, 1, 2)?.merge?.into === undefined, 'it is taken back');
-    t.same(await world.get(await world.leaderOf(2), 'x', { shardId: 2 }), { value: '2' });
-    t.match(descriptor(world, 1, 1), { endKey: Buffer.from('m') });
-    await world.close();
-  },
-);
+t.test('a merge cannot be rolled back until the target has a quorum again', async (t) => {
+  const world = await twoShards();
+  await untilItWaits(world);
+  // The source has two of three left, the target one.
+  await world.clock.resolve(world.store(2).store.replicas.destroy(1, 12));
+  await cancel(world, descriptor(world, 1, 2)?.epoch);
+  await world.clock.advance(4 * mergeRollbackAfterMs);
+  t.not(descriptor(world, 1, 2)?.merge?.into, undefined, 'it waits');
+  t.same(await world.get(await world.leaderOf(2), 'x', { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
+  await world.startStore(3);
+  await world.clock.until(() => descriptor(world, 1, 2)?.merge?.into === undefined, 'it is taken back');
+  t.same(await world.get(await world.leaderOf(2), 'x', { shardId: 2 }), { value: '2' });
+  t.match(descriptor(world, 1, 1), { endKey: Buffer.from('m') });
+  await world.close();
+});
 
 t.test(
-  'given up at any moment, with or without a power failure, a merge ends with both shards or with one',
+  'a merge that is cancelled at any point, even with a power failure, commits or aborts on all stores',
   async (t) => {
     const ends = { merged: 0, both: 0 };
     for (let seed = 1; seed <= 16; seed++) {
@@ -205,7 +198,7 @@ t.test(
   },
 );
 
-t.test('power fails at any moment of a merge: each store ends with both shards or with the merged one', async (t) => {
+t.test('a merge that is hit by a power failure at any point commits or aborts on all stores', async (t) => {
   let merged = 0;
   for (let seed = 1; seed <= 12; seed++) {
     const world = await twoShards(1 + (seed % 3), seed);
@@ -234,7 +227,7 @@ t.test('power fails at any moment of a merge: each store ends with both shards o
   t.ok(merged > 0, 'some of them were merged');
 });
 
-t.test('a store that was away for the merge itself takes the source in when it comes back', async (t) => {
+t.test('a store that was down during the merge absorbs the source when it returns', async (t) => {
   const world = await twoShards();
   await ask(world);
   await world.clock.until(() => isMerged(world, 1) || isMerged(world, 2), 'a store has merged');
@@ -249,23 +242,20 @@ t.test('a store that was away for the merge itself takes the source in when it c
   await world.close();
 });
 
-t.test(
-  'where the source is gone the target can not take it in: its replica is quarantined, the others merge',
-  async (t) => {
-    const world = await twoShards();
-    await ask(world);
-    await world.clock.until(() => descriptor(world, 1, 2)?.merge?.into !== undefined, 'the source waits');
-    await world.clock.advance(20);
-    t.equal(isMerged(world, 1), false, 'the target has not taken it in yet');
-    await world.clock.resolve(world.store(3).store.replicas.destroy(2, 23));
-    await world.clock.until(() => isMerged(world, 1) && isMerged(world, 2), 'the others have merged');
-    await world.clock.advance(1_000);
-    const { replicas } = world.store(3).store;
-    t.same(
-      [...replicas.quarantined()].map((machine) => machine.shardId),
-      [1],
-    );
-    t.same(await world.get(await world.leaderOf(1), 'x'), { value: '2' });
-    await world.close();
-  },
-);
+t.test('a target replica whose local source was destroyed is quarantined, and the others merge', async (t) => {
+  const world = await twoShards();
+  await ask(world);
+  await world.clock.until(() => descriptor(world, 1, 2)?.merge?.into !== undefined, 'the source waits');
+  await world.clock.advance(20);
+  t.equal(isMerged(world, 1), false, 'the target has not taken it in yet');
+  await world.clock.resolve(world.store(3).store.replicas.destroy(2, 23));
+  await world.clock.until(() => isMerged(world, 1) && isMerged(world, 2), 'the others have merged');
+  await world.clock.advance(1_000);
+  const { replicas } = world.store(3).store;
+  t.same(
+    [...replicas.quarantined()].map((machine) => machine.shardId),
+    [1],
+  );
+  t.same(await world.get(await world.leaderOf(1), 'x'), { value: '2' });
+  await world.close();
+});

@@ -12,7 +12,7 @@ import { testShard } from '../support/machine_driver.js';
 
 const number = fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER });
 
-t.test('a session’s row has every field of its message, in the bytes that generated code writes', async () => {
+t.test('the session encoder writes every field exactly as the generated code does', async () => {
   const plain = { noNullPrototype: true };
   const counter = fc.uint8Array({ minLength: 1 }).map((bytes) => Buffer.from(bytes));
   const finding = fc.record(
@@ -38,7 +38,7 @@ t.test('a session’s row has every field of its message, in the bytes that gene
     fc.property(record, (fields) => {
       const bytes = encodeSessionRecord(fields);
       if (!bytes.equals(SessionRecord.encode(fields).finish())) throw new Error('other bytes');
-      // A field that is new in the message shows up here: the type has it, and the row must too.
+      // This catches a field that was added to the message but not to the hand-written encoder.
       const again: SessionRecord = SessionRecord.decode(bytes);
       for (const key of Object.keys(SessionRecord.create()) as (keyof SessionRecord)[]) {
         if (!isDeepStrictEqual(again[key], fields[key])) throw new Error(key);
@@ -47,7 +47,7 @@ t.test('a session’s row has every field of its message, in the bytes that gene
   );
 });
 
-t.test('a replica’s row is that of generated code at any position', async () => {
+t.test('the replica record encoder matches the generated code at any position', async () => {
   const shard = testShard();
   const head = encodeReplicaRecord({ replicaId: 11, state: ReplicaState.NORMAL, shard });
   fc.assert(

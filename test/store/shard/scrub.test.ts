@@ -23,9 +23,9 @@ async function write(world: StoreWorld, key: string, value: string, shard = shar
   return world.write(await world.leaderOf(shard), [set(key, value)], {}, { shardId: shard });
 }
 
-/** A row of a store's engine is changed by nobody who should: a bad disk, a bug. null deletes it. */
+/** Changes a row directly in a store's engine, as a bad disk or a bug would. A null value deletes it. */
 async function alter(world: StoreWorld, storeId: number, key: Buffer, value: string | null): Promise<void> {
-  // By then the store has written what it holds. It would go over the change.
+  // Let the store flush its buffered writes first, or they would overwrite the change.
   await world.clock.advance(2_000);
   const { engine } = world.store(storeId);
   const batch = engine.newBatch();
@@ -38,7 +38,7 @@ const rowKey = (key: string): Buffer => dataKey(1, Buffer.from(key));
 
 const statesOf = (verdict: ScrubVerdict): string[] => verdict.replicas.map((r) => `${r.storeId} ${r.state}`);
 
-t.test('equal replicas are found equal, at one index, with their rows counted', async (t) => {
+t.test('identical replicas are reported as consistent at one index, with their row counts', async (t) => {
   const world = await oneShard();
   for (let i = 0; i < 50; i++) await write(world, `k${i}`, `v${i}`);
   const placement = new PlannerDriver(world, 3);
@@ -60,7 +60,7 @@ const corruptions: readonly (readonly [string, string, string | null])[] = [
   ['a row came from nowhere', 'k7x', 'v'],
 ];
 for (const [what, key, value] of corruptions) {
-  t.test(`when ${what} on one store, its replica is named, and named until it is well again`, async (t) => {
+  t.test(`when ${what} on one store, its replica is reported as inconsistent until it matches again`, async (t) => {
     const world = await oneShard();
     for (let i = 0; i < 20; i++) await write(world, `k${i}`, `v${i}`);
     await alter(world, 2, rowKey(key), value);
@@ -81,7 +81,7 @@ for (const [what, key, value] of corruptions) {
   });
 }
 
-t.test('a client session that is not the same everywhere is found, too', async (t) => {
+t.test('a client session that differs between replicas is detected', async (t) => {
   const world = await oneShard();
   const leader = await world.leaderOf(shardId);
   await world.write(leader, [set('a', '1')], { sessionId: 9, sequence: 1 });
@@ -123,7 +123,7 @@ t.test('a shard without a leader, and one with a single replica, are unchecked w
   await world.close();
 });
 
-t.test('replicas are equal at their index while writes, sessions, a split and leader changes go on', async (t) => {
+t.test('replicas stay consistent during concurrent writes, a split and leader changes', async (t) => {
   const world = await oneShard();
   const placement = new PlannerDriver(world, 3);
   let stopped = false;
@@ -174,27 +174,24 @@ t.test('replicas are equal at their index while writes, sessions, a split and le
   await world.close();
 });
 
-t.test(
-  'a store that restarts in the middle of it is checked late or not at all, but not called different',
-  async (t) => {
-    const world = await oneShard();
-    const value = 'x'.repeat(64 * 1024);
-    for (let i = 0; i < 32; i++) await write(world, `k${i}`, value);
-    const placement = new PlannerDriver(world, 3, 256 * 1024);
-    await placement.until(() => placement.state.shards.get(shardId) !== undefined, 'the shard is reported');
-    const check = must(placement.scrubber.request(shardId), 'a check');
-    await placement.until(() => world.store(2).store.checksums.stats.running === 1, 'it is under way');
-    const behind = (await world.leaderOf(shardId)) === 3 ? 2 : 3;
-    await world.crashStore(behind);
-    await world.startStore(behind);
-    await placement.until(() => check.verdict !== null, 'the verdict', 600_000);
-    t.not(check.verdict?.outcome, 'inconsistent');
-    t.equal(check.verdict?.replicas.filter((r) => r.state === 'agrees').length, 3, 'the log brought the command again');
-    await world.close();
-  },
-);
+t.test('a store that restarts during a check is never reported as inconsistent', async (t) => {
+  const world = await oneShard();
+  const value = 'x'.repeat(64 * 1024);
+  for (let i = 0; i < 32; i++) await write(world, `k${i}`, value);
+  const placement = new PlannerDriver(world, 3, 256 * 1024);
+  await placement.until(() => placement.state.shards.get(shardId) !== undefined, 'the shard is reported');
+  const check = must(placement.scrubber.request(shardId), 'a check');
+  await placement.until(() => world.store(2).store.checksums.stats.running === 1, 'it is under way');
+  const behind = (await world.leaderOf(shardId)) === 3 ? 2 : 3;
+  await world.crashStore(behind);
+  await world.startStore(behind);
+  await placement.until(() => check.verdict !== null, 'the verdict', 600_000);
+  t.not(check.verdict?.outcome, 'inconsistent');
+  t.equal(check.verdict?.replicas.filter((r) => r.state === 'agrees').length, 3, 'the log brought the command again');
+  await world.close();
+});
 
-t.test('checksums are read no faster than they may be', async (t) => {
+t.test('checksums respect the rate limit', async (t) => {
   const world = await oneShard();
   const value = 'x'.repeat(64 * 1024);
   for (let i = 0; i < 32; i++) await write(world, `k${i}`, value);
@@ -208,7 +205,7 @@ t.test('checksums are read no faster than they may be', async (t) => {
   await world.close();
 });
 
-t.test('past the bound of checksums at once a store refuses, and says so', async (t) => {
+t.test('a store reports a failure for checksums above its concurrency limit', async (t) => {
   const world = await oneShard();
   const value = 'x'.repeat(64 * 1024);
   for (let i = 0; i < 16; i++) await write(world, `k${i}`, value);
@@ -232,7 +229,7 @@ t.test('past the bound of checksums at once a store refuses, and says so', async
   await world.close();
 });
 
-t.test('a store that stops gives its checksums up and closes', async (t) => {
+t.test('a stopping store cancels its checksums', async (t) => {
   const world = await oneShard();
   for (let i = 0; i < 16; i++) await write(world, `k${i}`, 'x'.repeat(64 * 1024));
   const value = { shardId, checkId: 1, bytesPerSecond: 64 * 1024 };

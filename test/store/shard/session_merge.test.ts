@@ -11,7 +11,7 @@ function merge(target: SessionTable, source: SessionTable): SessionTable {
   return SessionTable.load(mergeSessions(target.rows(), source.rows(), 20));
 }
 
-t.test('of a write whose keys a split separated, each part takes effect once, merged again or not', async (t) => {
+t.test('each part of a write that a split separated is applied once, even after a merge', async (t) => {
   for (const tookEffect of [false, true]) {
     const parent = new SessionTable();
     parent.record(first(5, tookEffect ? 2 : 1), 10, took);
@@ -30,7 +30,7 @@ t.test('of a write whose keys a split separated, each part takes effect once, me
   }
 });
 
-t.test('below the higher floor of the two shards everything has expired', async (t) => {
+t.test('sequences below the higher low watermark of the two shards are expired', async (t) => {
   const source = new SessionTable();
   const target = new SessionTable();
   source.record(first(5, 40, 40), 10, took);
@@ -41,7 +41,7 @@ t.test('below the higher floor of the two shards everything has expired', async 
   }
 });
 
-t.test('a session that one of the two shards may have dropped counts as dropped', async (t) => {
+t.test('a session that either shard may have evicted counts as evicted', async (t) => {
   const target = new SessionTable({ sessions: 1, sequences: 4 });
   target.record(first(of(7), 1, 1), 10, took);
   target.record(first(of(8), 1, 1), 11, took);
@@ -52,24 +52,21 @@ t.test('a session that one of the two shards may have dropped counts as dropped'
   t.equal(sessionsIn(merged), 1, 'session 8 is not known to the source, but that one dropped nothing');
 });
 
-t.test(
-  'after a merge a session that one of the shards had dropped and made again still refuses uncertain retries',
-  async (t) => {
-    const target = new SessionTable({ sessions: 1, sequences: 4 });
-    target.record(first(of(7), 1, 1), 10, took);
-    target.record(first(of(8), 1, 1), 11, took);
-    target.record(first(of(7), 2, 1), 12, took);
-    const source = new SessionTable();
-    source.record(first(of(7), 3, 1), 10, took);
-    source.record(first(of(9), 1, 1), 11, took);
-    const merged = merge(target, source);
-    t.equal(merged.judge(retry(of(7), 1)), 'expired', 'it took effect before the target dropped the session');
-    t.same([merged.judge(retry(of(7), 2)), merged.judge(retry(of(7), 3))], ['duplicate', 'duplicate']);
-    t.equal(merged.judge(retry(of(9), 2)), 'apply', 'the target never dropped so young a session');
-  },
-);
+t.test('after a merge, a session that was evicted and recreated still rejects unrecorded retries', async (t) => {
+  const target = new SessionTable({ sessions: 1, sequences: 4 });
+  target.record(first(of(7), 1, 1), 10, took);
+  target.record(first(of(8), 1, 1), 11, took);
+  target.record(first(of(7), 2, 1), 12, took);
+  const source = new SessionTable();
+  source.record(first(of(7), 3, 1), 10, took);
+  source.record(first(of(9), 1, 1), 11, took);
+  const merged = merge(target, source);
+  t.equal(merged.judge(retry(of(7), 1)), 'expired', 'it took effect before the target dropped the session');
+  t.same([merged.judge(retry(of(7), 2)), merged.judge(retry(of(7), 3))], ['duplicate', 'duplicate']);
+  t.equal(merged.judge(retry(of(9), 2)), 'apply', 'the target never dropped so young a session');
+});
 
-t.test('what a write found is on record once, whichever of the shards know it', async (t) => {
+t.test('the results of a write are kept once, whichever shards had them', async (t) => {
   const findings = [{ found: true, counter: Buffer.alloc(8) }];
   const parent = new SessionTable();
   parent.record(first(5, 1), 10, { ...took, findings });

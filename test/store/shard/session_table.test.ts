@@ -32,7 +32,7 @@ t.test('a write without a session always takes effect', async (t) => {
   t.equal(sessionsIn(table), 0);
 });
 
-t.test('a recorded sequence is a duplicate, whether it says that it is a retry or not', async (t) => {
+t.test('a recorded sequence is a duplicate, with or without the retry flag', async (t) => {
   const table = new SessionTable();
   table.record(first(7, 3, 1), 10, took);
   t.equal(table.judge(retry(7, 3)), 'duplicate');
@@ -41,16 +41,13 @@ t.test('a recorded sequence is a duplicate, whether it says that it is a retry o
   t.equal(table.judge(retry(8, 3)), 'apply');
 });
 
-t.test(
-  'whatever comes below what the client has seen answered has expired: a late attempt must not undo what came after',
-  async (t) => {
-    const table = new SessionTable();
-    table.record(first(7, 9, 5), 10, took);
-    t.equal(table.judge(retry(7, 4)), 'expired');
-    t.equal(table.judge(first(7, 4)), 'expired');
-    t.equal(table.judge(retry(7, 5)), 'apply');
-  },
-);
+t.test('a sequence below the low watermark is expired, so a delayed attempt cannot undo later writes', async (t) => {
+  const table = new SessionTable();
+  table.record(first(7, 9, 5), 10, took);
+  t.equal(table.judge(retry(7, 4)), 'expired');
+  t.equal(table.judge(first(7, 4)), 'expired');
+  t.equal(table.judge(retry(7, 5)), 'apply');
+});
 
 t.test('a counter that is kept for retries does not keep its log entry in memory', async (t) => {
   const table = new SessionTable();
@@ -61,7 +58,7 @@ t.test('a counter that is kept for retries does not keep its log entry in memory
   t.not(kept?.counter.buffer, entry.buffer);
 });
 
-t.test('past the limit of sequences the floor rises over the lowest ones', async (t) => {
+t.test('above the sequence limit, the low watermark rises past the lowest sequences', async (t) => {
   const table = new SessionTable(small);
   for (const sequence of [1, 2, 3, 4, 5, 6]) table.record(first(7, sequence), 10 + sequence, took);
   t.equal(table.judge(retry(7, 2)), 'expired');
@@ -69,7 +66,7 @@ t.test('past the limit of sequences the floor rises over the lowest ones', async
   t.equal(table.judge(retry(7, 6)), 'duplicate');
 });
 
-t.test('the highest sequence that there is can be forgotten, too, and the row stays readable', (t) => {
+t.test('the largest possible sequence can be forgotten, and the row stays readable', (t) => {
   const rows = new Rows();
   const table = new SessionTable();
   const findings = Array.from({ length: commandOpsMax }, () => ({ found: true, counter: Buffer.alloc(8) }));
@@ -82,7 +79,7 @@ t.test('the highest sequence that there is can be forgotten, too, and the row st
   t.end();
 });
 
-t.test('past the limit of findings the floor rises over the oldest ones, so that the row stays small', async (t) => {
+t.test('above the result limit, the low watermark rises past the oldest results', async (t) => {
   const table = new SessionTable();
   const findings = Array.from({ length: commandOpsMax }, () => ({ found: true, counter: Buffer.alloc(8) }));
   const count = sessionResultsMax / commandOpsMax + 2;
@@ -93,23 +90,20 @@ t.test('past the limit of findings the floor rises over the oldest ones, so that
   t.same(table.answerOf(retry(7, count)).findings, findings);
 });
 
-t.test(
-  'past the limit of sessions the one used longest ago goes, and retries of sessions that may be that one expire',
-  async (t) => {
-    const table = new SessionTable(small);
-    for (const id of [1, 2, 3]) table.record(first(of(id), 1), 10 + id, took);
-    t.equal(table.judge(retry(of(9), 1)), 'apply', 'nothing was dropped yet');
-    table.record(first(of(1), 2), 20, took);
-    table.record(first(of(4), 1), 21, took);
-    t.equal(sessionsIn(table), 3);
-    t.equal(table.judge(retry(of(2), 1)), 'expired');
-    t.equal(table.judge(first(of(2), 1)), 'apply');
-    t.equal(table.judge(retry(of(9), 1)), 'apply', 'a younger session was never dropped');
-    t.equal(table.judge(retry(of(1), 1)), 'duplicate');
-  },
-);
+t.test('above the session limit, the least recently used session is evicted and its retries expire', async (t) => {
+  const table = new SessionTable(small);
+  for (const id of [1, 2, 3]) table.record(first(of(id), 1), 10 + id, took);
+  t.equal(table.judge(retry(of(9), 1)), 'apply', 'nothing was dropped yet');
+  table.record(first(of(1), 2), 20, took);
+  table.record(first(of(4), 1), 21, took);
+  t.equal(sessionsIn(table), 3);
+  t.equal(table.judge(retry(of(2), 1)), 'expired');
+  t.equal(table.judge(first(of(2), 1)), 'apply');
+  t.equal(table.judge(retry(of(9), 1)), 'apply', 'a younger session was never dropped');
+  t.equal(table.judge(retry(of(1), 1)), 'duplicate');
+});
 
-t.test('a session that was dropped and made again does not apply a late retry a second time', async (t) => {
+t.test('a session that was evicted and recreated does not apply a late retry again', async (t) => {
   const table = new SessionTable(small);
   table.record(first(of(5), 3, 3), 10, took);
   for (const id of [6, 7, 8]) table.record(first(of(id), 1), 10 + id, took);
@@ -126,7 +120,7 @@ t.test('a session that was dropped and made again does not apply a late retry a 
   }
 });
 
-t.test('a session older than one that was dropped counts as one that may have been dropped', async (t) => {
+t.test('an unknown session that is older than an evicted one counts as possibly evicted', async (t) => {
   const table = new SessionTable(small);
   for (const id of [5, 6, 7, 8]) table.record(first(of(id), 1), 10 + id, took);
   t.equal(table.judge(retry(of(4), 1)), 'expired');
@@ -136,7 +130,7 @@ t.test('a session older than one that was dropped counts as one that may have be
   t.equal(table.judge(retry(of(9), 2)), 'apply', 'a younger one does not');
 });
 
-t.test('of sessions used at one log index the lowest id goes, whatever the order of use', async (t) => {
+t.test('among sessions last used at the same log index, the lowest id is evicted', async (t) => {
   for (const order of [
     [3, 1, 2],
     [2, 3, 1],
@@ -149,7 +143,7 @@ t.test('of sessions used at one log index the lowest id goes, whatever the order
   }
 });
 
-t.test('an evicted session is deleted from the rows and the mark of it is written', async (t) => {
+t.test('eviction deletes the session’s row and updates the table’s own row', async (t) => {
   const table = new SessionTable(small);
   for (const id of [1, 2, 3]) table.record(first(of(id), 1), 10 + id, took);
   table.takeChanges();
@@ -163,7 +157,7 @@ t.test('an evicted session is deleted from the rows and the mark of it is writte
   t.same(table.takeChanges(), [], 'each change is taken once');
 });
 
-t.test('a user who invents sessions makes the shard forget its own, and never those of others', async (t) => {
+t.test('a user who invents sessions evicts only their own', async (t) => {
   const [ada, bob] = [1, 2];
   const highest = sessionIdFor(2 ** 42, bob);
   const table = new SessionTable(small);
@@ -184,20 +178,20 @@ interface Step {
   readonly sequence: number;
   readonly acked: number;
   readonly retry: boolean;
-  /** Its compare-and-swap finds something else. */
+  /** True if its compare-and-swap fails. */
   readonly fails: boolean;
 }
 
 const steps = fc.array(
   fc.record({
-    // Of two users, who have up to three each.
+    // Two users with a few sessions each.
     sessionId: fc.integer({ min: 0, max: 6 }).map((id) => sessionIdFor(id, id % 2)),
     sequence: fc.integer({ min: 1, max: 12 }),
     acked: fc.integer({ min: 0, max: 8 }),
     retry: fc.boolean(),
     fails: fc.boolean(),
   }),
-  // As long as allowed: a session has to be dropped, made again and asked once more.
+  // Use long scripts, so that a session can be evicted, recreated and retried.
   { maxLength: 80, size: 'max' },
 );
 
@@ -209,7 +203,7 @@ function applyStep(table: SessionTable, step: Step, index: number): string {
   return step.fails ? 'failed' : 'apply';
 }
 
-t.test('a table loaded from its rows judges as the one in memory, at any point', async () => {
+t.test('a table loaded from its rows gives the same verdicts as the one in memory', async () => {
   fc.assert(
     fc.property(steps, fc.integer({ min: 1, max: 5 }), (script, batchSize) => {
       const rows = new Rows();
@@ -235,7 +229,7 @@ t.test('a retry never takes effect twice, however sessions and sequences are for
       script.forEach((step, at) => {
         if (step.sessionId === 0) return;
         const name = `${step.sessionId}/${step.sequence}`;
-        // A client calls only its first attempt a first attempt.
+        // A client always sets the retry flag when it repeats a write.
         const verdict = applyStep(table, { ...step, retry: effects.has(name) || step.retry }, at + 1);
         if (verdict !== 'apply') return;
         if (effects.has(name)) throw new Error(`${name} took effect twice`);
@@ -260,7 +254,7 @@ t.test('the table stays within its limits', async () => {
   );
 });
 
-t.test("a split's copy begins with the new shard's log: it judges as before and takes its first indexes", async (t) => {
+t.test('the copy for a split keeps its verdicts and uses the log indexes of the new shard', async (t) => {
   const table = new SessionTable();
   table.record(first(9, 3, 2), 70_000, took);
   table.record(first(8, 1), 70_001, took);

@@ -40,7 +40,7 @@ class Replica {
     this.driver.host.onChecksum = (request) => this.checksums.take(request);
   }
 
-  /** Applies entries, cut into batches of the given sizes, again and again. */
+  /** Applies entries in batches, cycling through the given batch sizes. */
   async apply(entries: readonly (readonly Command[])[], sizes: readonly number[]): Promise<ReplicaChecksum[]> {
     // A leader's first entry. With it, the replica has a record in the engine.
     await this.driver.entry();
@@ -79,7 +79,7 @@ const entries: readonly (readonly Command[])[] = [
   [write([set('b', '2')], session(7, 3)), write([del('a')])],
 ];
 
-t.test('a checksum is of the state right after its command, however entries are cut into batches', async (t) => {
+t.test('a checksum covers the state right after its command, regardless of batching', async (t) => {
   const expected = await new Replica().apply(entries, [1]);
   t.same(
     expected.map(({ failure, index, rows }) => [failure, index, rows]),
@@ -88,7 +88,7 @@ t.test('a checksum is of the state right after its command, however entries are 
       // a, z, two sessions, the table's own record; m is gone.
       ['', 10, 5],
       ['', 11, 6],
-      // z went with the split.
+      // The split moved z to the other shard.
       ['', 13, 6],
     ],
   );
@@ -120,7 +120,7 @@ t.test('a checksum sees deleted ranges, and what was written after them', async 
   }
 });
 
-t.test('a checksum leaves out what has expired, because not every replica still has its row', async (t) => {
+t.test('a checksum skips expired entries, because not every replica still has their rows', async (t) => {
   const brief = { kind: 'set', key: Buffer.from('a'), value: Buffer.from('1'), expireInMs: 500 } as const;
   const sums = [];
   for (const isRemoved of [false, true]) {
@@ -146,7 +146,7 @@ t.test('a checksum leaves out what has expired, because not every replica still 
   t.same(sums[0], sums[1]);
 });
 
-t.test('a checksum command in the log is shown as one', async (t) => {
+t.test('log inspection decodes a checksum command', async (t) => {
   const data = encodeEntryPayload([checksum(99)], plainStamp(1));
   const entry = { index: 7, term: 6, type: EntryType.EntryNormal, data };
   t.match(decodeInspected({ index: 7, entry }), {
@@ -154,7 +154,7 @@ t.test('a checksum command in the log is shown as one', async (t) => {
   });
 });
 
-t.test('a replica whose record is not where it should be gets no checksum', async (t) => {
+t.test('a checksum fails if the replica’s record is at an unexpected index', async (t) => {
   const replica = new Replica();
   await replica.driver.entry(write([set('a', '1')]));
   const elsewhere = new Checksums({
@@ -170,7 +170,7 @@ t.test('a replica whose record is not where it should be gets no checksum', asyn
   t.match(replica.reports, [{ failure: /the engine is at index \d+, the replica was at/ }]);
 });
 
-t.test('checksums that cannot be sent to placement are kept, the latest ones up to a bound', async (t) => {
+t.test('unsent checksums are queued up to a limit, and the oldest are dropped', async (t) => {
   const clock = new VirtualClock();
   const sent: number[] = [];
   let opened = false;

@@ -51,7 +51,7 @@ t.test('a swap sees the writes of earlier entries and commands of its batch', as
   t.equal(await driver.get('a'), '3');
 });
 
-t.test('one failed swap fails the whole command and says what was there', async (t) => {
+t.test('one failed swap fails the whole command and returns the current value', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(write([set('a', '1')]));
   const [outcome] = await driver.entry(write([set('b', '2'), swap('a', '7', '8'), del('a')]));
@@ -60,7 +60,7 @@ t.test('one failed swap fails the whole command and says what was there', async 
   t.equal(await driver.get('b'), null);
 });
 
-t.test('a swap may expect no value, and may delete; an empty value is not no value', async (t) => {
+t.test('a swap can expect a missing key or delete one, and an empty value differs from a missing key', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   t.match(await driver.entry(write([swap('a', null, '')])), [written]);
   t.match((await driver.entry(write([swap('a', null, '1')])))[0], { kind: 'conflict', current: Buffer.alloc(0) });
@@ -68,7 +68,7 @@ t.test('a swap may expect no value, and may delete; an empty value is not no val
   t.equal(await driver.get('a'), null);
 });
 
-t.test('a key outside of the shard’s present range fails its command and nothing of it is applied', async (t) => {
+t.test('a key outside the shard’s current range fails the whole command', async (t) => {
   const driver = new MachineDriver(
     new MemoryEngine(),
     testShard({ startKey: Buffer.from('b'), endKey: Buffer.from('m') }),
@@ -99,7 +99,7 @@ t.test('a replica stops at an entry of a later cluster version', async (t) => {
   await t.rejects(driver.entry(write([set('a', '1')])), /cluster version 3, and it supports cluster versions 1 to 2/);
 });
 
-t.test('a revision follows one that the write names, unless that is far ahead of the shard', async (t) => {
+t.test('a revision is raised above `after`, unless that is far ahead of the shard', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   driver.clusterVersion = 1;
   const revisionAfter = async (after: number): Promise<number> => {
@@ -127,7 +127,7 @@ t.test('a retried write takes effect once, in memory and after a restart', async
   t.equal(await restarted.get('a'), '2');
 });
 
-t.test('a retried deletion of a range takes effect once: what was written meanwhile stays', async (t) => {
+t.test('a retried range delete is applied once and keeps later writes', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   const deletion = { sessionId: 7, sequence: 1 };
   await driver.entry(write([set('a', '1'), set('b', '1'), set('c', '1')]));
@@ -136,7 +136,7 @@ t.test('a retried deletion of a range takes effect once: what was written meanwh
   t.same([await driver.get('a'), await driver.get('b'), await driver.get('c')], ['2', null, '1']);
 });
 
-t.test('a range that is not all in the shard is not deleted at all', async (t) => {
+t.test('a range that extends beyond the shard is not deleted at all', async (t) => {
   const driver = new MachineDriver(new MemoryEngine(), testShard({ endKey: Buffer.from('m') }));
   await driver.entry(write([set('a', '1')]));
   t.match(await driver.entry(write([delRange('a', 'n')])), [{ kind: 'keyNotInShard' }]);
@@ -154,7 +154,7 @@ t.test('a retried swap that took effect reports success, one that failed never s
   t.match((await driver.entry(write([swap('b', 'x', 'y')], two)))[0], { kind: 'conflict', current: null });
   await driver.entry(write([set('b', 'x')]));
   t.match(await driver.entry(write([swap('a', null, '1')], { ...one, retry: true })), [written]);
-  // The client may know that its swap failed: an attempt that was overtaken must not swap now.
+  // The client may have seen its swap fail, so a delayed attempt must not succeed now.
   const late = { kind: 'sessionExpired', sessionId: 5 };
   t.same(await driver.entry(write([swap('b', 'x', 'y')], { ...two, retry: true })), [late]);
   t.same(await driver.entry(write([swap('b', 'x', 'y')], two)), [late]);
@@ -163,7 +163,7 @@ t.test('a retried swap that took effect reports success, one that failed never s
   t.match((await driver.entry(write([swap('b', 'x', 'y')], { ...two, retry: true })))[0], { kind: 'conflict' });
 });
 
-t.test('a retry below what was answered has expired', async (t) => {
+t.test('a retry below the low watermark is expired', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(write([set('a', '1')], { sessionId: 5, sequence: 9, ackedBelow: 9 }));
   const [outcome] = await driver.entry(write([set('a', '0')], { sessionId: 5, sequence: 3, retry: true }));
@@ -194,28 +194,31 @@ const splitAtM = {
   }),
 };
 
-t.test('a split cuts the range, raises both versions, copies sessions and writes both records at once', async (t) => {
-  const driver = new MachineDriver(new MemoryEngine());
-  await driver.entry(write([set('a', '1'), set('x', '2')], { sessionId: 5, sequence: 1 }));
-  const [outcome, late] = (await driver.batch([[split(splitAtM)], [write([set('x', '3')])]])).flat();
-  t.match(outcome, {
-    kind: 'split',
-    left: { shardId: 1, endKey: Buffer.from('m'), epoch: { confVer: 1, version: 2 } },
-    right: { shardId: 2, startKey: Buffer.from('m'), epoch: { confVer: 1, version: 2 } },
-  });
-  t.match(late, { kind: 'keyNotInShard' }, 'the write behind it in the same batch finds the new range');
-  t.match(await recordOf(driver.engine, 1), { appliedIndex: 8, shard: { epoch: { version: 2 } } });
-  t.match(await recordOf(driver.engine, 2), {
-    replicaId: 21,
-    appliedIndex: 5,
-    appliedTerm: 5,
-    state: ReplicaState.NORMAL,
-  });
-  t.match(driver.host.children, [{ parentShardId: 1, replicaId: 21 }]);
-  t.equal((await sessionsOf(driver.engine, 2)).judge(retry(5, 1)), 'duplicate');
-  t.equal(driver.host.children[0]?.sessions.judge(retry(5, 1)), 'duplicate');
-  t.equal(await driver.get('x'), '2', 'no row moves');
-});
+t.test(
+  'a split divides the range, raises both versions, copies sessions and writes both records atomically',
+  async (t) => {
+    const driver = new MachineDriver(new MemoryEngine());
+    await driver.entry(write([set('a', '1'), set('x', '2')], { sessionId: 5, sequence: 1 }));
+    const [outcome, late] = (await driver.batch([[split(splitAtM)], [write([set('x', '3')])]])).flat();
+    t.match(outcome, {
+      kind: 'split',
+      left: { shardId: 1, endKey: Buffer.from('m'), epoch: { confVer: 1, version: 2 } },
+      right: { shardId: 2, startKey: Buffer.from('m'), epoch: { confVer: 1, version: 2 } },
+    });
+    t.match(late, { kind: 'keyNotInShard' }, 'the write behind it in the same batch finds the new range');
+    t.match(await recordOf(driver.engine, 1), { appliedIndex: 8, shard: { epoch: { version: 2 } } });
+    t.match(await recordOf(driver.engine, 2), {
+      replicaId: 21,
+      appliedIndex: 5,
+      appliedTerm: 5,
+      state: ReplicaState.NORMAL,
+    });
+    t.match(driver.host.children, [{ parentShardId: 1, replicaId: 21 }]);
+    t.equal((await sessionsOf(driver.engine, 2)).judge(retry(5, 1)), 'duplicate');
+    t.equal(driver.host.children[0]?.sessions.judge(retry(5, 1)), 'duplicate');
+    t.equal(await driver.get('x'), '2', 'no row moves');
+  },
+);
 
 t.test('a split is refused at another epoch, outside of the range, and without an id for every replica', async (t) => {
   const driver = new MachineDriver(new MemoryEngine(), testShard({ startKey: Buffer.from('c') }));
@@ -229,7 +232,7 @@ t.test('a split is refused at another epoch, outside of the range, and without a
   t.same(driver.machine.shard.epoch, { confVer: 1, version: 1 });
 });
 
-t.test('a split whose new replica was here and is gone drops the right-hand rows', async (t) => {
+t.test('a split drops the right-hand rows if this store has already removed the new replica', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(write([set('a', '1'), set('x', '2')]));
   driver.host.allowChildren = false;
@@ -275,47 +278,44 @@ function change(
   return { transition, changes, context };
 }
 
-t.test(
-  'a learner is added, and a joint change swaps a voter, with the roles and the epoch to show for it',
-  async (t) => {
-    const driver = new MachineDriver(new MemoryEngine());
-    const add = change({ confVer: 1, version: 1 }, [{ type: ConfChangeType.AddLearnerNode, replicaId: 14 }], {
-      adds: [[14, 4]],
-    });
-    await driver.confChange(add, confState([11, 12, 13], { learners: [14] }));
-    t.match(driver.machine.shard, { epoch: { confVer: 2, version: 1 } });
-    t.equal(driver.machine.hostOf(14), 4);
-    const enter = change(
-      { confVer: 2, version: 1 },
-      [
-        { type: ConfChangeType.AddNode, replicaId: 14 },
-        { type: ConfChangeType.RemoveNode, replicaId: 13 },
-      ],
-      { joint: true },
-    );
-    const joint = confState([11, 12, 14], { votersOutgoing: [11, 12, 13] });
-    await driver.confChange(enter, joint);
-    t.same(
-      driver.machine.shard.replicas.map((r) => [r.replicaId, r.role]),
-      [
-        [11, ReplicaRole.VOTER],
-        [12, ReplicaRole.VOTER],
-        [13, ReplicaRole.OUTGOING_VOTER],
-        [14, ReplicaRole.INCOMING_VOTER],
-      ],
-    );
-    t.same(confStateOf(driver.machine.shard), joint, 'the descriptor alone restores the configuration');
-    t.same(await driver.entry(split({ ...splitAtM, epoch: { confVer: 3, version: 1 } })), [
-      { kind: 'refused', reason: 'joint' },
-    ]);
-    await driver.confChange(change({ confVer: 3, version: 1 }, []), confState([11, 12, 14]));
-    t.same(
-      driver.machine.shard.replicas.map((r) => r.replicaId),
-      [11, 12, 14],
-    );
-    t.match(await recordOf(driver.engine, 1), { shard: { epoch: { confVer: 4, version: 1 } } });
-  },
-);
+t.test('adding a learner and swapping a voter by joint consensus update the roles and the epoch', async (t) => {
+  const driver = new MachineDriver(new MemoryEngine());
+  const add = change({ confVer: 1, version: 1 }, [{ type: ConfChangeType.AddLearnerNode, replicaId: 14 }], {
+    adds: [[14, 4]],
+  });
+  await driver.confChange(add, confState([11, 12, 13], { learners: [14] }));
+  t.match(driver.machine.shard, { epoch: { confVer: 2, version: 1 } });
+  t.equal(driver.machine.hostOf(14), 4);
+  const enter = change(
+    { confVer: 2, version: 1 },
+    [
+      { type: ConfChangeType.AddNode, replicaId: 14 },
+      { type: ConfChangeType.RemoveNode, replicaId: 13 },
+    ],
+    { joint: true },
+  );
+  const joint = confState([11, 12, 14], { votersOutgoing: [11, 12, 13] });
+  await driver.confChange(enter, joint);
+  t.same(
+    driver.machine.shard.replicas.map((r) => [r.replicaId, r.role]),
+    [
+      [11, ReplicaRole.VOTER],
+      [12, ReplicaRole.VOTER],
+      [13, ReplicaRole.OUTGOING_VOTER],
+      [14, ReplicaRole.INCOMING_VOTER],
+    ],
+  );
+  t.same(confStateOf(driver.machine.shard), joint, 'the descriptor alone restores the configuration');
+  t.same(await driver.entry(split({ ...splitAtM, epoch: { confVer: 3, version: 1 } })), [
+    { kind: 'refused', reason: 'joint' },
+  ]);
+  await driver.confChange(change({ confVer: 3, version: 1 }, []), confState([11, 12, 14]));
+  t.same(
+    driver.machine.shard.replicas.map((r) => r.replicaId),
+    [11, 12, 14],
+  );
+  t.match(await recordOf(driver.engine, 1), { shard: { epoch: { confVer: 4, version: 1 } } });
+});
 
 t.test('a membership change of another epoch, or one that roles cannot express, is refused', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
@@ -335,18 +335,15 @@ t.test('a membership change of another epoch, or one that roles cannot express, 
   t.notOk(refused(change({ confVer: 1, version: 1 }, add)));
 });
 
-t.test(
-  'a replica that learns of its own removal serves no more, and keeps what it has until it is destroyed',
-  async (t) => {
-    const driver = new MachineDriver(new MemoryEngine());
-    await driver.entry(write([set('a', '1')], { sessionId: 5, sequence: 1 }));
-    const remove = change({ confVer: 1, version: 1 }, [{ type: ConfChangeType.RemoveNode, replicaId: 11 }]);
-    t.match(await driver.confChange(remove, confState([12, 13])), { kind: 'changed' });
-    t.equal(driver.machine.phase, 'leaving');
-    t.match(await recordOf(driver.engine, 1), { state: ReplicaState.NORMAL, replicaId: 11 });
-    t.not(await driver.get('a'), null, 'it may have to vote, and what it has is what it votes for');
-    driver.machine.markRemoved();
-    t.equal(driver.machine.phase, 'removed');
-    t.same(await driver.entry(write([set('b', '2')])), [{ kind: 'removed' }]);
-  },
-);
+t.test('a replica that applies its own removal stops serving, and keeps its data until it is destroyed', async (t) => {
+  const driver = new MachineDriver(new MemoryEngine());
+  await driver.entry(write([set('a', '1')], { sessionId: 5, sequence: 1 }));
+  const remove = change({ confVer: 1, version: 1 }, [{ type: ConfChangeType.RemoveNode, replicaId: 11 }]);
+  t.match(await driver.confChange(remove, confState([12, 13])), { kind: 'changed' });
+  t.equal(driver.machine.phase, 'leaving');
+  t.match(await recordOf(driver.engine, 1), { state: ReplicaState.NORMAL, replicaId: 11 });
+  t.not(await driver.get('a'), null, 'it may have to vote, and what it has is what it votes for');
+  driver.machine.markRemoved();
+  t.equal(driver.machine.phase, 'removed');
+  t.same(await driver.entry(write([set('b', '2')])), [{ kind: 'removed' }]);
+});

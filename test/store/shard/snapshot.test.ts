@@ -83,7 +83,7 @@ t.test('a snapshot carries rows, sessions, descriptor and position to another st
   t.equal(follower.machine.phase, 'normal');
 });
 
-t.test('a snapshot stays as it was opened while the shard goes on', async (t) => {
+t.test('a snapshot is unaffected by later writes', async (t) => {
   const leader = new MachineDriver(new MemoryEngine());
   await leader.entry(write([set('a', '1')]));
   const snapshot = await leader.machine.openSnapshot();
@@ -106,7 +106,7 @@ t.test('values larger than a chunk pass through chunks of bounded size', async (
   t.equal((await allRows(follower.engine)).get('a'), large);
 });
 
-t.test('the record of the largest transaction passes, too', async (t) => {
+t.test('a snapshot can carry the commit record of the largest transaction', async (t) => {
   const leader = new MachineDriver(new MemoryEngine());
   const keys = Array.from({ length: commandOpsMax }, (_, at) => Buffer.alloc(keyBytesMax, `${at} `));
   const id = { sessionId: 7, number: 1 };
@@ -121,7 +121,7 @@ t.test('the record of the largest transaction passes, too', async (t) => {
 
 class PowerLoss extends Error {}
 
-/** Passes calls on until a number of writes and syncs have been taken; the next one finds no power. */
+/** Simulates a power failure after a given number of writes and syncs. */
 class FailingEngine {
   readonly inner: MemoryEngine;
   steps = 0;
@@ -199,7 +199,7 @@ async function installed(snapshot: StateSnapshot, chunks: readonly Buffer[]): Pr
   return driver;
 }
 
-t.test('a snapshot that ends early, goes on after its end, or holds foreign rows is refused', async (t) => {
+t.test('a snapshot that is truncated, has trailing data or holds foreign rows is rejected', async (t) => {
   const { snapshot, chunks } = await makeSnapshot();
   const whole = Buffer.concat(chunks);
   const install = (bytes: Buffer): Promise<MachineDriver> => installed(snapshot, [bytes]);

@@ -18,7 +18,7 @@ const path = `/staging/${stagedFile}`;
 
 type Harm = (bytes: Buffer) => void;
 
-/** The chunks of a snapshot of shard 1 with one row; or bytes that are none. */
+/** The chunks of a one-row snapshot of shard 1, or invalid bytes. */
 function chunks(good: boolean): Buffer[] {
   if (!good) return [Buffer.alloc(64, 0xff)];
   return [packedSnapshot(RowTag.data, [['a', 'as of the snapshot']])];
@@ -31,8 +31,9 @@ async function writeStaged(disk: Disk, name: string, stage: readonly Buffer[]): 
 }
 
 /**
- * Store 3 lost its power while it installed a snapshot of shard 1, and is on again; it has a replica of shard
- * 2 too. `stage`: what was staged, null: the file is gone; `harm` is done to the file.
+ * Restarts store 3 after a power failure during the installation of a snapshot of shard 1. The store also has
+ * a replica of shard 2. `stage` is the staged content, or null if the file is missing. `harm` corrupts the
+ * file.
  */
 async function afterCrash(stage: readonly Buffer[] | null, harm: Harm = () => undefined): Promise<StoreWorld> {
   const world = await StoreWorld.start(3);
@@ -58,14 +59,14 @@ async function afterCrash(stage: readonly Buffer[] | null, harm: Harm = () => un
   return world;
 }
 
-t.test('an unfinished installation is done again from the staged file', async (t) => {
+t.test('an interrupted installation is repeated from the staged file', async (t) => {
   const world = await afterCrash(chunks(true));
   t.same(world.quarantinedOn(3), []);
   t.ok(world.store(3).store.replicas.machine(1), 'the replica runs');
   await world.close();
 });
 
-t.test('more unfinished installations than the engine has loaders are done in turns', async (t) => {
+t.test('interrupted installations are queued when there are more than the engine has loaders', async (t) => {
   const world = await StoreWorld.start(3);
   const keys = Array.from({ length: openLoadersMax + 6 }, (_, at) => `k${at + 100}`);
   const bounds = keys.map((key) => Buffer.from(key));
@@ -125,7 +126,7 @@ for (const [what, stage, harm] of harms) {
   });
 }
 
-t.test('a replica whose installation cannot be finished is made anew on its own store', async (t) => {
+t.test('a replica whose installation cannot be finished is rebuilt on its own store', async (t) => {
   const world = await afterCrash(null);
   const placement = new PlannerDriver(world, 3);
   await placement.until(() => placement.finished.length > 0, 'the repair ends');

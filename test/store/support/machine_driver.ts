@@ -37,7 +37,7 @@ export function testShard(change: Partial<Shard> = {}): Shard {
   };
 }
 
-/** The store around a machine: notes what it is told. */
+/** A fake store that records the state machine's callbacks. */
 export class TestShardHost implements ShardHost {
   readonly storeId = 1;
   readonly engine: Engine;

@@ -22,8 +22,8 @@ const tickMs = 100;
 const times = { storeDisconnectMs: 3_000, storeDownMs: 600_000 };
 
 /**
- * The real planner behind the sessions of a world of stores, without a placement group. It repairs and never
- * balances.
+ * Runs the real planner against the sessions of a StoreWorld, without a placement group. It repairs replicas
+ * but does not balance them.
  */
 export class PlannerDriver {
   readonly state = new ClusterState();
@@ -95,7 +95,7 @@ export class PlannerDriver {
     this.scrubber.tick();
   }
 
-  /** Shards that others took in. */
+  /** Forgets the shards that were merged into others. */
   private forgetGone(): void {
     for (const shardId of this.state.takeChanges().shards) {
       if (this.state.shards.get(shardId) !== undefined) continue;

@@ -45,13 +45,13 @@ import { supportedVersions } from '../../../src/base/cluster_version.js';
 
 const clusterId = 77;
 
-/** The placement service's side: hears reports, sends commands, decides nothing. */
+/** A fake placement service that records reports and sends commands, but makes no decisions. */
 export class FakePlacement {
   readonly sessions = new Map<number, StreamHandlers<StoreSessionResponse>>();
   readonly frames: StoreSessionRequest[] = [];
   /** The last report of each shard, of the highest term. */
   readonly reports = new Map<number, ShardReport>();
-  /** What GetShardById answers; else what was reported last. */
+  /** Overrides for GetShardById, which otherwise returns the last reported shard. */
   readonly truth = new Map<number, Shard>();
   readonly questions: number[] = [];
   /** Errors of commands that failed, by command id. */
@@ -104,7 +104,7 @@ export class FakePlacement {
     };
   }
 
-  /** Sends a command; its id is returned, by which a failure can be found. */
+  /** Sends a command and returns its id, which is the key in `failures`. */
   command(storeId: number, command: NonNullable<StoreCommand['command']>): number {
     const commandId = this.nextCommandId++;
     const session = must(this.sessions.get(storeId), `a session of store ${storeId}`);
@@ -134,7 +134,7 @@ export class FakePlacement {
 }
 
 export interface WorldOptions {
-  /** Bound of the memory for recent entries of a store's Raft log. */
+  /** The size of a store's Raft log cache. */
   readonly raftLogCacheBytes?: number;
   readonly diskReserveBytes?: number;
   /** The version with which the stores start. Default: the latest. */
@@ -150,7 +150,7 @@ export interface WorldStore {
   readonly fatals: Error[];
 }
 
-/** What an operation came to. */
+/** The decoded result of an operation. */
 export type OpResult =
   | { readonly error: string }
   | { readonly applied: boolean; readonly current: string | null }
@@ -160,8 +160,7 @@ export type OpResult =
   | { readonly page: CopyPage };
 
 /**
- * Whole stores (all but their process) on a virtual clock, network and disk, with a placement service that
- * only listens.
+ * Runs complete stores in one process on a virtual clock, network and disk, with a passive placement service.
  */
 export class StoreWorld {
   readonly clock = new VirtualClock();
@@ -188,7 +187,7 @@ export class StoreWorld {
     return world;
   }
 
-  /** With one shard over everything, on the stores 1 to 3 and led by the first. */
+  /** Starts with one shard for the whole keyspace, on stores 1 to 3 and led by store 1. */
   static async withShard(stores = 3, seed = 1, options: WorldOptions = {}): Promise<StoreWorld> {
     const world = await StoreWorld.start(stores, seed, options);
     await world.create(world.shard(1, [1, 2, 3]));
@@ -204,7 +203,7 @@ export class StoreWorld {
     await this.clock.resolve(this.open(storeId, lostRows));
   }
 
-  /** The machine loses power: what was not synced may be gone. */
+  /** Simulates a power failure, which may lose unsynced data. */
   async crashStore(storeId: number): Promise<void> {
     const { runtime, disk, engine } = this.store(storeId);
     this.stores.delete(storeId);
@@ -274,7 +273,7 @@ export class StoreWorld {
     );
   }
 
-  /** The store that leads a shard, waiting for it. */
+  /** Waits for a shard to have a leader and returns its store id. */
   async leaderOf(shardId: number): Promise<number> {
     const find = (): number => {
       for (const { storeId, store } of this.stores.values()) {
@@ -287,12 +286,12 @@ export class StoreWorld {
     return find();
   }
 
-  /** One operation on one store, letting time pass for its answer. */
+  /** Runs one operation on a store, and advances the clock until it completes. */
   op(storeId: number, kind: OpKind, body: Buffer, change: Partial<WireOp> = {}): Promise<OpResult> {
     return this.clock.resolve(this.submit(storeId, kind, body, change));
   }
 
-  /** One operation on one store; somebody else lets time pass. */
+  /** Submits one operation to a store. The caller must advance the clock. */
   submit(storeId: number, kind: OpKind, body: Buffer, change: Partial<WireOp> = {}): Promise<OpResult> {
     const op: WireOp = {
       id: this.nextOpId++,

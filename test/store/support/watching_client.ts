@@ -27,12 +27,14 @@ export const anyKeys: ScanOp = {
   prefix: Buffer.alloc(0),
 };
 
-/** A client's stream to one store that writes down what it is told: `key=value`, `key deleted`, `read`. */
+/**
+ * A client stream that records watch events as strings: `key=value`, `key delete`, `key expire` or `read`.
+ */
 export class WatchingClient {
-  /** What was heard, by the ids of the watches. */
+  /** The received events, by watch id. */
   readonly heard = new Map<number, string[]>();
   readonly revisions: number[] = [];
-  /** False: the connection takes no more frames. */
+  /** Set to false to apply backpressure. */
   writable = true;
   readonly stream: BatchStream;
   private readonly kv: KvService;
@@ -51,7 +53,7 @@ export class WatchingClient {
     });
   }
 
-  /** Opens a watch. `allow`: results that may come after the first one. */
+  /** Opens a watch. `allow` is the credit that is granted after the first result. */
   watch(id: number, range: Partial<ScanOp>, allow = 1_000, change: Partial<WireOp> = {}): void {
     this.heard.set(id, []);
     this.send({ ...head, id, kind: OpKind.watch, body: encodeScanOp({ ...anyKeys, ...range }), ...change });
@@ -62,7 +64,7 @@ export class WatchingClient {
     this.send({ ...head, id, kind: OpKind.watchMore, body: encodeWatchMore(results) });
   }
 
-  /** What a watch has heard since the last call. */
+  /** Returns the events of a watch since the last call. */
   take(id: number): string[] {
     return this.heard.get(id)?.splice(0) ?? [];
   }

@@ -15,7 +15,7 @@ import { PlacementCalls } from '../../../store/placement/placement_calls.js';
 import { LockResolver } from '../../../store/transactions/lock_resolver.js';
 import { StoreWorld } from '../support/store_world.js';
 
-t.test('what a client left behind is ended in the right order, and in time', async (t) => {
+t.test('orphaned locks are resolved before their commit record, and within the deadline', async (t) => {
   const world = await StoreWorld.start();
   await world.create(world.shard(1, [1, 2, 3]));
   const { store, runtime } = world.store(await world.leaderOf(1));
@@ -54,7 +54,7 @@ t.test('what a client left behind is ended in the right order, and in time', asy
   t.same(await met('b', 'a'), ['b', 'c', 'a']);
   t.same(await met('checked', 'a'), ['checked', 'b', 'c', 'a']);
 
-  // Set back by less than a transaction may take: from the middle on the lock is no longer from the future.
+  // The clock was set back by less than the commit deadline, so the lock is from the future only at first.
   const lock = {
     id,
     revision: (runtime.wallMs() + 3_000) * 1000,

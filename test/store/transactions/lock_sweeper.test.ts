@@ -11,7 +11,7 @@ function lockCount(world: SimWorld): number {
   return machines.reduce((sum, { locks }) => sum + locks.size, 0);
 }
 
-/** Commits with a client that ends before it settles its locks. Returns the commit revision. */
+/** Commits with a client that crashes before it resolves its locks. Returns the commit revision. */
 async function commitAndCrash(world: SimWorld, request: WriteRequest): Promise<number> {
   const client = await world.connect();
   const answer = await world.resolve(client.write(request).finally(() => client.close()));

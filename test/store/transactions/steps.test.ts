@@ -44,7 +44,7 @@ function revisionOf(outcome: WriteOutcome | undefined): number {
   return outcome.revision;
 }
 
-t.test('what is prepared takes effect when it is settled, with the revision of the commit', async (t) => {
+t.test('a prepared write is applied when it is settled, with the commit revision', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   driver.stampMs = 1_000;
   await driver.entry(write([set('b', 'old')]));
@@ -62,14 +62,14 @@ t.test('what is prepared takes effect when it is settled, with the revision of t
   t.ok((await locksOf(driver.engine)).isEmpty, 'no row is left');
 });
 
-t.test('what is undone never takes effect, and settling twice changes nothing', async (t) => {
+t.test('a rolled-back write is never applied, and settling twice has no effect', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(prepare([set('a', '1')]));
   await driver.entry(settle(0, 'a'), settle(9_000_000, 'a'));
   t.equal(await driver.get('a'), null);
 });
 
-t.test('a key that is locked for writing stops every other write and check of it', async (t) => {
+t.test('a write lock blocks every other write and check of its key', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(prepare([set('a', '1')]));
   t.match(await driver.entry(write([set('a', '2')])), [{ kind: 'locked' }]);
@@ -79,7 +79,7 @@ t.test('a key that is locked for writing stops every other write and check of it
   t.match(await driver.entry(write([set('b', '2')])), [{ kind: 'written' }], 'others are free');
 });
 
-t.test('a write that met a lock takes effect once the lock is gone, with the same sequence', async (t) => {
+t.test('a write that hit a lock can be retried with the same sequence once the lock is released', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(prepare([set('a', '1')]));
   const late = write([set('a', '2')], { sessionId: 5, sequence: 1 });
@@ -89,7 +89,7 @@ t.test('a write that met a lock takes effect once the lock is gone, with the sam
   t.equal(await driver.get('a'), '2');
 });
 
-t.test('many transactions may check a key at a time, and nobody may write it meanwhile', async (t) => {
+t.test('read locks are shared between transactions and block writers', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   const revision = revisionOf((await driver.entry(write([set('held', 'x')])))[0]);
   t.match(await driver.entry(prepare([], check('held', revision))), [{ kind: 'written' }]);
@@ -99,7 +99,7 @@ t.test('many transactions may check a key at a time, and nobody may write it mea
   t.match(await driver.entry(write([set('held', 'y')])), [{ kind: 'locked' }], 'the other one still has it');
 });
 
-t.test('past the limit of locks on a key one more transaction that checks it has to wait', async (t) => {
+t.test('a transaction must wait when a key has reached its limit of read locks', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   const one = (number: number): Command => prepare([], check('held', 0), { sessionId: 9, number });
   const outcomes = await driver.entry(...Array.from({ length: keyLocksMax }, (_, at) => one(at + 1)));
@@ -108,7 +108,7 @@ t.test('past the limit of locks on a key one more transaction that checks it has
   t.match(await driver.entry(write([], check('held', 0))), [{ kind: 'written' }], 'others are not concerned');
 });
 
-t.test('an entry that others have checked does not expire before they have decided', async (t) => {
+t.test('a read-locked entry is not seen as expired until the lock is resolved', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   driver.stampMs = 1_000;
   const lease: Mutation = { kind: 'set', key: Buffer.from('lease'), value: Buffer.from('me'), expireInMs: 500 };
@@ -120,7 +120,7 @@ t.test('an entry that others have checked does not expire before they have decid
   t.match(await driver.entry(write([], check('lease', 0))), [{ kind: 'written' }]);
 });
 
-t.test('it does not matter whether a replica still has the row of what had expired before it was locked', async (t) => {
+t.test('replicas agree on an entry that expired before it was locked, with or without its row', async (t) => {
   const lease: Mutation = { kind: 'set', key: Buffer.from('lease'), value: Buffer.from('me'), expireInMs: 500 };
   for (const isRemoved of [false, true]) {
     const driver = new MachineDriver(new MemoryEngine());
@@ -144,7 +144,7 @@ t.test('a prepare step whose check fails locks nothing', async (t) => {
   t.ok(driver.machine.locks.isEmpty);
 });
 
-t.test('a commit has a record until it is settled, and who asks learns of it', async (t) => {
+t.test('a status query finds the commit record until it is settled', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   driver.stampMs = 1_000;
   const [written] = await driver.entry(commit([set('primary', '1')], 3_000_000, ['x', 'y']));
@@ -159,7 +159,7 @@ t.test('a commit has a record until it is settled, and who asks learns of it', a
   t.equal(await driver.get('primary'), '2');
 });
 
-t.test('what is not committed in time never is, and who asks then learns that', async (t) => {
+t.test('a transaction that misses its commit deadline can never commit, and its status says so', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   const prepared = 1_000_000_000;
   driver.stampMs = 1_000_000 + transactionMsMax;
@@ -169,7 +169,7 @@ t.test('what is not committed in time never is, and who asks then learns that', 
   t.equal(await driver.get('primary'), null);
 });
 
-t.test('locks go along with restarts, snapshots, splits and merges', async (t) => {
+t.test('locks survive restarts, splits and merges', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(prepare([set('a', '1'), set('x', '2')]));
   const restarted = await driver.restarted();
@@ -188,7 +188,7 @@ t.test('locks go along with restarts, snapshots, splits and merges', async (t) =
   t.equal(driver.machine.locks.size, 2, 'as a merge does');
 });
 
-t.test('past the limit of locks a transaction has to wait for the oldest', async (t) => {
+t.test('a transaction must wait for the oldest lock when the shard has reached its lock limit', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   for (let from = 0; from < shardLocksMax; from += 4_096) {
     const keys = Array.from({ length: 4_096 }, (_, at) => set(`key ${from + at}`, ''));

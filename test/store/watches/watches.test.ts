@@ -18,7 +18,7 @@ function remove(key: string): Mutation {
   return { kind: 'delete', key: Buffer.from(key) };
 }
 
-t.test('a watch first asks to read, then tells what changes in its range', async (t) => {
+t.test('a watch first requests a read, and then delivers the changes in its range', async (t) => {
   const { world, client } = await setUp(t);
   await world.write(1, [set('a', 'before')]);
   client.watch(1, only('a'));
@@ -36,7 +36,7 @@ t.test('a watch first asks to read, then tells what changes in its range', async
   t.ok(client.revisions.every((revision) => revision > 0));
 });
 
-t.test('the id of an open watch cannot be used for another one, which nobody could end', async (t) => {
+t.test('the id of an open watch cannot be reused', async (t) => {
   const { world, client } = await setUp(t);
   client.watch(1, only('a'));
   await world.clock.advance(50);
@@ -48,7 +48,7 @@ t.test('the id of an open watch cannot be used for another one, which nobody cou
   t.equal(world.store(1).store.kv.watches.count, 0);
 });
 
-t.test('a new expiry alone is no change', async (t) => {
+t.test('changing only the expiry produces no event', async (t) => {
   const { world, client } = await setUp(t);
   await world.write(1, [set('a', '1')]);
   client.watch(1, only('a'));
@@ -71,7 +71,7 @@ t.test('a hash keyspace is watched by user keys', async (t) => {
   t.same(client.take(1), ['read', 'b1=1']);
 });
 
-t.test('in a hash keyspace a prefix counts also for the range of a single key', async (t) => {
+t.test('in a hash keyspace, the prefix filter also applies to a single-key range', async (t) => {
   const world = await StoreWorld.start(1);
   await world.create(...world.hashShards(1, [1], Partitioning.HASH));
   t.teardown(() => world.close());
@@ -90,7 +90,7 @@ t.test('in a hash keyspace a prefix counts also for the range of a single key', 
   t.same(client.take(3), ['read', 'b1=1']);
 });
 
-t.test('what a client does not take is merged by key', async (t) => {
+t.test('undelivered changes are coalesced by key', async (t) => {
   const { world, client } = await setUp(t);
   client.watch(1, {}, 0);
   await world.clock.advance(50);
@@ -104,7 +104,7 @@ t.test('what a client does not take is merged by key', async (t) => {
   t.same(client.take(1), [], 'one result was allowed');
 });
 
-t.test('past a limit changes are dropped, and the client reads again', async (t) => {
+t.test('pending changes above the limit are dropped, and the client rereads the range', async (t) => {
   const { world, client } = await setUp(t);
   client.watch(1, {}, 0);
   client.watch(2, only('k1'), 0);
@@ -122,7 +122,7 @@ t.test('past a limit changes are dropped, and the client reads again', async (t)
   t.same(client.take(1), ['a=1'], 'and all later changes are told');
 });
 
-t.test('a store keeps so many watches, and so many changes for clients that do not take them', async (t) => {
+t.test('a store limits the number of watches and the total size of pending changes', async (t) => {
   const { world, client } = await setUp(t);
   const { watches } = world.store(1).store.kv;
   watches.limits.watches = 2;
@@ -141,7 +141,7 @@ t.test('a store keeps so many watches, and so many changes for clients that do n
   t.same(client.take(2), ['read'], 'there was no room for its changes');
 });
 
-t.test('a deleted range is read again by those who watch keys in it', async (t) => {
+t.test('a range delete makes the overlapping watches reread', async (t) => {
   const { world, client } = await setUp(t);
   client.watch(1, only('a'));
   client.watch(2, only('b'));
@@ -154,7 +154,7 @@ t.test('a deleted range is read again by those who watch keys in it', async (t) 
   t.same(client.take(3), ['read']);
 });
 
-t.test('a connection that takes nothing gets nothing, until it drains', async (t) => {
+t.test('a blocked connection gets no events until it drains', async (t) => {
   const { world, client } = await setUp(t);
   client.watch(1, {}, 1_000);
   await world.clock.advance(50);
@@ -176,7 +176,7 @@ t.test('a connection that takes nothing gets nothing, until it drains', async (t
   );
 });
 
-t.test('a watch ends with its client, or when the client says so', async (t) => {
+t.test('a watch closes when its client cancels it or disconnects', async (t) => {
   const { world, client } = await setUp(t);
   const { watches } = world.store(1).store.kv;
   client.watch(1, only('a'));
@@ -199,7 +199,7 @@ t.test('a call without a stream cannot watch', async (t) => {
   t.same(await world.op(1, 13, Buffer.alloc(0)), { error: 'invalidArgument NEEDS_STREAM' });
 });
 
-t.test('a split ends the watches of the shard', async (t) => {
+t.test('a split closes the watches of the shard', async (t) => {
   const { world, client } = await setUp(t);
   client.watch(1, only('a'));
   await world.clock.advance(50);
@@ -215,7 +215,7 @@ t.test('a split ends the watches of the shard', async (t) => {
   t.same(client.take(2), ['epochNotMatch'], 'a key of the other half');
 });
 
-t.test('a leader that hands over ends its watches, and a follower opens none', async (t) => {
+t.test('a leader transfer closes the watches, and a follower opens none', async (t) => {
   const { world, client } = await setUp(t, 3);
   client.watch(1, {});
   await world.clock.advance(50);
@@ -230,7 +230,7 @@ t.test('a leader that hands over ends its watches, and a follower opens none', a
   t.equal(world.store(1).store.kv.watches.count, 0);
 });
 
-t.test('a leader that was cut off opens no watch once another one took a write', async (t) => {
+t.test('a partitioned leader opens no watch once a new leader has accepted a write', async (t) => {
   const { world, client } = await setUp(t, 3);
   await world.write(1, [set('a', 'old')]);
   for (const other of [2, 3]) world.network.partition(1, other);
