@@ -173,8 +173,8 @@ const campaignFaults: readonly Mutant[] = [
     breaks: 'INV-4: its log is about to be replaced',
     edits: [
       inCore('core', ' && this.log.pendingSnapshot === null', ''),
-      // The scan for membership changes meets the entries that the snapshot stands for and would hold it back
-      // as well.
+      // The scan for membership changes would also prevent the campaign, because it hits the entries that the
+      // snapshot replaces.
       inCore(
         'election',
         "if (typeof page === 'string' || page.length === 0) return true;",

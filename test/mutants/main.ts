@@ -4,13 +4,16 @@ import { mutants } from './table.js';
 import { coreTests, Workspace } from './workspace.js';
 
 /*
- * npm run mutants [-- --only NAME]: breaks the Raft core in one place at a time and runs its tests, first
- * those that should notice. Prints a line per mutant and `N killed, N survived`. Exit code: 0 every mutant
- * was killed or is explained, 1 one survived without an explanation, 2 usage, a table that does not fit the
- * sources, or tests that fail without a mutant.
+ * `npm run mutants [-- --only NAME]` runs the mutation tests. It injects one fault at a time into the Raft
+ * core and runs the tests, starting with those expected to detect it. It prints one line per mutant and then
+ * `N killed, N survived`. The exit code is:
+ *
+ * - 0 if every mutant was killed or is documented as equivalent;
+ * - 1 if any other mutant survived;
+ * - 2 for a usage error, a mutant that no longer matches the sources, or tests that fail without a mutant.
  */
 
-/** Mutants at a time. */
+/** The number of mutants that run concurrently. */
 const jobs = 2;
 
 type TransactionStatus =
@@ -22,7 +25,7 @@ function print(line: string): void {
   writeSync(1, `${line}\n`);
 }
 
-/** Runs tasks on `workspaces.length` workspaces, each of which does one at a time. */
+/** Runs the tasks concurrently, one at a time per workspace. */
 async function onEach<T>(
   workspaces: readonly Workspace[],
   tasks: readonly T[],
@@ -57,7 +60,7 @@ async function findMergeOutcome(workspace: Workspace, mutant: Mutant): Promise<T
   }
 }
 
-/** The tests have to pass as the sources are; false if one does not. */
+/** Returns true if the tests pass on the unmodified sources. */
 async function checkUnmutated(workspaces: readonly Workspace[], chosen: readonly Mutant[]): Promise<boolean> {
   const failures: string[] = [];
   const hostTests = new Set(chosen.flatMap((m) => m.killedBy).filter((test) => !coreTests().includes(test)));

@@ -6,23 +6,23 @@ export interface Edit {
   readonly replace: string;
 }
 
-/** A deliberate fault, made by hand, that some test has to find. */
+/** A deliberate fault that some test must detect. */
 export interface Mutant {
-  /** Unique, kebab-case: what the broken code does. */
+  /** A unique kebab-case name that describes what the faulty code does. */
   readonly name: string;
   /**
-   * What it breaks: an invariant of docs/invariants.md, a section of the paper or thesis, or a known fault of
-   * peers.
+   * What it violates: an invariant of docs/invariants.md, a section of the paper or thesis, or a safeguard
+   * against a known Raft bug.
    */
   readonly breaks: string;
   readonly edits: readonly Edit[];
   /** Tests that are run first, as `raft/election` for test/raft/election.test.ts. */
   readonly killedBy: readonly string[];
-  /** Only for a mutant that no test can tell from the original: the proof of it. */
+  /** For a mutant that no test can distinguish from the original, the argument why. */
   readonly equivalent?: string;
 }
 
-/** One line of a table: most mutants are one edit in src/raft and have one test file. */
+/** Shorthand for the common mutant that has one edit in src/raft and one test file. */
 export function mutant(
   name: string,
   breaks: string,
@@ -39,7 +39,7 @@ export function inCore(file: string, find: string, replace: string): Edit {
   return { file: `src/raft/${file}.ts`, find, replace };
 }
 
-/** The text with the edit made, or why it cannot be made. */
+/** Returns the edited text, or the reason why the edit does not apply. */
 export function applyEdit(text: string, edit: Edit): { text: string } | { problem: string } {
   const pieces = text.split(edit.find);
   if (pieces.length !== 2) {

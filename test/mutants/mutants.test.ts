@@ -4,9 +4,9 @@ import { applyEdit } from './mutant.js';
 import { simMutants } from '../sim/mutants/mutants.js';
 import { mutants } from './table.js';
 
-/* The tables of mutants fit the sources; `npm run mutants` and `npm run sim -- --mutants` run them. */
+/* Checks that the mutants match the sources. `npm run mutants` and `npm run sim -- --mutants` run them. */
 
-void t.test('every mutant can still be made: each of its texts is in the source exactly once', (t) => {
+void t.test('the search text of every mutant occurs exactly once in its source file', (t) => {
   for (const mutant of mutants) {
     for (const edit of mutant.edits) {
       const result = applyEdit(readFileSync(edit.file, 'utf8'), edit);
@@ -17,7 +17,7 @@ void t.test('every mutant can still be made: each of its texts is in the source 
   t.end();
 });
 
-void t.test('so can every mutant of the simulator, in the compiled files', (t) => {
+void t.test('the search text of every simulator mutant occurs exactly once in its compiled file', (t) => {
   for (const mutant of simMutants) {
     const result = applyEdit(readFileSync(new URL(`../../${mutant.file}`, import.meta.url), 'utf8'), mutant);
     if ('problem' in result) t.fail(`${mutant.name}: ${result.problem} (adapt test/sim/mutants to the new source)`);
@@ -26,7 +26,7 @@ void t.test('so can every mutant of the simulator, in the compiled files', (t) =
   t.end();
 });
 
-void t.test('every mutant has a name of its own, and names tests that are there', (t) => {
+void t.test('every mutant has a unique name and refers to existing tests', (t) => {
   const names = mutants.map((m) => m.name);
   t.equal(new Set(names).size, names.length);
   for (const mutant of mutants) {
@@ -36,7 +36,7 @@ void t.test('every mutant has a name of its own, and names tests that are there'
   t.end();
 });
 
-void t.test('a text that is missing or ambiguous is an error that says so', (t) => {
+void t.test('a missing or ambiguous search text is reported', (t) => {
   const edit = { file: 'x.ts', find: 'a b', replace: 'c' };
   t.strictSame(applyEdit('1 a b 2', edit), { text: '1 c 2' });
   t.match(applyEdit('nothing', edit), { problem: /0 times in x\.ts, not once/ });

@@ -83,7 +83,7 @@ const roundFaults: readonly Mutant[] = [
   ),
 ];
 
-/** Reads that a leader answers without a turn (Group.readsNow). */
+/** Faults in the fast path for lease reads (Group.readsNow). */
 const atOnceFaults: readonly Mutant[] = [
   atOnce(
     'read-at-once-without-a-lease',

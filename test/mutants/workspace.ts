@@ -7,15 +7,14 @@ import { applyEdit } from './mutant.js';
 import type { Edit } from './mutant.js';
 
 /**
- * A process that takes longer hangs. On a quiet core one test file needs about 1 s, all of the core's 10 s.
+ * A test process that runs longer is considered hung. On an idle CPU, one test file takes about 1 s, and all
+ * tests of the Raft core about 10 s.
  */
 const testTimeoutMs = 180_000;
-/**
- * A test process whose mutant makes work without end runs out of this, rather than of the machine's memory.
- */
+/** The heap limit of a test process, so that a runaway mutant cannot exhaust the machine's memory. */
 const heapMaxMib = 512;
 
-/** What a workspace has: the sources, and those tests that mutants are run with. */
+/** The folders copied into a workspace: the sources and the tests that run against mutants. */
 const folders = [
   'src',
   'store',
@@ -31,18 +30,18 @@ const folders = [
 export type TestOutcome =
   | { readonly kind: 'passed' }
   | { readonly kind: 'failed'; readonly title: string }
-  /** It took too long, or more memory than it may have. */
+  /** The process exceeded its time or memory limit. */
   | { readonly kind: 'ranAway' }
-  /** It ended with an error before any test of it failed: the sources do not load. */
+  /** The process failed before any test did, which means that the sources do not load. */
   | { readonly kind: 'broken'; readonly output: string };
 
 /**
- * A copy of sources and tests outside the tree, in which one mutant at a time lives. Types are stripped, not
- * checked: a process for each mutant is to start fast.
+ * A copy of the sources and tests outside the repository, to which one mutant at a time is applied. Types are
+ * stripped without being checked, so that each mutant's process starts quickly.
  */
 export class Workspace {
   private readonly root: string;
-  /** As they were when the run began: somebody may go on editing them. */
+  /** The sources as of the start of the run, so that later edits do not affect it. */
   private readonly sources: ReadonlyMap<string, string>;
 
   private constructor(root: string, sources: ReadonlyMap<string, string>) {
@@ -74,7 +73,7 @@ export class Workspace {
     writeFileSync(path, ts.transpileModule(text, { compilerOptions }).outputText);
   }
 
-  /** Makes the edits; the result undoes them. Throws when a text is not there exactly once. */
+  /** Applies the edits and returns a function that undoes them. Throws if a search text is not unique. */
   apply(edits: readonly Edit[]): () => void {
     const mutated = new Map<string, string>();
     for (const edit of edits) {
@@ -90,7 +89,7 @@ export class Workspace {
     };
   }
 
-  /** Runs test files, named as in a mutant's killedBy, in one process that ends at the first failure. */
+  /** Runs test files, named as in `killedBy`, in one process that exits at the first failure. */
   runTests(names: readonly string[]): Promise<TestOutcome> {
     const entry = join(this.root, 'entry.js');
     writeFileSync(entry, names.map((name) => `await import('./test/${name}.test.js');\n`).join(''));
@@ -137,7 +136,7 @@ function typescriptFiles(folder: string): readonly string[] {
     .map((file) => join(folder, file));
 }
 
-/** The tests of the core, those that take longest last. */
+/** Returns the tests of the Raft core, with the slowest last. */
 export function coreTests(): readonly string[] {
   const names = readdirSync('test/raft')
     .filter((file) => file.endsWith('.test.ts'))
@@ -146,7 +145,7 @@ export function coreTests(): readonly string[] {
   return names.sort((a, b) => slow(a) - slow(b) || a.localeCompare(b));
 }
 
-/** Tap's output up to the first failed assertion, whose test is the last that began before it. */
+/** Parses tap's output up to the first failed assertion, and attributes it to the last test started. */
 function outcomeOf(code: number | null, output: string): TestOutcome {
   const failure = /^ *not ok /m.exec(output);
   if (code === 0 && failure === null) return { kind: 'passed' };

@@ -4,7 +4,7 @@ import { Group, message, normal, Peer, testConfig, voters, without } from './sup
 import { MemoryRaftStorage } from './support/memory_storage.js';
 import { appendThread, type RaftConfig } from './support/lettered_node.js';
 
-/* Async storage writes: thesis §10.2.1, and the guard of the append path. */
+/* Async storage writes (thesis §10.2.1) and the handling of stale write reports. */
 
 const async = { asyncStorageWrites: true };
 
@@ -35,7 +35,7 @@ void t.test('a leader sends entries before they are on its own disk, and counts 
   t.end();
 });
 
-void t.test('a commit may pass the leader’s own disk, what it hands out may not', (t) => {
+void t.test('a leader can commit an entry before its own sync, but applies it only afterwards', (t) => {
   const group = new Group(3, async);
   const leader = group.elect(1);
   leader.node.propose(Buffer.from('x'));
@@ -53,7 +53,7 @@ void t.test('a commit may pass the leader’s own disk, what it hands out may no
   t.end();
 });
 
-void t.test('a follower answers only after its sync', (t) => {
+void t.test('a follower acknowledges an append only after its sync', (t) => {
   const peer = follower();
   peer.node.step(append(1, [0, 0], [1]));
   peer.handleReadys();
@@ -64,13 +64,13 @@ void t.test('a follower answers only after its sync', (t) => {
   t.end();
 });
 
-void t.test('a write of an earlier term confirms nothing, even if the entry looks the same again (ABA)', (t) => {
+void t.test('a write report from an earlier term is ignored, even if the entry matches (ABA)', (t) => {
   const peer = follower();
   peer.node.step(append(1, [0, 0], [1, 1]));
   peer.handleReadys();
   peer.node.step({ ...append(2, [1, 1], [2]), from: 3 });
   peer.handleReadys();
-  // Entry 2 of term 1 comes back, and is not written yet.
+  // Entry 2 of term 1 is appended again, but is not written yet.
   peer.node.step(append(3, [1, 1], [1, 3]));
   peer.sync();
   t.equal(peer.node.status().stableIndex, 0, 'the first write spoke of another entry 2');
@@ -86,24 +86,21 @@ void t.test('a write of an earlier term confirms nothing, even if the entry look
   t.end();
 });
 
-void t.test(
-  'a finished write confirms all entries that it covers, including those of overtaken earlier writes',
-  (t) => {
-    const peer = follower();
-    peer.node.step(append(1, [0, 0], [1]));
-    peer.handleReadys();
-    peer.node.step(message(MsgType.MsgHeartbeat, 3, 1, { term: 2 }));
-    peer.handleReadys();
-    t.equal(peer.appendQueue.length, 2);
-    peer.sync();
-    t.equal(peer.node.status().stableIndex, 0);
-    peer.sync();
-    t.equal(peer.node.status().stableIndex, 1, 'a hard state alone was written, after the entry');
-    t.end();
-  },
-);
+void t.test('a completed write also confirms the entries of earlier writes whose reports were ignored', (t) => {
+  const peer = follower();
+  peer.node.step(append(1, [0, 0], [1]));
+  peer.handleReadys();
+  peer.node.step(message(MsgType.MsgHeartbeat, 3, 1, { term: 2 }));
+  peer.handleReadys();
+  t.equal(peer.appendQueue.length, 2);
+  peer.sync();
+  t.equal(peer.node.status().stableIndex, 0);
+  peer.sync();
+  t.equal(peer.node.status().stableIndex, 1, 'a hard state alone was written, after the entry');
+  t.end();
+});
 
-void t.test('a report about an index that is not the entry’s is ignored', (t) => {
+void t.test('a write report whose term does not match the entry is ignored', (t) => {
   const peer = follower();
   peer.node.step(append(1, [0, 0], [1, 1]));
   peer.handleReadys();
@@ -117,7 +114,7 @@ void t.test('a report about an index that is not the entry’s is ignored', (t) 
   t.end();
 });
 
-void t.test('committed entries are handed out in pages, the next one when the last is applied', (t) => {
+void t.test('committed entries are delivered in pages, each after the previous one is applied', (t) => {
   const peer = follower({ maxCommittedSizePerReady: 32 });
   peer.node.step(append(1, [0, 0], [1, 1, 1, 1, 1], 5));
   peer.handleReadys();
@@ -138,7 +135,7 @@ void t.test('committed entries are handed out in pages, the next one when the la
   t.end();
 });
 
-void t.test('committed entries that have to be loaded are handed out once they are', (t) => {
+void t.test('committed entries that are only on disk are delivered once they are loaded', (t) => {
   const peer = follower();
   peer.node.step(append(1, [0, 0], [1, 1], 2));
   peer.handleReadys();
@@ -154,7 +151,7 @@ void t.test('committed entries that have to be loaded are handed out once they a
   t.end();
 });
 
-void t.test('nothing is handed out to apply while a snapshot is being stored', (t) => {
+void t.test('no committed entries are delivered while a snapshot is being stored', (t) => {
   const peer = follower();
   peer.node.step(append(1, [0, 0], [1], 0));
   const snapshot = { index: 5, term: 1, confState: voters(1, 2, 3) };
@@ -173,7 +170,7 @@ void t.test('nothing is handed out to apply while a snapshot is being stored', (
   t.end();
 });
 
-void t.test('an overtaken snapshot does not end the wait for the newer one', (t) => {
+void t.test('storing a superseded snapshot does not end the wait for the newer one', (t) => {
   const peer = follower();
   const snap = (index: number): void => {
     const snapshot = { index, term: 1, confState: voters(1, 2, 3) };
@@ -191,7 +188,7 @@ void t.test('an overtaken snapshot does not end the wait for the newer one', (t)
   t.end();
 });
 
-void t.test('a follower that is far ahead of its disk keeps the order of its answers', (t) => {
+void t.test('a follower with many pending writes sends its acknowledgements in order', (t) => {
   const group = new Group(3, async);
   const leader = group.elect(1);
   for (let i = 0; i < 5; i++) {
@@ -214,7 +211,7 @@ void t.test('a follower that is far ahead of its disk keeps the order of its ans
   t.end();
 });
 
-void t.test('a follower hands out nothing that is committed and not on its own disk', (t) => {
+void t.test('a follower does not deliver committed entries before they are on its own disk', (t) => {
   const peer = follower();
   peer.node.step(append(1, [0, 0], [1, 1], 2));
   peer.handleReadys();
@@ -229,7 +226,7 @@ void t.test('a follower hands out nothing that is committed and not on its own d
   t.end();
 });
 
-void t.test('pages follow the disk: what is synced later is handed out later, within the same limit', (t) => {
+void t.test('committed entries are delivered as they are synced, within the byte limit', (t) => {
   const peer = follower({ maxCommittedSizePerReady: 48 });
   for (const index of [0, 1, 2, 3]) {
     peer.node.step(append(1, [index === 0 ? 0 : 1, index], [1], 4));
@@ -249,8 +246,8 @@ void t.test('pages follow the disk: what is synced later is handed out later, wi
   t.end();
 });
 
-void t.test('a new leader counts what is on its disk, not what is in its log', (t) => {
-  // Only earlyVoteRequests lets anyone win before its log is durable.
+void t.test('a new leader counts only its durable entries toward the quorum', (t) => {
+  // Only earlyVoteRequests lets a candidate win before its log is durable.
   const peer = follower({ earlyVoteRequests: true });
   peer.node.step(append(1, [0, 0], [1]));
   peer.handleReadys();
@@ -278,7 +275,7 @@ void t.test('a snapshot is acknowledged once it is stored', (t) => {
   t.end();
 });
 
-void t.test('applying that ends after a snapshot was installed does not take applied back', (t) => {
+void t.test('an apply that completes after a snapshot was installed does not lower the applied index', (t) => {
   const peer = follower();
   peer.node.step(append(1, [0, 0], [1, 1], 2));
   peer.handleReadys();
@@ -294,7 +291,7 @@ void t.test('applying that ends after a snapshot was installed does not take app
   t.end();
 });
 
-void t.test('every entry is handed out to be written once', (t) => {
+void t.test('every entry is delivered for writing exactly once', (t) => {
   const peer = follower();
   const written: number[] = [];
   for (const index of [0, 1, 2]) {

@@ -47,7 +47,7 @@ function apply(conf: ConfState, s: Step): ChangeOutcome {
   }
 }
 
-/** Every set of replicas that decides under a configuration. */
+/** Returns every quorum of a configuration as a bit set. */
 function quorums(conf: ConfState): number[] {
   const found: number[] = [];
   for (let set = 0; set < 1 << 7; set++) {
@@ -81,7 +81,7 @@ void t.test('whatever changes are applied, old and new configurations have no di
   t.end();
 });
 
-void t.test('who is kept was a member before and is one afterwards; so is whoever no change names', (t) => {
+void t.test('kept ids are members before and after a change, and include all members it does not name', (t) => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 12 }), (steps) => {
       let conf = voters(1, 2, 3);
@@ -127,7 +127,7 @@ void t.test('an outgoing voter that becomes a learner does so when the joint con
   t.end();
 });
 
-void t.test('what does not fit is refused with a reason', (t) => {
+void t.test('an invalid change is rejected with a reason', (t) => {
   const joint = { ...voters(1), votersOutgoing: [1, 2] };
   const errorOf = (o: ChangeOutcome): string => (o.ok ? 'none' : o.error);
   t.equal(errorOf(simpleChange(joint, [])), 'simpleWhileJoint');
@@ -143,7 +143,7 @@ void t.test('what does not fit is refused with a reason', (t) => {
   t.end();
 });
 
-void t.test('a configuration from outside is put in order and checked', (t) => {
+void t.test('normalConfState sorts and validates a configuration', (t) => {
   const normal = normalConfState({ ...voters(3, 1, 2, 1), learners: [9, 8] });
   t.strictSame(normal.voters, [1, 2, 3]);
   t.strictSame(normal.learners, [8, 9]);

@@ -22,7 +22,7 @@ const anyChange = fc.record({
   context: fc.uint8Array({ maxLength: 20 }).map((bytes) => Buffer.from(bytes)),
 });
 
-void t.test('a membership change comes back as it was', (t) => {
+void t.test('a membership change round-trips through its encoding', (t) => {
   fc.assert(
     fc.property(anyChange, (change) => {
       const decoded = decodeConfChange(encodeConfChange(change));
@@ -37,7 +37,7 @@ void t.test('a membership change comes back as it was', (t) => {
   t.end();
 });
 
-void t.test('arbitrary bytes are a change or null, never a crash', (t) => {
+void t.test('decoding arbitrary bytes returns a change or null and never throws', (t) => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
       const decoded = decodeConfChange(Buffer.from(bytes));
@@ -49,7 +49,7 @@ void t.test('arbitrary bytes are a change or null, never a crash', (t) => {
   t.end();
 });
 
-void t.test('leaving a joint configuration costs no bytes', (t) => {
+void t.test('leaving a joint configuration is encoded as zero bytes', (t) => {
   t.equal(encodeConfChange(leaveJoint).length, 0);
   t.strictSame(decodeConfChange(emptyBuffer), leaveJoint);
   t.end();

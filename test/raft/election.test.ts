@@ -101,7 +101,7 @@ void t.test('a Ready says whether term, vote or entries have to be synced', (t) 
   t.end();
 });
 
-void t.test('a vote leaves only after it is durable', (t) => {
+void t.test('a vote is sent only after it is durable', (t) => {
   const peer = followerAtTerm5({ asyncStorageWrites: true });
   peer.node.step(message(MsgType.MsgVote, 2, 1, { term: 6, index: 2, logTerm: 5 }));
   peer.handleReadys();
@@ -112,29 +112,26 @@ void t.test('a vote leaves only after it is durable', (t) => {
   t.end();
 });
 
-void t.test(
-  'a candidate asks for votes once its term is durable, lest it campaigns in the term again after a crash',
-  (t) => {
-    const group = new Group(3, { asyncStorageWrites: true });
-    group.elect(2);
-    const candidate = group.peer(1);
-    // An entry that is committed elsewhere, and not on this disk yet.
-    group.peer(2).node.propose(Buffer.from('x'));
-    group.work(group.peer(2));
-    for (const m of group.network.splice(0)) group.peer(m.to).node.step(m);
-    candidate.handleReadys();
-    group.work(group.peer(3));
-    const { lastIndex } = candidate.node;
-    candidate.node.campaign();
-    candidate.handleReadys();
-    t.strictSame(candidate.outgoing, [], 'not yet');
-    while (candidate.appendQueue.length > 0) candidate.sync();
-    const asks = candidate.outgoing.filter((m) => m.type === MsgType.MsgVote);
-    t.equal(asks.length, 2);
-    t.ok(asks.every((m) => m.index === lastIndex && m.term === candidate.storage.hardState?.term));
-    t.end();
-  },
-);
+void t.test('a candidate requests votes only after its term is durable, so a crash cannot reuse the term', (t) => {
+  const group = new Group(3, { asyncStorageWrites: true });
+  group.elect(2);
+  const candidate = group.peer(1);
+  // An entry that is committed elsewhere, and not on this disk yet.
+  group.peer(2).node.propose(Buffer.from('x'));
+  group.work(group.peer(2));
+  for (const m of group.network.splice(0)) group.peer(m.to).node.step(m);
+  candidate.handleReadys();
+  group.work(group.peer(3));
+  const { lastIndex } = candidate.node;
+  candidate.node.campaign();
+  candidate.handleReadys();
+  t.strictSame(candidate.outgoing, [], 'not yet');
+  while (candidate.appendQueue.length > 0) candidate.sync();
+  const asks = candidate.outgoing.filter((m) => m.type === MsgType.MsgVote);
+  t.equal(asks.length, 2);
+  t.ok(asks.every((m) => m.index === lastIndex && m.term === candidate.storage.hardState?.term));
+  t.end();
+});
 
 void t.test('a candidate with an older or shorter log gets no vote (Raft §5.4.1)', (t) => {
   const votes = [
@@ -166,7 +163,7 @@ void t.test('a candidate that hears a leader of its term follows it', (t) => {
   t.end();
 });
 
-void t.test('a candidate that a majority refuses becomes a follower of nobody in its term', (t) => {
+void t.test('a candidate that a majority rejects becomes a follower without a leader', (t) => {
   const peer = followerAtTerm5();
   peer.node.campaign();
   peer.handleReadys();
@@ -181,7 +178,7 @@ void t.test('a candidate that a majority refuses becomes a follower of nobody in
   t.end();
 });
 
-void t.test('a higher term makes everyone a follower (Raft §5.1)', (t) => {
+void t.test('a message with a higher term makes a leader step down (Raft §5.1)', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.step(message(MsgType.MsgAppResp, 2, 1, { term: 9 }));
@@ -190,7 +187,7 @@ void t.test('a higher term makes everyone a follower (Raft §5.1)', (t) => {
   t.end();
 });
 
-void t.test('PreVote raises nobody’s term for a candidacy that fails (thesis §9.6)', (t) => {
+void t.test('a failed pre-vote does not change any term (thesis §9.6)', (t) => {
   const group = new Group(3, { preVote: true });
   group.elect(1);
   group.propose(1, 'a', [1, 2]);
@@ -208,7 +205,7 @@ void t.test('PreVote raises nobody’s term for a candidacy that fails (thesis �
   t.end();
 });
 
-void t.test('a pre-vote that is won starts a real election', (t) => {
+void t.test('winning a pre-vote starts a real election', (t) => {
   const group = new Group(3, { preVote: true });
   group.elect(2);
   t.equal(group.peer(2).node.role, 'leader');
@@ -269,7 +266,7 @@ void t.test('a leader without an active quorum steps down (thesis §6.2)', (t) =
   t.end();
 });
 
-void t.test('a stuck candidate with a higher term gets back under CheckQuorum and PreVote', (t) => {
+void t.test('a candidate stuck at a higher term rejoins under CheckQuorum', (t) => {
   const group = new Group(3, { checkQuorum: true });
   const leader = group.elect(1);
   const stuck = group.peer(3);
@@ -297,7 +294,7 @@ void t.test('learners vote but never campaign', (t) => {
   t.end();
 });
 
-void t.test('nobody campaigns with a committed membership change to apply (thesis §4.1)', (t) => {
+void t.test('a replica with an unapplied committed membership change does not campaign (thesis §4.1)', (t) => {
   const group = new Group(3, { asyncStorageWrites: true });
   group.elect(1);
   group.peer(1).node.proposeConfChange(changeOf([['remove', 3]]));
@@ -320,7 +317,7 @@ void t.test('nobody campaigns with a committed membership change to apply (thesi
   t.end();
 });
 
-void t.test('nobody campaigns when the entries to look through are not in memory', (t) => {
+void t.test('a replica does not campaign while its unapplied entries are not in memory', (t) => {
   const peer = followerAtTerm5();
   peer.storage.hardState = { term: 5, vote: 0, commit: 2 };
   peer.storage.pendingBelow = 3;
@@ -333,7 +330,7 @@ void t.test('nobody campaigns when the entries to look through are not in memory
   t.end();
 });
 
-void t.test('nobody campaigns while a snapshot is being stored', (t) => {
+void t.test('a replica does not campaign while it is storing a snapshot', (t) => {
   const peer = followerAtTerm5({ asyncStorageWrites: true });
   const snapshot = { index: 9, term: 5, confState: voters(1, 2, 3) };
   peer.node.step(message(MsgType.MsgSnap, 2, 1, { term: 5, snapshot }));
@@ -346,7 +343,7 @@ void t.test('nobody campaigns while a snapshot is being stored', (t) => {
   t.end();
 });
 
-void t.test('forgetting the leader lets a follower vote at once', (t) => {
+void t.test('forgetting the leader lets a follower vote immediately', (t) => {
   const group = new Group(3, { checkQuorum: true, preVote: true });
   group.elect(1);
   group.peer(2).node.forgetLeader();
@@ -358,7 +355,7 @@ void t.test('forgetting the leader lets a follower vote at once', (t) => {
   t.end();
 });
 
-void t.test('forgetting the leader is refused under lease-based reads', (t) => {
+void t.test('forgetLeader is ignored with lease-based reads and no lease clock', (t) => {
   const group = new Group(3, { checkQuorum: true, readOnlyOption: 'leaseBased' });
   group.elect(1);
   group.peer(2).node.forgetLeader();
@@ -380,7 +377,7 @@ void t.test('a replica of lower priority campaigns later', (t) => {
   t.end();
 });
 
-void t.test('a forced vote does not wait for the leader to be forgotten (thesis §3.10, §4.2.3)', (t) => {
+void t.test('a transfer vote is granted even while the leader is active (thesis §3.10, §4.2.3)', (t) => {
   const group = new Group(3, { checkQuorum: true });
   group.elect(1);
   const voter = group.peer(2);

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import t from 'tap';
 import { Inflights } from '../../src/raft/tracker/inflights.js';
 
-void t.test('the window does what a plain list would do', (t) => {
+void t.test('the in-flight window behaves like a plain list', (t) => {
   const action = fc.oneof(
     fc.record({ add: fc.nat(50) }),
     fc.record({ free: fc.integer({ min: -3, max: 60 }) }),
@@ -41,14 +41,14 @@ void t.test('the window does what a plain list would do', (t) => {
   t.end();
 });
 
-void t.test('a full window takes nothing', (t) => {
+void t.test('adding to a full window throws', (t) => {
   const window = new Inflights(1, Infinity);
   window.add(1, 0);
   t.throws(() => window.add(2, 0), /full window/);
   t.end();
 });
 
-void t.test('an acknowledgement frees what it covers, and not the append behind it', (t) => {
+void t.test('an acknowledgement frees only the appends that it covers', (t) => {
   const window = new Inflights(4, 100);
   for (const index of [10, 11, 12]) window.add(index, 10);
   window.freeTo(10);

@@ -17,14 +17,14 @@ function served(peer: Peer, context: number): boolean {
   return answers(peer).some(([answered, index]) => answered === context && index !== -1);
 }
 
-void t.test('a leader that is cut off serves no read once another one leads, by round or by lease', (t) => {
+void t.test('a partitioned leader serves no read after a new leader is elected, even with leases', (t) => {
   for (const options of [{ checkQuorum: true, preVote: true }, lease]) {
     const group = new Group(3, options);
     const old = group.elect(1);
     old.tick(heartbeatTick);
     group.settle();
     const next = group.peer(2);
-    // Everyone's clock goes on at the same rate; nothing reaches the old leader any more.
+    // All clocks advance at the same rate, and no message reaches the old leader.
     for (let i = 0; next.node.role !== 'leader' && i < 10 * electionTick; i++) {
       old.tick();
       old.handleReadys();
@@ -43,7 +43,7 @@ void t.test('a leader that is cut off serves no read once another one leads, by 
   t.end();
 });
 
-void t.test('a lease outlives no election, also when a voter was moved to another term or restarted', (t) => {
+void t.test('a lease expires before a new election, even if a voter changed terms or restarted', (t) => {
   const disturbances = [
     (voter: Peer) => voter.node.step(message(MsgType.MsgAppResp, 3, 2, { term: 7 })),
     (voter: Peer) => voter.restart(),
@@ -71,7 +71,7 @@ void t.test('a lease outlives no election, also when a voter was moved to anothe
   t.end();
 });
 
-void t.test('a forced election during a transfer finds no lease alive', (t) => {
+void t.test('the old leader has no lease when a leadership transfer forces an election', (t) => {
   const group = new Group(3, lease);
   const old = group.elect(1);
   old.tick(heartbeatTick);
@@ -80,14 +80,14 @@ void t.test('a forced election during a transfer finds no lease alive', (t) => {
   old.outgoing.length = 0;
   old.node.transferLeader(2);
   group.work(old);
-  // From now on nothing reaches the old leader: it does not learn how it went.
+  // No message reaches the old leader from now on, so it does not learn the result.
   group.settle(without(), [2, 3]);
   t.equal(group.peer(2).node.role, 'leader', 'at once, in spite of all promises');
   t.notOk(served(old, 2), 'thesis §6.4.1: the lease ended with the wish to hand over');
   t.end();
 });
 
-void t.test('what asked the old leader is answered with a failure, and the next attempt finds the new one', (t) => {
+void t.test('a read forwarded to a deposed leader fails, and the retry reaches the new leader', (t) => {
   const group = new Group(3);
   const old = group.elect(1);
   const asker = group.peer(3);
@@ -104,7 +104,7 @@ void t.test('what asked the old leader is answered with a failure, and the next 
   t.end();
 });
 
-void t.test('an answer to an earlier attempt with the same context is not one to the later attempt', (t) => {
+void t.test('a late response to an earlier read with the same context is ignored', (t) => {
   const group = new Group(3);
   group.elect(1);
   const asker = group.peer(3);
@@ -139,7 +139,7 @@ void t.test('a leader that lost its quorum fails its reads when it steps down (t
   t.end();
 });
 
-void t.test('a target that campaigns after the transfer was given up takes over, and nothing is lost', (t) => {
+void t.test('a target that campaigns after the transfer was aborted takes over without data loss', (t) => {
   const group = new Group(3, { checkQuorum: true, preVote: true });
   const leader = group.elect(1);
   leader.node.transferLeader(2);
@@ -159,7 +159,7 @@ void t.test('a target that campaigns after the transfer was given up takes over,
   t.end();
 });
 
-void t.test('a late wish to hand over does not reach into the next term', (t) => {
+void t.test('a MsgTimeoutNow from an earlier term is ignored', (t) => {
   const group = new Group(3);
   group.elect(1);
   group.elect(3);
@@ -171,7 +171,7 @@ void t.test('a late wish to hand over does not reach into the next term', (t) =>
   t.end();
 });
 
-void t.test('a leader that is deposed during a transfer forgets it', (t) => {
+void t.test('a leader that is deposed during a transfer aborts it', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.transferLeader(2);

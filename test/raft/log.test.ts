@@ -5,7 +5,7 @@ import type { Entry } from '../../src/raft/message.js';
 import { normal, voters } from './support/group.js';
 import { MemoryRaftStorage } from './support/memory_storage.js';
 
-/* The log as the core sees it, against a plain array. */
+/* Tests of CoreLog, partly against a plain array as the model. */
 
 function logOf(entries: readonly Entry[], stable: number, applyingBytesMax = Infinity): CoreLog {
   const storage = new MemoryRaftStorage(voters(1));
@@ -40,7 +40,7 @@ void t.test('append, truncate, stabilize and compact agree with a model', (t) =>
           case 'leader': {
             if (a.newTerm) term++;
             const previous = Math.max(log.commit, model.length - a.back);
-            // A term has one leader, and that sends again what it has sent.
+            // A term has only one leader, which resends the same entries.
             const sent = a.newTerm ? [] : model.slice(previous);
             const next = previous + sent.length + 1;
             const entries = [...sent, ...Array.from({ length: a.count }, (_, i) => normal(term, next + i))];

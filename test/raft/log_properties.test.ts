@@ -6,13 +6,14 @@ import { normal, voters } from './support/group.js';
 import { MemoryRaftStorage } from './support/memory_storage.js';
 
 /**
- * Two logs that meet (Raft §5.3). Terms along a log never fall; logs that agree at one index agree up to it.
+ * A leader's and a follower's log (Raft §5.3). Terms never decrease along a log, and logs that match at an
+ * index match up to it.
  */
 
 interface Pair {
   readonly leader: Entry[];
   readonly follower: Entry[];
-  /** Entries that both have. */
+  /** The length of the common prefix. */
   readonly shared: number;
 }
 
@@ -28,7 +29,8 @@ function grow(from: readonly Entry[], steps: readonly number[], ofTerm: (term: n
 }
 
 /**
- * After the shared part one log has odd terms and the other one even terms, so that they agree nowhere else.
+ * After the common prefix, one log has only odd terms and the other only even terms, so they never match
+ * again.
  */
 const pair: fc.Arbitrary<Pair> = fc.tuple(growth, growth, growth).map(([both, ours, theirs]) => {
   const shared = grow([], both, (term) => term);
@@ -46,9 +48,7 @@ function logOf(entries: readonly Entry[]): CoreLog {
   return log;
 }
 
-/**
- * Probes as a leader does until the follower takes one; the index that was taken, and the number of probes.
- */
+/** Probes like a leader until the follower accepts. Returns the matching index and the number of probes. */
 function probe(leader: CoreLog, follower: CoreLog): { at: number; probes: number } {
   let at = leader.lastIndex();
   for (let probes = 1; ; probes++) {
@@ -59,24 +59,21 @@ function probe(leader: CoreLog, follower: CoreLog): { at: number; probes: number
   }
 }
 
-void t.test(
-  'probing with hints ends at the last entry that both logs have, after at most one probe a term',
-  async (t) => {
-    let refusals = 0;
-    fc.assert(
-      fc.property(pair, ({ leader, follower, shared }) => {
-        const { at, probes } = probe(logOf(leader), logOf(follower));
-        refusals += probes - 1;
-        const terms = new Set([...leader, ...follower].map(({ term }) => term)).size;
-        return at === Math.min(shared, leader.length) && probes <= terms + 2;
-      }),
-      { numRuns: 500 },
-    );
-    t.ok(refusals > 100, `${refusals} probes were refused`);
-  },
-);
+void t.test('probing with hints finds the last common entry with about one probe per term', async (t) => {
+  let refusals = 0;
+  fc.assert(
+    fc.property(pair, ({ leader, follower, shared }) => {
+      const { at, probes } = probe(logOf(leader), logOf(follower));
+      refusals += probes - 1;
+      const terms = new Set([...leader, ...follower].map(({ term }) => term)).size;
+      return at === Math.min(shared, leader.length) && probes <= terms + 2;
+    }),
+    { numRuns: 500 },
+  );
+  t.ok(refusals > 100, `${refusals} probes were refused`);
+});
 
-void t.test('taking the entries after a probe makes the logs the same, and again changes nothing', async (t) => {
+void t.test('appending after a successful probe makes the logs match, and is idempotent', async (t) => {
   fc.assert(
     fc.property(pair, ({ leader, follower, shared }) => {
       const log = logOf(follower);
@@ -94,7 +91,7 @@ void t.test('taking the entries after a probe makes the logs the same, and again
   t.pass("the leader's log is a prefix");
 });
 
-void t.test('an append that comes late takes nothing from a longer log of the same leader', async (t) => {
+void t.test('a delayed append does not truncate a longer log from the same leader', async (t) => {
   fc.assert(
     fc.property(growth, fc.nat(8), fc.nat(8), (steps, from, count) => {
       const entries = grow([], steps, (term) => term);

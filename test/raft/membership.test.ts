@@ -6,7 +6,7 @@ import type { Peer } from './support/group.js';
 
 /* Thesis chapter 4. */
 
-/** Lets a leader give a snapshot of what it has applied. */
+/** Makes a snapshot of the leader's applied state available for sending. */
 function offerSnapshot(leader: Peer): void {
   const { node, storage } = leader;
   const { applied } = node.status();
@@ -57,7 +57,7 @@ void t.test('one change at a time: a second one becomes an empty entry (thesis �
   t.end();
 });
 
-void t.test('a new leader takes no change before it has applied its predecessors’ entries', (t) => {
+void t.test('a new leader rejects membership changes until it has applied earlier entries', (t) => {
   const group = new Group(3);
   group.elect(1);
   group.peer(1).node.propose(Buffer.from('may be a change for all it knows'));
@@ -73,7 +73,7 @@ void t.test('a new leader takes no change before it has applied its predecessors
   t.end();
 });
 
-void t.test('several changes go through a joint configuration and leave it by themselves (thesis §4.3)', (t) => {
+void t.test('several changes use a joint configuration that is left automatically (thesis §4.3)', (t) => {
   const group = new Group(4, {}, voters(1, 2, 3));
   const leader = group.elect(1);
   const change = changeOf([
@@ -152,7 +152,7 @@ void t.test('while joint, an election needs both halves', (t) => {
   t.end();
 });
 
-void t.test('a learner gets everything and counts for nothing', (t) => {
+void t.test('a learner receives all entries but does not count toward the quorum', (t) => {
   const group = new Group(3, {}, { ...voters(1, 2), learners: [3] });
   group.elect(1);
   group.propose(1, 'x');
@@ -177,7 +177,7 @@ void t.test('a learner is promoted, a voter demoted', (t) => {
   t.end();
 });
 
-void t.test('a leader that is removed keeps on until it steps down, not counting itself (thesis §4.2.2)', (t) => {
+void t.test('a removed leader stays leader but does not count itself (thesis §4.2.2)', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.proposeConfChange(changeOf([['remove', 1]]));
@@ -206,7 +206,7 @@ void t.test('with stepDownOnRemoval a removed or demoted leader becomes a follow
   t.end();
 });
 
-void t.test('a replica that is removed hears of it whatever the policy', (t) => {
+void t.test('a removed replica learns of its removal even with message batching', (t) => {
   const group = new Group(3, { eager: false });
   const leader = group.elect(1);
   leader.tick(heartbeatTick);
@@ -217,7 +217,7 @@ void t.test('a replica that is removed hears of it whatever the policy', (t) => 
   t.end();
 });
 
-void t.test('removing a voter may commit what waited for it', (t) => {
+void t.test('removing a voter can commit entries that were waiting for its acknowledgement', (t) => {
   const group = new Group(2);
   const leader = group.elect(1);
   leader.node.proposeConfChange(changeOf([['remove', 2]]));
@@ -232,7 +232,7 @@ void t.test('removing a voter may commit what waited for it', (t) => {
   t.end();
 });
 
-void t.test('late acknowledgements to a replica that was removed and added again do not count', (t) => {
+void t.test('late acknowledgements from a replica that was removed and re-added do not count', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   group.propose(1, 'x');
@@ -253,7 +253,7 @@ void t.test('late acknowledgements to a replica that was removed and added again
   t.end();
 });
 
-void t.test('a committed change that does not fit changes nothing', (t) => {
+void t.test('an invalid committed change has no effect', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   const before = leader.node.confState;
@@ -286,7 +286,7 @@ void t.test('a change that is applied while a later snapshot is being stored is 
   t.end();
 });
 
-void t.test('a joint configuration is left after a transfer that was given up', (t) => {
+void t.test('a joint configuration is left after an aborted leadership transfer', (t) => {
   const group = new Group(3, { asyncStorageWrites: true });
   const leader = group.elect(1);
   leader.node.proposeConfChange(changeOf([['remove', 3]], ConfChangeTransition.JointImplicit));
@@ -300,7 +300,7 @@ void t.test('a joint configuration is left after a transfer that was given up', 
 });
 
 void t.test('the change to leave a joint configuration is proposed once', (t) => {
-  // Pages of one entry: the state machine reports between the change and what was proposed after it.
+  // With one entry per page, appliedTo() is called between the change and the later proposals.
   const group = new Group(3, { asyncStorageWrites: true, maxCommittedSizePerReady: 16 });
   const leader = group.elect(1);
   leader.node.proposeConfChange(changeOf([['remove', 3]], ConfChangeTransition.JointImplicit));
@@ -340,7 +340,7 @@ void t.test('while joint, a leader needs both halves to be active (thesis §4.3,
   t.end();
 });
 
-void t.test('a member that is removed and added in one change starts anew', (t) => {
+void t.test('a member that is removed and re-added in one change loses its progress', (t) => {
   const group = new Group(3, {}, { ...voters(1, 2), learners: [3] });
   const leader = group.elect(1);
   group.propose(1, 'x');
@@ -357,7 +357,7 @@ void t.test('a member that is removed and added in one change starts anew', (t) 
   t.end();
 });
 
-void t.test('a snapshot belongs to a session as appends do', (t) => {
+void t.test('a snapshot message carries the replication session, as appends do', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.proposeConfChange(changeOf([['remove', 3]]));

@@ -14,7 +14,7 @@ import {
 } from './support/group.js';
 import { MemoryRaftStorage } from './support/memory_storage.js';
 
-/* Stories of the paper and the thesis, told with whole groups. */
+/* Scenarios from the Raft paper and thesis, run on complete groups. */
 
 /**
  * Raft figure 8 up to (c): replica 1 leads again, and a majority has its entry `old`, which is of an earlier
@@ -26,7 +26,7 @@ function figure8(): Group {
   // (a) replica 2 alone gets the entry.
   group.peer(1).node.propose(Buffer.from('old'));
   group.settle(without(3, 4, 5));
-  // (b) replica 5 leads by the votes of 3 and 4; its entries reach nobody.
+  // (b) Replica 5 is elected by 3 and 4, but its entries reach no other replica.
   group.peer(5).node.campaign();
   group.settle((m) => m.type !== MsgType.MsgApp, [3, 4, 5]);
   group.peer(5).node.propose(Buffer.from('rival'));
@@ -36,7 +36,7 @@ function figure8(): Group {
   group.peer(1).node.campaign();
   const wouldBeTaken = (m: Message): boolean => {
     const peer = group.peer(m.to);
-    // What arrived just before is in storage then.
+    // Persist what the peer just received, so that storage is up to date.
     peer.handleReadys();
     return peer.storage.term(m.index) === m.logTerm;
   };
@@ -59,7 +59,7 @@ void t.test('an entry of an earlier term on a majority may still be replaced (Ra
   t.end();
 });
 
-void t.test('with an entry of the own term on a majority it is committed for good (Raft figure 8 e)', (t) => {
+void t.test('an entry of the leader’s term on a majority commits the earlier entry (Raft figure 8 e)', (t) => {
   const group = figure8();
   group.peer(1).tick(heartbeatTick);
   group.settle(undefined, [1, 2, 3]);
@@ -72,7 +72,7 @@ void t.test('with an entry of the own term on a majority it is committed for goo
   t.end();
 });
 
-void t.test('a replica that knows the leader of its term votes for nobody else in it (Raft §5.2)', (t) => {
+void t.test('a replica that knows its term’s leader rejects other candidates in that term (Raft §5.2)', (t) => {
   const peer = new Peer(testConfig(1), new MemoryRaftStorage(voters(1, 2, 3)));
   peer.node.step(message(MsgType.MsgHeartbeat, 2, 1, { term: 6 }));
   peer.handleReadys();
@@ -83,7 +83,7 @@ void t.test('a replica that knows the leader of its term votes for nobody else i
   t.end();
 });
 
-void t.test('a pre-vote does not take the vote of the present term (thesis §9.6)', (t) => {
+void t.test('granting a pre-vote does not change the vote of the current term (thesis §9.6)', (t) => {
   const peer = new Peer(testConfig(1), new MemoryRaftStorage(voters(1, 2, 3)));
   const ask = (type: MsgType, from: number, term: number): Message | undefined => {
     peer.node.step(message(type, from, 1, { term, index: 9, logTerm: 5 }));
@@ -97,7 +97,7 @@ void t.test('a pre-vote does not take the vote of the present term (thesis §9.6
   t.end();
 });
 
-void t.test('a heartbeat tells no more commit than its receiver is known to have (Raft §5.3)', (t) => {
+void t.test('a heartbeat’s commit index is capped at the receiver’s match index (Raft §5.3)', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   const known = leader.node.commit;
@@ -113,7 +113,7 @@ void t.test('a heartbeat tells no more commit than its receiver is known to have
   t.end();
 });
 
-void t.test('a leader finds the end of a long wrong branch in one rejection per term (Raft §5.3)', (t) => {
+void t.test('a leader skips a long divergent suffix with one rejection per term (Raft §5.3)', (t) => {
   const group = new Group(3);
   const logs = [
     [1, ...new Array<number>(30).fill(5)],
@@ -137,7 +137,7 @@ void t.test('a leader finds the end of a long wrong branch in one rejection per 
   t.end();
 });
 
-void t.test('an acknowledgement that is overtaken by a later one changes nothing', (t) => {
+void t.test('a stale acknowledgement has no effect', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   group.propose(1, 'x');
@@ -147,12 +147,12 @@ void t.test('an acknowledgement that is overtaken by a later one changes nothing
   t.end();
 });
 
-void t.test('a follower that hears nothing of its leader’s removal never disturbs the group (thesis §4.2.3)', (t) => {
+void t.test('a partitioned follower does not disrupt the group when it rejoins (thesis §4.2.3)', (t) => {
   const group = new Group(4, { preVote: true, checkQuorum: true }, voters(1, 2, 3));
   group.elect(1);
   const { term } = group.peer(1).node;
   const outsider = group.peer(3);
-  // Cut off, it times out over and over.
+  // While partitioned, it times out repeatedly.
   for (let i = 0; i < 5; i++) {
     outsider.tick(2 * electionTick);
     group.settle(without(3));

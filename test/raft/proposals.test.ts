@@ -4,9 +4,9 @@ import { LetteredNode } from './support/lettered_node.js';
 import { Group, heartbeatTick, message, normal, testConfig, voters } from './support/group.js';
 import { MemoryRaftStorage } from './support/memory_storage.js';
 
-/* What enters the log, what is refused, and when messages are sent. */
+/* Which proposals are accepted or rejected, and when their messages are sent. */
 
-void t.test('a leader says where a proposal stands', (t) => {
+void t.test('a leader returns the index and term of a proposal', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   const result = leader.node.propose(Buffer.from('x'));
@@ -16,7 +16,7 @@ void t.test('a leader says where a proposal stands', (t) => {
   t.end();
 });
 
-void t.test('a payload passes through uncopied', (t) => {
+void t.test('a payload is never copied', (t) => {
   const group = new Group(1);
   group.elect(1);
   const data = Buffer.from('x');
@@ -26,7 +26,7 @@ void t.test('a payload passes through uncopied', (t) => {
   t.end();
 });
 
-void t.test('a follower passes a proposal on, or refuses it when told to or leaderless', (t) => {
+void t.test('a follower forwards a proposal unless forwarding is disabled or it has no leader', (t) => {
   const group = new Group(3);
   t.strictSame(group.peer(2).node.propose(Buffer.from('x')), { ok: false, reason: 'notLeader' });
   group.elect(1);
@@ -39,7 +39,7 @@ void t.test('a follower passes a proposal on, or refuses it when told to or lead
   t.end();
 });
 
-void t.test('a candidate refuses proposals', (t) => {
+void t.test('a candidate rejects proposals', (t) => {
   const group = new Group(3);
   group.peer(1).node.campaign();
   t.strictSame(group.peer(1).node.propose(Buffer.from('x')), { ok: false, reason: 'notLeader' });
@@ -47,7 +47,7 @@ void t.test('a candidate refuses proposals', (t) => {
   t.end();
 });
 
-void t.test('uncommitted bytes are limited; one large proposal passes alone', (t) => {
+void t.test('uncommitted bytes are limited, but a single large proposal is accepted', (t) => {
   const group = new Group(3, { maxUncommittedEntriesSize: 100 });
   const leader = group.elect(1);
   t.ok(leader.node.propose(Buffer.alloc(500)).ok, 'nothing else was uncommitted');
@@ -86,13 +86,13 @@ function appendsAfter(eager: boolean, proposals: number): number {
   return leader.outgoing.filter((m) => m.type === MsgType.MsgApp && m.to === 2).length;
 }
 
-void t.test('eager: an append per proposal; batching: one for all since the last Ready', (t) => {
+void t.test('eager mode sends an append per proposal, and batching sends one per Ready', (t) => {
   t.equal(appendsAfter(true, 5), 5);
   t.equal(appendsAfter(false, 5), 1);
   t.end();
 });
 
-void t.test('eager: followers hear of a commit at once; batching: with the next append or heartbeat', (t) => {
+void t.test('eager mode sends a commit immediately, and batching with the next append or heartbeat', (t) => {
   const commitsAfter = (eager: boolean): [number, number, number] => {
     const group = new Group(3, { eager });
     group.elect(1);
@@ -110,7 +110,7 @@ void t.test('eager: followers hear of a commit at once; batching: with the next 
   t.end();
 });
 
-void t.test('eager: each append is acknowledged; batching: the last acknowledgement says it all', (t) => {
+void t.test('eager mode acknowledges every append, and batching only the last one', (t) => {
   const acksOf = (eager: boolean): number[] => {
     const group = new Group(3, { eager });
     group.elect(1);
@@ -128,7 +128,7 @@ void t.test('eager: each append is acknowledged; batching: the last acknowledgem
   t.end();
 });
 
-void t.test('eager or batching, the same is applied', (t) => {
+void t.test('eager mode and batching apply the same entries', (t) => {
   for (const eager of [true, false]) {
     const group = new Group(3, { eager, maxInflightMsgs: 2, maxSizePerMsg: 40 });
     const leader = group.elect(1);
@@ -141,7 +141,7 @@ void t.test('eager or batching, the same is applied', (t) => {
   t.end();
 });
 
-void t.test('local messages and answers of strangers are refused', (t) => {
+void t.test('local message types and responses from non-members are rejected', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   const local = ['MsgHup', 'MsgBeat', 'MsgUnreachable', 'MsgSnapStatus', 'MsgCheckQuorum', 'MsgForgetLeader'] as const;
@@ -156,7 +156,7 @@ void t.test('local messages and answers of strangers are refused', (t) => {
   t.end();
 });
 
-void t.test('ready() hands out once, and hasReady() is exact', (t) => {
+void t.test('ready() delivers work only once, and hasReady() is exact', (t) => {
   const group = new Group(1);
   const { node } = group.peer(1);
   t.notOk(node.hasReady());
@@ -170,7 +170,7 @@ void t.test('ready() hands out once, and hasReady() is exact', (t) => {
   t.end();
 });
 
-void t.test('contradictory settings are refused', (t) => {
+void t.test('contradictory settings are rejected', (t) => {
   const storage = new MemoryRaftStorage(voters(1));
   const bad = [
     { id: 0 },
@@ -187,7 +187,7 @@ void t.test('contradictory settings are refused', (t) => {
   t.end();
 });
 
-void t.test('batching: what does not fit one append goes out in several at once, as far as the window is open', (t) => {
+void t.test('with batching, entries that exceed one append are sent in several, up to the window size', (t) => {
   const group = new Group(2, { eager: false, maxSizePerMsg: 20, maxInflightMsgs: 3 });
   const leader = group.elect(1);
   leader.tick(heartbeatTick);
@@ -202,7 +202,7 @@ void t.test('batching: what does not fit one append goes out in several at once,
   t.end();
 });
 
-void t.test('acknowledgements of different sessions, leaders or terms are never made into one', (t) => {
+void t.test('acknowledgements for different sessions, leaders or terms are never merged', (t) => {
   const group = new Group(3, { eager: false, asyncStorageWrites: true });
   const peer = group.peer(3);
   const append = (from: number, term: number, context: number): void => {

@@ -41,7 +41,7 @@ void t.test('a joint index is what majorities of both halves have reached, and e
   t.end();
 });
 
-void t.test('a vote is won, lost or pending exactly when all outcomes of the open votes agree', (t) => {
+void t.test('a vote is decided exactly when the missing votes cannot change the outcome', (t) => {
   const voteOf = fc.constantFrom(true, false, undefined);
   fc.assert(
     fc.property(ids, ids, fc.array(voteOf, { minLength: 13, maxLength: 13 }), (a, b, cast) => {

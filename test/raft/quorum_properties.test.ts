@@ -5,8 +5,8 @@ import { jointVotes } from '../../src/raft/quorum/majority.js';
 import { PeerTable } from '../../src/raft/tracker/peer_table.js';
 
 /**
- * What a leader computes over its members, against a count over all sets of voters (Raft §5.3; joint: thesis
- * §4.3).
+ * Compares the leader's quorum computations with a brute-force search over all sets of voters (Raft §5.3;
+ * thesis §4.3 for joint quorums).
  */
 
 const idMax = 6;
@@ -43,7 +43,7 @@ void t.test('a leader commits exactly what some quorum has stored', async (t) =>
   t.pass('quorumMatch is the best of all quorums');
 });
 
-void t.test('an election is won by a quorum of grants, lost once none is possible, and open in between', async (t) => {
+void t.test('an election is won with a quorum, lost when none is possible, and otherwise pending', async (t) => {
   const seen = { won: 0, lost: 0, pending: 0 };
   const cast = fc.array(fc.constantFrom(true, false, undefined), { minLength: idMax + 1, maxLength: idMax + 1 });
   fc.assert(

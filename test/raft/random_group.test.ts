@@ -2,9 +2,7 @@ import t from 'tap';
 import { SimulatedGroup } from './support/simulated_group.js';
 import type { SimReport } from './support/simulated_group.js';
 
-/*
- * Seeded runs. RAFT_SEEDS=A..B runs others than the fixed set; a failure names its seed.
- */
+/* Randomized runs. Set RAFT_SEEDS=A..B to override the default seeds. A failure reports its seed. */
 
 const [from = 1, to = 60] = (process.env['RAFT_SEEDS'] ?? '1..60').split('..').map(Number);
 
@@ -18,7 +16,7 @@ function run(seed: number): SimReport {
   return group.run();
 }
 
-void t.test('under loss, reorder, duplication and restarts nothing unsafe happens, and the group recovers', (t) => {
+void t.test('a group stays safe under message loss, reordering, duplication and restarts, and recovers', (t) => {
   const sum = {
     committed: 0,
     elections: 0,

@@ -10,7 +10,7 @@ import type { Peer } from './support/group.js';
 
 const lease = { checkQuorum: true, preVote: true, readOnlyOption: 'leaseBased' } as const;
 
-/** Answers so far, as [context, index]. */
+/** Returns and clears the read results so far, as [context, index]. */
 function answers(peer: Peer): [number, number][] {
   return peer.readStates.splice(0).map(({ context, index }) => [context, index]);
 }
@@ -41,7 +41,7 @@ void t.test('reads between two Readys share a round', (t) => {
   t.end();
 });
 
-void t.test('answers to an earlier round serve nothing that was asked after it', (t) => {
+void t.test('responses to an earlier round do not confirm a later read', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.readIndex(1);
@@ -122,7 +122,7 @@ void t.test('a follower’s read is answered by its leader', (t) => {
   t.end();
 });
 
-void t.test('the answer to a follower’s read brings the commit index along', (t) => {
+void t.test('the response to a follower’s read includes the commit index', (t) => {
   const group = new Group(3, {
     eager: false,
     ...lease,
@@ -140,7 +140,7 @@ void t.test('the answer to a follower’s read brings the commit index along', (
   t.end();
 });
 
-void t.test('a read that nobody can serve is answered with -1 at once', (t) => {
+void t.test('a read without a known leader fails immediately', (t) => {
   const group = new Group(3);
   const peer = group.peer(1);
   peer.node.readIndex(1);
@@ -153,7 +153,7 @@ void t.test('a read that nobody can serve is answered with -1 at once', (t) => {
   t.end();
 });
 
-void t.test('a leader that steps down answers every read with -1, its followers’ too', (t) => {
+void t.test('a leader that steps down fails all reads, including those of its followers', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.readIndex(1);
@@ -171,7 +171,7 @@ void t.test('a leader that steps down answers every read with -1, its followers�
   t.end();
 });
 
-void t.test('a follower that gets another leader, or forgets its own, answers its reads with -1', (t) => {
+void t.test('a follower fails its reads when its leader changes or is forgotten', (t) => {
   const lose = [
     (peer: Peer) => peer.node.step(message(MsgType.MsgHeartbeat, 3, 2, { term: 2 })),
     (peer: Peer) => peer.node.step(message(MsgType.MsgVote, 3, 2, { term: 2 })),
@@ -193,7 +193,7 @@ void t.test('a follower that gets another leader, or forgets its own, answers it
   t.end();
 });
 
-void t.test('a forwarded read whose answer is lost fails after an election timeout', (t) => {
+void t.test('a forwarded read whose response is lost fails after an election timeout', (t) => {
   const group = new Group(3);
   group.elect(1);
   const follower = group.peer(2);
@@ -210,7 +210,7 @@ void t.test('a forwarded read whose answer is lost fails after an election timeo
   t.end();
 });
 
-void t.test('who does not lead refuses a forwarded read', (t) => {
+void t.test('a replica that is not the leader rejects a forwarded read', (t) => {
   const group = new Group(3);
   group.elect(1);
   const follower = group.peer(2);
@@ -220,7 +220,7 @@ void t.test('who does not lead refuses a forwarded read', (t) => {
   t.end();
 });
 
-void t.test('equal contexts of different askers do not get mixed up', (t) => {
+void t.test('reads with the same context from different replicas are kept apart', (t) => {
   const group = new Group(3);
   group.elect(1);
   for (const peer of group.peers) peer.node.readIndex(1);
@@ -229,7 +229,7 @@ void t.test('equal contexts of different askers do not get mixed up', (t) => {
   t.end();
 });
 
-void t.test('no more than pendingReadsMax reads wait, the next fail at once', (t) => {
+void t.test('reads beyond pendingReadsMax fail immediately', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   const follower = group.peer(2);
@@ -250,7 +250,7 @@ void t.test('a lease runs from the moment a round is sent', (t) => {
   leader.tick(heartbeatTick);
   leader.handleReadys();
   const round = leader.outgoing.splice(0);
-  // The round is answered late; the voters may vote electionTick after they heard it.
+  // The responses arrive late. The voters may vote electionTick ticks after they received the round.
   const late = electionTick - leaseMarginTicks;
   leader.tick(late);
   leader.handleReadys();
@@ -268,7 +268,7 @@ void t.test('a lease runs from the moment a round is sent', (t) => {
   t.end();
 });
 
-void t.test('a lease that was given up is not used until another round is answered', (t) => {
+void t.test('an invalidated lease is not used until another round is confirmed', (t) => {
   const group = new Group(3, lease);
   const leader = group.elect(1);
   leader.tick(heartbeatTick);
@@ -309,7 +309,7 @@ void t.test('a voter keeps its promise to a leader across terms and restarts, an
   t.end();
 });
 
-void t.test('without a lease to protect, a voter that was just started votes', (t) => {
+void t.test('without lease-based reads, a restarted voter votes immediately', (t) => {
   const group = new Group(3, { checkQuorum: true });
   group.elect(1);
   const voter = group.peer(2);
@@ -319,7 +319,7 @@ void t.test('without a lease to protect, a voter that was just started votes', (
   t.end();
 });
 
-void t.test('rounds count only for whom they were sent to', (t) => {
+void t.test('a response to a round that was never sent is ignored', (t) => {
   const group = new Group(3, {}, voters(1, 2, 3));
   const leader = group.elect(1);
   leader.node.readIndex(1);
@@ -331,7 +331,7 @@ void t.test('rounds count only for whom they were sent to', (t) => {
   t.end();
 });
 
-void t.test('a round that an earlier replica of the same id answered does not count for the new one', (t) => {
+void t.test('a response from an earlier replica with the same id does not confirm a round', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.readIndex(1);
@@ -353,7 +353,7 @@ void t.test('a round that an earlier replica of the same id answered does not co
   t.end();
 });
 
-void t.test('a lease starts when its round was sent, and the latest rounds know when', (t) => {
+void t.test('ReadRounds keeps the send times of the latest rounds as lease start times', (t) => {
   const rounds = new ReadRounds();
   t.equal(rounds.leaseStart(rounds.round), null, 'none was sent');
   for (let sentAt = 1; sentAt <= roundTimesKept + 1; sentAt++) rounds.start(sentAt + 0.9);

@@ -19,7 +19,7 @@ function lastAnswer(peer: Peer): Message | undefined {
   return peer.outgoing.splice(0).at(-1);
 }
 
-void t.test('what is proposed is applied everywhere, in order', (t) => {
+void t.test('proposed entries are applied on every replica, in order', (t) => {
   for (const asyncStorageWrites of [false, true]) {
     const group = new Group(5, { asyncStorageWrites });
     group.elect(1);
@@ -36,12 +36,12 @@ void t.test('a leader commits only entries of its own term, and others with them
   group.settle(without(2, 3));
   const { commit } = group.peer(1).node;
   t.equal(group.peer(1).node.lastIndex, commit + 1);
-  // The same replica leads again, in a later term; its empty entry reaches nobody yet.
+  // The same replica is elected in a later term, and its empty entry reaches no follower yet.
   group.peer(1).node.step(message(MsgType.MsgVote, 2, 1, { term: 2 }));
   group.peer(1).node.campaign();
   group.settle((m) => m.type !== MsgType.MsgApp);
   t.equal(group.peer(1).node.role, 'leader');
-  // A quorum gets to have the old entry, but nothing of the present term.
+  // Replicate the old entry to a quorum, but no entry of the current term.
   const { term } = group.peer(1).node;
   const old = group.peer(1).storage.entry(commit + 1);
   const append = message(MsgType.MsgApp, 1, 2, { term, index: commit, logTerm: 1, entries: [old], commit });
@@ -82,7 +82,7 @@ void t.test('a heartbeat commits nothing in a log that is not the leader’s', (
   t.end();
 });
 
-void t.test('conflicting entries are replaced, what agrees stays', (t) => {
+void t.test('conflicting entries are replaced and matching entries are kept', (t) => {
   const peer = followerWith([1, 1, 2, 2], 1);
   const entries = [normal(1, 2), normal(3, 3)];
   peer.node.step(message(MsgType.MsgApp, 2, 1, { term: 3, index: 1, logTerm: 1, entries, commit: 1 }));
@@ -113,7 +113,7 @@ void t.test('an append below the commit index is answered with the commit index'
   t.end();
 });
 
-void t.test('a refused append hints at where the logs may agree (Raft §5.3)', (t) => {
+void t.test('a rejected append includes a hint of where the logs may match (Raft §5.3)', (t) => {
   const peer = followerWith([1, 2, 2, 2], 1);
   peer.node.step(message(MsgType.MsgApp, 2, 1, { term: 5, index: 9, logTerm: 5 }));
   t.match(lastAnswer(peer), { reject: true, index: 9, rejectHint: 4, logTerm: 2 });
@@ -122,7 +122,7 @@ void t.test('a refused append hints at where the logs may agree (Raft §5.3)', (
   t.end();
 });
 
-void t.test('an append whose entries do not follow each other is dropped', (t) => {
+void t.test('an append with non-consecutive entries is dropped', (t) => {
   const peer = followerWith([1], 1);
   const gap = message(MsgType.MsgApp, 2, 1, { term: 1, index: 1, logTerm: 1, entries: [normal(1, 3)] });
   t.strictSame(peer.node.step(gap), { ok: false, reason: 'dropped' });
@@ -161,7 +161,7 @@ void t.test('followers that are behind, ahead or on another branch catch up (Raf
   t.end();
 });
 
-void t.test('windows limit what is on its way, in messages and in bytes', (t) => {
+void t.test('the in-flight window limits both messages and bytes', (t) => {
   const onTheWay = (overrides: Partial<RaftConfig>): number => {
     const group = new Group(2, overrides);
     group.elect(1);
@@ -175,7 +175,7 @@ void t.test('windows limit what is on its way, in messages and in bytes', (t) =>
   t.end();
 });
 
-void t.test('a window opens with acknowledgements and the rest follows', (t) => {
+void t.test('acknowledgements reopen the window for the remaining entries', (t) => {
   const group = new Group(2, { maxInflightMsgs: 2, maxSizePerMsg: 100 });
   group.elect(1);
   const leader = group.peer(1);
@@ -206,7 +206,7 @@ void t.test('an append holds as many entries as fit, at least one', (t) => {
   t.end();
 });
 
-void t.test('a lost append is found out by a heartbeat’s answer', (t) => {
+void t.test('a heartbeat response triggers the resend of a lost append', (t) => {
   const group = new Group(2);
   group.elect(1);
   group.peer(1).node.propose(Buffer.from('lost'));
@@ -248,31 +248,28 @@ void t.test('a follower that needs compacted entries gets a snapshot', (t) => {
   t.end();
 });
 
-void t.test(
-  'a snapshot is not sent before there is one, nor to a silent follower, nor without the follower in it',
-  (t) => {
-    const group = new Group(3);
-    group.elect(1);
-    for (let i = 0; i < 5; i++) group.propose(1, 'v', [1, 2]);
-    const leader = group.peer(1);
-    leader.storage.compact(6);
-    const stateOf = (): string | undefined => leader.node.status().progress.get(3)?.state;
-    leader.tick(2);
-    group.settle();
-    t.not(stateOf(), 'snapshot', 'there is none yet');
-    leader.storage.snapshotMeta = { index: 6, term: 1, confState: voters(1, 2) };
-    leader.tick(2);
-    group.settle();
-    t.not(stateOf(), 'snapshot', 'this one is from before it was a member');
-    leader.storage.snapshotMeta = { index: 6, term: 1, confState: voters(1, 2, 3) };
-    leader.tick(2);
-    group.settle((m) => m.type !== MsgType.MsgSnap);
-    t.equal(stateOf(), 'snapshot');
-    t.end();
-  },
-);
+void t.test('a snapshot is sent only once one exists whose configuration includes the follower', (t) => {
+  const group = new Group(3);
+  group.elect(1);
+  for (let i = 0; i < 5; i++) group.propose(1, 'v', [1, 2]);
+  const leader = group.peer(1);
+  leader.storage.compact(6);
+  const stateOf = (): string | undefined => leader.node.status().progress.get(3)?.state;
+  leader.tick(2);
+  group.settle();
+  t.not(stateOf(), 'snapshot', 'there is none yet');
+  leader.storage.snapshotMeta = { index: 6, term: 1, confState: voters(1, 2) };
+  leader.tick(2);
+  group.settle();
+  t.not(stateOf(), 'snapshot', 'this one is from before it was a member');
+  leader.storage.snapshotMeta = { index: 6, term: 1, confState: voters(1, 2, 3) };
+  leader.tick(2);
+  group.settle((m) => m.type !== MsgType.MsgSnap);
+  t.equal(stateOf(), 'snapshot');
+  t.end();
+});
 
-void t.test('after a snapshot was reported, its follower is probed behind it or, if it failed, before it', (t) => {
+void t.test('a follower is probed after the snapshot on success, and from its match index on failure', (t) => {
   for (const ok of [true, false]) {
     const group = new Group(3);
     group.elect(1);
@@ -290,7 +287,7 @@ void t.test('after a snapshot was reported, its follower is probed behind it or,
   t.end();
 });
 
-void t.test('a snapshot behind the commit index is ignored, one that the log has moves the commit index only', (t) => {
+void t.test('a stale snapshot is ignored, and one that matches the log only advances the commit index', (t) => {
   const peer = followerWith([1, 1, 1], 1);
   peer.handleReadys();
   const snap = (index: number): void => {
@@ -306,7 +303,7 @@ void t.test('a snapshot behind the commit index is ignored, one that the log has
   t.end();
 });
 
-void t.test('a replica refuses a snapshot of a group that it is no member of', (t) => {
+void t.test('a replica rejects a snapshot whose configuration does not include it', (t) => {
   const peer = followerWith([1], 1);
   const snapshot = { index: 9, term: 1, confState: voters(2, 3) };
   peer.node.step(message(MsgType.MsgSnap, 2, 1, { term: 1, snapshot }));
@@ -315,7 +312,7 @@ void t.test('a replica refuses a snapshot of a group that it is no member of', (
   t.end();
 });
 
-void t.test('a follower whose entries have to be loaded waits until they are', (t) => {
+void t.test('replication to a follower pauses until its entries are loaded from disk', (t) => {
   const group = new Group(2);
   group.elect(1);
   const leader = group.peer(1);
@@ -336,14 +333,14 @@ void t.test('a follower whose entries have to be loaded waits until they are', (
   t.end();
 });
 
-void t.test('an acknowledgement of an entry that the leader does not have is a broken invariant', (t) => {
+void t.test('an acknowledgement beyond the leader’s log fails an assertion', (t) => {
   const group = new Group(2);
   group.elect(1);
   t.throws(() => group.peer(1).node.step(message(MsgType.MsgAppResp, 2, 1, { term: 1, index: 99 })), /has not/);
   t.end();
 });
 
-void t.test('a late rejection of what was acknowledged since changes nothing', (t) => {
+void t.test('a late rejection of entries that were since acknowledged is ignored', (t) => {
   const group = new Group(2);
   group.elect(1);
   group.propose(1, 'a');
@@ -355,7 +352,7 @@ void t.test('a late rejection of what was acknowledged since changes nothing', (
   t.end();
 });
 
-void t.test('a follower that denies what it acknowledged is asked again at the pace of heartbeats only', (t) => {
+void t.test('a follower that rejects what it acknowledged is retried only once per heartbeat', (t) => {
   const group = new Group(2);
   group.elect(1);
   group.propose(1, 'a');
@@ -372,7 +369,7 @@ void t.test('a follower that denies what it acknowledged is asked again at the p
   t.end();
 });
 
-void t.test('two leaders in one term are a broken invariant', (t) => {
+void t.test('two leaders in one term fail an assertion', (t) => {
   const group = new Group(3);
   group.elect(1);
   t.throws(() => group.peer(1).node.step(message(MsgType.MsgApp, 2, 1, { term: 1 })), /both lead/);
@@ -380,7 +377,7 @@ void t.test('two leaders in one term are a broken invariant', (t) => {
   t.end();
 });
 
-void t.test('a follower that is silent gets no snapshot until it is heard', (t) => {
+void t.test('an inactive follower gets no snapshot until it responds', (t) => {
   const group = new Group(3, { checkQuorum: true });
   const leader = group.elect(1);
   for (let i = 0; i < 5; i++) group.propose(1, 'v', [1, 2]);

@@ -16,9 +16,9 @@ import {
 } from './support/group.js';
 import { MemoryRaftStorage } from './support/memory_storage.js';
 
-/* What a peer starts from (Raft figure 2: what is persistent). */
+/* The state that a peer starts or restarts with (the persistent state of Raft figure 2). */
 
-void t.test('a blank replica starts with nothing and says nothing', (t) => {
+void t.test('a blank replica starts with empty state and never campaigns', (t) => {
   const storage = new MemoryRaftStorage({ ...voters(), voters: [] });
   const node = new LetteredNode(testConfig(9), storage);
   t.match(node.status(), { term: 0, vote: 0, commit: 0, applied: 0, lastIndex: 0, role: 'follower', leaderId: 0 });
@@ -52,7 +52,7 @@ void t.test('term, vote and commit survive; role and leader do not', (t) => {
   t.end();
 });
 
-void t.test('committed entries that were not applied are handed out again', (t) => {
+void t.test('committed entries that were not applied are delivered again', (t) => {
   const group = new Group(3);
   group.elect(1);
   group.propose(1, 'x');
@@ -65,7 +65,7 @@ void t.test('committed entries that were not applied are handed out again', (t) 
   t.end();
 });
 
-void t.test('a state machine ahead of the hard state is believed: what is applied was committed', (t) => {
+void t.test('an applied index ahead of the hard state raises the commit index', (t) => {
   const storage = new MemoryRaftStorage(voters(1, 2, 3));
   storage.append([normal(1, 1), normal(1, 2), normal(1, 3)]);
   storage.hardState = { term: 1, vote: 0, commit: 1 };
@@ -76,7 +76,7 @@ void t.test('a state machine ahead of the hard state is believed: what is applie
   t.end();
 });
 
-void t.test('a storage that lost committed entries is refused', (t) => {
+void t.test('a storage that lost committed entries is rejected', (t) => {
   const storage = new MemoryRaftStorage(voters(1, 2, 3));
   storage.append([normal(1, 1)]);
   storage.hardState = { term: 1, vote: 0, commit: 3 };
@@ -86,7 +86,7 @@ void t.test('a storage that lost committed entries is refused', (t) => {
   t.end();
 });
 
-void t.test('a compacted log starts where it begins', (t) => {
+void t.test('a replica restarts from a compacted log', (t) => {
   const group = new Group(3);
   group.elect(1);
   for (const value of ['a', 'b', 'c']) group.propose(1, value);
@@ -99,7 +99,7 @@ void t.test('a compacted log starts where it begins', (t) => {
   t.end();
 });
 
-void t.test('an unsynced tail is gone and comes again', (t) => {
+void t.test('an unsynced tail is lost on restart and replicated again', (t) => {
   const group = new Group(3, { asyncStorageWrites: true });
   const leader = group.elect(1);
   leader.node.propose(Buffer.from('x'));
@@ -117,7 +117,7 @@ void t.test('an unsynced tail is gone and comes again', (t) => {
   t.end();
 });
 
-void t.test('a restarted leader makes room and may be elected again', (t) => {
+void t.test('the group elects a leader in a new term after its leader restarts', (t) => {
   const group = new Group(3, { preVote: true, checkQuorum: true });
   group.elect(1);
   group.propose(1, 'x');
@@ -133,7 +133,7 @@ void t.test('a restarted leader makes room and may be elected again', (t) => {
   t.end();
 });
 
-void t.test('the configuration at the applied index is what a replica restarts with', (t) => {
+void t.test('a replica restarts with the configuration at its applied index', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.proposeConfChange(changeOf([['remove', 3]]));
@@ -156,7 +156,7 @@ void t.test('a candidate that restarts with its vote does not vote for another i
   t.end();
 });
 
-void t.test('a candidate whose vote was not durable may vote again: nobody heard of it', (t) => {
+void t.test('a candidate that crashes before its vote is durable may vote again in that term', (t) => {
   const group = new Group(3, { asyncStorageWrites: true });
   const peer = group.peer(1);
   peer.node.campaign();
@@ -201,11 +201,11 @@ void t.test(
   },
 );
 
-void t.test('a joint configuration that leaves by itself is left after a restart of all', (t) => {
+void t.test('an auto-leave joint configuration is left after all replicas restart', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.proposeConfChange(changeOf([['remove', 3]], ConfChangeTransition.JointImplicit));
-  // The change is applied everywhere; the one that leaves it is lost.
+  // The change is applied everywhere, but the entry that leaves the joint configuration is lost.
   group.settle((m) => !m.entries.some((e) => e.data.length === 0 && e.type !== 0));
   for (const peer of group.peers) {
     t.ok(peer.node.confState.autoLeave);
@@ -216,7 +216,7 @@ void t.test('a joint configuration that leaves by itself is left after a restart
   t.end();
 });
 
-void t.test('a learner restarts as a learner, a removed replica as none: neither campaigns', (t) => {
+void t.test('neither a learner nor a removed replica campaigns after a restart', (t) => {
   const group = new Group(4, {}, { ...voters(1, 2, 4), learners: [3] });
   group.elect(1).node.proposeConfChange(changeOf([['remove', 4]]));
   group.settle();
@@ -232,32 +232,29 @@ void t.test('a learner restarts as a learner, a removed replica as none: neither
   t.end();
 });
 
-void t.test(
-  'a membership change that is committed and not applied is applied before anything is campaigned for',
-  (t) => {
-    const group = new Group(3, { asyncStorageWrites: true });
-    group.elect(1).node.proposeConfChange(changeOf([['remove', 3]]));
-    group.settle();
-    const peer = group.peer(2);
-    peer.applied.length = 0;
-    peer.storage.confState = voters(1, 2, 3);
-    peer.restart({ applied: 1 });
-    peer.node.campaign();
-    t.equal(peer.node.role, 'follower', 'it would ask the voters of an old configuration');
-    group.work(peer);
-    group.network.length = 0;
-    t.strictSame(peer.node.confState, voters(1, 2));
-    peer.node.campaign();
-    group.work(peer);
-    t.strictSame(
-      group.network.map((m) => [m.type, m.to]),
-      [[MsgType.MsgVote, 1]],
-    );
-    t.end();
-  },
-);
+void t.test('after a restart, a committed membership change is applied before the replica campaigns', (t) => {
+  const group = new Group(3, { asyncStorageWrites: true });
+  group.elect(1).node.proposeConfChange(changeOf([['remove', 3]]));
+  group.settle();
+  const peer = group.peer(2);
+  peer.applied.length = 0;
+  peer.storage.confState = voters(1, 2, 3);
+  peer.restart({ applied: 1 });
+  peer.node.campaign();
+  t.equal(peer.node.role, 'follower', 'it would ask the voters of an old configuration');
+  group.work(peer);
+  group.network.length = 0;
+  t.strictSame(peer.node.confState, voters(1, 2));
+  peer.node.campaign();
+  group.work(peer);
+  t.strictSame(
+    group.network.map((m) => [m.type, m.to]),
+    [[MsgType.MsgVote, 1]],
+  );
+  t.end();
+});
 
-void t.test('a snapshot that was not stored is gone, and comes again', (t) => {
+void t.test('a snapshot that was not stored before a crash is sent again', (t) => {
   const group = new Group(3, { asyncStorageWrites: true });
   group.elect(1);
   for (let i = 0; i < 5; i++) group.propose(1, 'v', [1, 2]);
@@ -300,7 +297,7 @@ void t.test('a pre-candidate that restarts has changed nothing (thesis §9.6)', 
   t.end();
 });
 
-void t.test('a read that was asked before a restart has no answer after it, not even a late one', (t) => {
+void t.test('a response to a read from before a restart is ignored', (t) => {
   const group = new Group(3);
   group.elect(1);
   const peer = group.peer(2);
@@ -314,17 +311,14 @@ void t.test('a read that was asked before a restart has no answer after it, not 
   t.end();
 });
 
-void t.test(
-  'a log that begins behind a snapshot has everything before it committed, without a hard state, too',
-  (t) => {
-    const storage = new MemoryRaftStorage(voters(1, 2, 3), 5, 2);
-    const node = new LetteredNode(testConfig(1), storage);
-    t.equal(node.commit, 5);
-    t.equal(node.status().applied, 5);
-    t.notOk(node.hasReady(), 'nothing of it is handed out again');
-    t.end();
-  },
-);
+void t.test('everything before the start of the log counts as committed, even without a hard state', (t) => {
+  const storage = new MemoryRaftStorage(voters(1, 2, 3), 5, 2);
+  const node = new LetteredNode(testConfig(1), storage);
+  t.equal(node.commit, 5);
+  t.equal(node.status().applied, 5);
+  t.notOk(node.hasReady(), 'nothing of it is handed out again');
+  t.end();
+});
 
 void t.test('a snapshot from before the start of a compacted log changes nothing (Raft §7)', (t) => {
   const storage = new MemoryRaftStorage(voters(1, 2, 3), 5, 2);

@@ -3,7 +3,7 @@ import { Prng } from '../../src/base/prng.js';
 import { MsgType } from '../../src/raft/message.js';
 import { Group, heartbeatTick } from './support/group.js';
 
-t.test('a tick that says that nothing is due leaves nothing to hand out', (t) => {
+t.test('a tick that returns false produces no Ready', (t) => {
   const group = new Group(3, {
     preVote: true,
     checkQuorum: true,
@@ -20,7 +20,7 @@ t.test('a tick that says that nothing is due leaves nothing to hand out', (t) =>
       else quiet++;
       if (!fired && peer.node.hasReady()) t.fail(`tick ${String(i)} of ${String(peer.id)} made a Ready in silence`);
     }
-    // Reads that followers pass on, and long cuts: elections, quorum checks and reads that expire.
+    // Forwarded reads and long partitions cause elections, quorum checks and read timeouts.
     if (prng.chance(0.2)) group.peer(prng.int(1, 3)).node.readIndex(i + 1);
     const cut = i % 200 < 60 ? 1 + (Math.floor(i / 200) % 3) : 0;
     group.settle((m) => m.from !== cut && m.to !== cut);
@@ -30,7 +30,7 @@ t.test('a tick that says that nothing is due leaves nothing to hand out', (t) =>
   t.end();
 });
 
-t.test('messages that are all there is to do are taken without a Ready; those beside other work stay in it', (t) => {
+t.test('takeMessages() returns messages only when there is no other work', (t) => {
   const group = new Group(3, { asyncStorageWrites: true, eager: false });
   group.elect(1);
   const { node: leader } = group.peer(1);

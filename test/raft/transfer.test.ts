@@ -31,7 +31,7 @@ void t.test('a follower that is behind is brought up to date first', (t) => {
   t.end();
 });
 
-void t.test('a follower passes the wish on to its leader', (t) => {
+void t.test('a follower forwards a transfer request to its leader', (t) => {
   const group = new Group(3);
   group.elect(1);
   group.peer(2).node.transferLeader(2);
@@ -40,7 +40,7 @@ void t.test('a follower passes the wish on to its leader', (t) => {
   t.end();
 });
 
-void t.test('the target says in its request for votes that it was asked to campaign', (t) => {
+void t.test('the target marks its vote requests as part of a transfer', (t) => {
   const group = new Group(3, { preVote: true });
   group.elect(1);
   const target = group.peer(2);
@@ -52,7 +52,7 @@ void t.test('the target says in its request for votes that it was asked to campa
   t.end();
 });
 
-void t.test('only the leader of the term may ask for a forced candidacy', (t) => {
+void t.test('only the current leader can force an election', (t) => {
   const group = new Group(3);
   group.elect(1);
   group.peer(2).node.step(message(MsgType.MsgTimeoutNow, 3, 2, { term: 1 }));
@@ -60,7 +60,7 @@ void t.test('only the leader of the term may ask for a forced candidacy', (t) =>
   t.end();
 });
 
-void t.test('proposals wait while leadership is handed over', (t) => {
+void t.test('proposals are rejected during a leadership transfer', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.transferLeader(2);
@@ -69,7 +69,7 @@ void t.test('proposals wait while leadership is handed over', (t) => {
   t.end();
 });
 
-void t.test('a transfer that takes longer than an election timeout is given up', (t) => {
+void t.test('a transfer is aborted after an election timeout', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.transferLeader(2);
@@ -82,7 +82,7 @@ void t.test('a transfer that takes longer than an election timeout is given up',
   t.end();
 });
 
-void t.test('a transfer to a target that cannot be reached is given up at once', (t) => {
+void t.test('a transfer to an unreachable target is aborted immediately', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.transferLeader(2);
@@ -94,7 +94,7 @@ void t.test('a transfer to a target that cannot be reached is given up at once',
   t.end();
 });
 
-void t.test('another target replaces the first, the same one again changes nothing', (t) => {
+void t.test('a new target replaces the old one, and repeating the same target has no effect', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   group.propose(1, 'x', [1]);
@@ -111,7 +111,7 @@ void t.test('another target replaces the first, the same one again changes nothi
   t.end();
 });
 
-void t.test('nobody is handed leadership who could not have it', (t) => {
+void t.test('a transfer to a learner or a non-member is ignored', (t) => {
   const group = new Group(3, {}, { ...voters(1, 2), learners: [3] });
   const leader = group.elect(1);
   leader.node.transferLeader(3);
@@ -153,7 +153,7 @@ void t.test('a transfer voids the lease, for the rest of the term once the targe
   t.end();
 });
 
-void t.test('a transfer to a replica that is then removed is given up', (t) => {
+void t.test('a transfer is aborted when its target is removed', (t) => {
   const group = new Group(3, { asyncStorageWrites: true });
   const leader = group.elect(1);
   leader.node.proposeConfChange({ transition: 0, changes: [{ type: 1, replicaId: 3 }], context: Buffer.alloc(0) });
@@ -164,7 +164,7 @@ void t.test('a transfer to a replica that is then removed is given up', (t) => {
   t.end();
 });
 
-void t.test('a transfer has a whole election timeout, whenever it began', (t) => {
+void t.test('a transfer gets a full election timeout regardless of when it starts', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   leader.tick(electionTick - 1);

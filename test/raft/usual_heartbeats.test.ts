@@ -12,7 +12,7 @@ const settings = {
   eager: false,
 } as const;
 
-/** Takes a heartbeat or an answer the short way, if it is a usual one. */
+/** Handles a heartbeat or response through the fast path, if it qualifies. */
 function takeUsual({ node, outgoing }: Peer, m: Message): boolean {
   if (m.type === MsgType.MsgHeartbeatResp) return node.answeredAgain(m.from, m.term, m.context);
   if (m.type !== MsgType.MsgHeartbeat || !node.hearAgain(m.from, m.term, m.commit)) return false;
@@ -24,13 +24,13 @@ function stateOf({ node, readStates, values }: Peer): unknown {
   return { ...node.status(), leads: node.answersReadsAlone(), readStates: [...readStates], values: values.length };
 }
 
-t.test('a heartbeat that says nothing new has the effect of its message', (t) => {
+t.test('the heartbeat fast path has the same effect as step()', (t) => {
   const stepped = new Group(3, settings);
   const short = new Group(3, settings);
   const prng = new Prng(11);
   let taken = 0;
   for (let round = 0; round < 1_500; round++) {
-    // Long cuts, so that there are elections, quorum checks and followers that lag behind.
+    // Long partitions cause elections, quorum checks and lagging followers.
     const cut = round % 150 < 40 ? 1 + (Math.floor(round / 150) % 3) : 0;
     const arrives = (m: Message): boolean => m.from !== cut && m.to !== cut;
     const proposes = prng.chance(0.2);

@@ -7,7 +7,7 @@ import type { LogRecord, RaftLog } from '../../src/raftlog/raft_log.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
 import { append, create, directory, entry, openLog, readAll } from './support.js';
 
-// It takes its time on a busy machine.
+// This test is slow on a busy machine.
 t.setTimeout(280_000);
 
 const segmentBytes = 4096;
@@ -27,7 +27,7 @@ function logBytes(disk: MemoryDisk): number {
   return files.reduce((sum, path) => sum + twin.contents(path).length, 0);
 }
 
-/** Appends to group 1 until the log refuses; returns the last index that it took. */
+/** Appends to group 1 until the log is full, and returns the last accepted index. */
 async function fill(log: RaftLog, from: number): Promise<number> {
   for (let i = from; ; i++) {
     const refused = await log.write([append(1, entry(i, 1, 'x'.repeat(200)))]).then(
@@ -40,7 +40,7 @@ async function fill(log: RaftLog, from: number): Promise<number> {
   }
 }
 
-t.test('at its bound the log refuses entries, takes what frees space, and then takes entries again', async (t) => {
+t.test('a full log rejects entries but accepts compactions, and then accepts entries again', async (t) => {
   const disk = new MemoryDisk();
   const log = await openLog(disk, bounded);
   await log.write([create(1), create(2)]);
@@ -77,7 +77,7 @@ t.test('at its bound the log refuses entries, takes what frees space, and then t
   await again.close();
 });
 
-t.test('whatever is written and whatever is kept, the files never take more than the bound', async (t) => {
+t.test('the files never exceed the hard limit under a random workload', async (t) => {
   let refusals = 0;
   for (let seed = 1; seed <= 6; seed++) {
     const prng = new Prng(seed);
@@ -118,32 +118,29 @@ t.test('whatever is written and whatever is kept, the files never take more than
   t.ok(refusals > 20, `${refusals} writes were refused`);
 });
 
-t.test(
-  'a few groups that pin old segments are moved out of them although nearly all of the log is needed',
-  async (t) => {
-    const disk = new MemoryDisk();
-    const options = { segmentBytes: 16_384, logBytesMax: 2 * 16_384 };
-    const log = await openLog(disk, options);
-    await log.write([create(1), create(2), create(3)]);
-    // The front segment: one small entry of group 2, and what group 1 soon compacts.
-    await log.write([append(2, entry(1, 1, 'pins the front'))]);
-    for (let i = 1; i <= 80; i++) await log.write([append(1, entry(i, 1, 'g'.repeat(180)))]);
-    const front = must(
-      disk.paths().find((path) => path.endsWith('.log')),
-      'front segment',
-    );
-    // Large entries that stay needed: less than an eighth of the log is garbage.
-    for (let i = 1; i <= 40; i++) await log.write([append(3, entry(i, 1, 'k'.repeat(4000)))]);
-    await log.write([{ kind: 'compact', groupId: 1, index: 80, term: 1 }]);
-    for (let n = 0; n < 200; n++) await turn();
-    t.notOk(disk.paths().includes(front), 'the front segment was freed');
-    t.same(await readAll(log, 2), ['1:pins the front']);
-    t.equal((await readAll(log, 3)).length, 40);
-    await log.close();
-  },
-);
+t.test('a few groups that pin old segments are relocated even if nearly all of the log is live', async (t) => {
+  const disk = new MemoryDisk();
+  const options = { segmentBytes: 16_384, logBytesMax: 2 * 16_384 };
+  const log = await openLog(disk, options);
+  await log.write([create(1), create(2), create(3)]);
+  // The oldest segment holds one small entry of group 2, and entries of group 1 that are compacted later.
+  await log.write([append(2, entry(1, 1, 'pins the front'))]);
+  for (let i = 1; i <= 80; i++) await log.write([append(1, entry(i, 1, 'g'.repeat(180)))]);
+  const front = must(
+    disk.paths().find((path) => path.endsWith('.log')),
+    'front segment',
+  );
+  // These large entries stay live, so less than an eighth of the log is garbage.
+  for (let i = 1; i <= 40; i++) await log.write([append(3, entry(i, 1, 'k'.repeat(4000)))]);
+  await log.write([{ kind: 'compact', groupId: 1, index: 80, term: 1 }]);
+  for (let n = 0; n < 200; n++) await turn();
+  t.notOk(disk.paths().includes(front), 'the front segment was freed');
+  t.same(await readAll(log, 2), ['1:pins the front']);
+  t.equal((await readAll(log, 3)).length, 40);
+  await log.close();
+});
 
-t.test('garbage collection of a segment full of tiny entries lets the event loop turn', async (t) => {
+t.test('garbage collection of a segment full of tiny entries yields to the event loop', async (t) => {
   const disk = new MemoryDisk();
   const options = { segmentBytes: 2 << 20, logBytesMax: 1 << 20 };
   const log = await openLog(disk, options);
@@ -157,7 +154,7 @@ t.test('garbage collection of a segment full of tiny entries lets the event loop
     await turn();
   }
   for (let n = 0; n < 200; n++) await turn();
-  // One batch of foreground work each; the rest moved the entries, a window at a time.
+  // Each foreground write took one batch. The other batches relocated the entries, one window at a time.
   const moved = log.stats().syncs - batches - 72;
   t.ok(moved >= 3, `the entries were moved in ${moved} batches`);
   t.equal((await readAll(log, 1)).length, 50_000);
@@ -179,7 +176,7 @@ t.test('a load of tiny entries is bounded by their number', async (t) => {
   await again.close();
 });
 
-t.test('opening reads the segments that are kept, not what was ever written', async (t) => {
+t.test('recovery reads only the retained segments, regardless of how much was written', async (t) => {
   const read = async (rounds: number): Promise<{ bytes: number; written: number }> => {
     const disk = new MemoryDisk();
     const log = await openLog(disk, { segmentBytes: 16_384 });
@@ -220,7 +217,7 @@ t.test('opening reads the segments that are kept, not what was ever written', as
   t.ok(long.bytes <= short.bytes + 3 * 16_384, `${short.bytes} and ${long.bytes} bytes read`);
 });
 
-t.test('twenty thousand groups, each with entries and a vote, are there after reopening', async (t) => {
+t.test('twenty thousand groups keep their entries and votes after reopening', async (t) => {
   const disk = new MemoryDisk();
   const options = { segmentBytes: 1 << 20, cacheBytesMax: 1 << 20 };
   const log = await openLog(disk, options);

@@ -6,7 +6,7 @@ import { LoadedEntries } from '../../src/raftlog/segmented_group.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
 import { append, create, entry, openLog, readAll } from './support.js';
 
-void t.test('the entry cache stays within its bound, and what left it is loaded from disk', async (t) => {
+void t.test('the entry cache stays within its limit, and evicted entries are loaded from disk', async (t) => {
   const log = await openLog(new MemoryDisk(), { segmentBytes: 65_536, cacheBytesMax: 32_768 });
   await log.write([create(1), create(2)]);
   let largest = 0;
@@ -27,7 +27,7 @@ void t.test('the entry cache stays within its bound, and what left it is loaded 
   await log.close();
 });
 
-void t.test('entries() gives as many as fit, at least one, and says why when it gives none', async (t) => {
+void t.test('entries() returns as many as fit, at least one, or the reason why it cannot', async (t) => {
   const log = await openLog(new MemoryDisk());
   await log.write([create(1, 5, 2), append(1, entry(6, 2, 'aaaa'), entry(7, 2, 'bbbb'), entry(8, 3, 'cccc'))]);
   const group = must(log.group(1), 'group');
@@ -50,7 +50,7 @@ void t.test('entries() gives as many as fit, at least one, and says why when it 
   await log.close();
 });
 
-void t.test('a load that meets a truncation brings in nothing that was replaced', async (t) => {
+void t.test('a load that races with a truncation does not cache replaced entries', async (t) => {
   const disk = new MemoryDisk();
   const log = await openLog(disk);
   await log.write([create(1)]);
@@ -73,7 +73,7 @@ void t.test('a load that meets a truncation brings in nothing that was replaced'
   await again.close();
 });
 
-void t.test('a segment is not recycled under a read', async (t) => {
+void t.test('a segment is not recycled while it is being read', async (t) => {
   const disk = new MemoryDisk();
   const log = await openLog(disk, { segmentBytes: 4096, cacheBytesMax: 16_384 });
   await log.write([create(1)]);
@@ -98,7 +98,7 @@ void t.test('a segment is not recycled under a read', async (t) => {
   t.ok((disk.counts.get('rename') ?? 0) > before);
 });
 
-void t.test('an entry that was handed out stays what it is when the memory of the log is used again', async (t) => {
+void t.test('a returned entry is unaffected when the log reuses its buffers', async (t) => {
   const log = await openLog(new MemoryDisk(), { segmentBytes: 65_536, cacheBytesMax: 16_384 });
   await log.write([create(1)]);
   const kept: Entry[] = [];
@@ -113,7 +113,7 @@ void t.test('an entry that was handed out stays what it is when the memory of th
   await log.close();
 });
 
-void t.test('LogBuffer uses an arena again once all of it is written and forgotten, not before', (t) => {
+void t.test('LogBuffer reuses an arena only after all of it is written and evicted', (t) => {
   const buffer = new LogBuffer(16_384, 4096);
   const arenas = new Set<Buffer>();
   const frames: number[] = [];
@@ -139,7 +139,7 @@ void t.test('LogBuffer uses an arena again once all of it is written and forgott
   t.end();
 });
 
-void t.test('LogBuffer finds bytes by address, across arenas, and forgets only what is written', (t) => {
+void t.test('LogBuffer finds bytes by address across arenas, and evicts only written bytes', (t) => {
   const buffer = new LogBuffer(16_384, 4096);
   let address = 1000;
   for (let i = 0; i < 20; i++) {
@@ -167,7 +167,7 @@ void t.test('LogBuffer finds bytes by address, across arenas, and forgets only w
   t.end();
 });
 
-void t.test('LoadedEntries forgets the oldest range past its bound, never the newest', (t) => {
+void t.test('LoadedEntries evicts the oldest range above its limit, but never the newest', (t) => {
   const loaded = new LoadedEntries(100);
   const range = (groupId: number, first: number): void =>
     loaded.add(

@@ -36,7 +36,7 @@ import { entry } from './support.js';
 
 const safe = fc.maxSafeNat();
 
-void t.test('an entry is only accepted as what it was written as', (t) => {
+void t.test('an entry’s checksum rejects another group, index or length, and any flipped bit', (t) => {
   const out = new LogBuffer(1 << 20, 1 << 16);
   out.beginFrame(1024, 100);
   const e = { ...entry(2 ** 40 + 7, 2 ** 33 + 1, 'payload'), type: 1 as const };
@@ -75,7 +75,7 @@ void t.test('varints hold every number below 2^53', (t) => {
   t.end();
 });
 
-void t.test('records come out as they went in', (t) => {
+void t.test('records round-trip through their encoding', (t) => {
   const state = fc.record({
     groupId: safe,
     hardState: fc.option(fc.record({ term: safe, vote: safe, commit: safe }), { nil: null }),
@@ -126,7 +126,7 @@ void t.test('records come out as they went in', (t) => {
   t.end();
 });
 
-void t.test('record bytes of any kind are decoded or refused, never out of bounds', (t) => {
+void t.test('arbitrary bytes are decoded or rejected without reading out of bounds', (t) => {
   const prng = new Prng(7);
   let refused = 0;
   for (let n = 0; n < 20_000; n++) {
@@ -150,7 +150,7 @@ void t.test('record bytes of any kind are decoded or refused, never out of bound
   t.end();
 });
 
-void t.test('headers, footers and names come out as they went in, and damaged ones do not', (t) => {
+void t.test('headers, footers and names round-trip, and corrupt ones are rejected', (t) => {
   const logId = Buffer.from('98badcfe10325476', 'hex');
   t.same(decodeIdentity(encodeIdentity(logId)), { version: 2, id: logId });
   const header = { logId, sequence: 2 ** 34, base: 2 ** 45, sizeBytes: 4096 };
@@ -182,14 +182,14 @@ void t.test('headers, footers and names come out as they went in, and damaged on
   t.end();
 });
 
-void t.test('a segment full of anything is scanned without a fault', (t) => {
+void t.test('scanning a segment of random bytes does not throw', (t) => {
   const prng = new Prng(11);
   const logId = Buffer.alloc(8, 1);
   for (let n = 0; n < 500; n++) {
     const segment = new Segment(1, 0, 4096, segmentSeed(logId, 1));
     const bytes = Buffer.alloc(4096);
     for (let i = framesOffset; i < bytes.length; i++) bytes[i] = prng.int(0, 255);
-    // Headers that are good and claim anything.
+    // Add headers with valid checksums and random contents.
     for (let at = framesOffset; at < 4000; at += 8 * prng.int(5, 40)) {
       encodeFrameHeader(
         bytes.subarray(at),

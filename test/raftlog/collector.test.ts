@@ -5,7 +5,7 @@ import type { LogRecord } from '../../src/raftlog/raft_log.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
 import { append, create, entry, openLog, readAll } from './support.js';
 
-// It takes its time on a busy machine.
+// This test is slow on a busy machine.
 t.setTimeout(280_000);
 
 void t.test('twelve hundred idle groups do not keep a busy log from shrinking, and lose nothing', async (t) => {
@@ -23,7 +23,7 @@ void t.test('twelve hundred idle groups do not keep a busy log from shrinking, a
   for (let i = 1; i <= 3000; i++) {
     await log.write([append(5000, entry(i, 1, 'x'.repeat(500)))]);
     if (i % 50 === 0) await log.write([{ kind: 'compact', groupId: 5000, index: i - 20, term: 1 }]);
-    // The collector lets the event loop turn, which this disk without latency never does.
+    // The collector yields to the event loop, which never runs otherwise because this disk has no latency.
     if (i % 10 === 0) await new Promise<void>((resolve) => setImmediate(resolve));
     segmentsMax = Math.max(segmentsMax, log.stats().segments);
   }
@@ -46,11 +46,11 @@ void t.test('twelve hundred idle groups do not keep a busy log from shrinking, a
   await again.close();
 });
 
-void t.test('garbage collection stops when a log has only tiny entries that are all needed', async (t) => {
+void t.test('garbage collection terminates on a log of tiny entries that are all live', async (t) => {
   const disk = new MemoryDisk();
   const log = await openLog(disk, { segmentBytes: 4096 });
   await log.write([create(1)]);
-  // One byte in a frame of its own: by bytes nearly all of the log is garbage.
+  // With one byte per frame, nearly all of the log looks like garbage.
   for (let i = 1; i <= 1000; i++) await log.write([append(1, entry(i, 1, 'x'))]);
   let before = -1;
   for (let turn = 0; turn < 1000 && before !== disk.changes; turn++) {
@@ -62,7 +62,7 @@ void t.test('garbage collection stops when a log has only tiny entries that are 
   await log.close();
 });
 
-void t.test('a log above its bound collects what it can even when less than half is garbage', async (t) => {
+void t.test('a log above its size limit is collected even if less than half is garbage', async (t) => {
   const fill = async (logBytesMax: number): Promise<number> => {
     const log = await openLog(new MemoryDisk(), { segmentBytes: 16_384, logBytesMax });
     await log.write([create(1), create(2)]);

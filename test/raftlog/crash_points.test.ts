@@ -9,14 +9,13 @@ import type { Model } from './log_model.js';
 import { apply, describe, describeModel } from './log_model.js';
 import { append, create, entry, openLog } from './support.js';
 
-// Hundreds of lives take their time on a busy machine.
+// Hundreds of runs are slow on a busy machine.
 t.setTimeout(280_000);
 
 /**
- * One scripted life of a log that rolls over segments, recycles them, moves entries of groups that pin old
- * ones, truncates, compacts, resets and drops. It is cut off before each of its steps that change the disk,
- * in turn; what the next opening finds must be the state after some write() call: none before the last
- * acknowledged one (INV-25).
+ * Runs a script that rolls over and recycles segments, relocates entries, truncates, compacts, resets and
+ * drops. The script is crashed before each of its disk operations in turn. Recovery must then find the state
+ * after some write() call that is no earlier than the last acknowledged one (INV-25).
  */
 const options = { segmentBytes: 4096, cacheBytesMax: 16_384, onFatal: (): void => undefined };
 
@@ -27,7 +26,7 @@ function text(word: string, bytes: number): string {
 /** The records of each write() call. */
 function script(): LogRecord[][] {
   const calls: LogRecord[][] = [[create(1), create(2, 5, 5), create(3), create(4)]];
-  // Group 2 pins the first segment; group 4 is dropped while entries of it lie there.
+  // Group 2 pins the first segment, and group 4 is dropped while it has entries there.
   calls.push([append(2, entry(6, 5, 'pins'), entry(7, 5, 'the front')), append(4, entry(1, 1, 'to be dropped'))]);
   const vote = { term: 3, vote: 8, commit: 0 };
   calls.push([{ kind: 'append', groupId: 3, hardState: vote, entries: [] }]);
@@ -53,14 +52,12 @@ for (const records of calls) states.push(apply(must(states.at(-1), 'state'), rec
 const described = states.map(describeModel);
 
 interface Life {
-  /** Calls made, and calls whose promise resolved, from the first on. */
+  /** The number of calls made, and the number of the last acknowledged call. */
   made: number;
   acked: number;
 }
 
-/**
- * Runs the script until the disk is cut off or it is through. Every third call goes out with the next one.
- */
+/** Runs the script until it ends or the disk crashes. Every third call is concurrent with the next one. */
 async function live(log: RaftLog): Promise<Life> {
   const life: Life = { made: 0, acked: 0 };
   const waiting: Promise<void>[] = [];
@@ -68,11 +65,11 @@ async function live(log: RaftLog): Promise<Life> {
     for (const records of calls) {
       const mine = ++life.made;
       const written = log.write(records).then(() => void (life.acked = Math.max(life.acked, mine)));
-      // Looked at below; meanwhile the event loop turns.
+      // The promise is awaited below. This prevents an unhandled rejection in the meantime.
       written.catch(() => undefined);
       waiting.push(written);
       if (mine % 3 !== 0) await Promise.all(waiting.splice(0));
-      // The collector lets the event loop turn, which this disk without latency never does.
+      // The collector yields to the event loop, which never runs otherwise because this disk has no latency.
       if (mine % 4 === 0) await new Promise<void>((resolve) => setImmediate(resolve));
     }
     await Promise.all(waiting.splice(0));
@@ -97,7 +94,7 @@ async function opened(disk: MemoryDisk): Promise<RaftLog | null> {
 async function fault(log: RaftLog, life: Life): Promise<string | null> {
   if (log.damaged.size > 0) return `damaged: ${[...log.damaged].join()}`;
   const found = await describe(log);
-  // An opening that was cut off before its first batch leaves an empty log.
+  // A crash before the first batch leaves an empty log.
   for (let i = life.acked; i <= life.made; i++) if (found === described[i]) return null;
   return `acknowledged ${life.acked}, made ${life.made}, found\n${found}\nexpected\n${must(described[life.acked], 'state')}`;
 }
@@ -116,7 +113,7 @@ async function steps(): Promise<{ changes: number; disk: MemoryDisk; batches: nu
   return { changes: disk.changes, disk, batches: log.stats().syncs };
 }
 
-t.test('the script does what it is meant to do', async (t) => {
+t.test('the script exercises rollover, recycling and relocation', async (t) => {
   const { disk, batches } = await steps();
   const spares = disk.paths().filter((path) => path.endsWith('.spare')).length;
   t.ok((disk.counts.get('rename') ?? 0) > 8, 'segments are made and recycled');
@@ -132,7 +129,7 @@ t.test('the script does what it is meant to do', async (t) => {
 });
 
 for (const how of ['powerCut', 'killProcess'] as const) {
-  t.test(`${how} before every step of the script leaves an allowed state, which takes new writes`, async (t) => {
+  t.test(`${how} before any step of the script leaves a valid log that accepts new writes`, async (t) => {
     const { changes } = await steps();
     let faults = 0;
     for (let k = 0; k < changes && faults < 5; k++) {
@@ -158,7 +155,7 @@ for (const how of ['powerCut', 'killProcess'] as const) {
   });
 }
 
-t.test('an opening that is cut off before each of its own steps can be done again', async (t) => {
+t.test('recovery can be repeated after a crash before any of its own steps', async (t) => {
   const { changes } = await steps();
   let cuts = 0;
   for (let k = 3; k < changes; k += 7) {

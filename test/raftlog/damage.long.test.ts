@@ -6,7 +6,7 @@ import type { RaftLog } from '../../src/raftlog/raft_log.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
 import { append, create, directory, entry, openLog, readAll } from './support.js';
 
-// It takes its time on a busy machine.
+// This test is slow on a busy machine.
 t.setTimeout(280_000);
 
 const small = { segmentBytes: 4096 };
@@ -31,7 +31,7 @@ async function smallLog(disk: MemoryDisk): Promise<RaftLog> {
   return log;
 }
 
-/** Goes on after the truncation at 8. */
+/** Appends more entries after the truncation at index 8. */
 async function again(log: RaftLog): Promise<number> {
   for (let i = 9; i <= 10; i++) await log.write([append(1, entry(i, 1, `again ${i}`))]);
   return 10;
@@ -57,8 +57,8 @@ interface Outcome {
 }
 
 /**
- * Flips every byte of these files in turn. Returns what came of it; a wrong or silently lost entry fails the
- * test.
+ * Flips a bit in each byte of these files in turn and counts the outcomes. A wrong or silently lost entry
+ * fails the test.
  */
 async function flipAll(
   t: Test,
@@ -73,7 +73,7 @@ async function flipAll(
     for (let at = 0; at < length; at++) {
       const twin = disk.clone();
       const bytes = twin.contents(path);
-      // Unused bytes and padding are all alike: a sample of them is enough.
+      // Only sample unused bytes and padding, which all behave the same.
       const like = bytes.subarray(Math.max(0, at - 8), at + 8);
       if (at % 32 !== 0 && like.every((b) => b === bytes[at])) continue;
       bytes[at] = must(bytes[at], 'byte') ^ (1 << (at % 8));
@@ -133,7 +133,7 @@ void t.test('without a close mark, a flipped byte may only cost the newest batch
   t.equal(out.refused, 0);
 });
 
-void t.test('damage is remembered until the group is reset', async (t) => {
+void t.test('a damage mark persists until the group is reset', async (t) => {
   const disk = new MemoryDisk();
   const log = await openLog(disk, small);
   await log.write([create(1), create(2)]);
@@ -163,7 +163,7 @@ void t.test('damage is remembered until the group is reset', async (t) => {
   await fourth.close();
 });
 
-void t.test('damage that a later compaction has passed hurts nobody', async (t) => {
+void t.test('corruption of an entry that was later compacted is harmless', async (t) => {
   const disk = new MemoryDisk();
   const log = await openLog(disk, small);
   await log.write([create(1)]);
@@ -180,7 +180,7 @@ void t.test('damage that a later compaction has passed hurts nobody', async (t) 
   await damaged.close();
 });
 
-void t.test('an entry that rots while the log is open is never given out, and its group is marked', async (t) => {
+void t.test('an entry corrupted while the log is open is never returned, and its group is marked', async (t) => {
   const disk = new MemoryDisk();
   const log = await openLog(disk, small);
   await log.write([create(1), create(2)]);
@@ -196,7 +196,7 @@ void t.test('an entry that rots while the log is open is never given out, and it
   await again.close();
 });
 
-void t.test('a missing, renamed or cut segment is refused', async (t) => {
+void t.test('a missing, renamed or truncated segment prevents opening', async (t) => {
   const make = async (): Promise<MemoryDisk> => {
     const disk = new MemoryDisk();
     const log = await openLog(disk, small);

@@ -8,7 +8,8 @@ import { Prng } from '../../src/base/prng.js';
 import { append, create, directory, entry, openLog, readAll } from './support.js';
 
 /**
- * Makes the next operation of this kind on the first segment fail; the second one is being made meanwhile.
+ * Makes the next operation of this kind on the first segment fail. It ignores the second segment, which is
+ * being preallocated concurrently.
  */
 function failOnce(disk: MemoryDisk, kind: DiskOperation, message: string): void {
   disk.intercept = (operation, path) => {
@@ -19,7 +20,7 @@ function failOnce(disk: MemoryDisk, kind: DiskOperation, message: string): void 
 }
 
 for (const kind of ['write', 'datasync'] as const) {
-  void t.test(`a failed ${kind} rejects everything from then on, and is told once`, async (t) => {
+  void t.test(`a failed ${kind} is reported once and rejects all later calls`, async (t) => {
     const disk = new MemoryDisk();
     const fatal: Error[] = [];
     const log = await openLog(disk, { onFatal: (error) => fatal.push(error) });
@@ -42,7 +43,7 @@ for (const kind of ['write', 'datasync'] as const) {
   });
 }
 
-void t.test('a batch that a failed sync left in the page cache is written again before it is believed', async (t) => {
+void t.test('recovery rewrites a batch that a failed sync left only in the page cache', async (t) => {
   for (let seed = 1; seed <= 20; seed++) {
     const disk = new MemoryDisk({ prng: new Prng(seed) });
     const log = await openLog(disk, { onFatal: () => undefined });
@@ -62,7 +63,7 @@ void t.test('a batch that a failed sync left in the page cache is written again 
   }
 });
 
-void t.test('a segment that cannot be made fails the log when it is needed, not before', async (t) => {
+void t.test('a failed preallocation fails the log only when that segment is needed', async (t) => {
   const disk = new MemoryDisk({ totalBytes: 3 * 4096 });
   const fatal: Error[] = [];
   const log = await openLog(disk, { segmentBytes: 4096, onFatal: (error) => fatal.push(error) });
@@ -80,7 +81,7 @@ void t.test('a segment that cannot be made fails the log when it is needed, not 
   await log.close();
 });
 
-void t.test('a closed log refuses writes and loads', async (t) => {
+void t.test('a closed log rejects writes and loads', async (t) => {
   const log = await openLog(new MemoryDisk());
   await log.write([create(1)]);
   const last = log.write([append(1, entry(1, 1, 'a'))]);
@@ -92,7 +93,7 @@ void t.test('a closed log refuses writes and loads', async (t) => {
   t.equal(log.close(), closing, 'closing twice is the same closing');
 });
 
-void t.test('a torn tail is cut and the log goes on', async (t) => {
+void t.test('a torn tail is truncated and the log accepts new writes', async (t) => {
   for (let seed = 1; seed <= 40; seed++) {
     const disk = new MemoryDisk({ prng: new Prng(seed) });
     const log = await openLog(disk.mount(), { onFatal: () => undefined });
@@ -115,7 +116,7 @@ void t.test('a torn tail is cut and the log goes on', async (t) => {
   }
 });
 
-void t.test('every crash point of a log that rolls, collects and closes leaves a log that opens', async (t) => {
+void t.test('the log can be reopened after a crash during rollover, collection or close', async (t) => {
   const whole = new MemoryDisk();
   t.equal(await fillUntilCrash(await openLog(whole, { segmentBytes: 4096 })), 120);
   for (let n = 0; n < whole.changes; n += 3) {
@@ -159,7 +160,7 @@ async function fillUntilCrash(log: RaftLog): Promise<number> {
   return acked;
 }
 
-void t.test('a damaged identity file is written anew from the segments', async (t) => {
+void t.test('a corrupt identity file is rebuilt from the segment headers', async (t) => {
   const disk = new MemoryDisk();
   const log = await openLog(disk);
   await log.write([create(1), append(1, entry(1, 1, 'a'))]);

@@ -8,12 +8,12 @@ import { Prng } from '../../src/base/prng.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
 import { append, create, directory, entry, openLog, readAll } from './support.js';
 
-// It takes its time on a busy machine.
+// This test is slow on a busy machine.
 t.setTimeout(280_000);
 
 const small = { segmentBytes: 4096 };
 
-/** Every byte that the disk holds, by name: what must be the same before and after an inspection. */
+/** Returns the names and contents of all files, which an inspection must not change. */
 function allBytes(disk: MemoryDisk): string {
   const twin = disk.clone();
   return twin
@@ -22,7 +22,7 @@ function allBytes(disk: MemoryDisk): string {
     .join('\n');
 }
 
-/** Inspects, and fails the test if the disk is not what it was. */
+/** Inspects the log, and fails the test if that changes the disk. */
 async function inspected(t: Tap, disk: MemoryDisk): Promise<LogInspection> {
   const before = allBytes(disk);
   const changes = disk.changes;
@@ -55,7 +55,7 @@ async function busyLog(disk: MemoryDisk): Promise<RaftLog> {
   return log;
 }
 
-t.test('what an inspection shows of a closed log is what opening finds', async (t) => {
+t.test('inspecting a closed log reports the same state as opening it', async (t) => {
   const disk = new MemoryDisk();
   const log = await busyLog(disk);
   await log.close();
@@ -84,14 +84,14 @@ t.test('what an inspection shows of a closed log is what opening finds', async (
   await again.close();
 });
 
-t.test('a torn tail is shown, not cut, and not called damage', async (t) => {
+t.test('a torn tail is reported, but is neither truncated nor treated as corruption', async (t) => {
   const seen = new Set<string>();
   for (let seed = 1; seed <= 40; seed++) {
     const disk = new MemoryDisk({ prng: new Prng(seed) });
     const log = await busyLog(disk);
     const next = 61 + (seed % 8);
     for (let i = 61; i < next; i++) await log.write([append(1, entry(i, 1, 'z'.repeat(90)))]);
-    // One write, of a batch or of the seal before it, and not its sync.
+    // Allow one write (a batch or the seal before it), but not its sync.
     disk.crashAfter = 1;
     await t.rejects(log.write([append(1, entry(next, 1, 'y'.repeat(seed * 40)))]), { code: 'failed' });
     disk.powerCut();
@@ -109,7 +109,7 @@ t.test('a torn tail is shown, not cut, and not called damage', async (t) => {
   t.same([...seen].sort(), ['open', 'torn']);
 });
 
-t.test('whatever byte is flipped, an inspection says what opening would say and changes nothing', async (t) => {
+t.test('with any flipped byte, an inspection agrees with recovery and changes nothing', async (t) => {
   const disk = new MemoryDisk();
   await (await busyLog(disk)).close();
   let damaged = 0;
@@ -151,7 +151,7 @@ async function reportOf(disk: MemoryDisk): Promise<LogReport | string> {
   }
 }
 
-t.test('a log with a lost segment is shown with what is left and the reason why it cannot be opened', async (t) => {
+t.test('a log with a missing segment is reported with the reason why it cannot be opened', async (t) => {
   const disk = new MemoryDisk();
   await (await busyLog(disk)).close();
   const paths = disk.paths().filter((path) => path.endsWith('.log'));
@@ -166,36 +166,33 @@ t.test('a log with a lost segment is shown with what is left and the reason why 
   await rest.close();
 });
 
-t.test(
-  'a directory without a log, with a renamed segment or a header that is gone has an error of its own',
-  async (t) => {
-    await t.rejects(inspectRaftLog(new MemoryDisk(), directory), { name: 'RaftLogError', code: 'noLog' });
-    const make = async (): Promise<MemoryDisk> => {
-      const disk = new MemoryDisk();
-      await (await busyLog(disk)).close();
-      return disk;
-    };
-    const renamed = await make();
-    await renamed.rename(
+t.test('a missing log, a renamed segment and a corrupt header each have their own error code', async (t) => {
+  await t.rejects(inspectRaftLog(new MemoryDisk(), directory), { name: 'RaftLogError', code: 'noLog' });
+  const make = async (): Promise<MemoryDisk> => {
+    const disk = new MemoryDisk();
+    await (await busyLog(disk)).close();
+    return disk;
+  };
+  const renamed = await make();
+  await renamed.rename(
+    must(
+      renamed.paths().find((p) => p.endsWith('.log')),
+      'segment',
+    ),
+    `${directory}/000000000099.log`,
+  );
+  await t.rejects(inspectRaftLog(renamed, directory), { code: 'segmentForeign' });
+  const headless = await make();
+  headless
+    .contents(
       must(
-        renamed.paths().find((p) => p.endsWith('.log')),
+        headless.paths().find((p) => p.endsWith('.log')),
         'segment',
       ),
-      `${directory}/000000000099.log`,
-    );
-    await t.rejects(inspectRaftLog(renamed, directory), { code: 'segmentForeign' });
-    const headless = await make();
-    headless
-      .contents(
-        must(
-          headless.paths().find((p) => p.endsWith('.log')),
-          'segment',
-        ),
-      )
-      .fill(0, 0, 1024);
-    await t.rejects(inspectRaftLog(headless, directory), { code: 'segmentHeaderDamaged' });
-  },
-);
+    )
+    .fill(0, 0, 1024);
+  await t.rejects(inspectRaftLog(headless, directory), { code: 'segmentHeaderDamaged' });
+});
 
 t.test('entries come in pages, and an unknown shard has none', async (t) => {
   const disk = new MemoryDisk();

@@ -14,7 +14,7 @@ import type { Entry } from '../../src/raft/message.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
 import { append, create, entry, openLog } from './support.js';
 
-void t.test('a batch that is full is not added to, the rest goes out in the next one', async (t) => {
+void t.test('records that do not fit into the open batch go into the next one', async (t) => {
   const disk = new MemoryDisk();
   const log = await openLog(disk, { segmentBytes: 24 << 20 });
   await log.write([create(1)]);
@@ -27,7 +27,7 @@ void t.test('a batch that is full is not added to, the rest goes out in the next
   await log.close();
 });
 
-void t.test('more records at once than the limit are a broken invariant, before anything is changed', async (t) => {
+void t.test('a write above the size limit fails an assertion before it changes anything', async (t) => {
   const log = await openLog(new MemoryDisk());
   await log.write([create(1)]);
   const data = Buffer.alloc(1 << 20);
@@ -38,7 +38,7 @@ void t.test('more records at once than the limit are a broken invariant, before 
   await log.close();
 });
 
-void t.test('reads join near entries, up to a size, and never step back or leave the segment', (t) => {
+void t.test('reads merge nearby entries up to a size limit, forwards and within one segment', (t) => {
   const host = new EntryAccess(0);
   const { table } = host;
   table.push(new Segment(1, 0, 100 << 20, 0));

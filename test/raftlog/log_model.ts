@@ -41,7 +41,7 @@ export function apply(model: Model, records: readonly LogRecord[]): Model {
   return next;
 }
 
-/** The whole log in text, one line a group. */
+/** Describes the whole log as text, with one line per group. */
 export async function describe(log: RaftLog): Promise<string> {
   const lines: string[] = [];
   for (const id of [...log.groupIds()].sort((a, b) => a - b)) {
@@ -57,7 +57,7 @@ function line(id: number, hs: HardState | null, base: number, baseTerm: number |
   return `${id} ${state} ${base}@${baseTerm} ${short.join(' ')}`;
 }
 
-/** The same text of a model. */
+/** Describes a model in the same format as describe(). */
 export function describeModel(model: Model): string {
   return [...model.entries()]
     .sort(([a], [b]) => a - b)

@@ -8,13 +8,13 @@ import type { Model, ModelGroup } from './log_model.js';
 import { apply, describe, describeModel, lastIndex, termAt } from './log_model.js';
 import { openLog } from './support.js';
 
-// It takes its time on a busy machine.
+// This test is slow on a busy machine.
 t.setTimeout(280_000);
 
 /**
- * Random appends, truncations, compactions, resets, drops, loads, clean reopenings, killed processes and
- * power cuts over 100 groups, against a model. The log after a crash must be the model's state after some
- * write() call: not before the last acknowledged one, not after the last one made.
+ * Compares the log with a model under random appends, truncations, compactions, resets, drops, loads, clean
+ * restarts, process kills and power failures, across 100 groups. After a crash, the log must match the model
+ * after some write() call between the last acknowledged one and the last one made.
  */
 const groupCount = 100;
 
@@ -90,14 +90,14 @@ class Run {
     });
   }
 
-  /** One life of the log: writes until it is closed, killed or cut off. Returns how it ended. */
+  /** Writes until the log is closed, the process is killed or the power fails, and returns which happened. */
   async live(log: RaftLog): Promise<'closed' | 'killed' | 'cut'> {
     const end = this.prng.int(0, 2);
     if (end > 0) this.disk.crashAfter = this.prng.int(0, 120);
     const pending: Promise<void>[] = [];
     for (let n = this.prng.int(1, 60); n > 0; n--) {
       const written = this.write(log);
-      // After the power is gone every write is refused; that is what the model expects, too.
+      // After a power failure every write is rejected, which the model expects.
       pending.push(written.catch(() => undefined));
       if (this.prng.chance(0.5)) await pending.at(-1);
       if (this.disk.crashAfter <= 0) break;
@@ -115,7 +115,7 @@ class Run {
     return end === 1 ? 'killed' : 'cut';
   }
 
-  /** Finds the state that the reopened log is in and goes on from it. */
+  /** Finds the model state that matches the reopened log, and continues from it. */
   async check(log: RaftLog, how: string): Promise<string | null> {
     const found = await describe(log);
     const lowest = how === 'closed' ? this.states.length - 1 : this.acked;
@@ -136,13 +136,13 @@ class Run {
 const seeds = Number(process.env['SKERRY_SEEDS'] ?? 12);
 const firstSeed = Number(process.env['SKERRY_SEED'] ?? 1);
 
-void t.test('a log is what its acknowledged writes made it, through crashes and reopenings', async (t) => {
+void t.test('the log preserves all acknowledged writes across crashes and restarts', async (t) => {
   for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
     const run = new Run(seed);
     let how = 'closed';
     let fault: string | null = null;
     for (let life = 0; life < 12 && fault === null; life++) {
-      // Opening may be cut off, too.
+      // Recovery itself may also crash.
       if (run.prng.chance(0.3)) {
         run.disk.crashAfter = run.prng.int(0, 12);
         const opened = await run.open().catch(() => null);

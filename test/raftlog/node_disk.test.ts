@@ -8,7 +8,7 @@ import { NodeDisk, openReadOnly } from '../../src/raftlog/node_disk.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
 import { append, create, entry, openLog, readAll } from './support.js';
 
-/** Why descriptors cannot be looked at; false: they can. */
+/** The reason to skip tests that inspect file descriptors, or false. */
 const noDescriptors = process.platform === 'linux' ? false : 'only Linux shows the flags of open files';
 
 void t.test('NodeDisk writes vectors, reads back, renames and lists', async (t) => {
@@ -56,7 +56,7 @@ void t.test('a log on a real disk survives reopening, rolling and recycling', as
   t.ok(existsSync(join(directory, 'identity')));
 });
 
-void t.test('a file opened for reading alone refuses every change', async (t) => {
+void t.test('a file opened read-only rejects writes', async (t) => {
   const path = `${t.testdir()}/file`;
   const file = await new NodeDisk().open(path, { create: true });
   await file.write([Buffer.from('kept')], 0);
@@ -88,38 +88,34 @@ void t.test(
   },
 );
 
-void t.test(
-  'a write-through goes out as one call that syncs, where the system has one',
-  { skip: noDescriptors },
-  async (t) => {
-    const file = await new NodeDisk().open(join(t.testdir(), 'f'), { create: true });
-    const path = join(t.testdirName, 'f');
-    const flagsOf = async (): Promise<number[]> => {
-      const flags: number[] = [];
-      for (const fd of await readdir('/proc/self/fd')) {
-        // The descriptor that lists the directory is gone by now.
-        const target = await readlink(`/proc/self/fd/${fd}`).catch(() => '');
-        if (target !== path) continue;
-        const info = await readFile(`/proc/self/fdinfo/${fd}`, 'utf8');
-        flags.push(Number.parseInt(/flags:\s*(\d+)/.exec(info)?.[1] ?? '', 8));
-      }
-      return flags;
-    };
-    t.same(
-      (await flagsOf()).map((f) => f & constants.O_DSYNC),
-      [0],
-    );
-    await file.writeThrough([Buffer.from('x')], 0);
-    t.ok(
-      (await flagsOf()).some((f) => (f & constants.O_DSYNC) !== 0),
-      'it is open with O_DSYNC too',
-    );
-    await file.close();
-    t.same(await flagsOf(), [], 'both descriptors are closed');
-  },
-);
+void t.test('a write-through uses O_DSYNC where it is available', { skip: noDescriptors }, async (t) => {
+  const file = await new NodeDisk().open(join(t.testdir(), 'f'), { create: true });
+  const path = join(t.testdirName, 'f');
+  const flagsOf = async (): Promise<number[]> => {
+    const flags: number[] = [];
+    for (const fd of await readdir('/proc/self/fd')) {
+      // The descriptor that listed the directory is already closed.
+      const target = await readlink(`/proc/self/fd/${fd}`).catch(() => '');
+      if (target !== path) continue;
+      const info = await readFile(`/proc/self/fdinfo/${fd}`, 'utf8');
+      flags.push(Number.parseInt(/flags:\s*(\d+)/.exec(info)?.[1] ?? '', 8));
+    }
+    return flags;
+  };
+  t.same(
+    (await flagsOf()).map((f) => f & constants.O_DSYNC),
+    [0],
+  );
+  await file.writeThrough([Buffer.from('x')], 0);
+  t.ok(
+    (await flagsOf()).some((f) => (f & constants.O_DSYNC) !== 0),
+    'it is open with O_DSYNC too',
+  );
+  await file.close();
+  t.same(await flagsOf(), [], 'both descriptors are closed');
+});
 
-void t.test('a read may use the memory that it is given, and tells how much of it is the result', async (t) => {
+void t.test('a read can fill a given buffer and returns only the part that was read', async (t) => {
   const file = await new NodeDisk().open(join(t.testdir(), 'f'), { create: true });
   await file.write([Buffer.from('0123456789')], 0);
   const into = Buffer.alloc(16, 0x2e);
@@ -144,7 +140,7 @@ const disks: readonly [string, () => Disk][] = [
 ];
 
 for (const [name, newDisk] of disks) {
-  void t.test(`on ${name} a closed file is neither closed again nor used, which would hit another file`, async (t) => {
+  void t.test(`on ${name}, using or closing a closed file fails instead of hitting another file`, async (t) => {
     const disk = newDisk();
     const directory = t.testdir();
     for (const writesThrough of [false, true]) {
@@ -153,7 +149,7 @@ for (const [name, newDisk] of disks) {
       const closing = file.close();
       await t.rejects(file.close(), AssertionError, 'while the first close is under way');
       await closing;
-      // On the real disk these get the numbers of the descriptors that were closed.
+      // On the real disk, these files reuse the numbers of the closed descriptors.
       const others: DiskFile[] = [];
       for (const n of [1, 2, 3]) {
         const other = await disk.open(join(directory, `other-${n}`), { create: true });
@@ -169,7 +165,7 @@ for (const [name, newDisk] of disks) {
   });
 }
 
-void t.test('a close that failed is not tried again: the descriptor is gone all the same', async (t) => {
+void t.test('a failed close is not retried, because the descriptor is released anyway', async (t) => {
   const disk = new MemoryDisk();
   const file = await disk.open('/f', { create: true });
   disk.intercept = (operation) => {

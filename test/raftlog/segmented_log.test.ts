@@ -3,7 +3,7 @@ import { must } from '../../src/base/assert.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
 import { append, create, entry, openLog, readAll } from './support.js';
 
-void t.test('what was written is there after reopening', async (t) => {
+void t.test('written records survive reopening', async (t) => {
   const disk = new MemoryDisk();
   const log = await openLog(disk);
   await log.write([create(1), create(2, 5, 5)]);
@@ -28,7 +28,7 @@ void t.test('what was written is there after reopening', async (t) => {
   await again.close();
 });
 
-void t.test('batches given while a sync is running become one batch', async (t) => {
+void t.test('writes made during a sync are merged into one batch', async (t) => {
   const disk = new MemoryDisk();
   const log = await openLog(disk);
   await log.write([create(1)]);
@@ -53,7 +53,7 @@ void t.test('batches given while a sync is running become one batch', async (t) 
   await log.close();
 });
 
-void t.test('segments are recycled when nothing in them is needed', async (t) => {
+void t.test('segments without live data are recycled', async (t) => {
   const disk = new MemoryDisk();
   const log = await openLog(disk);
   await log.write([create(1), create(2)]);

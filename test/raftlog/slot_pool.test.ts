@@ -17,11 +17,11 @@ function groupOver(slots: SlotPool): { group: SegmentedGroup; liveBytes: () => n
   return { group: new SegmentedGroup(1, host), liveBytes: () => host.table.liveBytes };
 }
 
-t.test('the index of a group is an array of places, whatever is appended, cut, compacted, moved or reset', (t) => {
+t.test('a group’s entry index matches an array under appends, truncations, compactions and moves', (t) => {
   for (let seed = 1; seed <= 40; seed++) {
     const prng = new Prng(seed);
     const slots = new SlotPool();
-    // Two groups over one pool: a block that one gives back is taken by the other.
+    // Two groups share one pool, so a block that one frees is reused by the other.
     const sides = [groupOver(slots), groupOver(slots)].map((side) => ({ ...side, base: 0, model: [] as Place[] }));
     for (let step = 0; step < 400; step++) {
       const side = must(sides[step % 2], 'a side');

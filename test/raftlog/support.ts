@@ -14,7 +14,7 @@ export interface OpenOptions {
   readonly onFatal?: (error: Error) => void;
 }
 
-/** Opens a log with small segments; a failure that the test does not expect fails it. */
+/** Opens a log with small segments. By default, a fatal error fails the test. */
 export function openLog(disk: Disk, options: OpenOptions = {}, where = directory): Promise<RaftLog> {
   return openRaftLog({
     disk,
@@ -49,7 +49,7 @@ export async function readAll(log: RaftLog, groupId: number): Promise<string[]> 
   for (let index = group.firstIndex(); index <= group.lastIndex();) {
     const got = group.entries(index, group.lastIndex() + 1, 1 << 20);
     if (got === 'pending') {
-      // Again if garbage collection moved the entries just now.
+      // Loop, because garbage collection may relocate the entries during the load.
       await group.load(index, group.lastIndex() + 1, 1 << 20);
       continue;
     }

@@ -9,7 +9,7 @@ import type { ReadState } from '../../../src/raft/ready.js';
 import { MemoryRaftStorage } from './memory_storage.js';
 import { appendThread, applyThread, type Letter, LetteredNode, type RaftConfig } from './lettered_node.js';
 
-/* A few peers, a network that only moves when told to, and disks that only sync when told to. */
+/* A test group whose network and disks make progress only when the test tells them to. */
 
 export const electionTick = 10;
 export const heartbeatTick = 2;
@@ -63,7 +63,7 @@ export class Peer {
     this.node = new LetteredNode(config, storage);
   }
 
-  /** Starts again from what is in storage. */
+  /** Restarts the peer from its storage. */
   restart(overrides: Partial<RaftConfig> = {}): void {
     const applied = this.applied[this.applied.length - 1]?.index ?? this.config.applied;
     this.appendQueue.length = 0;
@@ -72,7 +72,7 @@ export class Peer {
     this.node = new LetteredNode({ ...this.config, applied, ...overrides }, this.storage);
   }
 
-  /** Handles one Ready; in async mode the storage work only queues up. */
+  /** Handles one Ready. In async mode, the storage work is only queued. */
   handleReady(): void {
     const ready = this.node.ready();
     this.readStates.push(...ready.readStates);
@@ -93,7 +93,7 @@ export class Peer {
     while (this.node.hasReady()) this.handleReady();
   }
 
-  /** Does one piece of append work; its responses go to this peer or on the wire. */
+  /** Completes one queued append, and steps or sends its responses. */
   sync(): void {
     const m = must(this.appendQueue.shift(), 'append work');
     if (m.term !== 0) this.storage.hardState = { term: m.term, vote: m.vote, commit: m.commit };
@@ -143,7 +143,7 @@ export class Peer {
 
 export class Group {
   readonly peers: Peer[];
-  /** Messages on their way. */
+  /** The messages in flight. */
   network: Message[] = [];
 
   constructor(size: number, overrides: Partial<RaftConfig> = {}, conf?: ConfState) {
@@ -156,14 +156,14 @@ export class Group {
     return must(this.peers[id - 1], `peer ${String(id)}`);
   }
 
-  /** Adds a peer that knows nothing. */
+  /** Adds a peer with an empty log and configuration. */
   addBlank(overrides: Partial<RaftConfig> = {}): Peer {
     const peer = new Peer(testConfig(this.peers.length + 1, overrides), new MemoryRaftStorage(emptyConfState));
     this.peers.push(peer);
     return peer;
   }
 
-  /** All storage work and Readys of one peer; its messages join the network. */
+  /** Runs all Readys and storage work of one peer, and moves its messages to the network. */
   work(peer: Peer): void {
     for (;;) {
       if (peer.node.hasReady()) peer.handleReady();
@@ -178,7 +178,7 @@ export class Group {
     this.network.push(...peer.outgoing.splice(0));
   }
 
-  /** Delivers what `wanted` says and drops the rest, until nothing moves. Only peers in `alive` take part. */
+  /** Runs until the group is idle, delivering only the `wanted` messages. Only peers in `alive` take part. */
   settle(wanted: (m: Message) => boolean = () => true, alive: readonly number[] = this.peers.map((p) => p.id)): void {
     for (;;) {
       for (const id of alive) this.work(this.peer(id));
@@ -189,7 +189,7 @@ export class Group {
     }
   }
 
-  /** Elects a peer and settles. */
+  /** Makes a peer campaign and runs until the group is idle. */
   elect(id: number, alive?: readonly number[]): Peer {
     const peer = this.peer(id);
     peer.node.campaign();
@@ -197,14 +197,14 @@ export class Group {
     return peer;
   }
 
-  /** Proposes on a peer and settles. */
+  /** Proposes a value on a peer and runs until the group is idle. */
   propose(id: number, value: string, alive?: readonly number[]): void {
     this.peer(id).node.propose(Buffer.from(value));
     this.settle(undefined, alive);
   }
 }
 
-/** Drops whatever goes from or to these. */
+/** Returns a filter that drops all messages from or to these replicas. */
 export function without(...ids: number[]): (m: Message) => boolean {
   return (m) => !ids.includes(m.from) && !ids.includes(m.to);
 }

@@ -12,32 +12,32 @@ export const applyThread = -2;
 
 export interface RaftConfig extends RaftSettings, ReplicaStart {}
 
-/** A message; `responses` are to be stepped or sent once its storage work is done. */
+/** A message with `responses` that are stepped or sent once its storage work is done. */
 export interface Letter extends Message {
   readonly responses?: readonly Message[];
 }
 
 export interface LetteredReady extends Ready {
   readonly messages: readonly Letter[];
-  /** Null: unchanged since the last Ready. */
+  /** Null if unchanged since the last Ready. */
   readonly softState: Pick<RaftStatus, 'leaderId' | 'role'> | null;
   /** True when entries, the term or the vote have to be synced before deferred messages leave. */
   readonly mustSync: boolean;
 }
 
 /**
- * A core whose storage work travels as messages, as in etcd's library and its conformance data. So tests can
- * hold it back, reorder it and print it like any other message.
+ * A core that represents storage work as messages, as etcd's library and its conformance tests do. Tests can
+ * then delay, reorder and print that work like any other message.
  *
- * - With asyncStorageWrites the work is MsgStorageAppend and MsgStorageApply, each with its responses.
- * - Without, the host does what a Ready says and then calls advance().
+ * - With asyncStorageWrites, the work is MsgStorageAppend and MsgStorageApply, each with its responses.
+ * - Otherwise, the host does the work of a Ready and then calls advance().
  */
 export class LetteredNode extends RawNode {
   readonly id: number;
   private readonly isAsync: boolean;
-  /** The messages that advance() will step. Null: no Ready waits for it. */
+  /** The messages that advance() will step, or null if no Ready is outstanding. */
   private onAdvance: readonly Message[] | null = null;
-  /** What the last Ready said. */
+  /** The state reported by the last Ready. */
   private told: Pick<RaftStatus, 'leaderId' | 'role' | 'term' | 'vote'>;
 
   constructor(config: RaftConfig, storage: RaftStorage) {
@@ -64,7 +64,7 @@ export class LetteredNode extends RawNode {
     return { ...ready, softState, mustSync: ready.entries.length > 0 || term !== told.term || vote !== told.vote };
   }
 
-  /** Everything that the last Ready asked for is done. */
+  /** Reports that the work of the last Ready is done. */
   advance(): void {
     const steps = this.onAdvance;
     assert(steps !== null, 'raft: advance() follows a ready()');

@@ -2,14 +2,14 @@ import { assert, must } from '../../../src/base/assert.js';
 import type { ConfState, Entry, HardState, SnapshotMeta } from '../../../src/raft/message.js';
 import type { EntriesUnavailable, RaftStorage } from '../../../src/raft/storage.js';
 
-/** A RaftStorage in memory, as a host would keep it: what was given to it is what survives a restart. */
+/** An in-memory RaftStorage. Everything stored in it survives a restart of the peer. */
 export class MemoryRaftStorage implements RaftStorage {
   hardState: HardState | null = null;
-  /** Configuration at `appliedConf.index`, kept by the state machine. */
+  /** The configuration at the applied index, maintained by the state machine. */
   confState: ConfState;
-  /** What snapshot() answers; null: none ready. */
+  /** The result of snapshot(). Null means that none is ready. */
   snapshotMeta: SnapshotMeta | null = null;
-  /** Entries below this index answer `pending`. */
+  /** Reads of entries below this index return `pending`. */
   pendingBelow = 0;
   private baseIndex: number;
   private baseTerm: number;

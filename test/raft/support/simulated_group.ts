@@ -9,9 +9,9 @@ import { MemoryRaftStorage } from './memory_storage.js';
 import { appendThread, applyThread, type Letter, LetteredNode } from './lettered_node.js';
 
 /*
- * A group under random loss, reorder, duplication, delay, crashes and slow disks, all drawn from one seed.
- * Checks on the way: election safety, log matching, state machine safety, no committed entry lost, no stale
- * read.
+ * Simulates a group under message loss, reordering, duplication, delay, crashes and slow disks, all derived
+ * from one seed. It continuously checks election safety, log matching, state machine safety, the durability
+ * of committed entries, and the absence of stale reads.
  */
 
 interface Disk {
@@ -21,13 +21,13 @@ interface Disk {
 
 interface Work {
   readonly message: Letter;
-  /** Step of the simulation at which it is done. */
+  /** The simulation step at which the work completes. */
   readonly due: number;
 }
 
 /**
- * Where the initial members' log begins, in index and term. Others start blank at 0 and cannot be brought
- * there but by a snapshot: their configuration is not in the log.
+ * The index and term at which the initial members' logs start. Other replicas start blank at 0 and need a
+ * snapshot, because the initial configuration is not in the log.
  */
 const initialIndex = 5;
 
@@ -36,7 +36,7 @@ class SimPeer {
   readonly async: boolean;
   disk: Disk;
   node: LetteredNode | null = null;
-  /** Written but not synced: storage as the core sees it runs ahead of the disk. */
+  /** The storage as the core sees it, which includes unsynced writes that `disk` lacks. */
   storage: MemoryRaftStorage;
   appends: Work[] = [];
   applies: Work[] = [];
@@ -55,7 +55,7 @@ export interface SimOptions {
   readonly seed: number;
   readonly peers: number;
   readonly steps: number;
-  /** Membership changes among this many more replicas. */
+  /** The number of additional replicas that membership changes can add. */
   readonly spares: number;
 }
 
@@ -82,7 +82,7 @@ export class SimulatedGroup {
   private nextValue = 1;
   private nextContext = 1;
   private faults = true;
-  /** Faults of this seed. */
+  /** The fault rates for this seed. */
   private readonly loss: number;
   private readonly duplicate: number;
   private readonly delayMax: number;
@@ -180,7 +180,7 @@ export class SimulatedGroup {
     if (p.chance(0.02)) this.cutOff.clear();
   }
 
-  /** Clients and administrators. */
+  /** Performs random client and administrator actions. */
   private act(): void {
     const p = this.prng;
     const peer = must(this.peers[p.int(0, this.peers.length - 1)], 'a peer');
@@ -197,7 +197,7 @@ export class SimulatedGroup {
     if (p.chance(0.02)) this.compact(peer);
     if (p.chance(0.03) && this.options.spares > 0 && node.role === 'leader') this.changeMembers(node);
     for (const [id, progress] of node.role === 'leader' ? node.status().progress : []) {
-      // Hosts report how snapshots fared; sometimes late, sometimes wrongly.
+      // Report snapshot outcomes as a host would, sometimes late or wrongly.
       if (progress.state === 'snapshot' && p.chance(0.05)) node.reportSnapshot(id, p.chance(0.5));
       if (p.chance(0.002)) node.reportUnreachable(id);
     }
@@ -239,7 +239,7 @@ export class SimulatedGroup {
     }
   }
 
-  /** Heartbeats and answers that say nothing new take the short way, as they do in a host. */
+  /** Uses the fast path for heartbeats and responses with no new information, as a host does. */
   private takeUsual(node: LetteredNode, { type, from, to, term, commit, context }: Message): boolean {
     if (type === MsgType.MsgHeartbeatResp) return node.answeredAgain(from, term, context);
     if (type !== MsgType.MsgHeartbeat || !node.hearAgain(from, term, commit)) return false;
@@ -289,7 +289,7 @@ export class SimulatedGroup {
     }
   }
 
-  /** Both threads work in order. */
+  /** Completes the due work of the append and apply threads, each in order. */
   private finishWork(peer: SimPeer): void {
     while (peer.appends[0] !== undefined && peer.appends[0].due <= this.now) {
       const work = must(peer.appends.shift(), 'work').message;
@@ -406,7 +406,7 @@ export class SimulatedGroup {
     }
   }
 
-  /** Faults stop: the group has to elect a leader, commit something new, and bring every member up to it. */
+  /** Stops all faults. The group must then elect a leader and apply a new entry on every member. */
   private converge(): void {
     this.faults = false;
     this.cutOff.clear();
