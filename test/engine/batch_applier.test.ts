@@ -12,9 +12,7 @@ import { countSlice, RangeReader } from '../../src/engine/rocksdb/rocksdb_reader
 import { SizeMap } from '../../src/engine/size_map.js';
 import { loadTestedBinding } from './tested_binding.js';
 
-/**
- * Batches as the storage thread gets them, and a database that can be closed between any two of its writes.
- */
+/** Tests BatchApplier on a real database, with a simulated crash between any two of its writes. */
 const { name: bindingName, binding: real } = await loadTestedBinding();
 const none = Buffer.alloc(0);
 const key = (i: number): Buffer => Buffer.from(`key${String(i).padStart(6, '0')}`);
@@ -57,7 +55,7 @@ function rowsOf(db: Database): string[] {
   return page.rows.map((row) => `${row.key.toString('latin1')}=${row.value.toString('latin1')}`);
 }
 
-/** The binding, which throws at the n-th write: what a crash right before it leaves behind. */
+/** Wraps the binding so that its n-th write throws, which simulates a crash just before that write. */
 function crashingAt(n: number): RocksdbBinding {
   let left = n;
   const mayCrash = (): void => {
@@ -137,7 +135,7 @@ void t.test(
   },
 );
 
-void t.test('a crash while an interrupted batch is being finished is finished the next time', async (t) => {
+void t.test('redo can be repeated after a crash during redo', async (t) => {
   await withDirectory(async (path) => {
     let db = await open(path);
     fill(db);
@@ -155,7 +153,7 @@ void t.test('a crash while an interrupted batch is being finished is finished th
   });
 });
 
-void t.test('small ranges make one write with the rest of their batch', async (t) => {
+void t.test('small range deletes are written atomically with the rest of their batch', async (t) => {
   await withDirectory(async (path) => {
     const db = await open(path);
     fill(db);
@@ -171,7 +169,7 @@ void t.test('small ranges make one write with the rest of their batch', async (t
   });
 });
 
-void t.test('a range that was deleted before is deleted again without passing its rows', async (t) => {
+void t.test('deleting an already deleted range does not scan its tombstones', async (t) => {
   await withDirectory(async (path) => {
     const db = await open(path);
     fill(db);

@@ -28,13 +28,13 @@ testEngineContract(() => {
   return Promise.resolve(fixture);
 });
 
-/** An engine that answers when the test says so, in the order of the calls, like a storage thread. */
+/** Creates an engine whose calls settle in order when the test says so, like a storage thread. */
 function delayed(): { inner: MemoryEngine; engine: CachedEngine; answer: (count: number) => Promise<void> } {
   const waiting: (() => void)[] = [];
   const inner = new MemoryEngine({ settle: (run) => waiting.push(run) });
   const answer = async (count: number): Promise<void> => {
     for (const run of waiting.splice(0, count)) run();
-    // What waits for the answers goes on, and what waits for that.
+    // Let the chains of dependent promises run.
     for (let i = 0; i < 5; i++) await Promise.resolve();
   };
   return { inner, engine: cached(inner), answer };
@@ -51,7 +51,7 @@ const now = (engine: Engine, key: string): string | null | undefined => {
   return values === null ? undefined : (values[0]?.toString('latin1') ?? null);
 };
 
-void t.test('a written value is at hand as soon as write() was called, before its promise settles', (t) => {
+void t.test('a written value is cached as soon as write() is called', (t) => {
   const { engine } = delayed();
   t.equal(now(engine, 'a'), undefined);
   put(engine, 'a', '1');
@@ -59,12 +59,12 @@ void t.test('a written value is at hand as soon as write() was called, before it
   t.end();
 });
 
-void t.test('a read that was asked for before a write does not put the older value in', async (t) => {
+void t.test('a read that started before a write does not cache the stale value', async (t) => {
   const { engine, answer } = delayed();
   const read = engine.getMany([bytes('a')]);
   const batch = engine.newBatch();
   batch.put(bytes('a'), bytes('new'));
-  // Too large to be kept: nothing in the cache stands in the way of the older value.
+  // This value is too large to cache, so no cached entry would block the stale value.
   batch.put(bytes('a'), Buffer.alloc(64 * 1024, 1));
   void engine.write(batch);
   await answer(100);
@@ -72,7 +72,7 @@ void t.test('a read that was asked for before a write does not put the older val
   t.equal(now(engine, 'a'), undefined);
 });
 
-void t.test('a read that was asked for before a range was deleted does not put in what was there', async (t) => {
+void t.test('a read that started before a range delete does not cache the deleted value', async (t) => {
   const { engine, answer } = delayed();
   put(engine, 'a', '1');
   const drop = engine.newBatch();
@@ -88,7 +88,7 @@ void t.test('a read that was asked for before a range was deleted does not put i
   t.ok((now(engine, 'a') ?? null) === null, 'gone, or to be asked for');
 });
 
-void t.test('nothing is answered from memory once the engine has failed or is closed', async (t) => {
+void t.test('the cache serves nothing after the engine fails or is closed', async (t) => {
   const inner = new MemoryEngine();
   const engine = cached(inner);
   put(engine, 'a', '1');
@@ -113,7 +113,7 @@ void t.test('hits and misses are counted by value', async (t) => {
   t.match(engine.cacheStats, { hits: 2, misses: 1 });
 });
 
-void t.test('a value that is not to be kept takes the place of the one in memory', async (t) => {
+void t.test('an uncached write evicts the cached value of its key', async (t) => {
   const engine = cached(new MemoryEngine());
   put(engine, 'a', '1');
   const batch = engine.newBatch();
@@ -127,7 +127,7 @@ void t.test('a value that is not to be kept takes the place of the one in memory
   t.equal(now(engine, 'a'), '2', 'a read value is kept');
 });
 
-void t.test("what getMany() gives is the caller's, also when it was in memory", async (t) => {
+void t.test('getMany() returns copies of cached values', async (t) => {
   const engine = cached(new MemoryEngine());
   put(engine, 'a', 'first');
   const [value] = await engine.getMany([bytes('a')]);
@@ -162,67 +162,65 @@ const step = fc.oneof(
   { weight: 4, arbitrary: fc.record({ kind: fc.constant('answer' as const), count: fc.integer({ min: 1, max: 6 }) }) },
 );
 
-void t.test(
-  'any mix of writes, reads, deleted ranges and late answers gives what the engine alone would',
-  async (t) => {
-    let hits = 0;
-    await fc.assert(
-      fc.asyncProperty(fc.array(step, { minLength: 100, maxLength: 400 }), async (steps) => {
-        const { engine, answer } = delayed();
-        const model = new Map<string, Buffer>();
-        const valueOf = (name: string): Buffer | null => model.get(name) ?? null;
-        const same = (found: readonly (Buffer | null)[], wanted: readonly (Buffer | null)[]): boolean =>
-          found.length === wanted.length &&
-          found.every((value, i) => (value === null ? wanted[i] === null : wanted[i]?.equals(value) === true));
-        const reads: Promise<boolean>[] = [];
-        for (const [at, next] of steps.entries()) {
-          const batch = engine.newBatch();
-          switch (next.kind) {
-            case 'put': {
-              const value = Buffer.alloc(next.size, at % 251);
-              batch.keep = next.keep;
-              batch.put(bytes(next.key), value);
-              model.set(next.key, value);
-              break;
-            }
-            case 'delete':
-              batch.delete(bytes(next.key));
-              model.delete(next.key);
-              break;
-            case 'deleteRange':
-              batch.deleteRange(bytes(next.key), bytes(next.end));
-              for (const name of [...model.keys()]) if (name >= next.key && name < next.end) model.delete(name);
-              break;
-            case 'read': {
-              const wanted = next.keys.map(valueOf);
-              const asked = next.keys.map(bytes);
-              reads.push(engine.getMany(asked).then((found) => same(found, wanted)));
-              // The engine has what it needs: its caller may use the buffers again.
-              for (const buffer of asked) buffer.fill(1);
-              break;
-            }
-            case 'now': {
-              const found = engine.getNow(next.keys.map(bytes));
-              if (found !== null && !same(found, next.keys.map(valueOf))) return false;
-              break;
-            }
-            case 'answer':
-              await answer(next.count);
+void t.test('random writes, reads, range deletes and delayed replies match an uncached model', async (t) => {
+  let hits = 0;
+  await fc.assert(
+    fc.asyncProperty(fc.array(step, { minLength: 100, maxLength: 400 }), async (steps) => {
+      const { engine, answer } = delayed();
+      const model = new Map<string, Buffer>();
+      const valueOf = (name: string): Buffer | null => model.get(name) ?? null;
+      const same = (found: readonly (Buffer | null)[], wanted: readonly (Buffer | null)[]): boolean =>
+        found.length === wanted.length &&
+        found.every((value, i) => (value === null ? wanted[i] === null : wanted[i]?.equals(value) === true));
+      const reads: Promise<boolean>[] = [];
+      for (const [at, next] of steps.entries()) {
+        const batch = engine.newBatch();
+        switch (next.kind) {
+          case 'put': {
+            const value = Buffer.alloc(next.size, at % 251);
+            batch.keep = next.keep;
+            batch.put(bytes(next.key), value);
+            model.set(next.key, value);
+            break;
           }
-          if (batch.count > 0) void engine.write(batch);
+          case 'delete':
+            batch.delete(bytes(next.key));
+            model.delete(next.key);
+            break;
+          case 'deleteRange':
+            batch.deleteRange(bytes(next.key), bytes(next.end));
+            for (const name of [...model.keys()]) if (name >= next.key && name < next.end) model.delete(name);
+            break;
+          case 'read': {
+            const wanted = next.keys.map(valueOf);
+            const asked = next.keys.map(bytes);
+            reads.push(engine.getMany(asked).then((found) => same(found, wanted)));
+            // The caller may reuse its key buffers immediately.
+            for (const buffer of asked) buffer.fill(1);
+            break;
+          }
+          case 'now': {
+            const found = engine.getNow(next.keys.map(bytes));
+            if (found !== null && !same(found, next.keys.map(valueOf))) return false;
+            break;
+          }
+          case 'answer':
+            await answer(next.count);
         }
-        await answer(1_000_000);
-        hits += engine.cacheStats.hits;
-        return (await Promise.all(reads)).every((right) => right);
-      }),
-      { numRuns: 150 },
-    );
-    t.ok(hits > 1_000, 'the cache was in use');
-  },
-);
+        if (batch.count > 0) void engine.write(batch);
+      }
+      await answer(1_000_000);
+      hits += engine.cacheStats.hits;
+      return (await Promise.all(reads)).every((right) => right);
+    }),
+    { numRuns: 150 },
+  );
+  t.ok(hits > 1_000, 'the cache was in use');
+});
 
 /**
- * Holds a batch with two keys, the second not at hand. Returns it, and says when it was asked to be written.
+ * Holds a batch with one cached and one uncached key. Returns the batch and a count of the engine's requests
+ * to write it.
  */
 function holding(engine: Engine, key: string): { batch: EngineBatch; asked: () => number } {
   const batch = engine.newBatch();
@@ -239,7 +237,7 @@ function holding(engine: Engine, key: string): { batch: EngineBatch; asked: () =
   return { batch, asked: () => asked };
 }
 
-void t.test('a batch that is held is seen at once and is not written for that', (t) => {
+void t.test('a held batch is visible to reads without being written', (t) => {
   const { inner, engine } = delayed();
   const { batch, asked } = holding(engine, 'a');
   t.equal(now(engine, 'a'), 'held');
@@ -267,7 +265,7 @@ const askers: Record<string, (engine: Engine) => Promise<unknown>> = {
 };
 
 for (const [what, ask] of Object.entries(askers)) {
-  void t.test(`${what} has a batch that is held written first, with all that belongs to it`, async (t) => {
+  void t.test(`${what} forces the held batch to be completed and written first`, async (t) => {
     const inner = new MemoryEngine();
     const engine = cached(inner);
     const { asked } = holding(engine, 'a');
@@ -281,7 +279,7 @@ for (const [what, ask] of Object.entries(askers)) {
   });
 }
 
-void t.test('a read of other keys leaves a batch held, until a range was deleted in it', async (t) => {
+void t.test('a read of other keys does not flush a held batch unless it has a range delete', async (t) => {
   const inner = new MemoryEngine();
   const engine = cached(inner);
   const { batch, asked } = holding(engine, 'a');
@@ -293,9 +291,7 @@ void t.test('a read of other keys leaves a batch held, until a range was deleted
   t.equal(inner.contents.get(bytes('a'))?.toString(), 'held');
 });
 
-/**
- * Holds one batch after the other, put by put. Returns the sizes of the first `batches` that were written.
- */
+/** Holds batches in sequence, one put at a time, and returns the sizes at which they were written. */
 function heldSizes(engine: Engine, batches: number, value: Buffer): number[] {
   const sizes: number[] = [];
   while (sizes.length < batches) {
@@ -312,7 +308,7 @@ function heldSizes(engine: Engine, batches: number, value: Buffer): number[] {
   return sizes;
 }
 
-void t.test('a batch is held up to so many operations or bytes, and longer while nobody reads', async (t) => {
+void t.test('a held batch is written at a size limit that grows while there are no cache misses', async (t) => {
   const engine = cached(new MemoryEngine());
   const [min, max] = [heldOperationsMin, heldOperationsMax];
   const growing = Array.from({ length: 8 }, (_, i) => Math.min(2 ** i * min, max));
@@ -322,7 +318,7 @@ void t.test('a batch is held up to so many operations or bytes, and longer while
   t.same(heldSizes(engine, 1, bytes('v')), [min]);
 });
 
-void t.test('a second batch is not held beside the first', (t) => {
+void t.test('only one batch can be held at a time', (t) => {
   const { engine } = delayed();
   holding(engine, 'a');
   t.throws(() => engine.hold(engine.newBatch(), () => undefined), /one batch is held at a time/);

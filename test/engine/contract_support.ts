@@ -4,9 +4,9 @@ import { type Engine, EngineError, type RangePage, type RangeScan } from '../../
 /** An engine under test. */
 export interface Fixture {
   engine: Engine;
-  /** Closes the engine and opens what it left. */
+  /** Closes the engine and reopens its data. */
   reopen(): Promise<Engine>;
-  /** The test is through; `closed`: it has closed the engine itself. All of its views are closed. */
+  /** Cleans up after a test, whose views are all closed. `closed` is true if it closed the engine itself. */
   dispose(closed: boolean): Promise<void>;
 }
 
@@ -20,7 +20,7 @@ export function all(overrides: Partial<RangeScan> = {}): RangeScan {
   return { ...whole, ...overrides };
 }
 
-/** A whole page. A read may end early where rows were deleted, and then goes on behind its last row. */
+/** Reads a full page. A scan may end early at tombstones, so this continues after the last row. */
 export async function scan(source: Pick<Engine, 'scan'>, overrides: Partial<RangeScan> = {}): Promise<RangePage> {
   const options = all(overrides);
   const rows: RangePage['rows'][number][] = [];

@@ -18,10 +18,10 @@ import type { Database, IteratorOptions, RawIterator } from '../../src/engine/ro
 const keyOf = (i: number): Buffer => Buffer.from(`k${String(i).padStart(6, '0')}`);
 const everything = { start: Buffer.alloc(0), end: Buffer.alloc(0), maxBytes: 1 << 20 };
 
-/** Numbered rows, of which deleted ones stay and are passed one by one, as in RocksDB. */
+/** A fake binding with numbered rows. As in RocksDB, iterators must skip deleted rows one by one. */
 class Graveyard implements IteratorBinding {
   readonly stretches = new EmptySpans();
-  /** Deleted rows that iterators have passed. */
+  /** The number of deleted rows that iterators have skipped. */
   passed = 0;
   private readonly alive: boolean[];
   private readonly iterators = new Map<RawIterator, { at: number; readonly end: number; readonly step: number }>();
@@ -83,10 +83,7 @@ function readerOf(rows: Graveyard, stretches = rows.stretches): RangeReader {
   return new RangeReader(rows, {} as Database, stretches, () => rows.passed / passedPerMs);
 }
 
-/**
- * Reads a page as the storage thread does; returns its keys and the most deleted rows that were passed at
- * once.
- */
+/** Reads a page as the storage thread does. Returns its keys and the most tombstones skipped in one call. */
 function page(rows: Graveyard, reader: RangeReader, limit: number, reverse: boolean): [keys: string[], most: number] {
   let range: RangeScan = { ...everything, limit, reverse };
   let most = 0;
@@ -100,13 +97,13 @@ function page(rows: Graveyard, reader: RangeReader, limit: number, reverse: bool
 }
 
 /**
- * What is passed in the time that a scan has, the rest of a piece, and the piece with the row that is looked
- * for.
+ * The most tombstones per call: those skipped within the time limit, plus the rest of the current step and
+ * the step that finds the row.
  */
 const atOnceMax = scanHoldMs * passedPerMs + 4 * fenceStride;
 
 for (const reverse of [false, true]) {
-  t.test(`deleted rows are passed a few at a time, and only once, ${reverse ? 'downwards' : 'upwards'}`, (t) => {
+  t.test(`tombstones are skipped in small steps and only once, ${reverse ? 'in reverse' : 'forwards'}`, (t) => {
     const count = 100_000;
     const rows = new Graveyard(count);
     const reader = readerOf(rows);
@@ -130,7 +127,7 @@ for (const reverse of [false, true]) {
   });
 }
 
-t.test('few rows among many deleted ones are found without passing these again', (t) => {
+t.test('a second scan finds sparse rows without skipping the same tombstones again', (t) => {
   const rows = new Graveyard(100_000);
   const reader = readerOf(rows);
   for (let i = 0; i < 100_000; i++) if (i % 5_000 !== 0) rows.delete(i);
@@ -151,7 +148,7 @@ t.test('few rows among many deleted ones are found without passing these again',
   t.end();
 });
 
-t.test('deleted rows among the others do not count', (t) => {
+t.test('a size count ignores deleted rows', (t) => {
   const rows = new Graveyard(40_100);
   for (let i = 10; i < 40_010; i++) rows.delete(i);
   const { keys, next } = countSlice(readerOf(rows), everything.start, everything.end, 1);
@@ -159,7 +156,7 @@ t.test('deleted rows among the others do not count', (t) => {
   t.end();
 });
 
-t.test('a question for a size ends, however many rows were deleted', (t) => {
+t.test('a size count does bounded work regardless of the number of tombstones', (t) => {
   const rows = new Graveyard(2 * sizePiecesMax * atOnceMax);
   for (let i = 1; i < 2 * sizePiecesMax * atOnceMax; i++) rows.delete(i);
   const { keys, next } = countSlice(readerOf(rows), everything.start, everything.end, 1);
@@ -168,7 +165,7 @@ t.test('a question for a size ends, however many rows were deleted', (t) => {
   t.end();
 });
 
-t.test('a few deleted rows among others are not remembered, however often they are deleted', (t) => {
+t.test('a few repeatedly deleted rows leave no fences or empty spans after a scan', (t) => {
   const rows = new Graveyard(100);
   const reader = readerOf(rows);
   for (let i = 0; i < 200 * fenceStride; i++) {
@@ -182,7 +179,7 @@ t.test('a few deleted rows among others are not remembered, however often they a
   t.end();
 });
 
-t.test('rows that were deleted before the start are passed slowly twice at most', (t) => {
+t.test('tombstones from before a restart are scanned slowly at most twice', (t) => {
   const rows = new Graveyard(50_000);
   for (let i = 0; i < 49_999; i++) rows.delete(i);
   const reader = readerOf(rows, new EmptySpans());
@@ -194,7 +191,7 @@ t.test('rows that were deleted before the start are passed slowly twice at most'
   t.end();
 });
 
-t.test('whatever is written, deleted and read, no row is left out, and what is remembered is bounded', (t) => {
+t.test('scans miss no row under random writes and deletes, and the span count is bounded', (t) => {
   const count = 20_000;
   const rows = new Graveyard(count);
   const reader = readerOf(rows);
@@ -227,7 +224,7 @@ t.test('whatever is written, deleted and read, no row is left out, and what is r
   t.end();
 });
 
-t.test('past their limits fences get fewer and stretches are forgotten', (t) => {
+t.test('fences are thinned out and empty spans are evicted above their limits', (t) => {
   const stretches = new EmptySpans();
   const key = Buffer.alloc(4);
   for (let i = 0; i < 1.5 * fencesMax * fenceStride; i++) {

@@ -27,10 +27,10 @@ import {
 import { testPacking } from './packing_contract.js';
 
 const closingTest = 'close() waits for what was asked for, refuses what comes after, and may be called again';
-/** A guard against hanging, not a measure. */
+/** This timeout only guards against hangs. */
 t.setTimeout(180_000);
 
-/** What every engine must do; the two engines' own test files run it. */
+/** The contract of all engines. Each engine's test file runs it. */
 export function testEngineContract(open: () => Promise<Fixture>): void {
   const test = (name: string, body: (test: Test, fixture: Fixture) => Promise<void>): void => {
     void t.test(name, async (test) => {
@@ -106,7 +106,7 @@ function testOrder(test: Define): void {
     t.same(await get(engine, 'a', 'x', 'a'), ['1', null, '1']);
   });
 
-  test('a batch is written once and not touched after that', async (t, { engine }) => {
+  test('a batch cannot be modified or written again after write()', async (t, { engine }) => {
     const batch = engine.newBatch();
     batch.put(bytes('a'), none);
     await engine.write(batch);
@@ -114,9 +114,7 @@ function testOrder(test: Define): void {
     t.throws(() => engine.write(batch), /written once/);
   });
 
-  test('keys that are empty, too long or begin with a zero byte, and what exceeds the limits, are refused', async (t, {
-    engine,
-  }) => {
+  test('empty, reserved and oversized keys, values and requests are rejected', async (t, { engine }) => {
     const batch = engine.newBatch();
     t.throws(() => batch.put(none, none), /an engine key/);
     t.throws(() => batch.put(Buffer.alloc(8193, 1), none), /an engine key/);
@@ -129,7 +127,7 @@ function testOrder(test: Define): void {
     t.equal((await scan(engine, { reverse: true })).rows.length, 1);
   });
 
-  test('a getMany whose values are too large fails alone', async (t, { engine }) => {
+  test('a getMany whose values are too large fails without affecting other reads', async (t, { engine }) => {
     const large = Buffer.alloc(16 << 20, 0x61);
     const batch = engine.newBatch();
     batch.put(bytes('large'), large);
@@ -157,7 +155,7 @@ function testOrder(test: Define): void {
 function testScans(test: Define): void {
   const rows = Object.fromEntries(Array.from('abcdefghij', (key) => [key, `${key}${key}`]));
 
-  test('a scan returns the rows of [start, end) in order, either way', async (t, { engine }) => {
+  test('a scan returns the rows of [start, end) in order, in both directions', async (t, { engine }) => {
     await put(engine, rows);
     const page = async (options: Partial<RangeScan>): Promise<string> => keysOf(await scan(engine, options)).join('');
     t.equal(await page({}), 'abcdefghij');
@@ -203,7 +201,7 @@ function testScans(test: Define): void {
     t.same(await page({ limit: 1, start: bytes('z') }), ['', false]);
   });
 
-  test('a scan may ask for keys alone, or for the beginning of each value', async (t, { engine }) => {
+  test('a scan can return only keys or truncated values', async (t, { engine }) => {
     await put(engine, { a: '1', b: '123' });
     const view = await engine.openView();
     for (const source of [engine, view]) {
@@ -216,7 +214,7 @@ function testScans(test: Define): void {
     await view.close();
   });
 
-  test('a page of beginnings ends when many bytes were read for it', async (t, { engine }) => {
+  test('a page of truncated values ends after cutPageBytesMax bytes were read', async (t, { engine }) => {
     const batch = engine.newBatch();
     const value = Buffer.alloc(cutPageBytesMax / 2);
     for (const key of ['a', 'b', 'c']) batch.put(bytes(key), value);
@@ -225,14 +223,14 @@ function testScans(test: Define): void {
     t.same([keysOf(page).join(''), page.more], ['ab', true]);
   });
 
-  test('a scan refuses options without sense', (t, { engine }) => {
+  test('a scan rejects invalid options', (t, { engine }) => {
     t.throws(() => engine.scan(all({ limit: 0 })), /at least one row/);
     t.throws(() => engine.scan(all({ maxBytes: 0 })), /at least one byte/);
     t.throws(() => engine.scan(all({ limit: Number.NaN })), /at least one row/);
     return Promise.resolve();
   });
 
-  test('sizes of small ranges are exact at once, those of large ones after some questions', async (t, { engine }) => {
+  test('size estimates are exact immediately for small ranges, and converge for large ones', async (t, { engine }) => {
     const batch = engine.newBatch();
     const count = 5_000;
     for (let i = 0; i < count; i++) batch.put(bytes(`k${String(i).padStart(9, '0')}`), Buffer.alloc(90));
@@ -303,7 +301,7 @@ function testRanges(test: Define): void {
 }
 
 function testViews(test: Define): void {
-  test('a view stays as it was while the engine goes on', async (t, { engine }) => {
+  test('a view is unaffected by later writes', async (t, { engine }) => {
     await fill(engine, 3_000);
     const opening = engine.openView();
     const batch = engine.newBatch();
@@ -322,7 +320,7 @@ function testViews(test: Define): void {
     await rejectsWith(t, valueIn(view, bytes('a')), 'closed');
   });
 
-  test('the pages of a view, asked for all at once, join without gap or overlap', async (t, { engine }) => {
+  test('concurrently requested pages of a view have no gaps or overlaps', async (t, { engine }) => {
     const batch = engine.newBatch();
     for (let i = 0; i < 6_000; i++) batch.put(bytes(numbered(i)), Buffer.alloc(200, i));
     await engine.write(batch);
@@ -348,7 +346,7 @@ function testViews(test: Define): void {
 }
 
 function testLifetime(test: Define): void {
-  test('what was written is there after a clean close', async (t, f) => {
+  test('written data survives a clean close', async (t, f) => {
     await fill(f.engine, 2_000);
     const batch = f.engine.newBatch();
     batch.deleteRange(bytes(numbered(10)), bytes(numbered(1_990)));
@@ -407,7 +405,7 @@ function testModel(test: Define): void {
         checks.push(engine.write(batch));
       } else if (kind < 0.75) {
         const options = randomScan();
-        // Awaited, as one that passes many deleted rows may see later writes; it may end early, too.
+        // Await the scan, because one that skips many tombstones may see later writes. It may also end early.
         const page = await engine.scan(options);
         const rows = sorted(model, options);
         const wanted = page.more ? rows.slice(0, page.rows.length) : rows;

@@ -20,7 +20,7 @@ async function read(engine: Engine): Promise<number> {
   return Number(a?.toString() ?? -1);
 }
 
-void t.test('a crash keeps what was synced and a prefix of the rest, as the random source says', async (t) => {
+void t.test('a crash keeps the synced batches and a random prefix of the rest', async (t) => {
   const kept = new Set<number>();
   for (let i = 0; i < 40; i++) {
     const engine = new MemoryEngine();
@@ -32,7 +32,7 @@ void t.test('a crash keeps what was synced and a prefix of the rest, as the rand
   t.same([...kept], [4, 5, 6, 7, 8, 9]);
 });
 
-void t.test('nothing of a dead engine settles, and its state does not leak into the new one', async (t) => {
+void t.test('a crashed engine settles no promises and does not affect its successor', async (t) => {
   const waiting: (() => void)[] = [];
   const engine = new MemoryEngine({ settle: (run) => waiting.push(run) });
   let settled = 0;
@@ -81,7 +81,7 @@ void t.test('a sync covers the writes before it and not those after it', async (
   t.equal((await value)[0]?.toString(), '1');
 });
 
-void t.test('past unsyncedBatchesMax the oldest batches count as on disk', async (t) => {
+void t.test('above unsyncedBatchesMax, the oldest batches count as durable', async (t) => {
   const engine = new MemoryEngine();
   for (let n = 0; n < unsyncedBatchesMax + 5; n++) await put(engine, n);
   t.equal(await read(engine.crash(() => 0)), 4);

@@ -5,7 +5,7 @@ import { deleteOp, OpBatch, putOp, RowSlabs, visitAll, type VisitOp, visitNewest
 
 type Rows = Map<string, string>;
 
-/** What the operations that `visit` passes on leave behind, and how many there were. */
+/** Returns the rows that result from the visited operations, and the number of operations. */
 function left(visit: (each: VisitOp) => void): { rows: Rows; count: number } {
   const rows: Rows = new Map();
   let count = 0;
@@ -19,17 +19,17 @@ function left(visit: (each: VisitOp) => void): { rows: Rows; count: number } {
 
 const operation = fc.record({
   batch: fc.nat(2),
-  // Short keys have no rank; of the others many share theirs.
+  // Short keys have no rank, and many of the longer keys share a rank.
   key: fc.oneof(
     fc.integer({ min: 1, max: 9 }).map(String),
     fc.nat(40).map((n) => `shard${String(n % 7)}00-${String(n)}`),
   ),
-  // The largest get a buffer of their own.
+  // The largest values get their own buffer.
   size: fc.option(fc.oneof(fc.nat(60), fc.constant(700)), { nil: null }),
   ends: fc.integer({ min: 0, max: 20 }).map((n) => n === 0),
 });
 
-void t.test('a batch in the order of its keys leaves the same rows, also where memory is used again', (t) => {
+void t.test('visiting a batch in key order gives the same rows, even when slabs are reused', (t) => {
   fc.assert(
     fc.property(fc.array(operation, { maxLength: 400 }), (operations) => {
       const slabs = new RowSlabs(1024, false);
@@ -62,7 +62,7 @@ void t.test('a batch in the order of its keys leaves the same rows, also where m
   t.end();
 });
 
-void t.test('of many writes of one key nearly only the newest is left', (t) => {
+void t.test('visitNewest() skips the overwritten puts of a key', (t) => {
   const batch = new OpBatch(new RowSlabs(1024, false));
   for (let i = 0; i < 100; i++) batch.put(Buffer.from('shard-one-key'), Buffer.from(String(i)));
   t.same(

@@ -31,7 +31,7 @@ function unpacked(chunks: readonly Buffer[]): Row[] {
   return rows;
 }
 
-void t.test('rows come out as they went in, whatever the cuts', (t) => {
+void t.test('rows round-trip with any chunk size', (t) => {
   fc.assert(
     fc.property(
       fc.array(fc.record({ key: bytes, value: bytes }), { maxLength: 20 }),
@@ -51,7 +51,7 @@ void t.test('rows come out as they went in, whatever the cuts', (t) => {
   t.end();
 });
 
-void t.test('arbitrary bytes are rows or refused, and nothing else happens', (t) => {
+void t.test('arbitrary bytes are either parsed or rejected with an EngineError', (t) => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), fc.integer({ min: 1, max: 20 }), (array, chunkBytes) => {
       try {
@@ -64,7 +64,7 @@ void t.test('arbitrary bytes are rows or refused, and nothing else happens', (t)
   t.end();
 });
 
-void t.test('a row that claims more than packedRowBytesMax is refused before its bytes are there', (t) => {
+void t.test('a row above packedRowBytesMax is rejected as soon as its header arrives', (t) => {
   const head = Buffer.alloc(9);
   head[0] = tag;
   head.writeUInt32BE(packedRowBytesMax, 5);
@@ -74,7 +74,7 @@ void t.test('a row that claims more than packedRowBytesMax is refused before its
   t.end();
 });
 
-void t.test('a wrong count, rows after the end and an early end are refused', (t) => {
+void t.test('a wrong count, rows after the end marker and truncation are rejected', (t) => {
   const row = { key: Buffer.from('a'), value: Buffer.from('1') };
   const whole = packed([row, row]);
   t.equal(unpacked([whole]).length, 2);
@@ -84,7 +84,7 @@ void t.test('a wrong count, rows after the end and an early end are refused', (t
   t.end();
 });
 
-void t.test('a loader puts its prefix before each key and takes only keys of its range and length', (t) => {
+void t.test('a loader adds its prefix to each key and validates the key’s range and length', (t) => {
   const prefix = Buffer.from('p/');
   const target = { tag, prefix, start: Buffer.from('p/b'), end: Buffer.from('p/d') };
   const load = (row: Row, keyBytes?: number): [string, string][] => {

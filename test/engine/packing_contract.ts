@@ -4,7 +4,7 @@ import { openLoadersMax } from '../../src/engine/limits.js';
 import { packedEnd } from '../../src/engine/packed_rows.js';
 import { bytes, type Define, get, put, rejectsWith, scan } from './contract_support.js';
 
-/** Packing rows out of an engine and loading them into one. */
+/** Tests packing rows from an engine and loading them into one. */
 export function testPacking(test: Define): void {
   const source = { tag: 1, prefix: bytes('a/'), start: bytes('a/'), end: bytes('a0') };
   const target = { tag: 1, prefix: bytes('b/'), start: bytes('b/'), end: bytes('b0') };
@@ -22,7 +22,7 @@ export function testPacking(test: Define): void {
     return [...chunks, packedEnd(rows)];
   };
 
-  test('rows that are packed from a view and loaded elsewhere are the same rows, whatever the limits', async (t, f) => {
+  test('rows packed from a view load unchanged, with any page and chunk limits', async (t, f) => {
     const rows = Object.fromEntries(Array.from({ length: 500 }, (_, i) => [`a/${i}`, 'v'.repeat(i)]));
     await put(f.engine, { ...rows, a: 'before', a0: 'after' });
     const view = await f.engine.openView();
@@ -50,7 +50,7 @@ export function testPacking(test: Define): void {
     await view.close();
   });
 
-  test('a loaded row is seen by a read that is asked for after its chunk, not the value before', async (t, f) => {
+  test('a read issued after a chunk sees its rows, and an earlier read does not', async (t, f) => {
     await put(f.engine, { 'a/k': 'new', 'b/k': 'old' });
     t.same(await get(f.engine, 'b/k', 'b/none'), ['old', null]);
     const view = await f.engine.openView();
@@ -67,7 +67,7 @@ export function testPacking(test: Define): void {
     t.same(await get(f.engine, 'b/k'), ['new']);
   });
 
-  test('bytes that are no rows end their loader with `corruption`, and the engine goes on', async (t, f) => {
+  test('malformed bytes close their loader with a non-fatal corruption error', async (t, f) => {
     const loader = await f.engine.openLoader([target]);
     await rejectsWith(t, loader.write(Buffer.alloc(64, 0xff)), 'corruption');
     await rejectsWith(t, loader.write(packedEnd(0)), 'closed');
@@ -77,7 +77,7 @@ export function testPacking(test: Define): void {
     t.same(await get(f.engine, 'a'), ['1']);
   });
 
-  test('a range is deleted after a chunk that was malformed behind its first row', async (t, f) => {
+  test('a range can be deleted after loading a chunk that is malformed after its first row', async (t, f) => {
     await put(f.engine, { 'a/k': 'v' });
     const view = await f.engine.openView();
     const [chunk] = await packedAll(view, { limit: 10, maxBytes: 1 << 20, chunkBytes: 1 << 20 });
@@ -91,7 +91,7 @@ export function testPacking(test: Define): void {
     t.same(await get(f.engine, 'a/k', 'b/k'), ['v', null]);
   });
 
-  test('past openLoadersMax a loader is refused until another one is finished or closed', async (t, f) => {
+  test('above openLoadersMax, a loader is rejected until another is finished or closed', async (t, f) => {
     const loaders = [];
     for (let i = 0; i < openLoadersMax; i++) loaders.push(await f.engine.openLoader([target]));
     await rejectsWith(t, f.engine.openLoader([target]), 'busy');

@@ -5,12 +5,12 @@ import { EngineError } from '../../src/engine/engine.js';
 import { loadTestedBinding } from './tested_binding.js';
 
 /**
- * A process of its own for tests that end it or starve it:
- *   write PATH     writes numbered batches and says which are synced, until it is killed
- *   fail PATH      writes until the disk refuses, then says what became of the calls
- *                  (a file named ballast beside PATH is removed after the first failure)
- *   open PATH      says why it cannot open
- * It prints one JSON value per line.
+ * A child process for tests that kill it or make its disk fail. It prints one JSON value per line.
+ *
+ *   write PATH   writes numbered batches and prints those that are synced, until it is killed
+ *   fail PATH    writes until the disk fails, then prints the results of later calls
+ *                (after the first failure, it deletes a file named ballast next to PATH)
+ *   open PATH    prints why it cannot open the engine
  */
 const [mode = '', path = ''] = process.argv.slice(2);
 
@@ -37,7 +37,7 @@ const engine = await openRocksdbEngine({
   process.exit(0);
 });
 
-/** Batch n: three keys say n, and every fifth batch replaces many rows by ranges. */
+/** Creates batch n, which sets `first` and `last` to n. Every fifth batch also replaces a large range. */
 function numbered(n: number) {
   const batch = engine.newBatch();
   const value = Buffer.from(String(n));
@@ -70,7 +70,7 @@ if (mode === 'fail') {
     batch.put(Buffer.from(`n${String(n).padStart(6, '0')}`), value);
     batch.put(Buffer.from('count'), Buffer.from(String(n + 1)));
     const written = engine.write(batch);
-    // The read is behind the write in the queue: when that fails, so does it.
+    // The read is queued after the write, so it fails if the write does.
     const read = code(engine.getMany([Buffer.from('count')]));
     const result = await code(written);
     if (result === 'ok') acknowledged = n + 1;

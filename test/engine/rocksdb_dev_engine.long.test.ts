@@ -21,7 +21,7 @@ function open(limits: { readBacklogMax?: number } = {}): Promise<Engine> {
   });
 }
 
-t.test('where its package cannot be loaded, the development engine refuses and names the cure', async (t) => {
+t.test('the development engine reports what to do if its package cannot be loaded', async (t) => {
   await t.rejects(loadDevBinding('rocksdb-that-is-not-there'), {
     name: 'EngineError',
     code: 'unsupported',
@@ -58,11 +58,11 @@ if (missing !== null) {
       },
     };
   });
-  t.test('a second engine in the same directory is refused', async (t) => {
+  t.test('a second engine in the same directory is rejected', async (t) => {
     engine ??= await open();
     await t.rejects(open(), { name: 'EngineError', code: 'locked' });
   });
-  t.test('a view is closed even while no more reads are taken', async (t) => {
+  t.test('a view can be closed while the read backlog is full', async (t) => {
     await engine?.close();
     const own = (engine = await open({ readBacklogMax: 1 }));
     const views: EngineView[] = [];

@@ -36,7 +36,7 @@ function put(engine: Engine, key: string, bytes: number): Promise<void> {
   return engine.write(batch);
 }
 
-void t.test('past the write backlog the engine gives up once and for all', async (t) => {
+void t.test('above the write backlog limit, the engine fails permanently', async (t) => {
   await withEngine({ writeBacklogBytesMax: 10_000 }, async (engine, fatals) => {
     const fits = [put(engine, 'a', 4_000), put(engine, 'b', 4_000)];
     const error: unknown = await put(engine, 'c', 4_000).catch((reason: unknown) => reason);
@@ -49,7 +49,7 @@ void t.test('past the write backlog the engine gives up once and for all', async
   });
 });
 
-void t.test('a storage thread that dies after the engine has failed leaves nobody waiting', async (t) => {
+void t.test('pending calls are rejected if the storage thread dies after the engine has failed', async (t) => {
   // eslint-disable-next-line @typescript-eslint/unbound-method -- capture() calls it as a method
   const posted = t.capture(Worker.prototype, 'postMessage', Worker.prototype.postMessage);
   await withEngine({ writeBacklogBytesMax: 10_000 }, async (engine, fatals) => {
@@ -62,7 +62,7 @@ void t.test('a storage thread that dies after the engine has failed leaves nobod
   });
 });
 
-void t.test('past the read backlog a read is refused as busy, and later ones are served', async (t) => {
+void t.test('above the read backlog limit, a read fails as busy and later reads succeed', async (t) => {
   await withEngine({ readBacklogMax: 3 }, async (engine, fatals) => {
     await put(engine, 'a', 1);
     const key = [Buffer.from('a')];
@@ -74,7 +74,7 @@ void t.test('past the read backlog a read is refused as busy, and later ones are
   });
 });
 
-void t.test('what exceeds one message follows in the next ones, in order', async (t) => {
+void t.test('requests that exceed one message are sent in order in later messages', async (t) => {
   await withEngine({}, async (engine) => {
     const writes: Promise<void>[] = [];
     const reads: Promise<(Buffer | null)[]>[] = [];
@@ -92,7 +92,7 @@ void t.test('what exceeds one message follows in the next ones, in order', async
   });
 });
 
-void t.test('a scan over many deleted rows lets others go before it, and finds what is left', async (t) => {
+void t.test('a scan over many tombstones yields to other requests and finds the live rows', async (t) => {
   await withEngine({}, async (engine) => {
     const count = 200_000;
     const key = (i: number): Buffer => Buffer.from(`job${String(i).padStart(6, '0')}`);
@@ -145,7 +145,7 @@ for (const reverse of [false, true]) {
   });
 }
 
-void t.test('the calls of one turn make one message, what follows in that turn makes one more', async (t) => {
+void t.test('the first calls of a turn share one message, and its later calls share another', async (t) => {
   await withEngine({}, async (engine) => {
     // eslint-disable-next-line @typescript-eslint/unbound-method -- capture() calls it as a method
     const posted = t.capture(Worker.prototype, 'postMessage', Worker.prototype.postMessage);

@@ -13,7 +13,7 @@ import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
 import { exited, linesOf, start } from './child_support.js';
 import { loadTestedBinding, testedBinding } from './tested_binding.js';
 
-/** A guard against hanging, not a measure: processes start slowly on a busy machine. */
+/** This timeout only guards against hangs. Processes start slowly on a busy machine. */
 t.setTimeout(180_000);
 
 const none = Buffer.alloc(0);
@@ -42,7 +42,7 @@ async function withDirectory(body: (path: string) => Promise<void>): Promise<voi
   }
 }
 
-void t.test('after kill -9 what was synced is there, every batch whole, and the engine opens', async (t) => {
+void t.test('after kill -9, the engine opens with all synced batches and no partial batch', async (t) => {
   const prng = new Prng(7);
   await withDirectory(async (path) => {
     let last = 0;
@@ -70,7 +70,7 @@ void t.test('after kill -9 what was synced is there, every batch whole, and the 
   });
 });
 
-void t.test('a write that the disk refuses is latched: nothing is acknowledged after it', async (t) => {
+void t.test('a failed disk write is latched, and nothing is acknowledged after it', async (t) => {
   await withDirectory(async (path) => {
     // No file may grow past 2 MiB: RocksDB's log hits it as it would a full disk.
     const child = start('fail', path, 'ulimit -f 2048');
@@ -87,7 +87,7 @@ void t.test('a write that the disk refuses is latched: nothing is acknowledged a
   });
 });
 
-void t.test('a directory that is open is refused as locked, by this process and by another', async (t) => {
+void t.test('opening an open directory fails as locked, in the same process and in another', async (t) => {
   await withDirectory(async (path) => {
     const engine = await open(path);
     t.equal((await openError(path)).code, 'locked');
@@ -100,7 +100,7 @@ void t.test('a directory that is open is refused as locked, by this process and 
   });
 });
 
-void t.test('damage inside a table file fails reads of what it hits; the next start saves the rest', async (t) => {
+void t.test('a corrupt table file fails the affected reads, and a restart salvages the other rows', async (t) => {
   await withDirectory(async (path) => {
     const count = 3_000;
     const key = (i: number): Buffer => Buffer.from(`key${String(i).padStart(6, '0')}`);
@@ -150,7 +150,7 @@ void t.test('damage inside a table file fails reads of what it hits; the next st
 });
 
 for (const valueBytes of [1_000, 5_000]) {
-  void t.test(`a range with damaged values of ${valueBytes} bytes is never misread, and can be deleted`, async (t) => {
+  void t.test(`a range with corrupt values of ${valueBytes} bytes is never misread, and can be deleted`, async (t) => {
     await withDirectory(async (path) => {
       const count = 3_000;
       const key = (i: number): Buffer => Buffer.from(`key${String(i).padStart(6, '0')}`);
@@ -249,7 +249,7 @@ void t.test('a page of a view may continue the previous one with another end', a
   });
 });
 
-void t.test('damage that is gone when the rows are read once more has cost none', async (t) => {
+void t.test('a rebuild loses no rows if the corruption does not recur on a second read', async (t) => {
   await withDirectory(async (path) => {
     const engine = await open(path);
     const batch = engine.newBatch();
@@ -283,7 +283,7 @@ void t.test('damage that is gone when the rows are read once more has cost none'
   });
 });
 
-void t.test('a damaged file is refused as corruption', async (t) => {
+void t.test('opening a database with a corrupt file fails with a corruption error', async (t) => {
   await withDirectory(async (path) => {
     const engine = await open(path);
     const batch = engine.newBatch();
@@ -305,6 +305,6 @@ void t.test('a damaged file is refused as corruption', async (t) => {
   });
 });
 
-void t.test('a directory that cannot be made is an io error', async (t) => {
+void t.test('a directory that cannot be created is an io error', async (t) => {
   t.equal((await openError(join(fileURLToPath(import.meta.url), 'engine'))).code, 'io');
 });

@@ -7,7 +7,7 @@ import { SortedMap } from '../../src/engine/memory/memory_engine.js';
 const none = Buffer.alloc(0);
 const sliceRows = 400;
 
-/** A map of sizes over rows in memory, and how many rows it has counted. */
+/** A SizeMap over in-memory rows, with a count of the rows that it has scanned. */
 class Rows {
   readonly map = new SortedMap();
   readonly sizes: SizeMap;
@@ -37,7 +37,7 @@ class Rows {
     return this.sizes.estimate(Buffer.from(start), Buffer.from(end));
   }
 
-  /** Asks until nothing is left to count; returns the questions that took. */
+  /** Repeats the estimate until nothing is left to count, and returns the number of estimates. */
   settle(start = '', end = ''): number {
     for (let questions = 1; ; questions++) {
       const before = this.counted;
@@ -69,17 +69,17 @@ const key = (i: number): string => `k${String(i).padStart(6, '0')}`;
 
 function filled(count: number): Rows {
   const rows = new Rows();
-  // Behind the map's back: as data that was there when the engine was opened.
+  // Bypass the size map, like data that existed before the engine was opened.
   for (let i = 0; i < count; i++) rows.map.put(Buffer.from(key(i)), Buffer.alloc(93));
   return rows;
 }
 
-/** Within a tenth. */
+/** Asserts that `actual` is within 10% of `expected`. */
 function near(t: { ok(value: boolean, message: string): void }, actual: number, expected: number): void {
   t.ok(Math.abs(actual - expected) <= expected / 10, `${actual} is near ${expected}`);
 }
 
-void t.test('one question counts one slice, and a range that is known and quiet is not counted again', (t) => {
+void t.test('each estimate counts one slice, and a counted range without writes is not recounted', (t) => {
   const rows = filled(4_000);
   const answers: number[] = [];
   for (let i = 0; i < 10; i++) {
@@ -100,7 +100,7 @@ void t.test('one question counts one slice, and a range that is known and quiet 
   t.end();
 });
 
-void t.test('ranges share what was counted, whatever their bounds', (t) => {
+void t.test('overlapping ranges share their counts', (t) => {
   const rows = filled(4_000);
   rows.settle();
   const { counted } = rows;
@@ -111,7 +111,7 @@ void t.test('ranges share what was counted, whatever their bounds', (t) => {
   t.end();
 });
 
-void t.test('new rows show without a count, overwrites are told from them after some recounts', (t) => {
+void t.test('estimates include new rows, and recounts learn to distinguish overwrites', (t) => {
   const rows = filled(4_000);
   rows.settle();
   const { counted } = rows;
@@ -129,11 +129,11 @@ void t.test('new rows show without a count, overwrites are told from them after 
   t.end();
 });
 
-void t.test('rows that are only overwritten are counted ever less often, and at once again after a surprise', (t) => {
+void t.test('recounts of overwritten rows back off, and resume after an unexpected count', (t) => {
   const rows = new Rows();
   for (let i = 0; i < 300; i++) rows.put(`k${1000 + i}`, 100);
   rows.settle();
-  /** Overwrites everything so often, with a question each time; returns how many counts that took. */
+  /** Overwrites all rows `rounds` times, with an estimate after each. Returns the number of recounts. */
   const countsOf = (rounds: number): number => {
     const before = rows.counted;
     for (let round = 0; round < rounds; round++) {
@@ -146,7 +146,7 @@ void t.test('rows that are only overwritten are counted ever less often, and at 
   countsOf(64);
   const trusting = countsOf(32);
   t.ok(trusting <= 32 / 4, `one count for several times the range's own bytes of writes, not ${trusting}`);
-  // Noted deletes are trusted; rows that vanish without a note are what a recount is surprised by.
+  // Delete rows without telling the size map, so that the next recount is unexpected.
   for (let i = 0; i < 150; i++) rows.map.delete(Buffer.from(`k${1000 + i}`));
   while (rows.ask().keys > 200) for (let i = 150; i < 300; i++) rows.put(`k${1000 + i}`, 100);
   t.ok(countsOf(2) > 0, 'a surprise ends the trust');
@@ -157,7 +157,7 @@ void t.test('a range of many small buckets whose keys are only overwritten does 
   const rows = new Rows();
   const bounds = Array.from({ length: 13 }, (_, i) => `k${String(i).padStart(2, '0')}`);
   for (const bound of bounds.slice(0, 12)) rows.put(`${bound}/hot`, 10);
-  // As shards that were split and merged again leave it: a bucket for each.
+  // Create one bucket per key, as splitting and merging shards would.
   for (let i = 0; i < 12; i++) rows.ask(bounds[i], bounds[i + 1]);
   let most = 0;
   for (let round = 0; round < 60; round++) {
@@ -168,7 +168,7 @@ void t.test('a range of many small buckets whose keys are only overwritten does 
   t.end();
 });
 
-void t.test('deletes and deleted ranges show', (t) => {
+void t.test('estimates reflect point deletes and range deletes', (t) => {
   const rows = filled(16_000);
   rows.settle();
   for (let i = 0; i < 8_000; i += 2) rows.delete(key(i));
@@ -184,7 +184,7 @@ void t.test('deletes and deleted ranges show', (t) => {
   t.end();
 });
 
-void t.test('a small range that is emptied is known to be empty, whichever of the writes were noted', (t) => {
+void t.test('an emptied small range is estimated as empty, whichever writes were sampled', (t) => {
   const wrong: string[] = [];
   for (let seed = 1; seed <= 100; seed++) {
     const prng = new Prng(seed);
@@ -210,7 +210,7 @@ void t.test('a small range that is emptied is known to be empty, whichever of th
   t.end();
 });
 
-void t.test('random writes, splits and questions keep the sizes near the truth', (t) => {
+void t.test('estimates stay close to the real sizes under random writes and splits', (t) => {
   const prng = new Prng(99);
   const rows = filled(3_000);
   for (let step = 0; step < 300; step++) {
@@ -231,7 +231,7 @@ void t.test('random writes, splits and questions keep the sizes near the truth',
   t.end();
 });
 
-void t.test('past sizeBucketsMax buckets are joined and the sums stay', (t) => {
+void t.test('above sizeBucketsMax, buckets are merged and the totals are preserved', (t) => {
   const rows = filled(500);
   rows.settle();
   const cut = (i: number): Buffer => Buffer.from(`z${String(i).padStart(8, '0')}`);

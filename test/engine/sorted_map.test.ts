@@ -26,7 +26,7 @@ function modelRows(model: ReadonlyMap<string, Buffer>): string[] {
   return [...model].map(([key, value]) => `${key}=${value.toString('hex')}`).sort();
 }
 
-void t.test('any operations leave what a plain map would hold, and copies stay as they were', (t) => {
+void t.test('random operations match a plain map and do not affect copies', (t) => {
   fc.assert(
     fc.property(fc.array(anyOp, { minLength: 600, maxLength: 1_500 }), (ops) => {
       const map = new SortedMap();
@@ -63,7 +63,7 @@ void t.test('any operations leave what a plain map would hold, and copies stay a
   t.end();
 });
 
-void t.test('a changed copy does not change the map that it was made of', (t) => {
+void t.test('changing a copy does not change the original', (t) => {
   const map = new SortedMap();
   for (let i = 0; i < 1_000; i++) map.put(Buffer.from(String(i).padStart(4, '0')), none);
   const copy = map.copy();

@@ -37,14 +37,12 @@ async function filled(test: Test): Promise<Engine> {
   return engine;
 }
 
-/**
- * Asks as a store does, until the disk has the space again. Without it the runner's time limit ends the test.
- */
+/** Calls reclaimSpace() as a store does until the space is free. If it never is, the test times out. */
 async function reclaimed(engine: Engine): Promise<void> {
   while ((await engine.diskBytes()) > (rows * value.length) / 4) await engine.reclaimSpace(true);
 }
 
-t.test('the space of rows that were deleted one by one comes back without further writes', async (t) => {
+t.test('the space of point-deleted rows is reclaimed without further writes', async (t) => {
   const engine = await filled(t);
   const batch = engine.newBatch();
   for (let i = 0; i < rows; i++) batch.delete(keyOf(i));
@@ -53,7 +51,7 @@ t.test('the space of rows that were deleted one by one comes back without furthe
   t.equal((await engine.getMany([keyOf(1)]))[0], null);
 });
 
-t.test('the space of a deleted range comes back, and what was written after it stays', async (t) => {
+t.test('the space of a deleted range is reclaimed, and later writes are kept', async (t) => {
   const engine = await filled(t);
   const batch = engine.newBatch();
   batch.deleteRange(keyOf(0), keyOf(rows));
@@ -66,8 +64,7 @@ t.test('the space of a deleted range comes back, and what was written after it s
 const handle: unknown = {};
 
 /**
- * A database that only counts what is in its write buffer and how many files are at level 0; four of them are
- * merged.
+ * A fake database that tracks only its write buffer size and its level 0 files, which it compacts at four.
  */
 class CountingDatabase {
   buffered = 0;
@@ -90,7 +87,7 @@ class CountingDatabase {
     () => this.freeBytes,
   );
 
-  /** One request of the store; returns the buffers that it pushed out. */
+  /** Runs one reclaim request and returns the number of flushes that it forced. */
   reclaim(scarce: boolean): number {
     const before = this.pushes;
     while (this.reclaimer.step(scarce));
@@ -113,7 +110,7 @@ class CountingDatabase {
   }
 }
 
-t.test('where space is scarce, a deletion is pushed down until level 0 was merged, and then nothing more', (t) => {
+t.test('when space is scarce, a delete forces flushes until level 0 is compacted', (t) => {
   const db = new CountingDatabase();
   db.level0 = 2;
   t.equal(db.reclaim(true), 0, 'nothing was deleted');
@@ -123,7 +120,7 @@ t.test('where space is scarce, a deletion is pushed down until level 0 was merge
   t.end();
 });
 
-t.test('large deleted ranges are worth a push at any time, but not often', (t) => {
+t.test('large range deletes force a flush at a limited rate even if space is not scarce', (t) => {
   const db = new CountingDatabase();
   t.equal(db.reclaim(false), 0);
   db.applier.largeRanges = 1;
@@ -137,7 +134,7 @@ t.test('large deleted ranges are worth a push at any time, but not often', (t) =
   t.end();
 });
 
-t.test('nothing is written while files are, nor into the last of the space', (t) => {
+t.test('no flush is forced while another is running or when the disk is almost full', (t) => {
   const db = new CountingDatabase();
   db.deletes = 1;
   db.runningFlushes = 1;

@@ -5,7 +5,7 @@ import { ValueCache } from '../../src/engine/value_cache.js';
 const bytes = (text: string): Buffer => Buffer.from(text, 'latin1');
 const value = Buffer.alloc(100, 7);
 
-void t.test('past its bytes the cache lets the oldest entries go that nobody has read', (t) => {
+void t.test('a full cache evicts its oldest unread entries', (t) => {
   const cache = new ValueCache(cacheBytesMin);
   for (let i = 0; i < 10_000; i++) cache.put(bytes(`key-${String(i)}`), value);
   t.ok(cache.bytes <= cacheBytesMin, 'bounded in bytes');
@@ -16,7 +16,7 @@ void t.test('past its bytes the cache lets the oldest entries go that nobody has
   t.end();
 });
 
-void t.test('entries that are read stay while others pass through', (t) => {
+void t.test('entries that are read survive while others are evicted', (t) => {
   const cache = new ValueCache(cacheBytesMin);
   cache.put(bytes('first'), value);
   cache.put(bytes('hot'), value);
@@ -31,7 +31,7 @@ void t.test('entries that are read stay while others pass through', (t) => {
   t.end();
 });
 
-void t.test('memory is used again: a view that was kept shows that it is no longer valid', (t) => {
+void t.test('a retained view is overwritten when its memory is reused', (t) => {
   const cache = new ValueCache(cacheBytesMin);
   cache.put(bytes('a'), value);
   const view = cache.get(bytes('a'));
@@ -49,21 +49,18 @@ void t.test('an entry larger than entryBytesMax is not kept, nor is the value th
   t.end();
 });
 
-void t.test(
-  'past cachedRangesMax deleted ranges the entries from before the oldest are not trusted, later ones are',
-  (t) => {
-    const cache = new ValueCache(cacheBytesMin);
-    cache.put(bytes('before'), value);
-    for (let i = 0; i <= cachedRangesMax; i++) cache.dropRange(bytes('x'), bytes('y'));
-    t.equal(cache.get(bytes('before')), undefined, 'no range holds it, but nobody knows any more');
-    cache.put(bytes('after'), value);
-    for (let i = 0; i < cachedRangesMax; i++) cache.dropRange(bytes('x'), bytes('y'));
-    t.same(cache.get(bytes('after')), value);
-    t.end();
-  },
-);
+void t.test('above cachedRangesMax range deletes, only entries older than the oldest one are dropped', (t) => {
+  const cache = new ValueCache(cacheBytesMin);
+  cache.put(bytes('before'), value);
+  for (let i = 0; i <= cachedRangesMax; i++) cache.dropRange(bytes('x'), bytes('y'));
+  t.equal(cache.get(bytes('before')), undefined, 'no range holds it, but nobody knows any more');
+  cache.put(bytes('after'), value);
+  for (let i = 0; i < cachedRangesMax; i++) cache.dropRange(bytes('x'), bytes('y'));
+  t.same(cache.get(bytes('after')), value);
+  t.end();
+});
 
-void t.test('a deleted range hides what was in it and nothing else, and what is written later is seen', (t) => {
+void t.test('a range delete invalidates only its own keys, and later writes are visible', (t) => {
   const cache = new ValueCache(cacheBytesMin);
   for (const name of ['a', 'b', 'c', 'd']) cache.put(bytes(name), value);
   cache.dropRange(bytes('b'), bytes('d'));
@@ -78,7 +75,7 @@ void t.test('a deleted range hides what was in it and nothing else, and what is 
   t.end();
 });
 
-void t.test('a bucket that is full lets one entry go for the next; answers stay right', (t) => {
+void t.test('a full bucket evicts an entry and never returns a wrong value', (t) => {
   const cache = new ValueCache(cacheBytesMin);
   const names = Array.from({ length: 20_000 }, (_, i) => `k${String(i)}`);
   for (const name of names) cache.put(bytes(name), null);

@@ -9,11 +9,11 @@ const options: MultiRaftOptionsInput = {
 const groups = [1, 2, 3];
 
 /**
- * One register per group, written with growing numbers. A read that starts after a write was acknowledged
- * must see it or a later one, and no read may go back behind what another one that ended before saw.
+ * One register per group, written with increasing numbers. A read must see at least every write that was
+ * acknowledged, and every value that was read, before it started.
  */
 class Register {
-  /** The highest number that is known to be in. */
+  /** The highest number that is known to be committed. */
   floor = 0;
   next = 0;
 }
@@ -91,7 +91,7 @@ async function run(seed: number): Promise<{ writes: number; reads: number; cuts:
   return counts;
 }
 
-/** Without faults everything is served again, and all replicas hold the same. */
+/** Stops all faults, then checks that every group accepts writes and that its replicas agree. */
 async function converge(cluster: Cluster, registers: Map<number, Register>, faults: string[]): Promise<void> {
   cluster.network.healAll();
   cluster.network.setDefaultPolicy({ delayMinMs: 0.1, delayMaxMs: 0.5, dropRate: 0, duplicateRate: 0, reorderRate: 0 });
@@ -109,7 +109,7 @@ async function converge(cluster: Cluster, registers: Map<number, Register>, faul
   }
 }
 
-t.test('reads never go back and acknowledged writes stay, under partitions, loss and power cuts', async (t) => {
+t.test('reads are never stale and acknowledged writes survive partitions, loss and power cuts', async (t) => {
   const from = Number(process.env['SKERRY_CHAOS_SEED'] ?? 1);
   const seeds = Number(process.env['SKERRY_CHAOS_SEEDS'] ?? 3);
   let writes = 0;

@@ -24,14 +24,14 @@ import {
 /** Where every initial replica's log begins. */
 export const origin = { index: 5, term: 5 };
 
-/** A started host with everything under it. */
+/** A running host and its dependencies. */
 export interface TestHost {
   readonly hostId: number;
   readonly runtime: VirtualRuntime;
   readonly disk: MemoryDisk;
-  /** What the host and its state machines use. */
+  /** The engine that the host and its state machines use, which may have a cache. */
   readonly store: Engine;
-  /** What is under it. */
+  /** The underlying engine, without any cache. */
   readonly engine: MemoryEngine;
   readonly log: RaftLog;
   readonly transport: MemoryTransport;
@@ -49,13 +49,13 @@ export interface ClusterOptions {
   readonly seed?: number;
   readonly options?: MultiRaftOptionsInput;
   readonly segmentBytes?: number;
-  /** How fast the hosts' clocks run, by host id; 1 where nothing is said. */
+  /** The clock rate of each host, by host id. The default is 1. */
   readonly clockRates?: Readonly<Record<number, number>>;
-  /** Cache of the log; small ones make followers read from disk. */
+  /** The size of the log's cache. With a small cache, entries for followers are read from disk. */
   readonly logCacheBytes?: number;
-  /** Hard bound of the log by host id; where nothing is said, one that no test reaches. */
+  /** The hard limit of the log, by host id. No test reaches the default. */
   readonly logBytesHardMax?: Readonly<Record<number, number>>;
-  /** The hosts' engines have a memory of values before them, as a store's has. */
+  /** Whether the hosts' engines have a value cache, as a store's engine does. */
   readonly cached?: boolean;
 }
 
@@ -94,12 +94,12 @@ export class Cluster {
     return must(this.hosts.get(hostId), `host ${String(hostId)}`);
   }
 
-  /** Starts a host on what its disk and engine hold. */
+  /** Starts a host from its existing disk and engine. */
   async startHost(hostId: number, before?: (host: TestHost) => void): Promise<TestHost> {
     return this.clock.resolve(this.openHost(hostId, before));
   }
 
-  /** Stops a host in order. */
+  /** Shuts a host down cleanly. */
   async stopHost(hostId: number): Promise<void> {
     const host = this.host(hostId);
     this.hosts.delete(hostId);
@@ -108,7 +108,7 @@ export class Cluster {
     this.engines.set(hostId, host.engine.reopen());
   }
 
-  /** The power of a host fails: unsynced writes may be lost. */
+  /** Simulates a power failure, which may lose unsynced writes. */
   async crashHost(hostId: number): Promise<void> {
     const host = this.host(hostId);
     this.hosts.delete(hostId);
@@ -157,7 +157,7 @@ export class Cluster {
     return must(this.host(hostId).machines.get(groupId), `machine ${String(groupId)} on host ${String(hostId)}`);
   }
 
-  /** The host that leads a group among those that run; 0: none. Of several the one of the highest term. */
+  /** Returns the running host that leads the group in the highest term, or 0. */
   leaderHost(groupId: number): number {
     let leader = 0;
     let term = -1;
@@ -248,7 +248,7 @@ export class Cluster {
       runtime,
       logger: silentLogger,
       onFatal: (error) => void fatals.push(error),
-      // Small: the disk in memory copies a file with every write to it.
+      // Keep segments small, because the in-memory disk copies a file on every write.
       segmentBytes: this.settings.segmentBytes ?? 128 * 1024,
       ...(logCacheBytes === undefined ? {} : { cacheBytesMax: logCacheBytes }),
       ...(hardMax === undefined ? {} : { logBytesHardMax: hardMax, logBytesMax: hardMax / 4 }),
@@ -321,11 +321,12 @@ export class Cluster {
           custom(fromHost, groupId, message);
           return;
         }
-        // An outdated replica has to go first.
+        // A stale replica must be removed first.
         if (host().multiRaft.group(groupId) !== undefined) return;
         const record = { groupId, replicaId: message.to, index: 0, term: 0, confState: emptyConfState, hosts: {} };
         this.addReplica(host(), record).catch((error: unknown) => {
-          // Not when a crash took the group's record and left its log: then its creator will make it again.
+          // Ignore other errors: a crash may lose the group's record but keep its log, and its creator
+          // retries.
           if (error instanceof AssertionError) host().fatals.push(error);
         });
       },

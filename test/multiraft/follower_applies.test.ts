@@ -13,7 +13,7 @@ async function pair(limits: Partial<HostLimits> = {}): Promise<Cluster> {
   return cluster;
 }
 
-/** What the follower has applied since now. */
+/** Returns a function that counts the entries that the follower has applied since this call. */
 function appliedSince(cluster: Cluster): () => number {
   const machine = cluster.machine(2, 1);
   const { index } = machine.record;
@@ -28,7 +28,7 @@ async function write(cluster: Cluster, keys: readonly string[]): Promise<void> {
   }
 }
 
-t.test('a follower applies clients’ commands when its next tick comes', async (t) => {
+t.test('a follower defers applying client commands until its next tick', async (t) => {
   const cluster = await pair();
   const applied = appliedSince(cluster);
   await write(cluster, ['a', 'b', 'c']);
@@ -38,7 +38,7 @@ t.test('a follower applies clients’ commands when its next tick comes', async 
   await cluster.close();
 });
 
-t.test('a follower that is read from applies at once what the read needs', async (t) => {
+t.test('a follower applies immediately when a read needs the entries', async (t) => {
   const cluster = await pair();
   await write(cluster, ['a', 'b']);
   const beganMs = cluster.clock.nowMs;
@@ -47,7 +47,7 @@ t.test('a follower that is read from applies at once what the read needs', async
   await cluster.close();
 });
 
-t.test('a follower lets no more wait than a batch takes', async (t) => {
+t.test('a follower defers at most one batch of entries', async (t) => {
   const cluster = await pair({ applyBatchBytes: 1 });
   const applied = appliedSince(cluster);
   await write(cluster, ['a', 'b', 'c']);

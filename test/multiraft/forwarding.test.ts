@@ -9,7 +9,7 @@ function reasonOf(promise: Promise<Buffer>): Promise<string> {
   );
 }
 
-t.test('a request passed to another host comes back with its answer', async (t) => {
+t.test('a forwarded request returns the other host’s response', async (t) => {
   const cluster = await Cluster.start({ hosts: 2 });
   cluster.host(2).callbacks = {
     forwarded: async (fromHost, payload) => Buffer.from(`${fromHost} asked ${payload.toString()}`),
@@ -25,7 +25,7 @@ t.test('a request to a host that is not connected is not sent', async (t) => {
   await cluster.close();
 });
 
-t.test('a request is given up when its host is lost, when its time is over, and when this host closes', async (t) => {
+t.test('a forwarded request fails on disconnect, on timeout, and when this host closes', async (t) => {
   const cluster = await Cluster.start();
   let served = 0;
   for (const hostId of [2, 3]) {
@@ -50,7 +50,7 @@ t.test('a request is given up when its host is lost, when its time is over, and 
   t.equal(await reasonOf(multiRaft.forward(3, Buffer.from('x'), 300)), 'stopped');
 });
 
-t.test('a server that fails to serve a forwarded request leaves its fate open', async (t) => {
+t.test('a forwarded request whose handler fails times out with an unknown outcome', async (t) => {
   const cluster = await Cluster.start({ hosts: 2 });
   cluster.host(2).callbacks = { forwarded: () => Promise.reject(new Error('a fault')) };
   const answer = reasonOf(cluster.host(1).multiRaft.forward(2, Buffer.from('x'), 300));

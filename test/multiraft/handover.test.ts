@@ -1,7 +1,7 @@
 import t from 'tap';
 import { Cluster } from './cluster.js';
 
-/** Less than an election timeout, for which a leader that hands over takes no writes. */
+/** Less than an election timeout, which is how long a failed transfer would block writes. */
 const soonMs = 500;
 
 async function ledByFirst(): Promise<Cluster> {
@@ -12,7 +12,7 @@ async function ledByFirst(): Promise<Cluster> {
   return cluster;
 }
 
-t.test('a leadership is not handed to a host that is not heard, and writes go on', async (t) => {
+t.test('leadership is not transferred to a failed host, and writes continue', async (t) => {
   const cluster = await ledByFirst();
   await cluster.crashHost(3);
   const leader = cluster.group(1, 1);
@@ -33,10 +33,10 @@ t.test('a leadership is not handed to a host that is not heard, and writes go on
   await cluster.close();
 });
 
-t.test('a leadership on its way to a host that is lost stays, and writes go on', async (t) => {
+t.test('a transfer is aborted when the target’s host fails, and writes resume', async (t) => {
   const cluster = await ledByFirst();
   const leader = cluster.group(1, 1);
-  // The host is lost before it hears of it.
+  // Drop the messages, so that the target's host fails before it learns of the transfer.
   cluster.host(1).transport.sendMessage = () => true;
   t.equal(leader.transferLeader(13), true);
   await cluster.clock.advance(100);

@@ -3,7 +3,7 @@ import type { HostLimits } from '../../src/multiraft/limits.js';
 import { Cluster } from './cluster.js';
 import { readRecords } from './toy_state_machine.js';
 
-/** A tick of the host is within it. */
+/** Long enough to include a tick of the host. */
 const ticksMs = 250;
 
 async function loneGroups(limits: Partial<HostLimits>): Promise<Cluster> {
@@ -16,7 +16,7 @@ async function loneGroups(limits: Partial<HostLimits>): Promise<Cluster> {
   return cluster;
 }
 
-/** After it nothing is held that was applied before. */
+/** Waits for a tick, which writes any held batch. */
 async function nextTick(cluster: Cluster): Promise<void> {
   const { runtime } = cluster.host(1);
   await cluster.clock.resolve(new Promise<void>((resolve) => runtime.after(ticksMs, () => resolve())));
@@ -27,30 +27,27 @@ async function setOne(cluster: Cluster, groupId: number, key: string): Promise<v
   if (outcome.status !== 'applied') throw new Error(outcome.status);
 }
 
-/** The positions in the rows of the engine itself. */
+/** Returns the applied indexes stored in the underlying engine. */
 async function positions(cluster: Cluster): Promise<number[]> {
   const records = await cluster.clock.resolve(readRecords(cluster.host(1).engine));
   return records.map((record) => record.index);
 }
 
-t.test(
-  'passes over clients’ commands share a batch that a tick closes, with one position for each group',
-  async (t) => {
-    const cluster = await loneGroups({});
-    const machine = cluster.host(1).machines.get(1);
-    const [before = 0] = await positions(cluster);
-    const batchesBefore = machine?.batches ?? 0;
-    for (const key of ['a', 'b', 'c']) await setOne(cluster, 1, key);
-    t.same(await positions(cluster), [before, before], 'applied, and not in the engine');
-    t.equal(machine?.record.index, before + 3);
-    await nextTick(cluster);
-    t.same(await positions(cluster), [before + 3, before]);
-    t.equal((machine?.batches ?? 0) - batchesBefore, 1);
-    await cluster.close();
-  },
-);
+t.test('apply passes share a held batch that a tick writes, with one applied index per group', async (t) => {
+  const cluster = await loneGroups({});
+  const machine = cluster.host(1).machines.get(1);
+  const [before = 0] = await positions(cluster);
+  const batchesBefore = machine?.batches ?? 0;
+  for (const key of ['a', 'b', 'c']) await setOne(cluster, 1, key);
+  t.same(await positions(cluster), [before, before], 'applied, and not in the engine');
+  t.equal(machine?.record.index, before + 3);
+  await nextTick(cluster);
+  t.same(await positions(cluster), [before + 3, before]);
+  t.equal((machine?.batches ?? 0) - batchesBefore, 1);
+  await cluster.close();
+});
 
-t.test('what was held when the power failed is applied again from the log', async (t) => {
+t.test('a held batch that is lost in a power failure is applied again from the log', async (t) => {
   const cluster = await loneGroups({});
   for (const key of ['a', 'b', 'c']) await setOne(cluster, 1, key);
   await cluster.crashHost(1);
@@ -62,21 +59,17 @@ t.test('what was held when the power failed is applied again from the log', asyn
   await cluster.close();
 });
 
-// What a store's replica does between the moment it is taken out and the end of its group (simulator, seed
-// 175 at 25e0482).
-t.test(
-  'a batch into which a group that is being destroyed puts nothing is given back when the engine asks',
-  async (t) => {
-    const cluster = await loneGroups({});
-    const { store, fatals } = cluster.host(1);
-    const machine = cluster.machine(1, 1);
-    machine.takenOut = true;
-    await setOne(cluster, 1, 'a');
-    await cluster.clock.resolve(store.sync());
-    await setOne(cluster, 2, 'a');
-    await cluster.clock.resolve(store.sync());
-    t.equal(await cluster.clock.resolve(cluster.read(1, 2, 'a')), 'v');
-    t.same(fatals, []);
-    await cluster.close();
-  },
-);
+// A store's replica behaves like this between its removal and the stop of its group.
+t.test('a held batch that a destroyed group left empty is still written when the engine asks', async (t) => {
+  const cluster = await loneGroups({});
+  const { store, fatals } = cluster.host(1);
+  const machine = cluster.machine(1, 1);
+  machine.takenOut = true;
+  await setOne(cluster, 1, 'a');
+  await cluster.clock.resolve(store.sync());
+  await setOne(cluster, 2, 'a');
+  await cluster.clock.resolve(store.sync());
+  t.equal(await cluster.clock.resolve(cluster.read(1, 2, 'a')), 'v');
+  t.same(fatals, []);
+  await cluster.close();
+});

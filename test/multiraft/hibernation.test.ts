@@ -6,7 +6,7 @@ import { toyContext } from './toy_state_machine.js';
 
 const { tickMs, electionTicks, heartbeatTicks } = defaultOptions;
 const quietTicks = 5;
-/** Enough for the quiet time, two rounds of heartbeats and a tick. */
+/** Enough for the idle time, the heartbeat rounds of the hibernation handshake, and a margin. */
 const untilAsleepMs = (quietTicks + 3 * heartbeatTicks + 2) * tickMs;
 const options: MultiRaftOptionsInput = { hibernateAfterTicks: quietTicks };
 
@@ -28,7 +28,7 @@ async function grown(count = 1, settings: ClusterOptions = {}): Promise<Cluster>
   return cluster;
 }
 
-/** The same, and all hibernate. */
+/** Like grown(), but waits until all groups hibernate. */
 async function asleep(count = 1, settings: ClusterOptions = {}): Promise<Cluster> {
   const cluster = await grown(count, settings);
   await cluster.clock.advance(untilAsleepMs);
@@ -70,7 +70,7 @@ t.test('an idle group hibernates on every replica, keeps its leader, and sends n
   await cluster.close();
 });
 
-t.test('with a quiet time of 0 nothing hibernates', async (t) => {
+t.test('hibernateAfterTicks of 0 disables hibernation', async (t) => {
   const cluster = await grown(1, { options: { hibernateAfterTicks: 0 } });
   await cluster.clock.advance(10_000);
   t.same(sleepersOf(cluster, 1), []);
@@ -90,48 +90,42 @@ t.test('a group does not hibernate while a follower is behind, and does once it 
   await cluster.close();
 });
 
-t.test(
-  'a group hibernates although a member’s host is lost, and brings the member up to date when it is back',
-  async (t) => {
-    const cluster = await grown();
-    await cluster.crashHost(3);
-    await cluster.clock.advance(1_000);
-    await write(cluster, 1, 'missed');
-    await cluster.clock.advance(untilAsleepMs);
-    t.same(sleepersOf(cluster, 1), [1, 2]);
-    await cluster.startHost(3);
-    await cluster.clock.until(() => cluster.group(3, 1).leaderId() === 11, 'it hears its leader');
-    await cluster.clock.until(() => sleepersOf(cluster, 1).length === 3, 'all sleep', 2_000 + untilAsleepMs);
-    t.equal(cluster.group(3, 1).status().applied, cluster.group(1, 1).status().applied);
-    t.equal(cluster.leaderHost(1), 1);
-    t.equal(await cluster.clock.resolve(cluster.read(3, 1, 'a')), 'missed');
-    await cluster.close();
-  },
-);
+t.test('a group hibernates while a member’s host is down, and catches it up when it recovers', async (t) => {
+  const cluster = await grown();
+  await cluster.crashHost(3);
+  await cluster.clock.advance(1_000);
+  await write(cluster, 1, 'missed');
+  await cluster.clock.advance(untilAsleepMs);
+  t.same(sleepersOf(cluster, 1), [1, 2]);
+  await cluster.startHost(3);
+  await cluster.clock.until(() => cluster.group(3, 1).leaderId() === 11, 'it hears its leader');
+  await cluster.clock.until(() => sleepersOf(cluster, 1).length === 3, 'all sleep', 2_000 + untilAsleepMs);
+  t.equal(cluster.group(3, 1).status().applied, cluster.group(1, 1).status().applied);
+  t.equal(cluster.leaderHost(1), 1);
+  t.equal(await cluster.clock.resolve(cluster.read(3, 1, 'a')), 'missed');
+  await cluster.close();
+});
 
-t.test(
-  'a sleeping leader whose follower’s host is lost and comes back under the same process lets it catch up',
-  async (t) => {
-    const cluster = await asleep();
-    const term = cluster.leaderGroup(1).term();
-    for (const other of [1, 2]) {
-      cluster.network.cut(other, 3);
-      cluster.network.cut(3, other);
-    }
-    await cluster.clock.advance(electionTicks * tickMs * 3);
-    t.same(sleepersOf(cluster, 1), [1, 2], 'the cut-off member looks for a leader');
-    await write(cluster, 1, 'missed');
-    await cluster.clock.advance(untilAsleepMs);
-    t.same(sleepersOf(cluster, 1), [1, 2]);
-    cluster.network.healAll();
-    await cluster.clock.until(() => sleepersOf(cluster, 1).length === 3, 'all sleep', 4_000 + untilAsleepMs);
-    t.equal(cluster.group(3, 1).status().applied, cluster.group(1, 1).status().applied);
-    t.equal(cluster.leaderGroup(1).term(), term, 'it deposed nobody');
-    await cluster.close();
-  },
-);
+t.test('a hibernating leader catches up a follower after a partition heals', async (t) => {
+  const cluster = await asleep();
+  const term = cluster.leaderGroup(1).term();
+  for (const other of [1, 2]) {
+    cluster.network.cut(other, 3);
+    cluster.network.cut(3, other);
+  }
+  await cluster.clock.advance(electionTicks * tickMs * 3);
+  t.same(sleepersOf(cluster, 1), [1, 2], 'the cut-off member looks for a leader');
+  await write(cluster, 1, 'missed');
+  await cluster.clock.advance(untilAsleepMs);
+  t.same(sleepersOf(cluster, 1), [1, 2]);
+  cluster.network.healAll();
+  await cluster.clock.until(() => sleepersOf(cluster, 1).length === 3, 'all sleep', 4_000 + untilAsleepMs);
+  t.equal(cluster.group(3, 1).status().applied, cluster.group(1, 1).status().applied);
+  t.equal(cluster.leaderGroup(1).term(), term, 'it deposed nobody');
+  await cluster.close();
+});
 
-t.test('a leader does not sleep without a quorum of hosts', async (t) => {
+t.test('a leader does not hibernate without a quorum of live hosts', async (t) => {
   const cluster = await asleep();
   await cluster.crashHost(3);
   await cluster.clock.advance(2_000);
@@ -143,7 +137,7 @@ t.test('a leader does not sleep without a quorum of hosts', async (t) => {
   await cluster.close();
 });
 
-t.test('when a host is back, the leaders with a member there wake in slices', async (t) => {
+t.test('when a host recovers, the leaders with a member there wake at a limited rate', async (t) => {
   const wakesPerTick = 2;
   const cluster = await asleep(8, { options: { limits: { wakesPerTick } } });
   await cluster.crashHost(3);
@@ -159,7 +153,7 @@ t.test('when a host is back, the leaders with a member there wake in slices', as
       most = Math.max(most, wakes - last);
       last = wakes;
       return wakes - before >= 8;
-      // Before any of the members there would campaign.
+      // The timeout below is shorter than the time until those members would campaign.
     },
     'all wake',
     electionTicks * tickMs,
@@ -179,7 +173,7 @@ t.test('a group in use does not hibernate', async (t) => {
   await cluster.close();
 });
 
-t.test('proposals, reads, transfers and membership changes wake a group, and it sleeps again', async (t) => {
+t.test('proposals, reads, transfers and membership changes wake a group temporarily', async (t) => {
   const cluster = await asleep();
   const uses: (() => Promise<unknown>)[] = [
     () => cluster.set(cluster.group(1, 1), 'a', 'x'),
@@ -205,7 +199,7 @@ t.test('proposals, reads, transfers and membership changes wake a group, and it 
   await cluster.close();
 });
 
-t.test('the first read after waking takes a round, whatever lease there was', async (t) => {
+t.test('the first read after waking needs a round of heartbeats, despite any earlier lease', async (t) => {
   const cluster = await asleep();
   await cluster.clock.advance(5_000);
   const before = cluster.host(1).multiRaft.stats();
@@ -216,10 +210,10 @@ t.test('the first read after waking takes a round, whatever lease there was', as
   await cluster.close();
 });
 
-t.test('groups led by a host that is lost wake in slices, those used last first, and elect', async (t) => {
+t.test('groups led by a failed host wake gradually, most recently used first, and elect', async (t) => {
   const wakesPerTick = 2;
   const cluster = await asleep(8, { options: { limits: { wakesPerTick } } });
-  // Used in this order; then all sleep again.
+  // Use the groups in this order, then let all of them hibernate again.
   for (const groupId of [5, 3, 8]) {
     await write(cluster, groupId, 'x');
     await cluster.clock.advance(2 * tickMs);
@@ -233,7 +227,7 @@ t.test('groups led by a host that is lost wake in slices, those used last first,
     const now = Array.from({ length: 8 }, (_, i) => i + 1).filter(
       (groupId) => !woken.includes(groupId) && !cluster.group(2, groupId).status().hibernates,
     );
-    // What the other host's candidates wake is beside the point.
+    // Groups woken by the other host's candidates do not matter here.
     most = Math.max(most, now.length);
     woken.push(...now);
     return woken.length === 8;
@@ -246,51 +240,48 @@ t.test('groups led by a host that is lost wake in slices, those used last first,
   await cluster.close();
 });
 
-/** Groups on hosts 2 and 3 led by either. */
+/** Counts the groups that host 2 or host 3 leads. */
 function ledByOthers(cluster: Cluster, groups: readonly number[]): number {
   return groups.filter((groupId) => [2, 3].includes(cluster.leaderHost(groupId))).length;
 }
 
-/** Terms that host 2 knows, added up. */
+/** Returns the sum of the groups' terms on host 2. */
 function sumOfTerms(cluster: Cluster, groups: readonly number[]): number {
   return groups.reduce((sum, groupId) => sum + cluster.group(2, groupId).term(), 0);
 }
 
-// It takes so long that the replicas' own election timers would fire in between, if they were not put off.
+// Failover takes long enough that the replicas' own election timers would fire unless they were postponed.
 for (const [state, ticksMax] of [
   ['asleep', 21],
   ['awake, with what they promised to their leader', electionTicks + 21],
 ] as const) {
-  t.test(
-    `a host that leads many groups is lost: one candidacy for each, however they are ordered; ${state}`,
-    async (t) => {
-      const perTick = 2;
-      const count = 40;
-      const groups = Array.from({ length: count }, (_, i) => i + 1);
-      const limits = { wakesPerTick: perTick, earlyCampaignsPerTick: perTick };
-      const hibernateAfterTicks = state === 'asleep' ? quietTicks : 0;
-      const cluster = await grown(count, { options: { limits, hibernateAfterTicks } });
-      // Host 2 uses its replicas in another order than host 3: what is woken first here is woken last there.
-      for (const groupId of groups.toReversed()) {
-        await cluster.clock.resolve(cluster.read(2, groupId, 'a'));
-        await cluster.clock.advance(tickMs);
-      }
-      if (state === 'asleep') await cluster.clock.advance(untilAsleepMs);
-      t.equal(hibernating(cluster, 2), state === 'asleep' ? count : 0);
-      const terms = sumOfTerms(cluster, groups);
-      await cluster.crashHost(1);
-      const before = elections(cluster);
-      await cluster.clock.until(() => ledByOthers(cluster, groups) === count, 'all are led', ticksMax * tickMs);
-      t.equal(elections(cluster) - before, count);
-      t.equal(sumOfTerms(cluster, groups) - terms, count);
-      const second = groups.filter((groupId) => cluster.leaderHost(groupId) === 2).length;
-      t.equal(second, count / 2, 'whose turn it was: they take turns by group');
-      await cluster.close();
-    },
-  );
+  t.test(`each group of a failed host needs only one election, in any wake order; ${state}`, async (t) => {
+    const perTick = 2;
+    const count = 40;
+    const groups = Array.from({ length: count }, (_, i) => i + 1);
+    const limits = { wakesPerTick: perTick, earlyCampaignsPerTick: perTick };
+    const hibernateAfterTicks = state === 'asleep' ? quietTicks : 0;
+    const cluster = await grown(count, { options: { limits, hibernateAfterTicks } });
+    // Use the replicas on host 2 in reverse order, so that hosts 2 and 3 wake them in different orders.
+    for (const groupId of groups.toReversed()) {
+      await cluster.clock.resolve(cluster.read(2, groupId, 'a'));
+      await cluster.clock.advance(tickMs);
+    }
+    if (state === 'asleep') await cluster.clock.advance(untilAsleepMs);
+    t.equal(hibernating(cluster, 2), state === 'asleep' ? count : 0);
+    const terms = sumOfTerms(cluster, groups);
+    await cluster.crashHost(1);
+    const before = elections(cluster);
+    await cluster.clock.until(() => ledByOthers(cluster, groups) === count, 'all are led', ticksMax * tickMs);
+    t.equal(elections(cluster) - before, count);
+    t.equal(sumOfTerms(cluster, groups) - terms, count);
+    const second = groups.filter((groupId) => cluster.leaderHost(groupId) === 2).length;
+    t.equal(second, count / 2, 'whose turn it was: they take turns by group');
+    await cluster.close();
+  });
 }
 
-t.test('a hibernating group whose leader’s host restarts has a leader again, and loses nothing', async (t) => {
+t.test('a hibernating group recovers without data loss when its leader’s host restarts', async (t) => {
   const cluster = await asleep();
   await write(cluster, 1, 'kept');
   await cluster.clock.advance(untilAsleepMs);
@@ -303,9 +294,9 @@ t.test('a hibernating group whose leader’s host restarts has a leader again, a
   await cluster.close();
 });
 
-t.test('followers that a leader’s host cannot reach do not go on trusting it', async (t) => {
+t.test('hibernating followers elect a new leader when the old leader’s host cannot reach them', async (t) => {
   const cluster = await asleep();
-  // It hears them, they do not hear it.
+  // Host 1 receives from the others, but they do not receive from it.
   for (const other of [2, 3]) cluster.network.cut(1, other);
   await cluster.clock.until(() => [2, 3].includes(cluster.leaderHost(1)), 'another leader', 6_000);
   await write(cluster, 1, 'new');
@@ -315,7 +306,7 @@ t.test('followers that a leader’s host cannot reach do not go on trusting it',
   await cluster.close();
 });
 
-t.test('a leader that hears nobody steps down, although it slept', async (t) => {
+t.test('a hibernating leader steps down when it stops hearing from the other hosts', async (t) => {
   const cluster = await asleep();
   for (const other of [2, 3]) cluster.network.cut(other, 1);
   await cluster.clock.until(() => !cluster.group(1, 1).isLeader(), 'it steps down', 6_000);
@@ -324,7 +315,7 @@ t.test('a leader that hears nobody steps down, although it slept', async (t) => 
   await cluster.close();
 });
 
-t.test('one follower that does not hear a sleeping leader’s host wakes it and deposes nobody', async (t) => {
+t.test('a follower cut off from a hibernating leader wakes it but does not depose it', async (t) => {
   const cluster = await asleep();
   const term = cluster.leaderGroup(1).term();
   cluster.network.cut(1, 3);
@@ -339,7 +330,7 @@ t.test('one follower that does not hear a sleeping leader’s host wakes it and 
   await cluster.close();
 });
 
-t.test('a host whose event loop stood still leads no sleeping group when it goes on', async (t) => {
+t.test('a hibernating leader serves no stale read after a long event loop stall', async (t) => {
   const cluster = await asleep();
   const old = cluster.host(1);
   old.runtime.pause();
@@ -354,7 +345,7 @@ t.test('a host whose event loop stood still leads no sleeping group when it goes
   await cluster.close();
 });
 
-t.test('a leader stopped on a host that lives is missed at once', async (t) => {
+t.test('followers immediately notice a leader that is stopped on a live host', async (t) => {
   const cluster = await asleep();
   cluster.host(1).callbacks.unknownGroup = () => null;
   void cluster.host(1).multiRaft.removeGroup(1);
@@ -371,7 +362,7 @@ t.test('a leader stopped on a host that lives is missed at once', async (t) => {
   await cluster.close();
 });
 
-t.test('sleeping groups of a host whose disk does not sync are led elsewhere', async (t) => {
+t.test('hibernating groups move their leadership away from a stalled disk', async (t) => {
   const cluster = await asleep(2, { options: { diskStallMs: 500 } });
   const { disk } = cluster.host(1);
   let release = (): void => undefined;
@@ -390,7 +381,7 @@ t.test('sleeping groups of a host whose disk does not sync are led elsewhere', a
   await cluster.close();
 });
 
-t.test('groups hibernate and wake under lost, late and repeated messages without losing a write', async (t) => {
+t.test('hibernation loses no write under lost, delayed and duplicated messages', async (t) => {
   let wakes = 0;
   for (let seed = 1; seed <= 6; seed++) {
     const cluster = await grown(2, { seed });

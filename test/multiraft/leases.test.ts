@@ -27,7 +27,7 @@ function reads(cluster: Cluster, hostId = 1): { byLease: number; byRound: number
   return { byLease: readsByLease, byRound: readsByRound, rounds: readRounds };
 }
 
-/** Writes "new" on whoever leads beside host 1. */
+/** Waits for a leader other than host 1, and writes "new" there. */
 async function writeNew(cluster: Cluster): Promise<void> {
   await cluster.clock.until(() => [2, 3].includes(cluster.leaderHost(1)), 'another leader');
   const outcome = await cluster.clock.resolve(cluster.set(cluster.leaderGroup(1), 'a', 'new'));
@@ -45,7 +45,7 @@ t.test('a leader with a lease serves reads without a message', async (t) => {
   await cluster.close();
 });
 
-t.test('leases keep being renewed by heartbeats that leave with the beats', async (t) => {
+t.test('the regular coalesced heartbeats keep renewing the lease', async (t) => {
   const cluster = await leased();
   const before = { beats: cluster.host(1).multiRaft.stats().beatsSent, reads: reads(cluster) };
   for (let i = 0; i < 300; i++) {
@@ -74,7 +74,7 @@ t.test('with leases off every read takes a round', async (t) => {
   await cluster.close();
 });
 
-t.test('a lease that nobody answers ends before the first voter may elect another leader', async (t) => {
+t.test('a partitioned leader’s lease expires before another leader can be elected', async (t) => {
   const cluster = await leased();
   const cutMs = cluster.clock.nowMs;
   for (const other of [2, 3]) cluster.network.partition(1, other);
@@ -92,7 +92,7 @@ t.test('a lease that nobody answers ends before the first voter may elect anothe
   await cluster.close();
 });
 
-t.test('a lost connection does not make voters forget what they promised', async (t) => {
+t.test('voters keep their promise after losing the connection to the leader', async (t) => {
   const cluster = await leased();
   const cutMs = cluster.clock.nowMs;
   for (const other of [2, 3]) {
@@ -109,27 +109,24 @@ t.test('a lost connection does not make voters forget what they promised', async
   await cluster.close();
 });
 
-t.test(
-  'a leader whose event loop stood still for longer than its lease serves no stale read when it goes on',
-  async (t) => {
-    const cluster = await leased();
-    const old = cluster.host(1);
-    old.runtime.pause();
-    for (const other of [2, 3]) cluster.network.disconnect(1, other);
-    await writeNew(cluster);
-    // The first thing that the old leader sees is the read; no tick and no message came before.
-    for (const other of [2, 3]) cluster.network.partition(1, other);
-    const answer = cluster.read(1, 1, 'a');
-    old.runtime.resume();
-    t.match(await cluster.clock.resolve(answer), { reason: 'notLeader' });
-    t.equal(reads(cluster).byLease, 0);
-    await cluster.close();
-  },
-);
+t.test('a leader serves no stale read after an event loop stall longer than its lease', async (t) => {
+  const cluster = await leased();
+  const old = cluster.host(1);
+  old.runtime.pause();
+  for (const other of [2, 3]) cluster.network.disconnect(1, other);
+  await writeNew(cluster);
+  // The read is the first event that the old leader sees, before any tick or message.
+  for (const other of [2, 3]) cluster.network.partition(1, other);
+  const answer = cluster.read(1, 1, 'a');
+  old.runtime.resume();
+  t.match(await cluster.clock.resolve(answer), { reason: 'notLeader' });
+  t.equal(reads(cluster).byLease, 0);
+  await cluster.close();
+});
 
 /**
- * Has the machine of host 1 sleep while somebody else takes over and writes "new"; then reads there before
- * anything else happens.
+ * Suspends the machine of host 1 while another host takes over and writes "new". Then resumes host 1 and
+ * reads there before anything else happens.
  */
 async function readAfterSleep(hidden: (runtime: VirtualRuntime) => void): Promise<unknown> {
   const cluster = await leased();
@@ -145,7 +142,7 @@ async function readAfterSleep(hidden: (runtime: VirtualRuntime) => void): Promis
   return answer;
 }
 
-t.test('a leader whose clock stood still with it serves no stale read when it goes on', async (t) => {
+t.test('a leader serves no stale read after its machine was suspended', async (t) => {
   t.match(await readAfterSleep(() => undefined), { reason: 'notLeader' });
   t.match(
     await readAfterSleep((runtime) => runtime.stepWall(-60_000)),
@@ -154,7 +151,7 @@ t.test('a leader whose clock stood still with it serves no stale read when it go
   );
 });
 
-t.test('a stall longer than the margin costs the leases from before it, a shorter one does not', async (t) => {
+t.test('only a stall longer than the margin invalidates existing leases', async (t) => {
   const cluster = await leased();
   const old = cluster.host(1);
   const marginMs = promiseMs - leaseMs;
@@ -181,11 +178,12 @@ t.test('a stall longer than the margin costs the leases from before it, a shorte
 });
 
 /**
- * Cuts the leader off, keeps reading there, and tells what was read after another leader acknowledged "new".
+ * Partitions the leader and keeps reading from it. Returns the values read after another leader acknowledged
+ * "new".
  */
 async function readsAfterChange(seed: number, clockRates: Readonly<Record<number, number>>): Promise<unknown[]> {
   const cluster = await leased({ seed, clockRates });
-  // Its heartbeats still reach one voter; the answers do not come back.
+  // The leader's heartbeats still reach one voter, but the responses are lost.
   cluster.network.cut(2, 1);
   cluster.network.partition(1, 3);
   await cluster.clock.advance(seed * 13);
@@ -211,7 +209,7 @@ async function readsAfterChange(seed: number, clockRates: Readonly<Record<number
   return after;
 }
 
-t.test('clocks that run 2 percent too fast or too slow make no read stale', async (t) => {
+t.test('clock drift of 2 percent causes no stale read', async (t) => {
   for (let seed = 1; seed <= 8; seed++) {
     t.same(await readsAfterChange(seed, { 1: 0.98, 2: 1.02, 3: 1.02 }), [], `seed ${String(seed)}, slow leader`);
     t.same(await readsAfterChange(seed, { 1: 1.02, 2: 0.98, 3: 0.98 }), [], `seed ${String(seed)}, fast leader`);
@@ -224,9 +222,9 @@ t.test('the same test finds stale reads where clocks differ by far more than the
   t.ok(stale.includes('old'));
 });
 
-t.test('a voter that was restarted keeps the promise of its earlier life', async (t) => {
+t.test('a restarted voter keeps the promise of its previous process', async (t) => {
   const cluster = await leased();
-  // Host 3 hears nothing any more, so only host 2 gives the lease.
+  // Partition host 3, so that the lease depends only on host 2.
   cluster.network.partition(1, 3);
   await cluster.clock.advance(3_000);
   t.equal(cluster.leaderHost(1), 1);
@@ -251,7 +249,7 @@ t.test('a transfer voids the lease', async (t) => {
   await cluster.close();
 });
 
-t.test('a group that is told of a new range takes a round first', async (t) => {
+t.test('after voidLease(), the next read needs a round of heartbeats', async (t) => {
   const cluster = await leased();
   cluster.group(1, 1).voidLease();
   const before = reads(cluster);
@@ -260,7 +258,7 @@ t.test('a group that is told of a new range takes a round first', async (t) => {
   await cluster.close();
 });
 
-t.test('a voter promises from when it hears a heartbeat, not from its last turn or tick', async (t) => {
+t.test('a voter’s promise starts when the heartbeat arrives, not at its last turn or tick', async (t) => {
   const cluster = await leased();
   const latencyMs = 37;
   cluster.network.setPolicy(1, 2, { ...calmLink, delayMinMs: latencyMs, delayMaxMs: latencyMs });
@@ -289,7 +287,7 @@ t.test('a voter promises from when it hears a heartbeat, not from its last turn 
   await cluster.close();
 });
 
-t.test('the clock of leases', async (t) => {
+t.test('the lease clock expires leases and detects stalls', async (t) => {
   const clock = new VirtualClock();
   const lease = new HostLeaseClock(new VirtualRuntime(clock, 1), { tickMs, electionTicks });
   t.equal(lease.promiseMs, promiseMs);
@@ -313,7 +311,7 @@ t.test('the clock of leases', async (t) => {
   t.ok(lease.covers(clock.nowMs), 'what is sent after it counts');
 });
 
-t.test('a step of one clock against the other costs the leases from before it', async (t) => {
+t.test('a jump between the monotonic and wall clocks invalidates existing leases', async (t) => {
   const clock = new VirtualClock();
   const runtime = new VirtualRuntime(clock, 1);
   const lease = new HostLeaseClock(runtime, { tickMs, electionTicks });

@@ -27,7 +27,7 @@ function countOf(list: readonly string[], wanted: string): number {
   return list.filter((item) => item === wanted).length;
 }
 
-t.test('proposals past a group limit are dropped as busy, and taken again once others are settled', async (t) => {
+t.test('proposals above the group’s count limit are busy until others complete', async (t) => {
   const cluster = await loneGroup({ groupProposals: 10 });
   const first = await proposeMany(cluster, [1], 15);
   t.equal(countOf(first, 'applied'), 10);
@@ -36,7 +36,7 @@ t.test('proposals past a group limit are dropped as busy, and taken again once o
   await cluster.close();
 });
 
-t.test('bytes of proposals past a group limit are dropped as busy', async (t) => {
+t.test('proposals above the group’s byte limit are rejected as busy', async (t) => {
   const size = toyCommand({ op: 'set', key: 'k0', value: 'v' }).length;
   const cluster = await loneGroup({ groupProposalBytes: size * 4 });
   const outcomes = await proposeMany(cluster, [1], 6);
@@ -45,7 +45,7 @@ t.test('bytes of proposals past a group limit are dropped as busy', async (t) =>
   await cluster.close();
 });
 
-t.test('limits of the host count over its groups', async (t) => {
+t.test('the host’s proposal limits apply across all of its groups', async (t) => {
   const size = toyCommand({ op: 'set', key: 'k0', value: 'v' }).length;
   const limits = [
     { groupProposals: 8, hostProposals: 12 },
@@ -61,7 +61,7 @@ t.test('limits of the host count over its groups', async (t) => {
   }
 });
 
-t.test('commands of one turn past the entry size make more entries, one at least per command', async (t) => {
+t.test('the commands of one turn are split into entries of at most entryBytes', async (t) => {
   const size = toyCommand({ op: 'set', key: 'k0', value: 'v' }).length;
   const cluster = await loneGroup({ entryBytes: size * 4 });
   const before = cluster.group(1, 1).status().lastIndex;
@@ -80,7 +80,7 @@ t.test('commands of one turn past the entry size make more entries, one at least
   await cluster.close();
 });
 
-t.test('reads past the group limit fail as busy', async (t) => {
+t.test('reads above the group’s limit fail as busy', async (t) => {
   const cluster = await loneGroup({ groupReads: 5 });
   const reads = Array.from({ length: 8 }, () => cluster.read(1, 1, 'a'));
   const results = await cluster.clock.resolve(Promise.all(reads));
@@ -93,7 +93,7 @@ t.test('reads past the group limit fail as busy', async (t) => {
   await cluster.close();
 });
 
-t.test('committed entries past the batch limits follow in the next batch', async (t) => {
+t.test('committed entries above the batch limit are applied in the next batch', async (t) => {
   const cluster = await loneGroup({ applyBatchEntries: 3, applyBatchesInFlight: 1 }, 8);
   const before = cluster.host(1).multiRaft.stats();
   const outcomes = await proposeMany(cluster, [1, 2, 3, 4, 5, 6, 7, 8], 2);
@@ -104,7 +104,7 @@ t.test('committed entries past the batch limits follow in the next batch', async
   await cluster.close();
 });
 
-t.test('values that are too many to be read at once are read for fewer entries, down to one', async (t) => {
+t.test('an apply pass that would read too many bytes is split, down to a single entry', async (t) => {
   const cluster = await loneGroup({ applyReadBytes: 1_000 }, 2);
   const value = 'x'.repeat(300);
   const keys = ['a', 'b', 'c', 'd', 'e', 'f'];
@@ -179,7 +179,7 @@ t.test('a follower whose disk is behind drops appends, and catches up afterwards
   await cluster.close();
 });
 
-t.test('early campaigns past the limit per tick wait for the next ticks', async (t) => {
+t.test('early campaigns above the limit per tick wait for later ticks', async (t) => {
   const cluster = await Cluster.start({ options: { leases: false, limits: { earlyCampaignsPerTick: 1 } } });
   const groups = [1, 2, 3, 4, 5, 6];
   for (const groupId of groups) await cluster.addGroup(groupId, [1, 2, 3], 1);
@@ -199,7 +199,7 @@ t.test('early campaigns past the limit per tick wait for the next ticks', async 
   await cluster.close();
 });
 
-t.test('forwarded requests past the limits are refused or dropped', async (t) => {
+t.test('forwarded requests above the limits are rejected or dropped', async (t) => {
   const cluster = await Cluster.start({
     hosts: 2,
     options: { limits: { forwardsOutstanding: 4, forwardsServing: 2 } },
@@ -229,7 +229,7 @@ t.test('forwarded requests past the limits are refused or dropped', async (t) =>
   await cluster.close();
 });
 
-t.test('options that contradict each other are refused', async (t) => {
+t.test('contradictory options are rejected', async (t) => {
   t.throws(() => completeOptions({ electionTicks: 3, heartbeatTicks: 2 }), /electionTicks/);
   t.throws(() => completeOptions({ tickMs: 0 }), /tick/);
   t.throws(() => completeOptions({ outcomeTimeoutTicks: 1 }), /outcomeTimeoutTicks/);

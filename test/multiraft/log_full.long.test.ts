@@ -3,7 +3,7 @@ import type { ProposalOutcome } from '../../src/multiraft/host.js';
 import { reserveSegments } from '../../src/raftlog/limits.js';
 import { Cluster } from './cluster.js';
 
-// Thousands of turns of three hosts: long on a busy machine.
+// Thousands of turns on three hosts are slow on a busy machine.
 t.setTimeout(280_000);
 
 const segmentBytes = 16 * 1024;
@@ -33,7 +33,7 @@ async function withSmallLog(
   return { cluster, release };
 }
 
-/** Writes one after the other, until one is not applied or there were `most`. */
+/** Writes sequentially until a write is not applied or `most` writes are done. */
 async function writeUntilRefused(cluster: Cluster, hostId: number, most: number): Promise<ProposalOutcome | null> {
   for (let n = 0; n < most; n++) {
     const outcome = await cluster.clock.resolve(cluster.set(cluster.group(hostId, 1), `k${String(n)}`, value));
@@ -46,26 +46,23 @@ function lastIndex(cluster: Cluster, hostId: number): number {
   return cluster.host(hostId).log.group(1)?.lastIndex() ?? 0;
 }
 
-t.test(
-  'a leader whose Raft log is nearly full refuses proposals and serves reads, until compaction made room',
-  async (t) => {
-    const { cluster, release } = await withSmallLog(1, 1);
-    t.match(await writeUntilRefused(cluster, 1, 2_000), { status: 'dropped', reason: 'busy' });
-    const { log, fatals } = cluster.host(1);
-    t.ok(log.stats().underPressure);
-    t.ok(log.stats().diskBytes < hardMax * 0.95, 'well before the bound');
-    await cluster.clock.advance(5_000);
-    t.equal(await cluster.clock.resolve(cluster.read(1, 1, 'k7')), value);
-    t.same(fatals, []);
-    release();
-    await cluster.clock.until(() => !log.stats().underPressure, 'there is room again');
-    t.equal(await writeUntilRefused(cluster, 1, 100), null);
-    await cluster.waitForCaughtUp(1);
-    await cluster.close();
-  },
-);
+t.test('a leader with a nearly full log rejects proposals but serves reads until it is compacted', async (t) => {
+  const { cluster, release } = await withSmallLog(1, 1);
+  t.match(await writeUntilRefused(cluster, 1, 2_000), { status: 'dropped', reason: 'busy' });
+  const { log, fatals } = cluster.host(1);
+  t.ok(log.stats().underPressure);
+  t.ok(log.stats().diskBytes < hardMax * 0.95, 'well before the bound');
+  await cluster.clock.advance(5_000);
+  t.equal(await cluster.clock.resolve(cluster.read(1, 1, 'k7')), value);
+  t.same(fatals, []);
+  release();
+  await cluster.clock.until(() => !log.stats().underPressure, 'there is room again');
+  t.equal(await writeUntilRefused(cluster, 1, 100), null);
+  await cluster.waitForCaughtUp(1);
+  await cluster.close();
+});
 
-t.test('a follower whose Raft log is nearly full drops appends; the others go on, and it catches up', async (t) => {
+t.test('a follower with a nearly full log drops appends and catches up later', async (t) => {
   const { cluster, release } = await withSmallLog(3, 1);
   t.equal(await writeUntilRefused(cluster, 1, 450), null, 'the leader and the other follower take all');
   const { log, fatals, multiRaft } = cluster.host(3);
@@ -81,21 +78,21 @@ t.test('a follower whose Raft log is nearly full drops appends; the others go on
   await cluster.close();
 });
 
-/** More in one turn than the log has room for. */
+/** Proposes more in one turn than fits into the log. */
 function burst(cluster: Cluster, hostId: number): Promise<ProposalOutcome[]> {
   return Promise.all(
     Array.from({ length: 200 }, (_, n) => cluster.set(cluster.group(hostId, 1), `burst${String(n)}`, value)),
   );
 }
 
-/** Writes until the log is not far from the share at which it refuses. */
+/** Writes until the log is just below the threshold at which it rejects proposals. */
 async function fillAlmost(cluster: Cluster, hostId: number, leader: number): Promise<void> {
   const { log } = cluster.host(hostId);
   while (log.stats().diskBytes < hardMax * 0.7) await writeUntilRefused(cluster, leader, 1);
   if (log.nearlyFull) throw new Error('the log refuses already');
 }
 
-t.test('a burst that a log has no room for waits for it; then others lead, and reads and writes go on', async (t) => {
+t.test('a burst that overflows the log is held, leadership moves, and requests continue', async (t) => {
   const { cluster, release } = await withSmallLog(1, 1);
   const { log, fatals } = cluster.host(1);
   await fillAlmost(cluster, 1, 1);
@@ -119,7 +116,7 @@ t.test('a burst that a log has no room for waits for it; then others lead, and r
   await cluster.close();
 });
 
-t.test('where nobody else can lead, reads are served while a burst waits for room', async (t) => {
+t.test('a single voter serves reads while a burst waits for log space', async (t) => {
   const { cluster, release } = await withSmallLog(1, 1, [1]);
   const { log, fatals } = cluster.host(1);
   await fillAlmost(cluster, 1, 1);
@@ -136,7 +133,7 @@ t.test('where nobody else can lead, reads are served while a burst waits for roo
   await cluster.close();
 });
 
-t.test('a follower that gets a burst which its log has no room for takes it once there is room', async (t) => {
+t.test('a follower whose log overflows accepts the burst once there is space', async (t) => {
   const { cluster, release } = await withSmallLog(3, 1);
   const { fatals } = cluster.host(3);
   await fillAlmost(cluster, 3, 1);
@@ -151,7 +148,7 @@ t.test('a follower that gets a burst which its log has no room for takes it once
   await cluster.close();
 });
 
-t.test('a group that is removed while its records wait for room takes them with it', async (t) => {
+t.test('removing a group discards its records that are waiting for log space', async (t) => {
   const { cluster, release } = await withSmallLog(1, 1);
   const { log, fatals, multiRaft } = cluster.host(1);
   await fillAlmost(cluster, 1, 1);
@@ -172,7 +169,7 @@ t.test('a group that is removed while its records wait for room takes them with 
   await cluster.close();
 });
 
-t.test('a host whose disk is full keeps little of the log of a shard in use, and what a follower lacks', async (t) => {
+t.test('a host with a full disk compacts the log of an active group early', async (t) => {
   const cluster = await Cluster.start({
     segmentBytes,
     options: { compaction: { checkMs: 500 }, hibernateAfterTicks: 0 },

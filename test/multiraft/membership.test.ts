@@ -63,7 +63,7 @@ t.test('a replica moves from one host to another under writes', async (t) => {
   await cluster.close();
 });
 
-t.test('a leader that is removed hands over and is gone', async (t) => {
+t.test('a removed leader steps down and its replica is deleted', async (t) => {
   const cluster = await Cluster.start();
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -76,7 +76,7 @@ t.test('a leader that is removed hands over and is gone', async (t) => {
   await cluster.close();
 });
 
-t.test('a change that the state machine refuses leaves the configuration as it was, on every replica', async (t) => {
+t.test('a change that the state machine rejects has no effect on any replica', async (t) => {
   const cluster = await Cluster.start();
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -90,7 +90,7 @@ t.test('a change that the state machine refuses leaves the configuration as it w
   await cluster.close();
 });
 
-t.test('one change at a time: the second is dropped as pending, the third goes through after the first', async (t) => {
+t.test('a membership change is dropped while another is pending, and accepted afterwards', async (t) => {
   const cluster = await Cluster.start();
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -106,7 +106,7 @@ t.test('one change at a time: the second is dropped as pending, the third goes t
   await cluster.close();
 });
 
-t.test('leadership moves on request, and proposals meanwhile are told so', async (t) => {
+t.test('leadership is transferred on request, and proposals are dropped during the transfer', async (t) => {
   const cluster = await Cluster.start();
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -124,7 +124,7 @@ t.test('leadership moves on request, and proposals meanwhile are told so', async
   await cluster.close();
 });
 
-t.test('a removed group can be made again under a new replica id', async (t) => {
+t.test('a removed replica can be re-created with a new replica id', async (t) => {
   const cluster = await Cluster.start();
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -144,7 +144,7 @@ t.test('a removed group can be made again under a new replica id', async (t) => 
   await cluster.close();
 });
 
-t.test('a replica removed while it was away is told so when it asks for votes', async (t) => {
+t.test('a replica removed while it was down learns of that when it requests votes', async (t) => {
   const cluster = await Cluster.start();
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -168,12 +168,12 @@ t.test('a replica removed while it was away is told so when it asks for votes', 
   await cluster.close();
 });
 
-t.test('an uninitialized peer is replaced by the bootstrap of its group, its promise kept', async (t) => {
+t.test('bootstrapping a group replaces its uninitialized peer and keeps the term', async (t) => {
   const cluster = await Cluster.start();
   const host = cluster.host(3);
   const empty = { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
   const record = { groupId: 1, replicaId: 13, index: 0, term: 0, confState: empty, hosts: {} };
-  // The store refuses what overlaps the shard that is still to be split.
+  // The store rejects snapshots that overlap the shard that it has not split yet.
   host.callbacks = { acceptSnapshot: () => false };
   const first = await cluster.clock.resolve(cluster.addReplica(host, record));
   const hosts = { 11: 1, 12: 2, 13: 3 };
@@ -206,7 +206,7 @@ t.test('a change is settled only by an entry appended after it was applied', asy
   const { lastIndex, commit } = group.status();
   await cluster.clock.until(() => group.status().lastIndex > lastIndex, 'the change is appended');
   t.equal(group.status().commit, commit, 'and not committed');
-  // Sent without a word about the commitment of the change, and may commit with it.
+  // This entry is sent before the change commits, so it does not tell followers about that commit.
   const behind = cluster.set(group, 'a', '1');
   t.match(await cluster.clock.resolve(removed), { status: 'applied' });
   t.match(await cluster.clock.resolve(behind), { status: 'applied' });
@@ -215,31 +215,28 @@ t.test('a change is settled only by an entry appended after it was applied', asy
   await cluster.close();
 });
 
-t.test(
-  'asking whether a change is settled wakes a leader that sleeps, and does nothing to one that stopped',
-  async (t) => {
-    const cluster = await Cluster.start({ options: { hibernateAfterTicks: 20 } });
-    await cluster.addGroup(1, [1, 2, 3], 1);
-    await cluster.waitForLeader(1);
-    await cluster.waitForCaughtUp(1);
-    const group = cluster.leaderGroup(1);
-    t.match(await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 13]], {}))), {
-      status: 'applied',
-    });
-    await cluster.clock.until(() => group.status().hibernates, 'it sleeps');
-    t.notOk(group.membershipSettled());
-    t.notOk(group.status().hibernates, 'the entry that it proposes needs ticks');
-    await cluster.clock.until(() => group.membershipSettled(), 'settled');
-    t.match(await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 12]], {}))), {
-      status: 'applied',
-    });
-    const before = group.status().lastIndex;
-    await cluster.clock.resolve(cluster.host(1).multiRaft.removeGroup(1));
-    t.notOk(group.membershipSettled());
-    t.equal(group.status().lastIndex, before, 'it proposes nothing any more');
-    await cluster.close();
-  },
-);
+t.test('membershipSettled() wakes a hibernating leader and has no effect on a stopped one', async (t) => {
+  const cluster = await Cluster.start({ options: { hibernateAfterTicks: 20 } });
+  await cluster.addGroup(1, [1, 2, 3], 1);
+  await cluster.waitForLeader(1);
+  await cluster.waitForCaughtUp(1);
+  const group = cluster.leaderGroup(1);
+  t.match(await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 13]], {}))), {
+    status: 'applied',
+  });
+  await cluster.clock.until(() => group.status().hibernates, 'it sleeps');
+  t.notOk(group.membershipSettled());
+  t.notOk(group.status().hibernates, 'the entry that it proposes needs ticks');
+  await cluster.clock.until(() => group.membershipSettled(), 'settled');
+  t.match(await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 12]], {}))), {
+    status: 'applied',
+  });
+  const before = group.status().lastIndex;
+  await cluster.clock.resolve(cluster.host(1).multiRaft.removeGroup(1));
+  t.notOk(group.membershipSettled());
+  t.equal(group.status().lastIndex, before, 'it proposes nothing any more');
+  await cluster.close();
+});
 
 t.test('a learner that restarts alone applies what its log says is committed', async (t) => {
   let behind = 0;

@@ -6,7 +6,7 @@ function healthy(t: Test, cluster: Cluster): void {
   for (const host of cluster.hosts.values()) t.same(host.fatals, [], `host ${host.hostId} is well`);
 }
 
-t.test('a proposal is applied on every replica and answered with its result', async (t) => {
+t.test('a proposal is applied on every replica and returns its result', async (t) => {
   const cluster = await Cluster.start();
   await cluster.addGroup(1, [1, 2, 3], 2);
   t.equal(await cluster.waitForLeader(1), 2, 'the replica that was told to campaign leads');
@@ -61,7 +61,7 @@ t.test('appends of many groups in one turn are one write of the log, and one fra
   await cluster.close();
 });
 
-t.test('frames of idle hosts do not depend on the number of groups', async (t) => {
+t.test('the frame rate of idle hosts does not depend on the number of groups', async (t) => {
   const rate = async (count: number): Promise<number> => {
     const cluster = await Cluster.start();
     for (let groupId = 1; groupId <= count; groupId++) await cluster.addGroup(groupId, [1, 2, 3], 1);
@@ -169,31 +169,28 @@ t.test('closing settles every waiting proposal and read exactly once', async (t)
   t.equal(failures.length, 1);
 });
 
-t.test(
-  'losing leadership makes a proposal undetermined after a while, and dropped once its place is taken',
-  async (t) => {
-    const cluster = await Cluster.start();
-    await cluster.addGroup(1, [1, 2, 3], 1);
-    await cluster.waitForLeader(1);
-    await cluster.waitForCaughtUp(1);
-    const group = cluster.group(1, 1);
-    cluster.network.partition(1, 2);
-    cluster.network.partition(1, 3);
-    const lost = cluster.set(group, 'a', 'lost');
-    await cluster.clock.until(() => [2, 3].includes(cluster.leaderHost(1)), 'another leader');
-    const next = await cluster.clock.resolve(cluster.set(cluster.leaderGroup(1), 'a', 'kept'));
-    t.equal(next.status, 'applied');
-    cluster.network.healAll();
-    t.match(await cluster.clock.resolve(lost), { status: 'dropped', reason: 'rejected' });
+t.test('after leadership is lost, a proposal is dropped if overwritten and otherwise undetermined', async (t) => {
+  const cluster = await Cluster.start();
+  await cluster.addGroup(1, [1, 2, 3], 1);
+  await cluster.waitForLeader(1);
+  await cluster.waitForCaughtUp(1);
+  const group = cluster.group(1, 1);
+  cluster.network.partition(1, 2);
+  cluster.network.partition(1, 3);
+  const lost = cluster.set(group, 'a', 'lost');
+  await cluster.clock.until(() => [2, 3].includes(cluster.leaderHost(1)), 'another leader');
+  const next = await cluster.clock.resolve(cluster.set(cluster.leaderGroup(1), 'a', 'kept'));
+  t.equal(next.status, 'applied');
+  cluster.network.healAll();
+  t.match(await cluster.clock.resolve(lost), { status: 'dropped', reason: 'rejected' });
 
-    await cluster.waitForCaughtUp(1);
-    const leader = cluster.leaderHost(1);
-    for (const hostId of [1, 2, 3]) if (hostId !== leader) cluster.network.partition(leader, hostId);
-    const unknown = await cluster.clock.resolve(cluster.set(cluster.group(leader, 1), 'a', 'unknown'));
-    t.equal(unknown.status, 'undetermined');
-    await cluster.close();
-  },
-);
+  await cluster.waitForCaughtUp(1);
+  const leader = cluster.leaderHost(1);
+  for (const hostId of [1, 2, 3]) if (hostId !== leader) cluster.network.partition(leader, hostId);
+  const unknown = await cluster.clock.resolve(cluster.set(cluster.group(leader, 1), 'a', 'unknown'));
+  t.equal(unknown.status, 'undetermined');
+  await cluster.close();
+});
 
 t.test('a failed disk is reported once and nothing is acknowledged after it', async (t) => {
   const cluster = await Cluster.start();
@@ -229,7 +226,7 @@ t.test('a failed engine is reported once and nothing is acknowledged after it', 
   propose();
   await cluster.clock.advance(1_000);
   t.equal(host.fatals.length, 1);
-  // The first one was handed to the engine before that failed; its entry is durable on the log, so it stands.
+  // The first proposal reached the engine before the failure, and is valid because its log entry is durable.
   const before = outcomes.length;
   propose();
   await cluster.clock.advance(1_000);

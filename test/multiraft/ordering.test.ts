@@ -6,7 +6,7 @@ import { Peer } from '../../src/multiraft/replica/peer.js';
 import { MsgType, newMessage } from '../../src/raft/message.js';
 import { Cluster } from './cluster.js';
 
-/** Holds back every sync of a host's disk until release() is called. */
+/** Blocks all syncs of a host's disk until the returned function is called. */
 function holdSyncs(cluster: Cluster, hostId: number): () => void {
   let release = (): void => undefined;
   const gate = new Promise<void>((resolve) => (release = resolve));
@@ -26,7 +26,7 @@ async function quietCluster(): Promise<Cluster> {
   return cluster;
 }
 
-t.test('an entry commits once a majority has synced it: not before, and without the slow one', async (t) => {
+t.test('an entry commits when a majority has synced it, without waiting for a slow minority', async (t) => {
   for (const [slow, commits] of [
     [[2, 3], false],
     [[1, 2], false],
@@ -53,7 +53,7 @@ t.test('an entry commits once a majority has synced it: not before, and without 
   }
 });
 
-t.test('the log is being written before the frames of the turn leave', async (t) => {
+t.test('the log write starts before the turn’s frames are sent', async (t) => {
   const cluster = await quietCluster();
   const { disk, transport } = cluster.host(1);
   const events: string[] = [];
@@ -71,7 +71,7 @@ t.test('the log is being written before the frames of the turn leave', async (t)
   await cluster.close();
 });
 
-t.test('a vote leaves only after the sync that holds it', async (t) => {
+t.test('a vote is sent only after it is synced', async (t) => {
   const cluster = await quietCluster();
   await cluster.crashHost(1);
   const releases = [2, 3].map((hostId) => holdSyncs(cluster, hostId));
@@ -82,7 +82,7 @@ t.test('a vote leaves only after the sync that holds it', async (t) => {
   await cluster.close();
 });
 
-t.test('a change of the commit index alone costs no write of the log', async (t) => {
+t.test('a change of only the commit index needs no log write', async (t) => {
   const cluster = await quietCluster();
   for (const host of cluster.hosts.values()) host.writes.length = 0;
   await cluster.clock.resolve(cluster.set(cluster.group(1, 1), 'a', '1'));
@@ -94,7 +94,7 @@ t.test('a change of the commit index alone costs no write of the log', async (t)
   await cluster.close();
 });
 
-t.test('damage in the log ends the group and leaves the others alone', async (t) => {
+t.test('log corruption stops only the affected group', async (t) => {
   const cluster = await Cluster.start({ hosts: 1, logCacheBytes: 4 * 1024 });
   for (const groupId of [1, 2]) {
     await cluster.addGroup(groupId, [1], 1);
@@ -106,7 +106,7 @@ t.test('damage in the log ends the group and leaves the others alone', async (t)
   await cluster.clock.resolve(cluster.set(cluster.group(1, 1), 'a', 'needle'));
   const log = must(host.log.group(1), 'the log of the group');
   const at = log.lastIndex();
-  // The log's memory has room for the later ones only.
+  // These entries evict the first one from the log's cache.
   for (let i = 0; i < 100; i++) await cluster.clock.resolve(cluster.set(cluster.group(1, 1), 'a', 'x'.repeat(500)));
   const files = host.disk.paths().filter((path) => path.endsWith('.log'));
   const file = must(
@@ -114,7 +114,7 @@ t.test('damage in the log ends the group and leaves the others alone', async (t)
     'a segment',
   );
   file[file.indexOf('needle')] = 0;
-  // As the log does by itself when it moves entries.
+  // Read the entry from disk, as garbage collection would.
   await cluster.clock.resolve(t.rejects(log.load(at, at + 1, 1_000), { code: 'entryDamaged' }));
   t.same(lost, [1]);
   t.notOk(host.multiRaft.group(1));
@@ -124,7 +124,7 @@ t.test('damage in the log ends the group and leaves the others alone', async (t)
   await cluster.close();
 });
 
-t.test('entries that left memory are read from disk for a follower that was away', async (t) => {
+t.test('entries evicted from memory are read from disk for a follower that was down', async (t) => {
   const cluster = await Cluster.start({ logCacheBytes: 4 * 1024, options: { appendBytesMax: 4 * 1024 } });
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -140,7 +140,7 @@ t.test('entries that left memory are read from disk for a follower that was away
   await cluster.close();
 });
 
-t.test('a vote in a term that is on disk already is written, too', async (t) => {
+t.test('a vote is persisted even if its term is already on disk', async (t) => {
   const cluster = await quietCluster();
   for (const hostId of [1, 3]) await cluster.crashHost(hostId);
   await cluster.clock.advance(10_000);

@@ -5,14 +5,14 @@ function entry(index: number, term: number): AwaitedEntry {
   return { index, term, commands: [], dones: [], bytes: 0, deadlineTick: 0 };
 }
 
-/** The terms of the entries that wait at an index; takes them out. */
+/** Removes the entries that wait at an index and returns their terms. */
 function takeTerms(waiters: ProposalWaiters, index: number): number[] {
   const found: number[] = [];
   for (let e = waiters.take(index); e !== null; e = waiters.take(index)) found.push(e.term);
   return found;
 }
 
-t.test('an index can hold entries of several terms; what is applied there settles all of them', async (t) => {
+t.test('an index can hold entries of several terms, and take() returns all of them', async (t) => {
   const waiters = new ProposalWaiters();
   waiters.add(entry(10, 3));
   waiters.add(entry(11, 3));
@@ -25,7 +25,7 @@ t.test('an index can hold entries of several terms; what is applied there settle
   t.equal(waiters.size, 0);
 });
 
-t.test('a deadline holds for what was proposed before leadership was lost, not for what came later', async (t) => {
+t.test('a deadline applies only to entries proposed before leadership was lost', async (t) => {
   const waiters = new ProposalWaiters();
   waiters.add(entry(10, 3));
   waiters.leadershipLost(100);
@@ -55,7 +55,7 @@ t.test('later deadlines are kept when earlier ones pass', async (t) => {
   t.equal(waiters.takeExpired(150).length, 1);
 });
 
-t.test('a snapshot takes out everything up to its index', async (t) => {
+t.test('takeThrough() removes all entries up to a snapshot’s index', async (t) => {
   const waiters = new ProposalWaiters();
   for (const [index, term] of [
     [10, 3],

@@ -32,7 +32,7 @@ t.test('all reads of a turn share one round of heartbeats', async (t) => {
   await cluster.close();
 });
 
-t.test('a leader that is cut off answers no read, and one from after the change sees the new writes', async (t) => {
+t.test('a partitioned leader serves no read, and reads after healing see the new writes', async (t) => {
   const cluster = await Cluster.start();
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -68,7 +68,7 @@ t.test(
   },
 );
 
-t.test('a read that cannot be answered fails in time', async (t) => {
+t.test('a read that cannot be confirmed times out', async (t) => {
   const cluster = await Cluster.start({ options: { readTimeoutTicks: 5, leases: false } });
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -79,7 +79,7 @@ t.test('a read that cannot be answered fails in time', async (t) => {
   await cluster.close();
 });
 
-t.test('rounds on their way are bounded; what comes meanwhile shares the next one', async (t) => {
+t.test('read rounds in flight are limited, and waiting reads share the next round', async (t) => {
   const cluster = await Cluster.start({ options: { leases: false, limits: { groupReadRounds: 1 } } });
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -99,11 +99,11 @@ t.test('rounds on their way are bounded; what comes meanwhile shares the next on
   await cluster.close();
 });
 
-t.test('reads between their callers and the core', async (t) => {
+t.test('the Reads queue', async (t) => {
   const settled: string[] = [];
   const wait = (name: string) => (failure: ReadFailure | null) => settled.push(`${name} ${failure?.reason ?? 'ok'}`);
   const take = (): string[] => settled.splice(0);
-  /** The test gives the core's answers. Rounds have the contexts 1, 2 and so on. */
+  /** The test supplies the core's results. Rounds get the contexts 1, 2 and so on. */
   const make = () => {
     const peer = { appliedIndex: 0, core: { leaderId: 0, readIndex: () => false } };
     const host = { tick: 0, options: completeOptions({ readTimeoutTicks: 10 }), counters: { ...noCounts } };
@@ -128,7 +128,7 @@ t.test('reads between their callers and the core', async (t) => {
     t.same(take(), [], 'a round is answered once');
   });
 
-  t.test('a change of leader fails rounds on their way and keeps the rest', async (t) => {
+  t.test('a leader change fails the rounds in flight and keeps the other reads', async (t) => {
     const { reads } = make();
     reads.add(wait('indexed'));
     reads.startRound();
@@ -145,7 +145,7 @@ t.test('reads between their callers and the core', async (t) => {
     t.ok(reads.isEmpty);
   });
 
-  t.test('reads whose round the core gives up fail at once', async (t) => {
+  t.test('reads fail immediately when the core fails their round', async (t) => {
     const { reads } = make();
     reads.add(wait('a'));
     reads.startRound();
@@ -154,7 +154,7 @@ t.test('reads between their callers and the core', async (t) => {
     t.ok(reads.isEmpty);
   });
 
-  t.test('a late answer to a round that was given up answers no later one', async (t) => {
+  t.test('a late result for a timed-out round does not complete a later one', async (t) => {
     const { host, reads } = make();
     reads.add(wait('early'));
     reads.startRound();
@@ -169,7 +169,7 @@ t.test('reads between their callers and the core', async (t) => {
     t.same(take(), ['late ok']);
   });
 
-  t.test('deadlines hold for rounds and for reads that wait for their index', async (t) => {
+  t.test('both unconfirmed reads and reads waiting for their index time out', async (t) => {
     const { host, reads } = make();
     reads.add(wait('indexed'));
     reads.startRound();

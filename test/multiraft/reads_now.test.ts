@@ -2,7 +2,7 @@ import t from 'tap';
 import { defaultOptions } from '../../src/multiraft/options.js';
 import { Cluster, type ClusterOptions } from './cluster.js';
 
-/* Group.readsNow(): reads that a leader answers without a turn. Each test takes a condition away. */
+/* Tests Group.readsNow(), the fast path for lease reads. Each test removes one of its preconditions. */
 
 const { tickMs, electionTicks, heartbeatTicks, hibernateAfterTicks } = defaultOptions;
 
@@ -17,7 +17,7 @@ async function leased(settings: ClusterOptions = {}): Promise<Cluster> {
   return cluster;
 }
 
-t.test('a leader with a lease reads now, without a turn or a message', async (t) => {
+t.test('a leader with a lease serves reads immediately, without a turn or a message', async (t) => {
   const cluster = await leased();
   const { multiRaft } = cluster.host(1);
   const { turns, reads, readsByLease } = multiRaft.stats();
@@ -27,7 +27,7 @@ t.test('a leader with a lease reads now, without a turn or a message', async (t)
   await cluster.close();
 });
 
-t.test('followers do not, nor does a leader whose leases are off, nor a stopped replica', async (t) => {
+t.test('readsNow() is false on a follower, with leases disabled, and on a stopped replica', async (t) => {
   const cluster = await leased();
   t.notOk(cluster.group(2, 1).readsNow());
   const stopped = cluster.group(1, 1);
@@ -39,7 +39,7 @@ t.test('followers do not, nor does a leader whose leases are off, nor a stopped 
   await unleased.close();
 });
 
-t.test('a leader that is cut off stops before another one may be elected', async (t) => {
+t.test('a partitioned leader stops serving reads before another leader can be elected', async (t) => {
   const cluster = await leased();
   const old = cluster.group(1, 1);
   t.ok(old.readsNow());
@@ -55,7 +55,7 @@ t.test('a leader that is cut off stops before another one may be elected', async
   await cluster.close();
 });
 
-t.test('after a stall of the event loop the lease counts as lost, before any tick or turn', async (t) => {
+t.test('an event loop stall invalidates the lease before any tick or turn runs', async (t) => {
   const cluster = await leased();
   const old = cluster.host(1);
   old.runtime.pause();
@@ -67,7 +67,7 @@ t.test('after a stall of the event loop the lease counts as lost, before any tic
   await cluster.close();
 });
 
-t.test('a step of a clock voids the lease as well', async (t) => {
+t.test('a clock jump invalidates the lease', async (t) => {
   const cluster = await leased();
   t.ok(cluster.group(1, 1).readsNow());
   cluster.host(1).runtime.stepWall(electionTicks * tickMs);
@@ -75,7 +75,7 @@ t.test('a step of a clock voids the lease as well', async (t) => {
   await cluster.close();
 });
 
-t.test('a committed entry that is not applied has to be waited for', async (t) => {
+t.test('readsNow() is false while a committed entry is not yet applied', async (t) => {
   const cluster = await leased();
   const { store } = cluster.host(1);
   const getMany = store.getMany.bind(store);
@@ -91,7 +91,7 @@ t.test('a committed entry that is not applied has to be waited for', async (t) =
   await cluster.close();
 });
 
-t.test('a group that serves other keys than before, or hands over, proves first that it leads', async (t) => {
+t.test('readsNow() is false after voidLease() and during a leadership transfer', async (t) => {
   const cluster = await leased();
   const group = cluster.group(1, 1);
   group.voidLease();
@@ -104,7 +104,7 @@ t.test('a group that serves other keys than before, or hands over, proves first 
   await cluster.close();
 });
 
-t.test('a new leader has committed an entry of its own term before it reads now', async (t) => {
+t.test('readsNow() is false until a new leader commits an entry of its own term', async (t) => {
   const cluster = await leased();
   cluster.group(1, 1).transferLeader(12);
   const next = cluster.group(2, 1);
@@ -115,7 +115,7 @@ t.test('a new leader has committed an entry of its own term before it reads now'
   await cluster.close();
 });
 
-t.test('reads keep a group awake, and one that sleeps has to wake', async (t) => {
+t.test('reads keep a group awake, and readsNow() is false while it hibernates', async (t) => {
   const cluster = await leased();
   const group = cluster.group(1, 1);
   for (let i = 0; i < 3 * hibernateAfterTicks; i++) {

@@ -3,7 +3,7 @@ import { ReplicaDataLostError } from '../../src/multiraft/replica/prepare_log.js
 import { Cluster, origin } from './cluster.js';
 import { emptyConfState, recordKey, type ToyRecord } from './toy_state_machine.js';
 
-t.test('a host that was stopped goes on where it was', async (t) => {
+t.test('hosts resume with all of their data after a clean restart', async (t) => {
   const cluster = await Cluster.start();
   for (const groupId of [1, 2, 3]) await cluster.addGroup(groupId, [1, 2, 3], groupId);
   for (const groupId of [1, 2, 3]) await cluster.waitForLeader(groupId);
@@ -50,30 +50,27 @@ async function readUntilServed(cluster: Cluster, hostId: number): Promise<string
   }
 }
 
-t.test(
-  'without leases, when a host dies its groups have new leaders well before the election timeout, spread over the others',
-  async (t) => {
-    const cluster = await Cluster.start({ options: { leases: false } });
-    const groups = Array.from({ length: 12 }, (_, i) => i + 1);
-    for (const groupId of groups) await cluster.addGroup(groupId, [1, 2, 3], 1);
-    for (const groupId of groups) await cluster.waitForLeader(groupId);
-    for (const groupId of groups) await cluster.waitForCaughtUp(groupId);
-    await cluster.crashHost(1);
-    await cluster.clock.until(() => groups.every((groupId) => cluster.leaderHost(groupId) > 1), 'new leaders', 900);
-    const onTwo = groups.filter((groupId) => cluster.leaderHost(groupId) === 2).length;
-    t.ok(onTwo >= 4 && onTwo <= 8, `${onTwo} of 12 leaders on host 2`);
-    for (const groupId of groups) {
-      const outcome = await cluster.clock.resolve(cluster.set(cluster.leaderGroup(groupId), 'a', '1'));
-      t.equal(outcome.status, 'applied');
-    }
-    await cluster.startHost(1);
-    for (const groupId of groups) await cluster.waitForCaughtUp(groupId);
-    for (const groupId of groups) t.equal(await cluster.machine(1, groupId).get('a'), '1');
-    await cluster.close();
-  },
-);
+t.test('without leases, failover beats the election timeout and spreads leaders over the hosts', async (t) => {
+  const cluster = await Cluster.start({ options: { leases: false } });
+  const groups = Array.from({ length: 12 }, (_, i) => i + 1);
+  for (const groupId of groups) await cluster.addGroup(groupId, [1, 2, 3], 1);
+  for (const groupId of groups) await cluster.waitForLeader(groupId);
+  for (const groupId of groups) await cluster.waitForCaughtUp(groupId);
+  await cluster.crashHost(1);
+  await cluster.clock.until(() => groups.every((groupId) => cluster.leaderHost(groupId) > 1), 'new leaders', 900);
+  const onTwo = groups.filter((groupId) => cluster.leaderHost(groupId) === 2).length;
+  t.ok(onTwo >= 4 && onTwo <= 8, `${onTwo} of 12 leaders on host 2`);
+  for (const groupId of groups) {
+    const outcome = await cluster.clock.resolve(cluster.set(cluster.leaderGroup(groupId), 'a', '1'));
+    t.equal(outcome.status, 'applied');
+  }
+  await cluster.startHost(1);
+  for (const groupId of groups) await cluster.waitForCaughtUp(groupId);
+  for (const groupId of groups) t.equal(await cluster.machine(1, groupId).get('a'), '1');
+  await cluster.close();
+});
 
-t.test('a connection that breaks and comes back costs no leader its place', async (t) => {
+t.test('a brief disconnect does not change the leader', async (t) => {
   const cluster = await Cluster.start();
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -93,7 +90,7 @@ t.test('a group whose log is ahead of its bootstrap is not reset when it is adde
   await cluster.waitForLeader(1);
   await cluster.clock.resolve(cluster.set(cluster.group(1, 1), 'a', '1'));
   await cluster.clock.resolve(cluster.host(1).multiRaft.close());
-  // A crash before the engine's first write was synced: the group's maker makes it again.
+  // Simulate a crash before the engine's first sync. The group's creator then creates it again.
   const host = cluster.host(1);
   host.runtime.kill();
   await cluster.crashHost(1);
@@ -115,7 +112,7 @@ t.test('a group whose log is ahead of its bootstrap is not reset when it is adde
   await cluster.close();
 });
 
-t.test('a replica whose state is older than its log begins is refused, and named', async (t) => {
+t.test('a replica whose applied index precedes its log fails with ReplicaDataLostError', async (t) => {
   const cluster = await Cluster.start({ hosts: 1 });
   const host = cluster.host(1);
   const confState = { ...emptyConfState, voters: [11] };
@@ -130,43 +127,40 @@ t.test('a replica whose state is older than its log begins is refused, and named
   await cluster.close();
 });
 
-t.test(
-  'state beyond the log (a snapshot was installed, then a crash) makes the log begin anew, keeping the vote',
-  async (t) => {
-    const cluster = await Cluster.start({ hosts: 1 });
-    const host = cluster.host(1);
-    const confState = { ...emptyConfState, voters: [11, 12, 13] };
-    const entry = (index: number, term: number) => ({ index, term, type: 0 as const, data: Buffer.from('') });
-    const hardState = { term: 9, vote: 12, commit: 6 };
-    const write = (groupId: number, last: number, term: number) =>
-      host.log.write([
-        { kind: 'reset', groupId, index: 5, term: 5, hardState: null },
-        {
-          kind: 'append',
-          groupId,
-          hardState,
-          entries: Array.from({ length: last - 5 }, (_, i) => entry(6 + i, term)),
-        },
-      ]);
-    await cluster.clock.resolve(Promise.all([write(1, 8, 6), write(2, 30, 6), write(3, 30, 8)]));
-    const record = (groupId: number): ToyRecord => ({
-      groupId,
-      replicaId: 11,
-      index: 20,
-      term: 8,
-      confState,
-      hosts: { 11: 1, 12: 2, 13: 3 },
-    });
-    for (const groupId of [1, 2, 3]) await cluster.clock.resolve(cluster.addReplica(host, record(groupId)));
-    for (const groupId of [1, 2]) {
-      const log = host.log.group(groupId);
-      t.equal(log?.firstIndex(), 21, 'shorter than the state, or of another history');
-      t.equal(log?.lastIndex(), 20);
-      t.equal(log?.term(20), 8);
-      t.same(log?.hardState, { term: 9, vote: 12, commit: 20 });
-    }
-    t.equal(host.log.group(3)?.firstIndex(), 6, 'one that agrees is kept');
-    t.equal(cluster.group(1, 3).status().commit, 20, 'what is applied was committed');
-    await cluster.close();
-  },
-);
+t.test('a crash after a snapshot installation resets the log at startup and keeps the vote', async (t) => {
+  const cluster = await Cluster.start({ hosts: 1 });
+  const host = cluster.host(1);
+  const confState = { ...emptyConfState, voters: [11, 12, 13] };
+  const entry = (index: number, term: number) => ({ index, term, type: 0 as const, data: Buffer.from('') });
+  const hardState = { term: 9, vote: 12, commit: 6 };
+  const write = (groupId: number, last: number, term: number) =>
+    host.log.write([
+      { kind: 'reset', groupId, index: 5, term: 5, hardState: null },
+      {
+        kind: 'append',
+        groupId,
+        hardState,
+        entries: Array.from({ length: last - 5 }, (_, i) => entry(6 + i, term)),
+      },
+    ]);
+  await cluster.clock.resolve(Promise.all([write(1, 8, 6), write(2, 30, 6), write(3, 30, 8)]));
+  const record = (groupId: number): ToyRecord => ({
+    groupId,
+    replicaId: 11,
+    index: 20,
+    term: 8,
+    confState,
+    hosts: { 11: 1, 12: 2, 13: 3 },
+  });
+  for (const groupId of [1, 2, 3]) await cluster.clock.resolve(cluster.addReplica(host, record(groupId)));
+  for (const groupId of [1, 2]) {
+    const log = host.log.group(groupId);
+    t.equal(log?.firstIndex(), 21, 'shorter than the state, or of another history');
+    t.equal(log?.lastIndex(), 20);
+    t.equal(log?.term(20), 8);
+    t.same(log?.hardState, { term: 9, vote: 12, commit: 20 });
+  }
+  t.equal(host.log.group(3)?.firstIndex(), 6, 'one that agrees is kept');
+  t.equal(cluster.group(1, 3).status().commit, 20, 'what is applied was committed');
+  await cluster.close();
+});

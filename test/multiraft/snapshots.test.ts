@@ -36,7 +36,7 @@ async function addLearner(cluster: Cluster, groupId: number, hostId: number): Pr
   if (outcome.status !== 'applied') throw new Error(JSON.stringify(outcome));
 }
 
-t.test('a replica added later is made by its first message and filled by a snapshot', async (t) => {
+t.test('a new replica is created by its first message and initialized from a snapshot', async (t) => {
   const cluster = await Cluster.start({ hosts: 4 });
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -66,7 +66,7 @@ t.test('a replica added later is made by its first message and filled by a snaps
   await cluster.close();
 });
 
-t.test('a follower that was away too long gets a snapshot, without looping, while writes go on', async (t) => {
+t.test('a follower that was down too long needs only one snapshot while writes continue', async (t) => {
   const cluster = await Cluster.start({ options: eager });
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -97,7 +97,7 @@ t.test('a follower that was away too long gets a snapshot, without looping, whil
   await cluster.close();
 });
 
-t.test('a snapshot whose connection breaks goes on where it stopped, and is read and installed once', async (t) => {
+t.test('an interrupted snapshot transfer resumes, and is read and installed only once', async (t) => {
   const cluster = await Cluster.start({ hosts: 4 });
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -128,7 +128,7 @@ t.test('a snapshot whose connection breaks goes on where it stopped, and is read
   await cluster.close();
 });
 
-t.test('the log is compacted only behind an engine barrier', async (t) => {
+t.test('the log is compacted only after an engine sync', async (t) => {
   const cluster = await Cluster.start({ hosts: 1, options: eager });
   for (const groupId of [1, 2, 3]) await cluster.addGroup(groupId, [1], 1);
   for (const groupId of [1, 2, 3]) await cluster.waitForLeader(groupId);
@@ -176,7 +176,7 @@ t.test('a leader keeps what an active follower lacks, within bounds', async (t) 
   await cluster.close();
 });
 
-t.test('crash points of an installation: the old state or the new one, never a loss', async (t) => {
+t.test('a crash at any point of a snapshot installation loses no data', async (t) => {
   let installed = 0;
   for (let changes = 0; changes < 40; changes++) {
     const cluster = await Cluster.start({ options: eager, seed: changes + 1 });
@@ -202,7 +202,7 @@ t.test('crash points of an installation: the old state or the new one, never a l
   t.ok(installed > 0, 'the power cuts went past the end of the installation');
 });
 
-t.test('snapshots beyond the limits wait or come again', async (t) => {
+t.test('snapshots above the concurrency limits are queued or retried', async (t) => {
   const cluster = await Cluster.start({
     hosts: 4,
     options: { limits: { snapshotsSending: 1, snapshotSendQueue: 1, snapshotsReceiving: 1 } },
@@ -217,7 +217,7 @@ t.test('snapshots beyond the limits wait or come again', async (t) => {
   await cluster.close();
 });
 
-t.test('a snapshot that the store does not accept is not staged, and comes again later', async (t) => {
+t.test('a snapshot that the store rejects is not staged and is retried later', async (t) => {
   const cluster = await Cluster.start({ hosts: 4 });
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -246,33 +246,30 @@ t.test('a snapshot that the store does not accept is not staged, and comes again
   await cluster.close();
 });
 
-t.test(
-  'a snapshot in a format that the receiver does not read is refused before anything of it is staged',
-  async (t) => {
-    const cluster = await Cluster.start({ hosts: 4 });
-    await cluster.addGroup(1, [1, 2, 3], 1);
-    await cluster.waitForLeader(1);
-    await setMany(cluster, 1, 0, 5);
-    const senders = [1, 2, 3].map((hostId) => cluster.machine(hostId, 1));
-    for (const machine of senders) machine.snapshotFormatVersion = 2;
-    await addLearner(cluster, 1, 4);
-    await cluster.clock.advance(3_000);
-    t.equal(cluster.machine(4, 1).installs, 0);
-    t.same(
-      cluster
-        .host(4)
-        .disk.paths()
-        .filter((path) => path.startsWith('/staging')),
-      [],
-    );
-    for (const machine of senders) machine.snapshotFormatVersion = 1;
-    await cluster.waitForCaughtUp(1);
-    t.equal(await cluster.machine(4, 1).get('k4'), '4', 'one that it reads is taken');
-    await cluster.close();
-  },
-);
+t.test('a snapshot in an unsupported format is rejected before it is staged', async (t) => {
+  const cluster = await Cluster.start({ hosts: 4 });
+  await cluster.addGroup(1, [1, 2, 3], 1);
+  await cluster.waitForLeader(1);
+  await setMany(cluster, 1, 0, 5);
+  const senders = [1, 2, 3].map((hostId) => cluster.machine(hostId, 1));
+  for (const machine of senders) machine.snapshotFormatVersion = 2;
+  await addLearner(cluster, 1, 4);
+  await cluster.clock.advance(3_000);
+  t.equal(cluster.machine(4, 1).installs, 0);
+  t.same(
+    cluster
+      .host(4)
+      .disk.paths()
+      .filter((path) => path.startsWith('/staging')),
+    [],
+  );
+  for (const machine of senders) machine.snapshotFormatVersion = 1;
+  await cluster.waitForCaughtUp(1);
+  t.equal(await cluster.machine(4, 1).get('k4'), '4', 'one that it reads is taken');
+  await cluster.close();
+});
 
-t.test('where room is short, a snapshot under way gives way to one that came before it', async (t) => {
+t.test('when space is short, the older of two incoming snapshots has priority', async (t) => {
   const cluster = await Cluster.start({ hosts: 4 });
   const groups = [1, 2];
   for (const groupId of groups) {

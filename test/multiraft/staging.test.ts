@@ -17,7 +17,7 @@ async function chunksOf(disk: MemoryDisk, path: string): Promise<string[]> {
   return chunks;
 }
 
-t.test('a staged file gives back what was written, after a power cut too', async (t) => {
+t.test('a finished staged file survives a power cut', async (t) => {
   const disk = new MemoryDisk();
   const path = await stage(disk, [Buffer.from('one'), Buffer.alloc(0), Buffer.from('three')]);
   disk.powerCut();
@@ -38,7 +38,7 @@ t.test('a file that was not finished is not a snapshot, wherever the power was c
       continue;
     }
     const opened = await openStagedSnapshot(disk, '/staging/a.staged').catch((error: unknown) => error);
-    // Everything may have reached the disk although nobody was told; then it is whole.
+    // The file may be complete on disk even though finish() did not resolve.
     if (opened instanceof Error) t.ok(opened instanceof StagedFileError || /ENOENT/.test(opened.message));
     else t.same(await chunksOf(disk, '/staging/a.staged'), ['one', 'two']);
   }
@@ -57,7 +57,7 @@ t.test('no flipped byte goes unnoticed', async (t) => {
   t.same(await chunksOf(disk, path), ['one', 'two']);
 });
 
-t.test('a chunk over the limit is refused', async (t) => {
+t.test('a chunk above the size limit is rejected', async (t) => {
   const disk = new MemoryDisk();
   const writer = await StagedFileWriter.create(disk, '/staging', 'b.staged');
   await t.rejects(writer.write(Buffer.alloc(33 * 1024 * 1024)), /too large/);
@@ -65,7 +65,7 @@ t.test('a chunk over the limit is refused', async (t) => {
   t.notOk(disk.paths().includes('/staging/b.staged'));
 });
 
-/** A staged file on a disk that takes no write until it is let go on. */
+/** Creates a staged file on a disk whose writes block until `goOn` is called. */
 async function stageSlowly(): Promise<{ disk: MemoryDisk; writer: StagedFileWriter; goOn: (error?: Error) => void }> {
   const disk = new MemoryDisk();
   const writer = await StagedFileWriter.create(disk, '/staging', 'slow.staged');
@@ -85,26 +85,23 @@ async function isSettled(promise: Promise<unknown>): Promise<boolean> {
   return first !== pending;
 }
 
-t.test(
-  'past its limit of bytes that are not written yet, a staged file makes its sender wait for the disk',
-  async (t) => {
-    const { disk, writer, goOn } = await stageSlowly();
-    const chunk = Buffer.alloc(stagedBehindBytesMax / 8, 1);
-    for (let n = 0; n < 7; n++) await writer.write(chunk);
-    const past = writer.write(chunk);
-    t.notOk(await isSettled(past), 'with its head, the eighth chunk is past the limit');
-    goOn();
-    await past;
-    const { path } = await writer.finish();
-    t.same(
-      (await chunksOf(disk, path)).map(({ length }) => length),
-      Array.from({ length: 8 }, () => chunk.length),
-      'nothing was lost by waiting',
-    );
-  },
-);
+t.test('a staged file applies backpressure when too many bytes are waiting to be written', async (t) => {
+  const { disk, writer, goOn } = await stageSlowly();
+  const chunk = Buffer.alloc(stagedBehindBytesMax / 8, 1);
+  for (let n = 0; n < 7; n++) await writer.write(chunk);
+  const past = writer.write(chunk);
+  t.notOk(await isSettled(past), 'with its head, the eighth chunk is past the limit');
+  goOn();
+  await past;
+  const { path } = await writer.finish();
+  t.same(
+    (await chunksOf(disk, path)).map(({ length }) => length),
+    Array.from({ length: 8 }, () => chunk.length),
+    'nothing was lost by waiting',
+  );
+});
 
-t.test('a sender that waits for the disk of a staged file hears of its failure', async (t) => {
+t.test('a disk error is reported to a sender that is waiting', async (t) => {
   const { disk, writer, goOn } = await stageSlowly();
   const past = writer.write(Buffer.alloc(stagedBehindBytesMax + 1));
   t.notOk(await isSettled(past));
@@ -117,7 +114,7 @@ t.test('a sender that waits for the disk of a staged file hears of its failure',
   t.same(disk.paths(), []);
 });
 
-t.test('what was finished and then not wanted is given up without closing its file again', async (t) => {
+t.test('aborting a finished file does not close it a second time', async (t) => {
   const disk = new MemoryDisk();
   const writer = await StagedFileWriter.create(disk, '/staging', 'd.staged');
   let closes = 0;
@@ -125,7 +122,7 @@ t.test('what was finished and then not wanted is given up without closing its fi
     if (operation === 'close') closes++;
   };
   await writer.finish();
-  // The receiver may refuse it only now. The descriptor may be another file's by then.
+  // The receiver may reject a snapshot this late, when the descriptor may already be reused.
   await writer.abort();
   t.equal(closes, 1);
   t.same(disk.paths(), []);

@@ -4,7 +4,7 @@ import type { Command } from '../../src/wire/entry_codec.js';
 import type { ConfChange } from '../../src/raft/confchange/conf_change.js';
 import type { ConfState, SnapshotMeta } from '../../src/raft/message.js';
 
-/** What the engine holds about a toy group. */
+/** The engine's record of a toy group. */
 export interface ToyRecord {
   readonly groupId: number;
   readonly replicaId: number;
@@ -17,7 +17,7 @@ export interface ToyRecord {
 
 export type ToyCommand =
   | { readonly op: 'set'; readonly key: string; readonly value: string }
-  /** Sets when the present value is `expected`; result: whether it was. */
+  /** Sets the key if its value is `expected`. The result is whether it did. */
   | { readonly op: 'cas'; readonly key: string; readonly expected: string | null; readonly value: string };
 
 export function toyCommand(command: ToyCommand): Buffer {
@@ -63,24 +63,24 @@ export async function writeRecord(engine: Engine, record: ToyRecord): Promise<vo
   await engine.sync();
 }
 
-/** A map of strings, enough to see what a host does with its groups. */
+/** A minimal state machine for testing the host: a map of strings. */
 export class ToyStateMachine implements StateMachine {
   readonly engine: Engine;
   record: ToyRecord;
   leaderId = 0;
-  /** What happened, in order, for tests that look at it. */
+  /** The history of applied entries and leader changes, for tests to check. */
   readonly applied: { index: number; commands: number }[] = [];
   readonly leaderChanges: { leaderId: number; term: number; isLeader: boolean }[] = [];
   batches = 0;
   /** Called when this replica is no longer a member. */
   onRemoved: () => void = () => undefined;
-  /** Held back for as long as this promise takes. */
+  /** If set, snapshot installation waits for this promise. */
   installGate: Promise<void> | null = null;
   installs = 0;
-  /** Of the snapshots that it writes and reads. */
+  /** The format version of the snapshots that it writes and reads. */
   snapshotFormatVersion = 1;
   readonly snapshotChunkRows: number;
-  /** It is being destroyed: nothing is applied to it, nor written for it, any more. */
+  /** True while the replica is being destroyed. It then applies and writes nothing. */
   takenOut = false;
 
   constructor(engine: Engine, record: ToyRecord, snapshotChunkRows = 2) {

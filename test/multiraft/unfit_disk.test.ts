@@ -30,7 +30,7 @@ function leaders(cluster: Cluster): number[] {
   return groups.map((groupId) => cluster.leaderHost(groupId));
 }
 
-t.test('a host whose disk does not sync hands its leaderships over, and takes none while that lasts', async (t) => {
+t.test('a host with a stalled disk transfers its leaderships and does not campaign', async (t) => {
   const cluster = await ledByFirst();
   const release = holdSyncs(cluster.host(1).disk);
   const { multiRaft } = cluster.host(1);
@@ -77,7 +77,7 @@ t.test('a host that recovered from a stall campaigns again when there is no lead
   await cluster.close();
 });
 
-t.test('an idle disk is not a stalled one, however old its last sync is', async (t) => {
+t.test('an idle disk does not count as stalled, however old its last sync is', async (t) => {
   const cluster = await ledByFirst();
   await cluster.clock.advance(600_000);
   t.match(cluster.host(1).multiRaft.stats(), { diskStalls: 0, syncAgeMs: 0 });
@@ -85,13 +85,13 @@ t.test('an idle disk is not a stalled one, however old its last sync is', async 
   await cluster.close();
 });
 
-t.test('a pause of the whole host is not held against its disk', async (t) => {
+t.test('a pause of the whole host does not count as a disk stall', async (t) => {
   const cluster = await ledByFirst();
   const { disk, runtime, multiRaft } = cluster.host(1);
   const release = holdSyncs(disk);
   void cluster.set(cluster.group(1, 1), 'a', '1');
   await cluster.clock.advance(300);
-  // The clock jumps between two ticks, as it does for an event loop that stood still.
+  // The clock jumps between two ticks, as it does during an event loop stall.
   const nowMs = runtime.nowMs.bind(runtime);
   runtime.nowMs = () => nowMs() + 60_000;
   await cluster.clock.advance(300);
@@ -103,10 +103,10 @@ t.test('a pause of the whole host is not held against its disk', async (t) => {
   await cluster.close();
 });
 
-t.test('where leaderships cannot be handed over, followers stop listening and elect', async (t) => {
+t.test('if transfers fail, followers ignore the stalled host and elect new leaders', async (t) => {
   const cluster = await ledByFirst();
   const release = holdSyncs(cluster.host(1).disk);
-  // Whatever is offered is lost on the way.
+  // Drop every MsgTimeoutNow.
   const { transport } = cluster.host(1);
   const send = transport.sendMessage.bind(transport);
   const timeoutNow = 14;
@@ -124,7 +124,7 @@ t.test('where leaderships cannot be handed over, followers stop listening and el
   await cluster.close();
 });
 
-t.test('with all disks stalled leaders are kept, and everything goes on once they sync', async (t) => {
+t.test('if all disks stall, leaders stay in place and resume when the disks recover', async (t) => {
   const cluster = await ledByFirst();
   const releases = [1, 2, 3].map((hostId) => holdSyncs(cluster.host(hostId).disk));
   const outcome = cluster.set(cluster.group(1, 1), 'a', '1');
@@ -140,7 +140,7 @@ t.test('with all disks stalled leaders are kept, and everything goes on once the
   await cluster.close();
 });
 
-t.test('the threshold of a stall can be set', async (t) => {
+t.test('the stall threshold is configurable', async (t) => {
   const cluster = await ledByFirst({ options: { diskStallMs: 500 } });
   const release = holdSyncs(cluster.host(1).disk);
   void cluster.set(cluster.group(1, 1), 'a', '1');
@@ -150,10 +150,10 @@ t.test('the threshold of a stall can be set', async (t) => {
   await cluster.close();
 });
 
-t.test('a host with a full disk hands its leaderships to hosts with room', async (t) => {
+t.test('a host with a full disk transfers its leaderships to hosts with space', async (t) => {
   const cluster = await ledByFirst();
   cluster.host(2).multiRaft.setDiskSpaceLevel('full');
-  // Its beats say so.
+  // Wait until its beats have reported this.
   await cluster.clock.advance(500);
   cluster.host(1).multiRaft.setDiskSpaceLevel('full');
   await cluster.clock.until(() => leaders(cluster).every((id) => id === 3), 'all are where there is room', 1_500);
@@ -163,7 +163,7 @@ t.test('a host with a full disk hands its leaderships to hosts with room', async
   await cluster.close();
 });
 
-t.test('with all disks full leaders stay where they are, and one that is lost is replaced', async (t) => {
+t.test('if all disks are full, leaders stay in place and failover still works', async (t) => {
   const cluster = await ledByFirst();
   for (const hostId of [2, 3, 1]) {
     cluster.host(hostId).multiRaft.setDiskSpaceLevel('full');
@@ -177,9 +177,9 @@ t.test('with all disks full leaders stay where they are, and one that is lost is
   await cluster.close();
 });
 
-t.test('leaderships that nobody can take do not keep others from leaving', async (t) => {
+t.test('groups without a transfer target do not starve the transfers of other groups', async (t) => {
   const cluster = await Cluster.start({ hosts: 4, options: { heartbeatTicks: 1 } });
-  // As many as are looked at until the first of them is due again.
+  // Use more groups than can be checked before the first one is due again.
   const last = 2 * handoversPerTickMax + 1;
   for (let groupId = 1; groupId < last; groupId++) await cluster.addGroup(groupId, [1, 2, 3], 1);
   await cluster.addGroup(last, [1, 2, 4], 1);
