@@ -1,6 +1,6 @@
 /**
- * What placement answers to the pages of the dashboard, as JSON. Both sides are of one version. Every answer
- * is bounded, however large the cluster is: what is left out is counted.
+ * The JSON responses that placement sends to the dashboard's pages. Both sides always have the same version.
+ * Every response has a bounded size, regardless of the size of the cluster, and counts what it omits.
  */
 export interface Answers {
   readonly overview: Overview;
@@ -16,19 +16,19 @@ export type Page = keyof Answers;
 
 export interface Problem {
   readonly text: string;
-  /** The command that cures it, or that says more. */
+  /** A command that fixes the problem or shows more details. */
   readonly cure: string;
 }
 
 export interface Overview {
   readonly clusterId: number;
-  /** not known yet: not all stores have reported to a new placement leader. */
+  /** `not known yet` means that some stores have not reported to a new placement leader. */
   readonly health: 'sound' | 'unsound' | 'not known yet';
   readonly problems: readonly Problem[];
   readonly problemsLeftOut: number;
-  /** Stores that are being emptied. If one cannot be, a problem says why. */
+  /** The stores that are being drained. If a drain is blocked, a problem gives the reason. */
   readonly drains: readonly Drain[];
-  /** There is no TLS, although other machines may connect. */
+  /** True if TLS is off although other machines can connect. */
   readonly insecure: boolean;
   readonly storesUp: number;
   readonly stores: number;
@@ -40,21 +40,21 @@ export interface Overview {
   readonly samples: readonly Sample[];
 }
 
-/** The cluster during some seconds. */
+/** The cluster's load during an interval of a few seconds. */
 export interface Sample {
-  /** Its end, seconds since the Unix epoch. */
+  /** The end of the interval, in seconds since the Unix epoch. */
   readonly atS: number;
   readonly readsPerS: number;
   readonly writesPerS: number;
-  /** How long writes took at their stores, milliseconds; null: there were none. */
+  /** The write latency at the stores in milliseconds, or null if there were no writes. */
   readonly writeP50Ms: number | null;
   readonly writeP99Ms: number | null;
 }
 
 export interface StoreList {
-  /** Those with remarks first, then by id. */
+  /** Stores with remarks come first. Otherwise they are ordered by id. */
   readonly stores: readonly StoreRow[];
-  /** How many there are that match. */
+  /** The total number of matching stores. */
   readonly matching: number;
 }
 
@@ -72,11 +72,11 @@ export interface StoreRow {
   readonly writeP99Ms: number | null;
   readonly syncP99Ms: number;
   readonly lagP99Ms: number;
-  /** What is wrong with it, for people. */
+  /** Human-readable descriptions of the store's problems. */
   readonly remarks: readonly string[];
 }
 
-/** What a part of placement wants, and what prevents it. */
+/** The action that a checker or scheduler proposes, and what blocks it. */
 export interface Wish {
   readonly by: string;
   readonly wants: string;
@@ -90,22 +90,22 @@ export interface StoreDetail {
 
 export type Measure = 'reads' | 'writes' | 'bytes';
 
-/** For pages about one keyspace. */
+/** The keyspace selection of the pages that show one keyspace. */
 export interface KeyspaceChoice {
   readonly keyspaces: readonly KeyspaceRow[];
   readonly keyspacesLeftOut: number;
-  /** The keyspace that is shown; empty: there is none. */
+  /** The selected keyspace, or an empty string if there is none. */
   readonly keyspace: string;
   readonly isHash: boolean;
 }
 
 export interface KeyMap extends KeyspaceChoice {
   readonly measure: Measure;
-  /** The ends of the columns, seconds since the Unix epoch, oldest first. */
+  /** The end time of each column in seconds since the Unix epoch, oldest first. */
   readonly columnsAtS: readonly number[];
-  /** In the order of their keys. */
+  /** In key order. */
   readonly rows: readonly KeyListRow[];
-  /** The shards with most of it now. */
+  /** The shards with the highest current value of the measure. */
   readonly hottest: readonly ShardRow[];
 }
 
@@ -116,31 +116,31 @@ export interface KeyspaceRow {
 
 export interface KeyListRow {
   readonly start: KeyText;
-  /** Shards in this range now. */
+  /** The current number of shards in this range. */
   readonly shards: number;
-  /** The one with most of it now. */
+  /** The shard in this range with the highest current value. */
   readonly hottestShardId: number;
-  /** Per second, or bytes; one for each column. */
+  /** One value per column, in operations per second or in bytes. */
   readonly values: readonly number[];
 }
 
-/** The beginning of a key or a value. */
+/** A key or value, possibly truncated. */
 export interface KeyText {
   readonly hex: string;
-  /** True: there is more of it. */
+  /** True if it was truncated. */
   readonly isCut: boolean;
 }
 
 export interface ShardRow {
   readonly shardId: number;
   readonly start: KeyText;
-  /** Empty: the end of the keyspace. */
+  /** Empty for the end of the keyspace. */
   readonly end: KeyText;
   readonly readsPerS: number;
   readonly writesPerS: number;
   readonly bytes: number;
   readonly keys: number;
-  /** 0: none is known. */
+  /** 0 if the leader is unknown. */
   readonly leaderStoreId: number;
 }
 
@@ -161,11 +161,11 @@ export interface OperatorRow {
   readonly state: string;
   readonly source: string;
   readonly reason: string;
-  /** What it does now; empty: it has ended. */
+  /** The current step, or an empty string if the operator has finished. */
   readonly step: string;
   readonly stepNumber: number;
   readonly steps: number;
-  /** Milliseconds since it began, and since it ended; null: it has not. */
+  /** The milliseconds since the operator started and since it finished. The latter is null while it runs. */
   readonly ageMs: number;
   readonly endedAgeMs: number | null;
 }
@@ -184,27 +184,27 @@ export interface Drain {
   readonly leaders: number;
   readonly replicas: number;
   readonly bytes: number;
-  /** null: unknown, because nothing leaves, or it was not measured for long enough. */
+  /** null if the drain makes no progress or has not been measured for long enough. */
   readonly remainingMs: number | null;
 }
 
 export interface Data extends KeyspaceChoice {
   /** In the order of their encoded keys. */
   readonly entries: readonly EntryRow[];
-  /** The encoded key from which on the next entries are, in hex; empty: there are no more. */
+  /** The encoded start key of the next page in hex, or an empty string after the last page. */
   readonly next: string;
 }
 
 export interface EntryRow {
   readonly key: KeyText;
-  /** null: values were not asked for. */
+  /** null unless values were requested. */
   readonly value: KeyText | null;
   /** The tag of the codec that wrote the value. */
   readonly codec: number;
   readonly revision: number;
-  /** Milliseconds since the Unix epoch; 0: never. */
+  /** Milliseconds since the Unix epoch, or 0 if the entry does not expire. */
   readonly expiresAtMs: number;
   readonly shardId: number;
-  /** That of the leader first. */
+  /** The leader's store comes first. */
   readonly storeIds: readonly number[];
 }

@@ -1,5 +1,5 @@
 import { Component, createRef, h, type VNode } from './vendor/preact.js';
-// Stands before uPlot, which needs it while it loads.
+// This import must precede uPlot, which reads the language while it loads.
 import './language.js';
 import uPlot from './vendor/uplot.js';
 
@@ -12,15 +12,15 @@ interface ChartProps {
   readonly title: string;
   /** Seconds since the Unix epoch. */
   readonly times: readonly number[];
-  /** At most two: the second is dashed, so that nobody needs the colours. */
+  /** At most two lines. The second is dashed, so they can be told apart without color. */
   readonly lines: readonly Line[];
   readonly format: (value: number | null) => string;
 }
 
 const heightPx = 180;
-/** An axis for less would have fractions. */
+/** A smaller range would put fractions on the axis. */
 const axisMin = 4;
-/** Steps of the time axis, seconds. */
+/** The possible steps of the time axis, in seconds. */
 const minutes = [60, 120, 300, 600];
 const dark = matchMedia('(prefers-color-scheme: dark)');
 
@@ -89,7 +89,7 @@ export class Chart extends Component<ChartProps> {
         cursor: { drag: { x: false, y: false }, points: { size: 7 } },
         series: [
           { label: 'At', value: (_plot, time: number | null) => (time === null ? 'now' : clock(time)) },
-          // Without a pointer the legend tells the newest values.
+          // When the pointer is not on the chart, the legend shows the latest values.
           ...lines.map(({ name }, at) => ({
             label: name,
             stroke: colour(at === 0 ? '--first' : '--second'),

@@ -5,7 +5,7 @@ import { KeyspaceSelect, ShardLink, StoreLink, Table } from './parts.js';
 import { Fragment, h, type VNode } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
 
-/** What is stored under a key, and where? Values are shown to those who ask for them. */
+/** Browses entries and shows where they are stored. Values are shown only on request. */
 export const data: View<'data'> = {
   title: 'Data',
   everyMs: 10_000,
@@ -30,7 +30,7 @@ export const data: View<'data'> = {
               title: 'Stores',
               cell: ({ storeIds }) => storeIds.map((id, at) => [at > 0 && ', ', <StoreLink key={id} id={id} />]),
             },
-            // The longest last: the table scrolls.
+            // The widest column comes last, because the table scrolls.
             ...(withValues ? [{ title: 'Value', cell: (row: EntryRow) => <bdi>{valueText(row)}</bdi> }] : []),
           ]}
         />
@@ -73,14 +73,14 @@ function Search({ answer, asked }: { answer: Data; asked: Readonly<Record<string
   );
 }
 
-/** By tag, as in src/client/kv/codecs.ts. */
+/** Indexed by codec tag, as in src/client/kv/codecs.ts. */
 const codecs = ['bytes', 'JSON', 'text', 'V8', 'counter'];
 
-/** The beginning of a value, as far as its codec is one that people can read. */
+/** Formats the start of a value as readable text, as far as its codec allows. */
 function valueText({ value, codec }: EntryRow): string {
   if (value === null) return '';
   const found = bytesOf(value);
-  // Whoever writes bytes of its own can give them any tag.
+  // Check the length, because a raw client can write any bytes with any tag.
   if (codecs[codec] === 'counter' && found.length === 8) return String(new DataView(found.buffer).getBigInt64(0));
   return printable(found, value.isCut) + (value.isCut ? '…' : '');
 }

@@ -1,10 +1,10 @@
-/** Numbers for people. */
+/** Formats numbers for display. */
 
 export function count(value: number): string {
   return Math.round(value).toLocaleString('en');
 }
 
-/** With a unit that keeps it below 1,024. */
+/** Picks the unit that keeps the number below 1,024. */
 export function bytes(value: number): string {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'];
   const power = Math.min(units.length - 1, Math.floor(Math.log2(Math.max(1, value)) / 10));
@@ -32,7 +32,7 @@ export function plural(value: number, noun: string): string {
   return `${count(value)} ${noun}${value === 1 ? '' : 's'}`;
 }
 
-/** Three digits, or all of those before the point. */
+/** Shows two decimals below 10, one below 100, and none above. */
 function significant(value: number): string {
   const digits = value >= 100 ? 0 : value >= 10 ? 1 : 2;
   return value.toLocaleString('en', { maximumFractionDigits: digits });

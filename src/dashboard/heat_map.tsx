@@ -6,7 +6,7 @@ import { linkTo } from './view.js';
 
 interface HeatMapProps {
   readonly map: KeyMap;
-  /** What the colours stand for. */
+  /** The name of the measure that the colors show. */
   readonly name: string;
   readonly format: (value: number) => string;
 }
@@ -18,20 +18,20 @@ interface Cell {
 
 const dark = matchMedia('(prefers-color-scheme: dark)');
 
-/** A map is not wider than this many columns while it is young, pixels are shared among them. */
+/** The width is divided into at least this many columns, even while the history is shorter. */
 const columnsMin = 45;
 const rowPxMin = 4;
 const heightPx = 430;
 const axisPx = 22;
-/** From one label of a row to the next, and how much of the width labels may take. */
+/** The minimum distance between row labels, and the maximum share of the width that they take. */
 const labelPx = 15;
 const labelsShareMax = 0.2;
-/** Between the labels and the map. */
+/** The gap between the labels and the map. */
 const gapPx = 10;
 
 /**
- * Keys from top to bottom, time from left to right. The arrow keys move a mark over the cells, as the pointer
- * does; the line below says what is there, and Enter or a click opens the shard.
+ * A heat map with keys from top to bottom and time from left to right. The pointer or the arrow keys select a
+ * cell, the caption describes it, and Enter or a click opens its shard.
  */
 export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
   override state: { at: Cell | null } = { at: null };
@@ -59,7 +59,7 @@ export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
     return Math.max(1, ...this.props.map.rows.map(({ values }) => Math.max(0, ...values)));
   }
 
-  /** The place of a cell, right of the labels. The newest column is at the right edge. */
+  /** Returns the rectangle of a cell. The newest column is at the right edge. */
   private placeOf({ row, column }: Cell, width: number, height: number): [x: number, y: number, w: number, h: number] {
     const { rows, columnsAtS } = this.props.map;
     const w = (width - this.labelsPx) / Math.max(columnsMin, columnsAtS.length);
@@ -76,7 +76,7 @@ export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
     canvas.width = Math.round(width * scale);
     canvas.height = Math.round(clientHeight * scale);
     context.scale(scale, scale);
-    // Neighbours meet at the same whole pixel, so that no seam shows.
+    // Snap to device pixels, so that no seams show between cells.
     const snapped = (at: number): number => Math.round(at * scale) / scale;
     const height = clientHeight - axisPx;
     const { rows, columnsAtS, isHash } = this.props.map;
@@ -162,7 +162,7 @@ export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
 
   private readonly leave = (): void => this.setState({ at: null });
 
-  /** What is under the mark, in words. */
+  /** A description of the selected cell. */
   private get words(): string {
     const { map, format } = this.props;
     const { at } = this.state;
@@ -210,7 +210,7 @@ const steps: Readonly<Partial<Record<string, Cell>>> = {
   ArrowRight: { row: 0, column: 1 },
 };
 
-/** The beginning of a text that is too wide. */
+/** Truncates text with an ellipsis to fit the width. */
 function fitting(context: CanvasRenderingContext2D, text: string, width: number): string {
   if (context.measureText(text).width <= width) return text;
   let length = text.length - 1;
@@ -218,7 +218,7 @@ function fitting(context: CanvasRenderingContext2D, text: string, width: number)
   return `${text.slice(0, length)}…`;
 }
 
-/** part: from 0 to 1. */
+/** Interpolates the color ramp at `part`, from 0 to 1. */
 function colourAt(ramp: readonly string[], part: number): string {
   const place = Math.min(1, Math.max(0, part)) * (ramp.length - 1);
   const before = Math.min(ramp.length - 2, Math.floor(place));

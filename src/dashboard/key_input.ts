@@ -1,8 +1,8 @@
 import { hex, separator, tupleMark } from './key_text.js';
 
 /**
- * What somebody types to find keys, as the bytes with which these begin, in hex: a text, a tuple as JSON, or
- * bytes as 0x and hex digits. The bytes of a tuple are those of src/client/kv/key_codec.ts.
+ * Converts search input to a key prefix in hex. The input is text, a tuple in JSON, or bytes as 0x followed
+ * by hex digits. Tuples are encoded as in src/client/kv/key_codec.ts.
  */
 export function prefixOf(typed: string): string {
   if (/^0x([0-9a-f]{2})+$/i.test(typed)) return typed.slice(2).toLowerCase();

@@ -1,16 +1,16 @@
 import type { KeyText } from './answers.js';
 
 /**
- * Keys for people. They are bytes of users, and splits may cut them anywhere. A key that src/client/kv made
- * from a tuple is shown as that tuple; other bytes that are no text as \xNN.
+ * Formats keys for display. Keys are arbitrary user bytes, and a split key may be cut anywhere. A key that
+ * src/client/kv encoded from a tuple is shown as that tuple. Other non-text bytes are shown as \xNN.
  */
 
 export const tupleMark = 0xf9;
 export const separator = 1;
-/** Slots of a hash keyspace. Each has four tokens, the first two bytes of its keys. */
+/** The first two bytes of a key in a hash keyspace are its token, and each slot has four tokens. */
 const tokensPerSlot = 4;
 
-/** What a range begins with. */
+/** Formats a key or range boundary. */
 export function keyText(key: KeyText, isHash: boolean): string {
   if (key.hex === '') return isHash ? 'slot 0' : 'first key';
   const found = bytesOf(key);
@@ -27,7 +27,7 @@ export function bytesOf({ hex: digits }: Pick<KeyText, 'hex'>): Uint8Array {
   return Uint8Array.from(digits.match(/../g) ?? [], (pair) => parseInt(pair, 16));
 }
 
-/** Text as it is, without characters that would change how the text around it is shown. */
+/** Decodes UTF-8 text. Falls back to escapes if it is invalid or could affect how nearby text renders. */
 export function printable(found: Uint8Array, isCut = false): string {
   try {
     const text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(found, { stream: isCut });
@@ -57,7 +57,7 @@ function tupleText(found: Uint8Array): string {
   return `[${parts.join(', ')}]`;
 }
 
-/** One part, and where the next one begins; null: the key ends within it. */
+/** Returns one tuple part and the offset of the next, which is null if the key is cut within the part. */
 function partAt(found: Uint8Array, start: number): [text: string, next: number | null] {
   switch (found[start]) {
     case 1: {
@@ -86,7 +86,7 @@ function partAt(found: Uint8Array, start: number): [text: string, next: number |
   }
 }
 
-/** Bytes up to their end mark 00, in which 00 ff stands for 00. */
+/** Reads bytes up to the terminator 00. The sequence 00 ff is an escaped 00. */
 function contentAt(found: Uint8Array, start: number): [content: Uint8Array, next: number | null] {
   const content: number[] = [];
   for (let at = start; at < found.length; at++) {
@@ -98,7 +98,7 @@ function contentAt(found: Uint8Array, start: number): [content: Uint8Array, next
   return [Uint8Array.from(content), null];
 }
 
-/** The sign bit is inverted; of a negative number all bits are. */
+/** The encoding inverts the sign bit, or all bits of a negative number. */
 function numberAt(found: Uint8Array, at: number): number {
   const own = Uint8Array.from(found.subarray(at, at + 8));
   const isPositive = (own[0] ?? 0) >= 0x80;

@@ -8,7 +8,7 @@ import { linkTo, type View } from './view.js';
 
 const measures: Readonly<Record<Measure, string>> = { writes: 'Writes', reads: 'Reads', bytes: 'Bytes' };
 
-/** Which keys are hot? */
+/** Shows which key ranges are hot. */
 export const keys: View<'keys'> = {
   title: 'Key map',
   everyMs: 5_000,

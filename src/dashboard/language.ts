@@ -1,5 +1,5 @@
 /**
- * uPlot makes a number format for the browser's language while it loads. Some browsers name one that Intl
- * refuses ("en-US@posix"), and the page would stay empty. The dashboard is in English for everybody.
+ * uPlot creates a number format for the browser's language while it loads. Some browsers report one that Intl
+ * rejects ("en-US@posix"), which would leave the page blank. The dashboard is always in English.
  */
 Object.defineProperty(navigator, 'language', { value: 'en' });

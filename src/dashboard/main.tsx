@@ -10,26 +10,26 @@ import { Component, type ComponentChildren, h, render, type VNode } from './vend
 import { linkTo, type View } from './view.js';
 
 /**
- * The dashboard: asks placement what the address names, again and again, and shows the answer.
+ * The dashboard polls placement for the page that the URL names and renders the response.
  *
- * What comes from the cluster, keys of users above all, is shown as text; nothing here makes markup of it. A
- * token stays in this tab (sessionStorage) and goes out in a header only, so no other site can use it.
+ * All data from the cluster, especially user keys, is rendered as text and never as markup. The token is kept
+ * in this tab's sessionStorage and sent only in a header, so other sites cannot use it.
  */
 
 const views: { readonly [P in Page]: View<P> } = { overview, stores, store, keys, shard, moves, data };
 const listed: readonly Page[] = ['overview', 'stores', 'keys', 'data', 'moves'];
-/** The listed page that a page belongs to. */
+/** The navigation entry that each detail page belongs to. */
 const parents: Partial<Record<Page, Page>> = { store: 'stores', shard: 'keys' };
 const tokenKey = 'skerry-token';
 
-/** An address is `#page?name=value`. */
+/** Parses a URL fragment of the form `#page?name=value`. */
 function placeOf(hash: string): { page: Page; about: URLSearchParams } {
   const [name = '', query = ''] = hash.slice(1).split('?');
   const page = Object.keys(views).find((known): known is Page => known === name) ?? 'overview';
   return { page, about: new URLSearchParams(query) };
 }
 
-/** An answer with the page that it is for. */
+/** A response and the page that it belongs to. */
 interface Shown {
   readonly page: Page;
   readonly about: URLSearchParams;
@@ -40,21 +40,21 @@ interface State {
   readonly hash: string;
   readonly shown: Shown | null;
   readonly shownAtS: number;
-  /** Why the last question had no answer; empty: it had one. */
+  /** The error of the last request, or an empty string if it succeeded. */
   readonly trouble: string;
-  /** Who asks is not known, or may not see this. */
+  /** True if the user is not authenticated or lacks permission for this page. */
   readonly wantsToken: boolean;
 }
 
 class Dashboard extends Component<object, State> {
   override state: State = { hash: location.hash, shown: null, shownAtS: 0, trouble: '', wantsToken: false };
   private timer = 0;
-  /** Ends a question that nobody waits for any more. */
+  /** Aborts a request whose response is no longer needed. */
   private asking = new AbortController();
 
   override componentDidMount(): void {
     addEventListener('hashchange', () => this.go());
-    // A page that nobody sees asks nothing.
+    // A hidden tab does not poll.
     document.addEventListener('visibilitychange', () => this.go());
     this.go();
   }
@@ -144,13 +144,13 @@ class Dashboard extends Component<object, State> {
   }
 }
 
-/** A page with its own answer: which of them it is, the compiler cannot follow. */
+/** Renders a page. The cast is needed because the compiler cannot correlate the page and its response. */
 function contentOf({ page, answer, about }: Shown): ComponentChildren {
   const { show } = views[page] as View<Page>;
   return show(answer, about);
 }
 
-/** The address says which page it is, so it cannot name a place within the page. */
+/** Focuses the content directly, because the URL fragment selects the page and cannot be an anchor. */
 function skip(event: MouseEvent): void {
   event.preventDefault();
   document.getElementById('main')?.focus();

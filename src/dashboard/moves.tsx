@@ -3,7 +3,7 @@ import { Operators, StoreLink, Table } from './parts.js';
 import { Fragment, h } from './vendor/preact.js';
 import type { View } from './view.js';
 
-/** What does placement do, and why? */
+/** Shows placement's running and finished operators, with their reasons. */
 export const moves: View<'moves'> = {
   title: 'Moves',
   everyMs: 1_000,

@@ -5,7 +5,7 @@ import { State, StoreLink } from './parts.js';
 import { type ComponentChildren, Fragment, h, type VNode } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
 
-/** Is it well, and what does it do? */
+/** Shows the health and load of the cluster. */
 export const overview: View<'overview'> = {
   title: 'Overview',
   everyMs: 2_000,
@@ -75,7 +75,7 @@ function Health({ health, problems, problemsLeftOut, drains, insecure }: Overvie
   );
 }
 
-/** Leaders leave in both cases, replicas only when a store is drained. */
+/** Maintenance moves only leaders off a store. A drain also moves its replicas. */
 function drainText({ state, leaders, replicas, remainingMs }: Drain): string {
   const isDrained = state === 'draining';
   const left = isDrained ? replicas : leaders;

@@ -3,7 +3,7 @@ import { count, duration } from './format.js';
 import { type ComponentChildren, Fragment, h, type VNode } from './vendor/preact.js';
 import { linkTo } from './view.js';
 
-/** What several pages show in the same way. */
+/** Components that several pages share. */
 
 export interface Column<Row> {
   readonly title: string;
@@ -12,16 +12,16 @@ export interface Column<Row> {
 }
 
 interface TableProps<Row> {
-  /** What it lists, for those who hear the page. */
+  /** The table's name for screen readers. */
   readonly label: string;
   readonly columns: readonly Column<Row>[];
   readonly rows: readonly Row[];
   readonly keyOf: (row: Row) => string | number;
-  /** Said when there are no rows. */
+  /** The text to show if there are no rows. */
   readonly none: string;
 }
 
-/** The first column names the row. On a narrow screen a table scrolls by itself. */
+/** The first column is the row header. On a narrow screen the table scrolls independently of the page. */
 export function Table<Row>({ label, columns, rows, keyOf, none }: TableProps<Row>): VNode {
   if (rows.length === 0) return <p class="none">{none}</p>;
   return (
@@ -58,7 +58,7 @@ export function Table<Row>({ label, columns, rows, keyOf, none }: TableProps<Row
   );
 }
 
-/** A state in words. The sign in front repeats it for the eye, by its shape as well as its colour. */
+/** A status text with an indicator that differs in both shape and color. */
 export function State({ tone, children }: { tone: 'good' | 'bad' | 'calm'; children: ComponentChildren }): VNode {
   return <span class={`state ${tone}`}>{children}</span>;
 }

@@ -4,7 +4,7 @@ import { Operators, State, StoreLink, Table, Wishes } from './parts.js';
 import { Fragment, h } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
 
-/** One shard: where it is, what happened to it, and what will. */
+/** Shows one shard: its replicas, its history and the pending scheduling decisions. */
 export const shard: View<'shard'> = {
   title: 'Shard',
   everyMs: 2_000,

@@ -4,7 +4,7 @@ import { State, StoreLink, Table, Wishes } from './parts.js';
 import { Fragment, h, type VNode } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
 
-/** Which store has trouble, and which has most to do? */
+/** Shows the state and load of each store. */
 export const stores: View<'stores'> = {
   title: 'Stores',
   everyMs: 2_000,
@@ -46,7 +46,7 @@ export const stores: View<'stores'> = {
 
 function search({ currentTarget }: { readonly currentTarget: HTMLInputElement }): void {
   const find = currentTarget.value;
-  // Nobody wants to go back letter by letter.
+  // Replace the history entry, so that Back does not step through every keystroke.
   location.replace(linkTo('stores', find === '' ? {} : { find }));
 }
 
@@ -66,7 +66,7 @@ function diskOf({ usedBytes, capacityBytes }: StoreRow): VNode {
   );
 }
 
-/** Why does it get, or lose, shards? */
+/** Explains why a store gains or loses shards. */
 export const store: View<'store'> = {
   title: 'Store',
   everyMs: 2_000,

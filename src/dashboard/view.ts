@@ -2,12 +2,12 @@ import type { Answers, Page } from './answers.js';
 import type { ComponentChildren } from './vendor/preact.js';
 
 /**
- * One page. Its address is `#page?name=value`, and /api/page?name=value has its answer: so every state of a
- * page is a link, and all that is done on a page is following one.
+ * A dashboard page. Its URL fragment is `#page?name=value`, and it gets its data from /api/page?name=value.
+ * Every state of a page therefore has a link, and every interaction follows one.
  */
 export interface View<P extends Page> {
   readonly title: string;
-  /** Milliseconds from one answer to the next question. */
+  /** The delay between a response and the next request, in milliseconds. */
   readonly everyMs: number;
   readonly show: (answer: Answers[P], about: URLSearchParams) => ComponentChildren;
 }

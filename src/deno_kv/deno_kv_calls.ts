@@ -12,20 +12,23 @@ import { HttpRefusal } from './http_refusal.js';
 import { metadataMs } from './limits.js';
 import { rangesOf, wireEntry, writeOf } from './messages.js';
 
-/** What a caller may do, by the rules of this moment. @throws HttpRefusal */
+/**
+ * Returns the caller's current permissions, or null if it is unrestricted.
+ * @throws HttpRefusal
+ */
 export type DatabasePermissions = () => KeyspaceRights | null;
 
-/** Where the data path begins, for all versions. Clients that may read in the past use the second one. */
+/** The data path endpoints for all protocol versions. The second one serves eventually consistent reads. */
 export const dataPath = '/data';
 export const eventualPath = '/eventual';
 
-/** Names a database in the form that the protocol wants. */
+/** Returns the id of a database in the UUID format that the protocol requires. */
 export function databaseIdOf({ client }: Source): string {
   const hex = createHash('sha256').update(`${client.clusterId}/${client.keyspaceId}`).digest('hex');
   return [hex.slice(0, 8), hex.slice(8, 12), hex.slice(12, 16), hex.slice(16, 20), hex.slice(20, 32)].join('-');
 }
 
-/** The metadata exchange: what a client has to know. */
+/** Handles the metadata exchange, which gives a client the protocol version and the endpoints. */
 export function describe(database: Source, token: string, body: Buffer): string {
   const version = [3, 2].find((one) => supportedVersions(body).includes(one));
   if (version === undefined) throw new HttpRefusal(400, 'this server supports only versions 2 and 3 of KV Connect');
@@ -36,20 +39,20 @@ export function describe(database: Source, token: string, body: Buffer): string 
       { url: dataPath, consistency: 'strong' },
       { url: eventualPath, consistency: 'eventual' },
     ],
-    // That of the caller: it is judged again with each call.
+    // Return the caller's own token, which is authenticated again on each request.
     token,
     expiresAt: new Date(database.runtime.wallMs() + metadataMs).toISOString(),
   });
 }
 
 function supportedVersions(body: Buffer): readonly unknown[] {
-  // Without a body it is version 1.
+  // Version 1 clients send no body.
   if (body.length === 0) return [];
   try {
     const request = JSON.parse(body.toString('utf8')) as { readonly supportedVersions?: unknown } | null;
     if (Array.isArray(request?.supportedVersions)) return request.supportedVersions;
   } catch {
-    // Told below.
+    // Reported below.
   }
   throw new HttpRefusal(400, 'the metadata exchange requires a JSON body with a `supportedVersions` list');
 }
@@ -63,7 +66,8 @@ export async function snapshotRead(
   const ranges = rangesOf(decoded(wire.SnapshotRead, body));
   checkRanges(ranges);
   const { read = null } = rights() ?? {};
-  // The npm package `@deno/kv` reads an entry as the first one from its key on, which may be of others.
+  // The npm package `@deno/kv` gets a key by reading the first entry at or after it. That entry may be one
+  // that the caller cannot read, so the results are filtered.
   const mayRead = ({ start, end, limit }: ReadRange): boolean =>
     read === null || read.hasRange(start, end) || (limit === 1 && read.has(start));
   if (!ranges.every(mayRead)) throw denied('read');
@@ -98,7 +102,7 @@ function judgeWrite({ checks, mutations, messages }: DenoWrite, rights: Keyspace
   if (!written.every((key) => rights.write.has(key))) throw denied('write');
 }
 
-/** The states of the watched keys, each message with its length in front. */
+/** Yields the states of the watched keys as length-prefixed messages. */
 export async function* watch(
   database: Source,
   rights: DatabasePermissions,
@@ -110,7 +114,7 @@ export async function* watch(
   for await (const entries of watchKeys(database, keys, signal)) {
     const { read = null } = rights() ?? {};
     if (read !== null && !keys.every((key) => read.has(key))) throw denied('read');
-    // Deno takes an entry that is left out as unchanged for one that is gone.
+    // Always send all entries, because Deno treats one that is omitted as unchanged as if it were deleted.
     const outputs = entries.map((entry) => ({
       changed: true,
       entryIfChanged: entry === null ? undefined : wireEntry(entry),
@@ -119,14 +123,14 @@ export async function* watch(
   }
 }
 
-/** Of nothing it is a sign of life. */
+/** Adds the length prefix. An empty message is a keepalive. */
 export function framed(message: Uint8Array): Buffer {
   const length = Buffer.alloc(4);
   length.writeUInt32LE(message.length);
   return Buffer.concat([length, message]);
 }
 
-/** What a caller is told who is known and lacks a grant. */
+/** The error for an authenticated caller that lacks a grant. */
 function denied(grant: 'read' | 'write'): HttpRefusal {
   return new HttpRefusal(403, `this user needs the ${grant} grant for these keys`);
 }

@@ -13,27 +13,27 @@ import { HttpRefusal, later, refusalFor } from './http_refusal.js';
 import { arrivingBytesMax, closeGraceMs, openWaitMs, requestBytesMax, requestMsMax, watchPingMs } from './limits.js';
 
 export interface DenoKvServerOptions {
-  /** host:port; port 0: a free one. */
+  /** The host:port to listen on. Port 0 picks a free port. */
   readonly address: string;
   readonly tls: ServerTls | null;
-  /** How the cluster is reached, and the keyspace of the database. It is created if there is none. */
+  /** How to reach the cluster, and the keyspace of the database. It is created if it does not exist. */
   readonly cluster: KeyspaceOptions;
   readonly admit: (caller: Credentials) => Admission;
   readonly runtime: Runtime;
   readonly logger: Logger;
 }
 
-/** A store's port for KV Connect. Requests wait a while for the cluster, then they get 503. */
+/** A store's KV Connect listener. Requests wait up to openWaitMs for the cluster and then fail with 503. */
 export class DenoKvServer {
   private readonly options: DenoKvServerOptions;
   private readonly server: SocketServer;
   private readonly keyspace: KeyspaceOpener;
   private readonly database: Promise<Source>;
-  /** Ends watches when the server closes. */
+  /** Aborts the watches when the server closes. */
   private readonly over = new AbortController();
-  /** Requests whose answers are under way. */
+  /** The requests in progress. */
   private readonly running = new Set<Promise<void>>();
-  /** Bytes of requests that have not arrived as a whole. */
+  /** The buffered bytes of partially received requests. */
   private arrivingBytes = 0;
 
   private constructor(options: DenoKvServerOptions, server: SocketServer) {
@@ -60,8 +60,8 @@ export class DenoKvServer {
   }
 
   /**
-   * Answers what has begun, within closeGraceMs: clients would repeat a write whose connection broke, though
-   * it took effect.
+   * Waits up to closeGraceMs for requests in progress, because clients would retry an applied write if its
+   * connection broke.
    */
   async close(): Promise<void> {
     this.over.abort();
@@ -74,7 +74,7 @@ export class DenoKvServer {
     const answered = this.answer(exchange)
       .catch((error: unknown) => {
         const { status, message } = refusalFor(error);
-        // A stream that has begun can only be cut off. Its client asks again.
+        // Once a stream has started, it can only be aborted. The client then retries.
         if (exchange.hasAnswer()) exchange.cut();
         else exchange.answer(status, 'text/plain; charset=utf-8').end(`${message}\n`);
       })
@@ -121,7 +121,7 @@ export class DenoKvServer {
   private tokenOf({ socket, method, headers }: HttpExchange): string {
     const refusal = refusalOn(socket, this.options.tls);
     if (refusal !== null) throw new HttpRefusal(403, refusal);
-    // Browsers say so. A page must not reach a store that believes everybody on its machine.
+    // Browsers send an Origin header. A web page must not reach a store that trusts all local clients.
     if (headers.origin !== undefined) throw new HttpRefusal(403, 'KV Connect does not accept requests from web pages');
     if (method !== 'POST') throw new HttpRefusal(405, 'KV Connect accepts only POST requests');
     const token = parseBearerToken(headers.authorization ?? '');
@@ -130,7 +130,7 @@ export class DenoKvServer {
     return token;
   }
 
-  /** A request as a whole. What is too large is read to its end: the client hears of it then. */
+  /** Reads the request body. An oversized body is drained, so that the client receives the error. */
   private async read({ body, cut }: HttpExchange): Promise<Buffer> {
     const late = this.options.runtime.after(requestMsMax, cut);
     const chunks: Buffer[] = [];
@@ -159,7 +159,7 @@ export class DenoKvServer {
     const gone = new AbortController();
     const { signal } = gone;
     void exchange.closed.then(() => gone.abort());
-    // Its client asks another time. It may not read, so that the stream would never end by itself.
+    // Abort the stream, because it would never end if the client does not read. The client then retries.
     this.over.signal.addEventListener('abort', () => exchange.cut(), { signal });
     let answer: Writable | null = null;
     const ping = this.options.runtime.every(watchPingMs, () => {
@@ -168,7 +168,7 @@ export class DenoKvServer {
     try {
       for await (const frame of frames(signal)) {
         answer ??= exchange.answer(200, 'application/octet-stream');
-        // Changes gather in the store while a client does not read.
+        // Backpressure: changes are coalesced in the store while the client does not read.
         if (!answer.write(frame)) await drained(answer);
       }
     } catch (error) {

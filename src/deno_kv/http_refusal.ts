@@ -2,12 +2,12 @@ import { SkerryError, type SkerryErrorCode } from '../client/index.js';
 import { DenoKvError } from './data/values.js';
 
 /**
- * A request that is answered with a status and a text. Deno's clients repeat a request after any 5xx, for as
- * long as it takes, also a write. After a 4xx they throw an error with the text. So:
+ * An error response with an HTTP status and a message. Deno's clients retry every request indefinitely after
+ * a 5xx, including writes, and throw an error with the message after a 4xx. The statuses therefore mean:
  *
- *   5xx   nothing took effect, and it may work later
- *   409   nobody knows whether the write took effect
- *   else  nothing took effect, and it never will
+ *   5xx    nothing was applied, and a retry may succeed
+ *   409    the outcome of the write is unknown
+ *   other  nothing was applied, and a retry will not succeed
  */
 export class HttpRefusal extends Error {
   readonly status: number;
@@ -19,7 +19,7 @@ export class HttpRefusal extends Error {
 }
 
 export const later = 503;
-/** What a cluster gets over. */
+/** The transient errors. */
 const passing: ReadonlySet<SkerryErrorCode> = new Set([
   'DEADLINE_EXCEEDED',
   'ABORTED',

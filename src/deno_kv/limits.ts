@@ -2,62 +2,62 @@ import { assert } from '../base/assert.js';
 import type { DelayBounds } from '../base/backoff.js';
 import { commandBytesMax, commandOpsMax, keyBytesMax } from '../base/limits.js';
 
-/** Limits of Deno KV. Programs rely on some of them, so they are Deno's own, and not those of a store. */
+/** The limits of the Deno KV frontend. Request limits match Deno's, because programs rely on them. */
 
-/** The keyspace of the database, unless another one is named. */
+/** The default keyspace of the database. */
 export const denoKeyspace = 'deno';
 
 export const denoKeyBytesMax = 2_048;
 export const denoValueBytesMax = 64 * 1024;
-/** Ranges of one read, and entries that it may ask for altogether. */
+/** The ranges in one read, and the sum of their limits. */
 export const rangesMax = 10;
 export const rangeEntriesMax = 1_000;
-/** Entries that a list of our own client reads at a time. */
+/** The batch size of list() in openKv(). */
 export const listBatchDefault = 100;
 export const listBatchMax = 500;
 export const checksMax = 100;
-/** Mutations and messages of one write, and the bytes of their keys and values. */
+/** The mutations and messages in one write, and the total size of their keys and values. */
 export const mutationsMax = 1_000;
 export const writeBytesMax = 800 * 1024;
 export const watchedKeysMax = 10;
 
-/** One message of a queue. */
+/** The limits of one queue message. */
 export const undeliveredKeysMax = 10;
 export const backoffsMax = 10;
 export const backoffMsMax = 60 * 60 * 1000;
 export const delayMsMax = 30 * 24 * 60 * 60 * 1000;
-/** Pauses after failed deliveries of a message that names none. */
+/** The default backoff schedule for failed deliveries. */
 export const backoffsDefault: readonly number[] = [100, 1_000, 5_000, 30_000, 60_000];
-/** Messages that one process handles at a time. */
+/** The messages that one listener handles concurrently. */
 export const handledMessagesMax = 100;
-/** A message comes back so long after its process was last heard of. */
+/** A message is redelivered this long after its lease was last renewed. */
 export const messageLeaseMs = 15_000;
-/** How often a listener looks at the queue without being told to. */
+/** The interval at which a listener polls the queue without a notification. */
 export const queuePollMsMax = 5_000;
-/** Pauses of a listener that cannot reach the queue. */
+/** The backoff of a listener that cannot reach the queue. */
 export const queueRetryDelays: DelayBounds = { firstMs: 100, maxMs: 5_000 };
-/** Keys that tell listeners of new messages. Several, so that writers seldom meet at one. */
+/** The keys that notify listeners of new messages. There are several to reduce write contention. */
 export const bellsMax = 16;
 
-/** How often a write is planned anew because another one came between. */
+/** The attempts of a write that conflicts with concurrent writes. */
 export const conflictsMax = 256;
-/** How often ranges of several shards are read to find them as they were at one moment. */
+/** The attempts to read a consistent snapshot of ranges in several shards. */
 export const snapshotTriesMax = 10;
-/** An HTTP request: the largest write with its framing. */
+/** The size of an HTTP request, which is enough for the largest write with its framing. */
 export const requestBytesMax = 2 * 1024 * 1024;
-/** How long one may take to arrive. */
+/** The timeout for receiving a request. */
 export const requestMsMax = 30_000;
-/** Bytes of all requests that have not arrived as a whole. Past it further ones are to come again. */
+/** The total size of partially received requests. Above it, requests fail with 503. */
 export const arrivingBytesMax = 64 * 1024 * 1024;
-/** How long a server that closes goes on with what has begun: longer than a write may take. */
+/** How long a closing server waits for requests in progress. It exceeds the timeout of a write. */
 export const closeGraceMs = 12_000;
-/** How long a request waits for a store that has only just started. */
+/** How long a request waits for a store that has just started. */
 export const openWaitMs = 5_000;
-/** How long a client may use what it was told of the database, and its token. Then it asks again. */
+/** How long a client may use the database metadata and token before it fetches them again. */
 export const metadataMs: number = 60 * 60 * 1000;
-/** Watches keep writers of their keys away so often at most: many clients may watch the same keys. */
+/** A watch waits this long before it locks its keys, because many clients may watch the same keys. */
 export const watchPauseMs = 100;
-/** A watch without changes sends a sign of life so often. */
+/** The keepalive interval of a watch. */
 export const watchPingMs = 5_000;
 
 assert(denoKeyBytesMax + 32 <= keyBytesMax, 'a key with its versionstamp fits a key of the store');

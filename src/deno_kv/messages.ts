@@ -12,7 +12,7 @@ import {
   versionstampOf,
 } from './data/values.js';
 
-/** The messages of KV Connect, and what they stand for here. Each throws DenoKvError. */
+/** Converts between KV Connect messages and the internal types. Invalid input throws DenoKvError. */
 
 const { Encoding, MutationKind } = wire;
 const numberBytes = 8;
@@ -20,7 +20,7 @@ const none: Buffer = Buffer.alloc(0);
 
 export function rangesOf({ ranges }: wire.SnapshotRead): ReadRange[] {
   return ranges.map(({ start, end, limit, reverse }) => {
-    // The npm package `@deno/kv` asks so for one of several entries, and takes no other.
+    // This is how getMany() of the npm package `@deno/kv` requests a key. It accepts no other entry.
     const isOfKey = ranges.length > 1 && limit === 1 && end.length === 1 && end[0] === 0xff;
     if (isOfKey) return rangeOfKey(Buffer.from(start));
     return { start: Buffer.from(start), end: Buffer.from(end), limit, reverse };
@@ -44,7 +44,7 @@ function mutationOf(mutation: wire.EntryMutation): DenoMutation {
   const value = storedOf(mutation.value);
   switch (mutation.kind) {
     case MutationKind.SET:
-      // Deno says -1 for never, too.
+      // Deno also sends -1 for an entry that does not expire.
       return { type: 'set', key, value, expiresAtMs: Math.max(0, mutation.expireAtMs) };
     case MutationKind.SUM:
       return { type: 'sum', key, value, bounds: boundsOf(mutation) };
@@ -90,7 +90,7 @@ export function wireEntry(entry: KeyEntry): wire.Entry {
     value.writeBigUInt64LE(number);
     return { key, value, encoding: Encoding.LE64, versionstamp };
   }
-  // What other clients of the cluster have written in a way of their own is bytes for Deno.
+  // Deno sees values that other clients wrote with other codecs as bytes.
   const encoding = tag === codecs.v8.tag ? Encoding.V8 : Encoding.BYTES;
   return { key, value: entry.value, encoding, versionstamp };
 }

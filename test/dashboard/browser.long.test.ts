@@ -8,31 +8,31 @@ import { AdminClient, SkerryClient } from '../../src/client/index.js';
 import { clusterFor } from '../cluster/support.js';
 import { findBrowser, startBrowser } from './support/browser.js';
 
-// A guard against hanging: the machine may be busy.
+// The timeout only guards against hangs. It is generous because the machine may be busy.
 t.setTimeout(280_000);
 const patience = { timeout: 60_000 };
 
 const path = findBrowser();
 const skip = path === null && 'NOT TESTED: there is no Chromium on the PATH, nor in SKERRY_BROWSER';
 
-/** A name that would run as a program if it ever became markup. */
+/** A key that would run a script if it were ever rendered as markup. */
 const markup = '<img src=x onerror=alert(1)>';
 
-t.test('a browser shows what happens to a cluster', { skip }, async (t) => {
+t.test('the dashboard shows the state of a cluster in a browser', { skip }, async (t) => {
   const cluster = await clusterFor(t, { placementFlags: ['--store-disconnect-ms', '2000'] });
   await cluster.createKeyspace('default', { splitKeys: [markup, 'm'] });
   const client = await SkerryClient.connect(cluster.connection);
   const browser = await startBrowser(must(path, 'a browser'));
   t.teardown(() => browser.close());
   t.teardown(() => client.close());
-  // Some Chromiums name this language, which Intl refuses.
+  // Some Chromium builds report this language, which Intl rejects.
   const context = await browser.newContext({ locale: 'en-US@posix' });
   context.setDefaultTimeout(patience.timeout);
   const page = await context.newPage();
   const wrong: string[] = [];
   page.on('pageerror', (error) => wrong.push(String(error)));
   page.on('console', (message) => {
-    // A refused question is one of these, and is shown on the page.
+    // A rejected request logs this message, and the page shows its error.
     if (message.type() === 'error' && !message.text().startsWith('Failed to load resource')) wrong.push(message.text());
   });
   page.on('dialog', (dialog) => wrong.push(`a dialog: ${dialog.message()}`));
@@ -41,7 +41,7 @@ t.test('a browser shows what happens to a cluster', { skip }, async (t) => {
   });
   const open = (name: string): Promise<void> => page.getByRole('navigation').getByRole('link', { name }).click();
 
-  await t.test('load is seen in figures and on the key map, which the keyboard can read', async () => {
+  await t.test('shows load in the overview and on the key map, which supports the keyboard', async () => {
     await page.goto(cluster.dashboard);
     await page.getByText('Healthy: every shard').waitFor();
     t.match(await figure(page, 'Stores up').innerText(), /3\s+of 3/);
@@ -49,7 +49,7 @@ t.test('a browser shows what happens to a cluster', { skip }, async (t) => {
     const written = (async () => {
       for (let n = 0; isWriting; n++) await client.set(`hot/${n % 100}`, 'x');
     })();
-    // It was zero for as long as nobody wrote.
+    // The rate was zero before the writes began.
     await figure(page, 'Writes').getByText(/[1-9]/).waitFor();
     await open('Key map');
     const [hottest] = await page
@@ -68,7 +68,7 @@ t.test('a browser shows what happens to a cluster', { skip }, async (t) => {
     await written;
   });
 
-  await t.test('an entry is found by its key, and its value is shown on demand', async (t) => {
+  await t.test('finds an entry by its key and shows its value on request', async (t) => {
     await client.set(`found/${markup}`, `the value ${markup}`);
     await open('Data');
     await page.getByLabel('Key or prefix').fill('found/');
@@ -94,7 +94,7 @@ t.test('a browser shows what happens to a cluster', { skip }, async (t) => {
     await page.setViewportSize({ width: 1280, height: 800 });
   });
 
-  await t.test('a killed store is named with its cure, and a new one is counted', async () => {
+  await t.test('reports a killed store with a remedy, and counts a new store', async () => {
     await open('Overview');
     await must(cluster.stores[2], 'a store').kill();
     const health = page.getByRole('region', { name: 'Health' });
@@ -111,7 +111,7 @@ t.test('a browser shows what happens to a cluster', { skip }, async (t) => {
     await figure(page, 'Stores up').getByText('of 4').waitFor();
   });
 
-  await t.test('it asks for a token once the cluster knows its users', async (t) => {
+  await t.test('asks for a token once authentication is enabled', async (t) => {
     const { token } = await cluster.withAdmin(async (admin) => {
       await admin.setUser('root', ['admin']);
       return admin.createToken('root');
@@ -138,7 +138,7 @@ function figure(page: Page, name: string): Locator {
   return page.locator('.figures > div').filter({ has: page.getByRole('term').getByText(name, { exact: true }) });
 }
 
-t.test('with TLS it wants a certificate, or a token once the cluster knows its users', async (t) => {
+t.test('with TLS, requires a certificate, or a token once authentication is enabled', async (t) => {
   const cluster = await clusterFor(t, { tls: true, stores: 1 });
   const ca = readFileSync(filesOf(cluster.certificates, 'ca').cert);
   const { cert, key } = filesOf(cluster.certificates, 'user-admin');

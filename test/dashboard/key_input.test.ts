@@ -3,7 +3,7 @@ import t from 'tap';
 import { KeyCodec } from '../../src/client/kv/key_codec.js';
 import { prefixOf } from '../../src/dashboard/key_input.js';
 
-t.test('what is typed becomes the bytes that the client writes', async (t) => {
+t.test('encodes search input as the client encodes keys', async (t) => {
   const encoded = (key: Parameters<KeyCodec['encode']>[0]): string => KeyCodec.whole.encode(key).toString('hex');
   const part = fc.oneof(
     fc.string({ unit: 'binary' }),

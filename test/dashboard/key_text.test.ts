@@ -5,7 +5,7 @@ import { keyText } from '../../src/dashboard/key_text.js';
 
 const text = (key: Buffer, isHash = false): string => keyText({ hex: key.toString('hex'), isCut: false }, isHash);
 
-t.test('keys are shown as the tuples and texts that they were made from', async (t) => {
+t.test('shows keys as the tuples and strings that they encode', async (t) => {
   const { whole } = KeyCodec;
   t.equal(text(whole.encode('city/IS/5')), 'city/IS/5');
   const tuple = ['user', 7, -1.5, 12n, -300n, true, false, 'a\0b', Buffer.from('ab')];
@@ -13,7 +13,7 @@ t.test('keys are shown as the tuples and texts that they were made from', async 
   t.equal(text(Buffer.alloc(0)), 'first key');
 });
 
-t.test('a split may cut a key anywhere', async (t) => {
+t.test('shows a key that a split has cut at any byte', async (t) => {
   const part = fc.oneof<fc.Arbitrary<KeyPart>[]>(fc.string(), fc.double({ noNaN: true }), fc.bigInt(), fc.boolean());
   fc.assert(
     fc.property(fc.array(part, { minLength: 1, maxLength: 4 }), fc.nat(), (parts, cut) => {
@@ -25,14 +25,14 @@ t.test('a split may cut a key anywhere', async (t) => {
   t.equal(keyText({ hex: '6162', isCut: true }, false), 'ab…');
 });
 
-t.test('no key changes how the text around it is shown', async (t) => {
+t.test('escapes characters that would affect the surrounding text', async (t) => {
   t.equal(text(Buffer.from('a\u202eb')), 'a\\xe2\\x80\\xaeb', 'this one would turn it round');
   t.equal(text(Buffer.from('a\nb')), 'a\\x0ab');
   t.equal(text(Buffer.of(0xff, 0x41, 0x5c)), '\\xffA\\x5c');
   t.equal(text(Buffer.from('<script>')), '<script>', 'markup is text like any other');
 });
 
-t.test('ranges of a hash keyspace begin at slots', async (t) => {
+t.test('shows the boundaries of a hash keyspace as slots', async (t) => {
   t.equal(text(Buffer.alloc(0), true), 'slot 0');
   t.equal(text(Buffer.of(0x10, 0), true), 'slot 1024');
   t.equal(text(Buffer.from('100161', 'hex'), true), 'slot 1024, in it');

@@ -7,13 +7,13 @@ import { SkerryClient } from '../../src/client/index.js';
 import { findBrowser, startBrowser } from './support/browser.js';
 
 /**
- * Takes the pictures of the dashboard for README and docs, from a real cluster under load:
+ * Takes the dashboard screenshots for the README and docs from a real cluster under load:
  *
  *     npm run screenshots -- [DIRECTORY] [SECONDS]
  *
- * Without a directory they go to docs/images, and only those that are published there. The load runs for some
- * minutes first: readers of a catalogue by country, and an import that goes through it from one country to
- * the next.
+ * Without a directory, it writes only the published screenshots, to docs/images. The load first runs for a
+ * few minutes. It consists of readers of a catalog keyed by country, and an import that moves from one
+ * country to the next.
  */
 const published = 'docs/images';
 const [, , directory = published, seconds = '460'] = process.argv;

@@ -7,7 +7,7 @@ import { Permission } from '../../src/gen/skerry/v1/access.js';
 import { Watch } from '../../src/gen/skerry/deno/v1/kv_connect.js';
 import { denoKvFor } from './support.js';
 
-/** An access token is that of a user, whose grants count for each key. */
+/** An access token identifies a user, whose grants are checked for each key. */
 const grant = (permission: Permission, ...key: string[]) => ({ permission, keyspaceId: 0, prefix: encodeKey(key) });
 const reader = new Rights({ name: 'rea', number: 1 }, [grant(Permission.READ)]);
 const owner = new Rights({ name: 'owen', number: 2 }, [grant(Permission.READ, 'own'), grant(Permission.WRITE, 'own')]);
@@ -23,7 +23,7 @@ const { connect, url } = await denoKvFor(t, {
   },
 });
 
-t.test('a user does what its grants say', async (t) => {
+t.test('limits a user to its grants', async (t) => {
   const [own, read] = await Promise.all([connect('owner'), connect('reader')]);
   await own.set(['own', 1], 'a');
   t.equal((await own.get(['own', 1])).value, 'a');
@@ -43,7 +43,7 @@ t.test('a user does what its grants say', async (t) => {
   t.equal((await own.list({ prefix: ['own'] }).next()).value?.value, 'a');
 });
 
-t.test('an unknown token opens nothing, and one that is revoked ends its watch', async (t) => {
+t.test('rejects an unknown token, and ends the watch of a revoked one', async (t) => {
   await t.rejects(connect('stranger'), /401/);
   const own = await connect('owner');
   const post = (path: string, body: Uint8Array | string, headers = {}): Promise<Response> =>

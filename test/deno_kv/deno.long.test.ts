@@ -4,7 +4,7 @@ import { startLocalCluster } from '../../src/cli/playground/local_cluster.js';
 import { packageRoot } from '../../src/config/package_root.js';
 import { Projects } from '../packages/projects.js';
 
-/** Deno itself, from npm, runs a program on a cluster of real stores. */
+/** Runs a program with the real Deno, installed from npm, against a cluster of real stores. */
 t.setTimeout(280_000);
 
 const projects = new Projects();
@@ -12,7 +12,7 @@ t.teardown(() => projects.remove());
 const unreachable = await projects.skip();
 const skip = unreachable === false ? false : `no npm registry can be reached: Deno itself is NOT tested`;
 
-t.test('a program for Deno runs on a cluster as it is', { skip }, async (t) => {
+t.test('an unmodified Deno program runs on a cluster', { skip }, async (t) => {
   const stores = await startLocalCluster({ storeFlags: ['--deno-kv-address', '127.0.0.1:0'] });
   t.teardown(() => stores.stop());
   const directory = await projects.create(t, 'deno', ['deno@2.9.6']);

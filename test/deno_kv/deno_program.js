@@ -1,9 +1,9 @@
-// A program for Deno. It knows nothing of Skerry: the environment says where its database is.
+// A plain Deno program with no Skerry-specific code. The environment provides the URL of its database.
 const kv = await Deno.openKv();
 const names = ['ada', 'bob', 'cyd'];
 await Promise.all(names.map((name) => kv.set(['account', name], 100)));
 
-/** Moves money if both accounts are as they were read, and tries again otherwise. */
+/** Transfers money if both accounts are unchanged since they were read, and retries otherwise. */
 async function transfer(from, to, amount) {
   for (;;) {
     const [payer, payee] = await kv.getMany([

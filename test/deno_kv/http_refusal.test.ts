@@ -3,8 +3,8 @@ import { SkerryError, type SkerryErrorCode } from '../../src/client/index.js';
 import { DenoKvError } from '../../src/deno_kv/data/values.js';
 import { refusalFor } from '../../src/deno_kv/http_refusal.js';
 
-/** Clients repeat what is answered with a 5xx, also a write: it must not have taken effect. */
-t.test('only what had no effect and may work later is answered with a 5xx', async (t) => {
+/** Clients retry after a 5xx, including writes, so a 5xx must mean that nothing was applied. */
+t.test('returns a 5xx only for transient errors that applied nothing', async (t) => {
   const statusOf = (code: SkerryErrorCode, details = {}): number =>
     refusalFor(new SkerryError(code, 'why', { details })).status;
   t.equal(statusOf('SERVER_BUSY'), 503);

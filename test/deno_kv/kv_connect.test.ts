@@ -2,7 +2,7 @@ import { type Kv, type KvEntryMaybe } from '@deno/kv';
 import t from 'tap';
 import { denoKvFor } from './support.js';
 
-/** Deno's own client for Node.js, against a port for Deno KV. */
+/** Tests the KV Connect listener with Deno's own client for Node.js. */
 const kv = await (await denoKvFor(t)).connect();
 
 t.test('an entry has a versionstamp, which grows with each write', async (t) => {
@@ -15,7 +15,7 @@ t.test('an entry has a versionstamp, which grows with each write', async (t) => 
   t.same(await kv.get(['a'], { consistency: 'eventual' }), { key: ['a'], value: null, versionstamp: null });
 });
 
-t.test('several entries are read together, in the order of their keys in the call', async (t) => {
+t.test('getMany() returns entries in the order of the requested keys', async (t) => {
   await kv.set(['many', 1], 'one');
   await kv.set(['many', 2], new Uint8Array([1, 2]));
   const found = await kv.getMany([
@@ -29,7 +29,7 @@ t.test('several entries are read together, in the order of their keys in the cal
   );
 });
 
-t.test('a list has a prefix or bounds, both directions, a limit and a cursor', async (t) => {
+t.test('list() supports a prefix or bounds, both directions, a limit and a cursor', async (t) => {
   for (const n of [1, 2, 3, 4, 5]) await kv.set(['list', n], n);
   await kv.set(['lisu'], 'after');
   const all = { prefix: ['list'] };
@@ -52,7 +52,7 @@ async function valuesOf(from: Kv, ...[selector, options]: Parameters<Kv['list']>
   return values;
 }
 
-t.test('an atomic write takes effect only if all its checks hold', async (t) => {
+t.test('an atomic write is applied only if all its checks pass', async (t) => {
   const absent = { key: ['atomic', 1], versionstamp: null };
   const first = await kv.atomic().check(absent).set(['atomic', 1], 'a').set(['atomic', 2], 'b').commit();
   t.ok(first.ok);
@@ -71,7 +71,7 @@ t.test('an atomic write takes effect only if all its checks hold', async (t) => 
   t.same(await valuesOf(kv, { prefix: ['atomic'] }), ['d']);
 });
 
-t.test('numbers without a sign are summed up and compared', async (t) => {
+t.test('sum, min and max work on unsigned integers', async (t) => {
   const key = ['number'];
   const value = async (): Promise<unknown> => (await kv.get<{ value: bigint }>(key)).value?.value;
   await kv
@@ -96,7 +96,7 @@ t.test('numbers without a sign are summed up and compared', async (t) => {
   await t.rejects(kv.atomic().sum(key, 1n).commit(), /non-U64 value in the database/);
 });
 
-t.test('a watch tells the present state, then changes', async (t) => {
+t.test('a watch reports the current state and then the changes', async (t) => {
   const keys = [
     ['watch', 1],
     ['watch', 2],

@@ -3,7 +3,7 @@ import { codecs } from '../../src/client/index.js';
 import { changed, type DenoRow, type SumBounds } from '../../src/deno_kv/data/mutations.js';
 import { numberOf, storedNumber, type StoredValue } from '../../src/deno_kv/data/values.js';
 
-/** Newer versions of Deno add numbers and bigints, too, within bounds. */
+/** Newer versions of Deno also sum numbers and bigints, with optional bounds. */
 const v8 = (value: unknown): StoredValue => ({ tag: codecs.v8.tag, value: Buffer.from(codecs.v8.encode(value)) });
 const key = Buffer.from('k');
 
@@ -13,7 +13,7 @@ function sum(present: StoredValue, by: unknown, bounds: SumBounds | null = null)
   return numberOf(row) ?? codecs.v8.decode(row.value);
 }
 
-t.test('numbers and bigints are added to their own kind', async (t) => {
+t.test('numbers and bigints can be added only to a matching type', async (t) => {
   t.equal(sum(v8(1.5), 2), 3.5);
   t.equal(sum(v8(2n ** 70n), -1n), 2n ** 70n - 1n);
   t.equal(sum(storedNumber(5n), 2n), 7n, 'a bigint may be added to a KvU64');
@@ -21,7 +21,7 @@ t.test('numbers and bigints are added to their own kind', async (t) => {
   t.throws(() => sum(v8('1'), 2), /unsupported value type/);
 });
 
-t.test('a sum beyond its bounds is refused, or becomes the bound', async (t) => {
+t.test('a sum outside its bounds is rejected or clamped', async (t) => {
   const bounds = { min: v8(0), max: v8(10), clamp: false };
   t.equal(sum(v8(4), 6, bounds), 10);
   t.throws(() => sum(v8(4), 7, bounds), /exceed its range limit/);

@@ -5,13 +5,13 @@ import { type Kv, KvU64, openKv } from '../../src/adapters/deno_kv.js';
 import { messageLeaseMs } from '../../src/deno_kv/limits.js';
 import { denoKvFor } from './support.js';
 
-/** Deno's interface for Node.js without HTTP, beside clients that use it. */
+/** Tests openKv(), the Deno KV API without HTTP, alongside clients that use KV Connect. */
 const { cluster, connect } = await denoKvFor(t);
 const open = (): Promise<Kv> => openKv(cluster.connection);
 const kv = await open();
 t.teardown(() => kv[Symbol.dispose]());
 
-t.test('it is the database that stores serve to Deno, and has the same interface', async (t) => {
+t.test('opens the database that stores serve to Deno, with the same API', async (t) => {
   const remote = await connect();
   const same: Pick<KvOfDeno, 'set' | 'delete' | 'enqueue' | 'listenQueue' | 'close'> = kv;
   const entry: KvEntryMaybe<string> = await kv.get<string>(['same']);
@@ -55,7 +55,7 @@ async function valuesOf(list: AsyncIterable<{ readonly value: unknown }>): Promi
   return values;
 }
 
-t.test('a list goes on from its cursor, in batches', async (t) => {
+t.test('a list continues from its cursor, in batches', async (t) => {
   for (let n = 0; n < 5; n++) await kv.set(['list', n], n);
   const list = kv.list<number>({ prefix: ['list'] }, { batchSize: 2, limit: 3 });
   const first = await valuesOf(list);
@@ -71,7 +71,7 @@ t.test('a list goes on from its cursor, in batches', async (t) => {
   t.throws(() => kv.list({ prefix: ['list'] }, { batchSize: 501 }), { name: 'TypeError' });
 });
 
-t.test('the cursor of a list that is over is empty, and begins anew', async (t) => {
+t.test('an exhausted list has an empty cursor, and an empty cursor starts at the beginning', async (t) => {
   for (let n = 0; n < 3; n++) await kv.set(['pages', n], n);
   const pages = [];
   for (let cursor = ''; pages.length === 0 || cursor !== '';) {
@@ -109,7 +109,7 @@ t.test('a message is delivered to one listener, and again until it is handled', 
   for (const listener of listeners) listener.close();
 });
 
-t.test('a message that nobody can handle becomes an entry', async (t) => {
+t.test('an undeliverable message is written to keysIfUndelivered', async (t) => {
   const listener = await open();
   const over = listener.listenQueue(() => {
     throw new Error('never');
@@ -123,7 +123,7 @@ t.test('a message that nobody can handle becomes an entry', async (t) => {
   await over;
 });
 
-t.test('a message is delivered when it is due, and again if its process ends', async (t) => {
+t.test('a message is delivered when it is due, and again if its listener closes', async (t) => {
   const [first, second] = await Promise.all([open(), open()]);
   const taken = new Promise((resolve) => void first.listenQueue((message) => new Promise(() => resolve(message))));
   await kv.enqueue('late', { delay: 60_000 });
@@ -136,7 +136,7 @@ t.test('a message is delivered when it is due, and again if its process ends', a
   second.close();
 });
 
-t.test('after close() there is nothing but an error', async (t) => {
+t.test('operations fail after close()', async (t) => {
   const closed = await open();
   closed.close();
   await t.rejects(closed.get(['a']), { name: 'TypeError', message: /closed/ });

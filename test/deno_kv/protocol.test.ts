@@ -4,7 +4,7 @@ import { codecs } from '../../src/client/index.js';
 import { requestBytesMax } from '../../src/deno_kv/limits.js';
 import { denoKvFor } from './support.js';
 
-/** What travels, also what no client of Deno sends. Each request gets an answer, and the server goes on. */
+/** Tests the wire protocol, including requests that no Deno client sends. Each must get a response. */
 const { url } = await denoKvFor(t);
 
 async function post(path: string, body: Uint8Array | string, headers: Record<string, string> = {}): Promise<Response> {
@@ -22,7 +22,7 @@ async function write(request: Partial<wire.AtomicWrite>): Promise<wire.AtomicWri
   return wire.AtomicWriteOutput.decode(new Uint8Array(await answer.arrayBuffer()));
 }
 
-t.test('what is no request of KV Connect is refused for good', async (t) => {
+t.test('rejects invalid KV Connect requests with a 4xx', async (t) => {
   const statusOf = async (...call: Parameters<typeof post>): Promise<number> => (await post(...call)).status;
   t.equal(await statusOf('/', '{'), 400);
   t.equal(await statusOf('/', '{"supportedVersions":[1]}'), 400);
@@ -36,12 +36,12 @@ t.test('what is no request of KV Connect is refused for good', async (t) => {
   t.equal(await statusOf('/data/atomic_write', Buffer.alloc(requestBytesMax + 1), headers), 413);
 });
 
-t.test('a versionstamp that no entry can have fails its check', async (t) => {
+t.test('an impossible versionstamp fails its check', async (t) => {
   const checks = [Buffer.alloc(10, 0xff), Buffer.alloc(3)].map((versionstamp) => ({ key, versionstamp }));
   t.match(await write({ checks }), { status: wire.WriteStatus.CHECK_FAILURE, failedChecks: [0, 1] });
 });
 
-t.test('values that cannot be summed up are refused', async (t) => {
+t.test('rejects invalid operands of a sum', async (t) => {
   const sum = (data: Uint8Array, encoding: wire.Encoding = wire.Encoding.V8): ReturnType<typeof write> =>
     write({
       mutations: [wire.EntryMutation.fromPartial({ key, kind: wire.MutationKind.SUM, value: { data, encoding } })],
@@ -52,7 +52,7 @@ t.test('values that cannot be summed up are refused', async (t) => {
   t.match(await sum(Buffer.alloc(8), 9 as wire.Encoding), /^400/);
 });
 
-t.test('a watch tells all entries each time, also those that have not changed', async (t) => {
+t.test('a watch sends all entries each time, including unchanged ones', async (t) => {
   const keys = [97, 98].map((letter) => Buffer.from([2, letter, 0]));
   const set = (key: Buffer): ReturnType<typeof write> =>
     write({

@@ -3,7 +3,7 @@ import t from 'tap';
 import { KvU64, openKv } from '../../src/adapters/deno_kv.js';
 import { startCluster } from '../../src/testing/index.js';
 
-/** A database whose entries lie in several shards does what one map would do. */
+/** A database that spans several shards must behave like a single map. */
 const names = ['a', 'b', 'c', 'd', 'e', 'f'];
 const splitKeys = ['b', 'd', 'e'].map((name) => Buffer.concat([Buffer.of(2), Buffer.from(name)]));
 const cluster = await startCluster({ keyspace: { splitKeys } });
@@ -52,7 +52,10 @@ const listing: fc.Arbitrary<Listing> = fc.record({
   batchSize: fc.integer({ min: 1, max: 3 }),
 });
 
-/** What a change makes of an entry; undefined: none. @throws TypeError */
+/**
+ * Returns the value after a change, or undefined if it is deleted.
+ * @throws TypeError
+ */
 function changed(present: Value | undefined, one: Change): Value | undefined {
   if (one.type === 'set') return one.value;
   if (one.type === 'delete') return undefined;
@@ -62,7 +65,7 @@ function changed(present: Value | undefined, one: Change): Value | undefined {
   return (one.type === 'min') === one.n < present.value ? new KvU64(one.n) : present;
 }
 
-/** The versionstamp, or why nothing took effect. */
+/** Returns the versionstamp, or the reason why nothing was applied. */
 async function carryOut(model: Model, { checks, changes }: Write): Promise<string> {
   const operation = kv.atomic();
   for (const { name, holds } of checks) {
@@ -85,7 +88,7 @@ async function carryOut(model: Model, { checks, changes }: Write): Promise<strin
   }
 }
 
-/** Changes the model as the write should have changed the database. Whether it should have. */
+/** Applies the write to the model and returns the expected outcome. */
 function follow(model: Model, { checks, changes }: Write, versionstamp: string): 'done' | 'stale' | 'impossible' {
   if (checks.some(({ holds }) => !holds)) return 'stale';
   const values = new Map<string, Value | undefined>();
@@ -142,7 +145,7 @@ t.test('writes, checks, lists and versionstamps', async (t) => {
   await fc.assert(fc.asyncProperty(steps, run), { numRuns: 15, endOnFailure: true });
 });
 
-t.test('a later write has a greater versionstamp, whichever shards took how many before', async (t) => {
+t.test('a later write has a greater versionstamp, regardless of the load on each shard', async (t) => {
   for (let round = 0; round < 20; round++) {
     const many = await Promise.all(Array.from({ length: 200 }, (_, at) => kv.set(['a', at], round)));
     const { versionstamp } = await kv.set(['f'], round);
@@ -150,8 +153,8 @@ t.test('a later write has a greater versionstamp, whichever shards took how many
   }
 });
 
-t.test('what is read together is of one moment', async (t) => {
-  // One of these entries is there at any time.
+t.test('getMany() reads a consistent snapshot across shards', async (t) => {
+  // Exactly one of these entries exists at any time.
   const places = ['a', 'c', 'd', 'f'].map((name) => [name, 'token']);
   await kv.set(places[0] ?? [], 0);
   let isOver = false;

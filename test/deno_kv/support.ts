@@ -10,11 +10,11 @@ import { startCluster, type TestCluster } from '../../src/testing/index.js';
 export interface DenoKvCluster {
   readonly cluster: TestCluster;
   readonly url: string;
-  /** Another connection of Deno's own client for Node.js; it ends with the test. */
+  /** Connects Deno's own client for Node.js. The client is closed when the test ends. */
   readonly connect: (accessToken?: string) => Promise<Kv>;
 }
 
-/** The port for Deno KV of a cluster in this process. */
+/** Starts an in-process cluster with a KV Connect listener. */
 export async function denoKvFor(t: Test, options: Partial<DenoKvServerOptions> = {}): Promise<DenoKvCluster> {
   const cluster = await startCluster();
   const { connection } = cluster;
@@ -43,7 +43,7 @@ export async function openRemote(t: Test, url: string, accessToken: string): Pro
     try {
       kv.close();
     } catch {
-      // The test has closed it.
+      // The test has already closed it.
     }
   });
   return kv;

@@ -6,10 +6,10 @@ import { runSkerry } from '../cli/support/run_skerry.js';
 import { clusterFor } from '../cluster/support.js';
 import { until } from '../placement/support/running_members.js';
 
-// Real processes take their time on a busy machine.
+// Real processes are slow on a busy machine.
 t.setTimeout(280_000);
 
-t.test('Redis clients use TLS, sign in with a token, and may do what its user may', async (t) => {
+t.test('Redis clients use TLS, authenticate with a token, and get the permissions of its user', async (t) => {
   const cluster = await clusterFor(t, {
     stores: 2,
     tls: true,
@@ -30,7 +30,7 @@ t.test('Redis clients use TLS, sign in with a token, and may do what its user ma
       tls: { ca },
       ...(password === undefined ? {} : { password }),
     });
-    // Each refusal is an answer, too, and compared there.
+    // Each error also rejects a command, where the test checks it.
     client.on('error', () => undefined);
     t.teardown(() => client.disconnect());
     return client;
@@ -51,7 +51,7 @@ t.test('Redis clients use TLS, sign in with a token, and may do what its user ma
   const listener = connect(token, otherPort);
   const heard = new Promise((resolve) => listener.on('message', (_channel, message) => resolve(message)));
   await listener.subscribe('app:news');
-  // Stores need a moment to find each other.
+  // The stores need a moment to discover each other.
   await until('the message arrives', async () => (await client.publish('app:news', 'x')) === 1);
   t.equal(await heard, 'x');
   await t.rejects(client.publish('other', 'x'), { message: /^NOPERM/ });

@@ -5,7 +5,7 @@ import { redisFor } from './support.js';
 
 const names = Array.from({ length: 50 }, (_, at) => `key-${at}`);
 
-t.test('ioredis finds the stores of its slots, as in a Redis Cluster', async (t) => {
+t.test('ioredis routes slots to stores, as with Redis Cluster', async (t) => {
   const { ports } = await redisFor(t, { redirects: true }, 3);
   const cluster = new Cluster(ports.map((port) => ({ host: '127.0.0.1', port })));
   t.teardown(() => cluster.disconnect());
@@ -15,7 +15,7 @@ t.test('ioredis finds the stores of its slots, as in a Redis Cluster', async (t)
   t.same(nodes.sort(), [...ports].sort());
 });
 
-t.test('node-redis finds the stores of its slots, and speaks RESP3', async (t) => {
+t.test('node-redis routes slots to stores over RESP3', async (t) => {
   const { ports } = await redisFor(t, { redirects: true }, 3);
   const url = `redis://127.0.0.1:${ports[0]}`;
   const cluster = createCluster({ rootNodes: [{ url }], RESP: 3 });
@@ -25,7 +25,7 @@ t.test('node-redis finds the stores of its slots, and speaks RESP3', async (t) =
   t.same(await Promise.all(names.map((name) => cluster.get(name))), names);
 });
 
-t.test('a client that knows nothing of slots is served by any store', async (t) => {
+t.test('any store serves a client that is not cluster-aware', async (t) => {
   const { ports, connect } = await redisFor(t, {}, 3);
   const client = createClient({ url: `redis://127.0.0.1:${ports[0]}` });
   await client.connect();

@@ -5,7 +5,7 @@ import { startCluster } from '../../src/testing/index.js';
 import { until } from '../placement/support/running_members.js';
 import { serveRedis } from './support.js';
 
-t.test('a store that ends answers what has begun, and leaves clients that wait to another one', async (t) => {
+t.test('a closing store finishes requests in progress and disconnects blocked clients', async (t) => {
   const cluster = await startCluster();
   t.teardown(() => cluster.stop());
   let handled = (): void => undefined;
@@ -21,7 +21,7 @@ t.test('a store that ends answers what has begun, and leaves clients that wait t
     return client;
   };
   const [counting, waiting] = [connect(), connect()];
-  // An answer, also that there is nothing, would end a wait that another store can go on with.
+  // Any reply, even a null one, would end a wait that the client could continue on another store.
   const waited = t.rejects(waiting.blpop('jobs', 0), { name: 'MaxRetriesPerRequestError' });
   await until('it waits', async () => (await counting.info('clients')).includes('blocked_clients:1\r'));
   const closed = new Promise<void>((resolve) => {

@@ -26,11 +26,11 @@ import { WireClient } from './wire_client.js';
 
 const names = (count: number): string[] => Array.from({ length: count }, (_, at) => `name-${at}`);
 
-/** Everybody needs a token, and any will do. */
+/** Requires a token and accepts any. */
 const admitWithToken: Front['admit'] = ({ tokenHash }) =>
   tokenHash === null ? { error: unauthenticated('MISSING') } : everybody;
 
-/** A connection whose commands wait until the test answers them. */
+/** Creates a connection whose commands stay pending until the test completes them. */
 function heldConnection(
   wire: Partial<Wire>,
   admit: Front['admit'] = () => everybody,
@@ -53,12 +53,12 @@ function heldConnection(
     end: nothing,
     destroy: nothing,
   };
-  // The test's writableLength may change.
+  // Copy the descriptors, because the test's writableLength may be a getter.
   const whole = Object.defineProperties(quiet, Object.getOwnPropertyDescriptors(wire));
   return { tasks, connection: new Connection(front, 1, whole, { kind: 'anonymous' }) };
 }
 
-t.test('a connection is not read while its unanswered requests take much memory', async (t) => {
+t.test('stops reading from a connection whose pending requests use too much memory', async (t) => {
   let resumed: () => void = () => undefined;
   const isRead = new Promise<void>((resolve) => (resumed = resolve));
   const seen = { isPaused: false };
@@ -81,13 +81,13 @@ t.test('a connection is not read while its unanswered requests take much memory'
   t.equal(tasks.length, 1);
 });
 
-t.test('a client that asks for much and reads nothing is cut off', async (t) => {
+t.test('disconnects a client with too many bytes of unread replies', async (t) => {
   const seen = { isCutOff: false };
   const { connection, tasks } = heldConnection({ destroy: () => (seen.isCutOff = true) });
   connection.receive(Buffer.from('GET k\r\n'.repeat(100)));
   t.equal(tasks.length, 100);
   const value = Buffer.alloc(8 * 1024 * 1024);
-  // The first answer is late, so all others wait.
+  // The first reply is late, so all others queue behind it.
   const [, ...others] = tasks;
   let answered = 0;
   for (; !seen.isCutOff && answered < others.length; answered++) others[answered]?.settle(value);
@@ -95,20 +95,20 @@ t.test('a client that asks for much and reads nothing is cut off', async (t) => 
   tasks[0]?.settle(value);
 });
 
-t.test('a client that has not signed in sends no large requests', (t) => {
+t.test('rejects large requests from an unauthenticated client', (t) => {
   for (const begin of ['*11\r\n', '*2\r\n$4\r\nAUTH\r\n$16385\r\n']) {
     const written: string[] = [];
     const write = (bytes: Buffer): boolean => written.push(String(bytes)) > 0;
     heldConnection({ write }, admitWithToken).connection.receive(Buffer.from(begin));
     t.same(written.splice(0), ['-NOAUTH Authentication required.\r\n']);
-    // It may sign in and go on without waiting for the answer.
+    // A client may pipeline a large request after AUTH.
     heldConnection({ write }, admitWithToken).connection.receive(Buffer.from(`AUTH token\r\n${begin}`));
     t.same(written, ['+OK\r\n']);
   }
   t.end();
 });
 
-t.test('a client that has not signed in and reads no answers is cut off soon', (t) => {
+t.test('disconnects an unauthenticated client that does not read its replies at a low limit', (t) => {
   const seen = { isCutOff: false, unreadBytes: 0 };
   const wire = {
     get writableLength() {
@@ -132,7 +132,7 @@ t.test('a request of many empty arguments counts as large', (t) => {
   t.end();
 });
 
-t.test('a transaction that takes much memory is refused, and its connection lives on', async (t) => {
+t.test('rejects an oversized transaction and keeps the connection open', async (t) => {
   const { ports } = await redisFor(t);
   const client = new WireClient(ports[0] ?? 0);
   t.teardown(() => client.close());
@@ -146,7 +146,7 @@ t.test('a transaction that takes much memory is refused, and its connection live
   t.equal(await client.call('EXISTS', 'a'), ':0');
 });
 
-t.test('a connection has so many names and no more', async (t) => {
+t.test('limits the blocking keys, watched keys and subscriptions of a connection', async (t) => {
   const { connect } = await redisFor(t);
   const redis = connect();
   await t.rejects(redis.blpop(...names(awaitedKeysMax + 1), 0), {
@@ -168,7 +168,7 @@ t.test('a connection has so many names and no more', async (t) => {
   }
 });
 
-t.test('requests before a malformed one are answered first', async (t) => {
+t.test('replies to the requests before a malformed one first', async (t) => {
   const { ports } = await redisFor(t);
   const client = new WireClient(ports[0] ?? 0);
   t.teardown(() => client.close());
@@ -179,7 +179,7 @@ t.test('requests before a malformed one are answered first', async (t) => {
   t.equal(await client.next(), "-ERR Protocol error: expected '$', got '!'");
 });
 
-t.test('what a client sent before its end takes effect', async (t) => {
+t.test('executes the requests that a client sent before it closed its side', async (t) => {
   const { connect, ports } = await redisFor(t);
   const client = new WireClient(ports[0] ?? 0);
   for (const line of ['MULTI', 'SET a 1', 'EXEC', 'SET b 1']) client.send(...line.split(' '));
@@ -189,7 +189,7 @@ t.test('what a client sent before its end takes effect', async (t) => {
   for (const reply of ['+OK', '+QUEUED', '*1 +OK', '+OK']) t.equal(await client.next(), reply);
 });
 
-t.test('a transaction that takes long lets the rest of the store work in between', async (t) => {
+t.test('a long transaction yields to the event loop', async (t) => {
   let nowMs = 0;
   let turns = 0;
   const nextTurn = (go: () => void): void => {

@@ -7,13 +7,13 @@ import { redisFor } from './support.js';
 import { WireClient } from './wire_client.js';
 
 /**
- * Random commands with extreme arguments. Each is answered, later answers belong to later commands, and no
- * answer tells of a fault of ours. Other seeds: `SEED=7 node dist/test/redis/extremes.test.js`.
+ * Sends random commands with extreme arguments. Each must get a reply, the replies must stay in order, and
+ * none may report an internal error. To use another seed: `SEED=7 node dist/test/redis/extremes.test.js`.
  */
 const seed = Number(process.env['SEED'] ?? 1);
 const batches = 80;
 
-/** One key of each type. Each is made anew before a batch, so that most commands find something. */
+/** One key of each type. They are recreated before each batch, so that most commands find data. */
 const made = [
   'SET string 12',
   'RPUSH list 1 2 3 2 1',
@@ -22,7 +22,7 @@ const made = [
   'ZADD zset 1 1 2 2 3 a',
   'XADD stream * 1 2',
 ];
-/** How many elements a collection says it has, and commands that show as many. */
+/** For each collection, the command that returns its size and commands that must list as many elements. */
 const sizes = [
   ['LLEN list', 'LRANGE list 0 -1'],
   ['HLEN hash', 'HKEYS hash'],
@@ -43,7 +43,7 @@ const words =
 const odd = ['', '\r\n', '\0', '*'.repeat(3_000), `${'1'.repeat(200_000)}x`, 'return redis.call(KEYS[1], ARGV[1])'];
 const values = [keys, numbers.split(' '), numbers.split(' '), words.split(' '), words.split(' '), odd];
 
-/** They end the connection or the transaction, or have several answers. */
+/** These commands end the connection or the transaction, or have several replies. */
 const leftOut = /^(QUIT|RESET|DISCARD|EXEC|MULTI|[PS]?(UN)?SUBSCRIBE)$/;
 const scripting = { EVAL: { arity: -3 }, EVALSHA_RO: { arity: -3 }, FCALL: { arity: -3 } };
 const alone = { ...sessionCommands, ...commands, ...scripting };
@@ -55,21 +55,21 @@ function randomCommand(random: Prng, table: Readonly<Record<string, { readonly a
   return [name, ...Array.from({ length: given }, (_, at) => one(at === 0 && random.chance(0.8) ? keys : one(values)))];
 }
 
-/** A command, or a short transaction: one command that is refused ends all of it. */
+/** Returns one command or a short transaction. It is short because one rejected command aborts it. */
 function randomCommands(random: Prng): string[][] {
   if (random.chance(0.3)) {
     return [['MULTI'], randomCommand(random, commands), randomCommand(random, commands), ['EXEC']];
   }
   const command = randomCommand(random, alone);
-  // Outside of transactions it may wait for ever.
+  // Outside a transaction, a blocking command could wait forever.
   return commands[command[0] ?? '']?.waiting === undefined ? [command] : [];
 }
 
-t.test('no command with extreme arguments harms the store or its connection', async (t) => {
+t.test('extreme arguments break neither the store nor the connection', async (t) => {
   const random = new Prng(seed);
   const client = new WireClient((await redisFor(t)).ports[0] ?? 0);
   t.teardown(() => client.close());
-  /** The number that a reply begins with: an integer, or the length of an array. */
+  /** Returns the number at the start of a reply, which is an integer or the length of an array. */
   const countOf = async (line: string): Promise<string> => {
     const reply = await client.call(...line.split(' '));
     return reply.startsWith('-') ? 'another type' : (reply.slice(1).split(' ', 1)[0] ?? '');

@@ -11,7 +11,7 @@ import type { TestCluster } from '../../src/testing/index.js';
 import { until } from '../placement/support/running_members.js';
 import { redisFor } from './support.js';
 
-/** The keyspace behind a Redis port. */
+/** Connects to the keyspace that holds the Redis data. */
 async function clientOf(t: Test, cluster: TestCluster): Promise<SkerryClient> {
   const client = await SkerryClient.connect({ ...cluster.connection, keyspace: 'redis' });
   t.teardown(() => client.close());
@@ -25,7 +25,7 @@ async function countElements(client: SkerryClient): Promise<number> {
   return count;
 }
 
-t.test('elements go with their keys: deleted, expired, or overwritten by a string', async (t) => {
+t.test('removes the elements of keys that are deleted, expired or overwritten by a string', async (t) => {
   const { cluster, connect } = await redisFor(t);
   const redis = connect();
   const client = await clientOf(t, cluster);
@@ -41,7 +41,7 @@ t.test('elements go with their keys: deleted, expired, or overwritten by a strin
   await redis.set('other', 'a string');
   for (const key of ['{same}a', '{same}b', 'large']) await redis.pexpire(key, 1_000);
   t.equal(await elements(), 6 + many.length + 4);
-  // A sweep that fails is made up for by the next one.
+  // If a sweep fails, the next one catches up.
   await until('only the elements of two keys are left', async () => {
     await cluster.advance(sweepIntervalMs);
     return (await elements()) === 4;
@@ -50,28 +50,31 @@ t.test('elements go with their keys: deleted, expired, or overwritten by a strin
   t.same(await redis.zrange('{same}stays', 0, -1), ['one']);
 });
 
-t.test('the elements of a large collection are written before its key, and go if that fails', async (t) => {
-  const { cluster, connect } = await redisFor(t);
-  const redis = connect();
-  const client = await clientOf(t, cluster);
-  const names = Array.from({ length: elementsChangedMax + 1 }, (_, at) => Buffer.from(String(at)));
-  const runtime = cluster.connection.runtime ?? nodeRuntime();
-  const draft = new Draft(client, () => undefined);
-  const set = await Dictionary.open(new Keys(draft, runtime), Buffer.from('s'), 'set');
-  await set.put(names.map((name) => ({ name, value: noValue })));
-  set.save();
-  draft.keep();
-  await redis.set('s', 'came first');
-  t.equal(await draft.commit(), false);
-  const removed: Buffer[] = [];
-  for (let from: Buffer | null = areaOf(0, 0); from !== null;) {
-    from = await sweepStep(client, from, (elements) => removed.push(elements));
-  }
-  t.same(removed, [], 'a commit may still come');
-  t.equal(await countElements(client), names.length + 1);
-  await until('they are removed once the mark has expired', async () => {
-    await cluster.advance(Math.max(makingMsMax, sweepIntervalMs));
-    return (await countElements(client)) === 0;
-  });
-  t.equal(await redis.get('s'), 'came first');
-});
+t.test(
+  'writes the elements of a large collection ahead of its key, and removes them if the commit fails',
+  async (t) => {
+    const { cluster, connect } = await redisFor(t);
+    const redis = connect();
+    const client = await clientOf(t, cluster);
+    const names = Array.from({ length: elementsChangedMax + 1 }, (_, at) => Buffer.from(String(at)));
+    const runtime = cluster.connection.runtime ?? nodeRuntime();
+    const draft = new Draft(client, () => undefined);
+    const set = await Dictionary.open(new Keys(draft, runtime), Buffer.from('s'), 'set');
+    await set.put(names.map((name) => ({ name, value: noValue })));
+    set.save();
+    draft.keep();
+    await redis.set('s', 'came first');
+    t.equal(await draft.commit(), false);
+    const removed: Buffer[] = [];
+    for (let from: Buffer | null = areaOf(0, 0); from !== null;) {
+      from = await sweepStep(client, from, (elements) => removed.push(elements));
+    }
+    t.same(removed, [], 'a commit may still come');
+    t.equal(await countElements(client), names.length + 1);
+    await until('they are removed once the mark has expired', async () => {
+      await cluster.advance(Math.max(makingMsMax, sweepIntervalMs));
+      return (await countElements(client)) === 0;
+    });
+    t.equal(await redis.get('s'), 'came first');
+  },
+);

@@ -30,7 +30,7 @@ t.test('patterns match names as in Redis', (t) => {
   t.end();
 });
 
-t.test('patterns and names of channels that are too long are refused', async (t) => {
+t.test('rejects patterns and channel names that are too long', async (t) => {
   const redis = (await redisFor(t)).connect();
   const longest = `*${'a'.repeat(patternBytesMax - 1)}`;
   const message = /^ERR .* at most 2048 bytes/;

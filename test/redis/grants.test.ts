@@ -9,7 +9,7 @@ import { shardsFirst } from '../../src/redis/limits.js';
 import { until } from '../placement/support/running_members.js';
 import { redisFor } from './support.js';
 
-/** `signIn` gives a client that may use the keys from `app:` on, until `revoke` is called. */
+/** `signIn` returns a client that may use the keys with the prefix `app:` until `revoke` is called. */
 async function guarded(
   t: Test,
 ): Promise<{ admin: Redis; signIn: () => Promise<Redis>; revoke: (...permissions: Permission[]) => void }> {
@@ -27,7 +27,7 @@ async function guarded(
   return { admin: connect(), signIn, revoke: (...permissions) => (rights = rightsTo(...permissions)) };
 }
 
-t.test('a subscriber whose grant was taken away is cut off before the next message', async (t) => {
+t.test('disconnects a subscriber whose grant was revoked before the next message', async (t) => {
   const { admin, signIn, revoke } = await guarded(t);
   const client = await signIn();
   const heard: string[] = [];
@@ -40,12 +40,12 @@ t.test('a subscriber whose grant was taken away is cut off before the next messa
   const closed = once(client, 'close');
   await admin.publish('app:news', 'second');
   await closed;
-  // Else it connects again, and is refused its subscriptions.
+  // Otherwise the client reconnects, and its subscriptions are rejected.
   client.disconnect();
   t.same(heard, ['first']);
 });
 
-t.test('a client that waits for an element gets none once its grant was taken away', async (t) => {
+t.test('a blocked client gets no element after its grant was revoked', async (t) => {
   const { admin, signIn, revoke } = await guarded(t);
   const popped = (await signIn()).blpop('app:jobs', 0);
   await until('it waits', async () => (await admin.info('clients')).includes('blocked_clients:1\r'));
@@ -56,7 +56,7 @@ t.test('a client that waits for an element gets none once its grant was taken aw
   t.equal(await admin.llen('app:jobs'), 1);
 });
 
-t.test('EXEC judges the commands by the rules of its moment', async (t) => {
+t.test('EXEC authorizes the queued commands against the current permissions', async (t) => {
   const { admin, signIn, revoke } = await guarded(t);
   const client = await signIn();
   await client.multi({ pipeline: false });
@@ -68,7 +68,7 @@ t.test('EXEC judges the commands by the rules of its moment', async (t) => {
   t.equal(await admin.exists('app:a'), 0);
 });
 
-t.test('WATCH and PUBSUB tell nothing of what the caller may not read', async (t) => {
+t.test('WATCH and PUBSUB reveal nothing that the caller may not read', async (t) => {
   const { admin, signIn } = await guarded(t);
   const client = await signIn();
   await t.rejects(client.watch('app:a', 'other'), { message: /^NOPERM .* 'watch' requires the read grant/ });
@@ -78,7 +78,7 @@ t.test('WATCH and PUBSUB tell nothing of what the caller may not read', async (t
   await t.rejects(client.pubsub('NUMSUB', 'private:news'), { message: /^NOPERM/ });
 });
 
-t.test('a grant for a prefix of Redis keys opens no rows over the KV protocol', async (t) => {
+t.test('a grant for a prefix of Redis keys gives no access to rows over the KV protocol', async (t) => {
   const { cluster, connect } = await redisFor(t);
   const redis = connect();
   await redis.hset('hash', 'field', 1);
@@ -92,6 +92,6 @@ t.test('a grant for a prefix of Redis keys opens no rows over the KV protocol', 
   t.equal(rows.length, 6);
   const [, ...splitKeys] = client.shards().map(({ startKey }) => startKey);
   t.equal(splitKeys.length, shardsFirst - 1);
-  // No text has this byte.
+  // This byte never occurs in UTF-8.
   t.same(new Set([...rows, ...splitKeys].map(([first]) => first)), new Set([0xff]));
 });

@@ -58,11 +58,11 @@ const anyStep: fc.Arbitrary<Step<Hash>> = fc.oneof(
   genericSteps<Hash>((hash) => new Map(hash)),
 );
 
-t.test('a hash does what a map does, also when commands share their writes', async (t) => {
+t.test('a hash behaves like a Map, including in batched commands', async (t) => {
   await compareWithModel(t, redis, anyStep);
 });
 
-t.test('a walk over a hash finds each field once, in steps of the size that is asked for', async (t) => {
+t.test('HSCAN returns each field once, in pages of the requested size', async (t) => {
   const fields = Object.fromEntries(Array.from({ length: 300 }, (_, at) => [`field ${at}`, String(at)]));
   await redis.hset('h', fields);
   t.same(await redis.hgetall('h'), fields);
@@ -79,7 +79,7 @@ t.test('a walk over a hash finds each field once, in steps of the size that is a
   t.same((await redis.hscan('h', 0, 'MATCH', 'field 7', 'COUNT', 1_000))[1], ['field 7', '7']);
 });
 
-t.test('fields are drawn by lot: others each time, none twice unless that is allowed', async (t) => {
+t.test('HRANDFIELD returns random fields and repeats them only for a negative count', async (t) => {
   await redis.hset('h', Object.fromEntries(Array.from({ length: 500 }, (_, at) => [String(at), 'x'])));
   const draws = await Promise.all(Array.from({ length: 20 }, () => redis.hrandfield('h')));
   t.ok(new Set(draws).size > 5);
@@ -89,7 +89,7 @@ t.test('fields are drawn by lot: others each time, none twice unless that is all
   t.ok(Array.isArray(repeated) && repeated.length === 1_000 && new Set(repeated).size < 500);
 });
 
-t.test('what one command changes has a limit, as has the length of a name', async (t) => {
+t.test('limits the rows that one command changes and the length of a field name', async (t) => {
   const fields = Array.from({ length: elementsChangedMax + 1 }, (_, at) => [`f${at}`, 'x']);
   await redis.hset('h', 'old', 'x');
   await t.rejects(redis.hset('h', ...fields.flat()), { message: /^ERR the write changes more than 4000 rows/ });
@@ -100,7 +100,7 @@ t.test('what one command changes has a limit, as has the length of a name', asyn
   });
 });
 
-t.test('MEMORY USAGE grows with what a key has', async (t) => {
+t.test('MEMORY USAGE grows with the contents of a key', async (t) => {
   await redis.hset('h', 'a', 'x'.repeat(100));
   const one = Number(await redis.memory('USAGE', 'h'));
   t.ok(one > 100 && one < 300);
@@ -109,7 +109,7 @@ t.test('MEMORY USAGE grows with what a key has', async (t) => {
   t.equal(await redis.memory('USAGE', 'none'), null);
 });
 
-t.test('a hash with more bytes than one write may have can be renamed', async (t) => {
+t.test('a hash that is larger than one write can be renamed', async (t) => {
   const value = 'x'.repeat(Math.ceil(commandBytesMax / 3));
   const fields = ['a', 'b', 'c'];
   for (const field of fields) await redis.hset('h', field, value);

@@ -15,14 +15,14 @@ import { redisFor } from './support.js';
 const elementBytes = 8 * 1024 * 1024;
 const elementsFitting = Math.floor(keptBytesMax / elementBytes) - 1;
 
-/** A collection whose elements have large names and values, which all share one piece of memory. */
+/** A fake client with a collection of large names and values that all share one buffer. */
 function clientWith(type: CollectionType, size: number): SkerryClient {
   const shared = Buffer.alloc(elementBytes, 'x');
-  // Of a stream: one field.
+  // For a stream, this encodes a single field.
   shared.writeUInt32BE(elementBytes - 4);
   const entry = { revision: 1, expiresAtMs: 0 };
   const head = encodeHead({ type, size, first: 0, generation: Buffer.alloc(generationBytes) });
-  // Names differ by their lengths. Those of hashes are short, so that only values count.
+  // The names differ in length. Those of hashes are short, so that only the values count.
   const keyAt = (at: number): Buffer => shared.subarray(0, type === 'set' || type === 'zset' ? elementBytes - at : 99);
   return {
     getEntry: () => Promise.resolve({ ...entry, value: head, tag: headTag }),
@@ -80,8 +80,8 @@ for (const [type, line, word] of [
   });
 }
 
-t.test('a union of very many sets is refused before it takes all memory', async (t) => {
-  // For each element it notes in which of the sets it is.
+t.test('rejects a union of very many sets at the memory limit', async (t) => {
+  // The union records for each element which sets contain it.
   const size = 4_000;
   const value = encodeHead({ type: 'set', size, first: 0, generation: Buffer.alloc(generationBytes) });
   const client = {
@@ -97,13 +97,13 @@ t.test('a union of very many sets is refused before it takes all memory', async 
   await t.rejects(united, { name: 'RedisError', message: /read in parts with SCAN/ });
 });
 
-t.test('strings that a script or a transaction makes do not take all memory', async (t) => {
+t.test('limits the memory of the strings that a script or transaction creates', async (t) => {
   const redis = (await redisFor(t)).connect();
   const far = elementBytes - 2;
   const making = `for at = 1, 40 do redis.call('setrange', 'k' .. at, ${far}, 'x') end`;
   const tooMuch = /^ERR the operation needs more than 268435456 bytes of memory; split it into parts/;
   await t.rejects(redis.eval(making, 0), { message: tooMuch });
-  // All states of a string are kept until its script ends.
+  // The undo log keeps every version of a string until the script ends.
   const appending = `redis.call('setrange', 'k', ${far - 40}, 'x') for _ = 1, 40 do redis.call('append', 'k', 'x') end`;
   await t.rejects(redis.eval(appending, 0), { message: tooMuch });
   const transaction = redis.multi();
@@ -111,7 +111,7 @@ t.test('strings that a script or a transaction makes do not take all memory', as
   t.same((await transaction.exec())?.at(-1), [null, far + 1], 'here the last one is enough');
 });
 
-t.test('KEYS does not take all memory', async (t) => {
+t.test('limits the memory of KEYS', async (t) => {
   const key = Buffer.concat([areaOf(0, 0), Buffer.alloc(elementBytes)]);
   const client = {
     async *scan(): AsyncGenerator<Partial<KeyEntry>> {
@@ -124,7 +124,7 @@ t.test('KEYS does not take all memory', async (t) => {
   await t.rejects(run(), { name: 'RedisError', message: /read in parts with SCAN/ });
 });
 
-t.test('what a command only counts takes no memory', async (t) => {
+t.test('elements that a command only counts do not count toward its memory limit', async (t) => {
   const keys = (type: CollectionType): Keys =>
     new Keys(new Draft(clientWith(type, elementsFitting + 2), () => undefined), nodeRuntime());
   const words = ['1', 'k'].map((arg) => Buffer.from(arg));

@@ -10,9 +10,9 @@ import { createClient } from 'redis';
 import t from 'tap';
 import { redisFor } from './support.js';
 
-/** Libraries that people use with Redis, as their documentation shows them. */
+/** Tests popular Redis libraries, used as their documentation shows. */
 
-t.test('connect-redis keeps sessions', async (t) => {
+t.test('connect-redis stores sessions', async (t) => {
   const { ports } = await redisFor(t);
   const client = createClient({ url: `redis://127.0.0.1:${ports[0]}` });
   await client.connect();
@@ -32,7 +32,7 @@ t.test('connect-redis keeps sessions', async (t) => {
   t.equal(await store.length(), 0);
 });
 
-t.test('@keyv/redis caches, also in several namespaces', async (t) => {
+t.test('@keyv/redis caches values in several namespaces', async (t) => {
   const { ports } = await redisFor(t);
   const cache = (namespace: string): Keyv => {
     const keyv = new Keyv(new KeyvRedis(`redis://127.0.0.1:${ports[0]}`), { namespace });
@@ -53,7 +53,7 @@ t.test('@keyv/redis caches, also in several namespaces', async (t) => {
   t.equal(await two.get('key'), 'other');
 });
 
-t.test('rate-limiter-flexible counts points of all its processes', async (t) => {
+t.test('rate-limiter-flexible counts points across its clients', async (t) => {
   const { connect, ports } = await redisFor(t, {}, 2);
   const limiters = ports.map(
     (port) => new RateLimiterRedis({ storeClient: connect(port), points: 10, duration: 60, keyPrefix: 'limit' }),
@@ -76,13 +76,13 @@ interface Lock {
   extend(ttlMs: number): Promise<Lock>;
 }
 
-/** It has no types of its own. */
+/** The package has no type declarations. */
 const Redlock = createRequire(import.meta.url)('redlock') as new (
   clients: readonly Redis[],
   options: { readonly retryCount: number },
 ) => { lock(resources: string | readonly string[], ttlMs: number): Promise<Lock> };
 
-t.test('redlock locks one thing or several at a time', async (t) => {
+t.test('redlock locks one or several resources', async (t) => {
   const { connect, ports } = await redisFor(t, {}, 2);
   const [one, two] = ports.map((port) => new Redlock([connect(port)], { retryCount: 0 }));
   const lock = await one?.lock(['a', 'b'], 60_000);
@@ -92,7 +92,7 @@ t.test('redlock locks one thing or several at a time', async (t) => {
   await (await two?.lock('b', 60_000))?.unlock();
 });
 
-t.test('bullmq runs jobs: at once, later, and again after a failure', async (t) => {
+t.test('bullmq runs immediate, delayed and retried jobs', async (t) => {
   const { ports } = await redisFor(t);
   const connection = { host: '127.0.0.1', port: ports[0] ?? 0, maxRetriesPerRequest: null };
   const queue = new Queue<string, string>('jobs', { connection });

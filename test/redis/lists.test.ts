@@ -26,7 +26,7 @@ function partOf(list: readonly string[], from: number, to: number): string[] {
   );
 }
 
-/** What is left of a list after a command. */
+/** Returns the expected list after a command. */
 function after(
   list: readonly string[],
   [name, first = 0, second = 0, third = '']: Command,
@@ -60,7 +60,7 @@ function after(
   }
 }
 
-t.test('any commands leave the list that an array would be, whether they share their writes or not', async (t) => {
+t.test('a list behaves like an array, with and without pipelining', async (t) => {
   const redis = (await redisFor(t)).connect();
   let lists = 0;
   const holds = async (commands: readonly Command[], isPipelined: boolean): Promise<void> => {
@@ -80,7 +80,7 @@ t.test('any commands leave the list that an array would be, whether they share t
   await fc.assert(fc.asyncProperty(anyCommands, fc.boolean(), holds), { numRuns: 60 });
 });
 
-/** Pushes numbers from 0 on. */
+/** Pushes the numbers from 0 to `count` - 1. */
 async function fill(redis: Redis, key: string, count: number): Promise<void> {
   for (let from = 0; from < count; from += elementsChangedMax) {
     const length = Math.min(elementsChangedMax, count - from);
@@ -88,7 +88,7 @@ async function fill(redis: Redis, key: string, count: number): Promise<void> {
   }
 }
 
-t.test('a long list is quick at both ends, and can be changed in its middle', async (t) => {
+t.test('a long list can be changed at both ends and in the middle', async (t) => {
   const redis = (await redisFor(t)).connect();
   const length = 3 * elementsChangedMax;
   await fill(redis, 'long', length);

@@ -2,10 +2,10 @@ import fc from 'fast-check';
 import type { Redis } from 'ioredis';
 import type { Test } from 'tap';
 
-/** What collections should hold, by their keys. */
+/** The expected collections, by key. */
 export type Model<C> = Map<string, C>;
 
-/** A command, and what it does to a model and answers there. */
+/** A command, and a function that applies it to the model and returns the expected reply. */
 export interface Step<C> {
   readonly command: readonly [string, ...string[]];
   /** The reply is an array in any order. */
@@ -13,10 +13,10 @@ export interface Step<C> {
   readonly run: (model: Model<C>) => unknown;
 }
 
-/** Two slots: what concerns both runs in another way. */
+/** The keys are in two slots, because multi-slot commands take a different code path. */
 export const anyKey = fc.constantFrom('one', 'two');
 
-/** Commands that do the same with every type. */
+/** Generates the commands that work on every type. */
 export function genericSteps<C>(copyOf: (collection: C) => C): fc.Arbitrary<Step<C>> {
   const del = anyKey.map((key): Step<C> => ({ command: ['del', key], run: (model) => (model.delete(key) ? 1 : 0) }));
   const copy = fc.tuple(anyKey, anyKey).map(([from, to]): Step<C> => ({
@@ -42,8 +42,8 @@ export function genericSteps<C>(copyOf: (collection: C) => C): fc.Arbitrary<Step
 }
 
 /**
- * Sends groups of commands, each group at once, and compares every reply with that of a model. Commands that
- * arrive together share reads and writes.
+ * Sends groups of commands as pipelines and compares every reply with the model. Commands that arrive
+ * together are batched.
  */
 export async function compareWithModel<C>(t: Test, redis: Redis, anyStep: fc.Arbitrary<Step<C>>): Promise<void> {
   const anyGroups = fc.array(fc.array(anyStep, { minLength: 1, maxLength: 12 }), { minLength: 1, maxLength: 8 });

@@ -7,7 +7,7 @@ import { Draft } from '../../src/redis/data/draft.js';
 import { Keys } from '../../src/redis/data/keys.js';
 import { redisFor } from './support.js';
 
-t.test('what one command or transaction reads is of one moment, whoever writes through other stores', async (t) => {
+t.test('a command or transaction reads a consistent snapshot while another store writes', async (t) => {
   const { connect, ports } = await redisFor(t, {}, 2);
   const [writer, reader] = [connect(), connect(ports[1])];
   const write = (value: number): Promise<unknown> =>
@@ -30,14 +30,14 @@ t.test('what one command or transaction reads is of one moment, whoever writes t
   t.same(torn, []);
 });
 
-t.test('an element and what its key says must be of one moment, whichever is asked for first', async (t) => {
+t.test('reads of an element and of the metadata of its key are validated together, in either order', async (t) => {
   const { cluster, connect } = await redisFor(t);
   const redis = connect();
   const client = await SkerryClient.connect({ ...cluster.connection, keyspace: 'redis' });
   t.teardown(() => client.close());
   const key = Buffer.from('h');
   await redis.hset('h', 'field', 0);
-  /** Whether these may be answered as one transaction, if another store writes after the key was read. */
+  /** Returns whether these commands commit as one transaction if the key changes after it was read. */
   const areOneMoment = async (...names: readonly string[]): Promise<boolean> => {
     const draft = new Draft(client, () => undefined);
     const keys = new Keys(draft, nodeRuntime());
@@ -53,7 +53,7 @@ t.test('an element and what its key says must be of one moment, whichever is ask
   t.equal(await areOneMoment('HGET', 'HLEN'), false);
   t.equal(await areOneMoment('HLEN', 'HGET'), false);
   t.equal(await areOneMoment('HGET', 'HGET'), false);
-  // One answer is of some moment in any case, so nothing is compared.
+  // A single read is always consistent, so it is not validated.
   t.equal(await areOneMoment('HGET'), true);
   t.equal(await areOneMoment('HLEN', 'HLEN'), true);
 });

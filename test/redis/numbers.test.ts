@@ -15,8 +15,8 @@ t.test('decimal numbers are added exactly, to 17 places', async (t) => {
   t.throws(() => sum('0'.repeat(6_000), '1'), { message: 'ERR value is not a valid float' });
 });
 
-t.test('a long text that is nearly a number is refused at once', async (t) => {
-  // One step for each pair of its digits would take hours.
+t.test('rejects a long, nearly numeric string quickly', async (t) => {
+  // A quadratic parser would take hours.
   const text = Buffer.from(`${'1'.repeat(8 * 1024 * 1024 - 1)}x`);
   t.throws(() => parseFloatArgument(text), { message: 'ERR value is not a valid float' });
   t.equal(parseFloatArgument(Buffer.from('1.')), 1);

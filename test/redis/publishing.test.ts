@@ -7,7 +7,7 @@ import { until } from '../placement/support/running_members.js';
 import { redisFor } from './support.js';
 import { WireClient } from './wire_client.js';
 
-t.test('messages reach the clients of all stores, in their order', async (t) => {
+t.test('messages reach the subscribers on all stores in order', async (t) => {
   const { connect, ports } = await redisFor(t, {}, 3);
   const [one, two, three] = ports.map((port) => connect(port));
   if (one === undefined || two === undefined || three === undefined) return;
@@ -54,7 +54,7 @@ t.test('a transaction and a script publish once their changes are durable', asyn
   t.same(heard, ['transaction', 'script']);
 });
 
-t.test('with RESP3 a client does other things while it listens, with RESP2 it cannot', async (t) => {
+t.test('a subscribed client can run other commands with RESP3, but not with RESP2', async (t) => {
   const { connect, ports } = await redisFor(t);
   const redis = connect();
   const clients = [2, 3].map((protocol) => ({ protocol, client: new WireClient(ports[0] ?? 0) }));
@@ -69,13 +69,13 @@ t.test('with RESP3 a client does other things while it listens, with RESP2 it ca
   young?.send('BLPOP', 'list', '0');
   t.equal(await redis.spublish('news', 'x'), 2);
   t.equal(await old?.next(), '*3 $8 smessage $4 news $1 x');
-  // The message does not wait for the answer.
+  // The message does not wait for the reply to BLPOP.
   t.equal(await young?.next(), '>3 $8 smessage $4 news $1 x');
   await redis.rpush('list', 'y');
   t.equal(await young?.next(), '*2 $4 list $1 y');
 });
 
-t.test('a subscriber that does not read its messages is cut off', async (t) => {
+t.test('disconnects a subscriber that does not read its messages', async (t) => {
   const { connect, ports } = await redisFor(t);
   const redis = connect();
   const client = new WireClient(ports[0] ?? 0);
@@ -88,7 +88,7 @@ t.test('a subscriber that does not read its messages is cut off', async (t) => {
   t.ok(sentBytes > unreadBytesMax);
 });
 
-t.test('a store that stands still holds nobody up for long, and misses the message', async (t) => {
+t.test('an unresponsive store delays PUBLISH only briefly and misses the message', async (t) => {
   const { cluster, connect } = await redisFor(t);
   const redis = connect();
   const asked: Socket[] = [];

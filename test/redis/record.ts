@@ -2,7 +2,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { exchangesOf, replay } from './recorded.js';
 
 /**
- * Writes what a Redis answers into files of recorded/. It loses all its keys, and is of version 7 or later:
+ * Records the replies of a real Redis, version 7 or later, in the files of recorded/. It deletes all keys of
+ * that server.
  *
  *     redis-server --port 7777 --save ''
  *     node dist/test/redis/record.js 7777 test/redis/recorded/lists.txt

@@ -6,7 +6,7 @@ import { redisFor } from './support.js';
 
 const folder = join('test', 'redis', 'recorded');
 
-t.test('replies are those of Redis, byte by byte', async (t) => {
+t.test('replies match those of Redis byte for byte', async (t) => {
   const { connect, ports } = await redisFor(t);
   const redis = connect();
   for (const file of readdirSync(folder)) {
@@ -14,7 +14,7 @@ t.test('replies are those of Redis, byte by byte', async (t) => {
     const recorded = exchangesOf(join(folder, file));
     const found = await replay(ports[0] ?? 0, recorded);
     for (const [at, { command, reply }] of recorded.entries()) {
-      // HELLO tells the server's version.
+      // The reply to HELLO contains the server version.
       if (!command.startsWith('HELLO')) t.equal(found[at]?.reply, reply, `${file}: ${command}`);
     }
   }

@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs';
 import { WireClient } from './wire_client.js';
 
 /**
- * Files in recorded/ have commands and, indented below each, what Redis answers. Words are divided by blanks;
- * "those" with blanks have quotes. record.ts writes the answers.
+ * The files in recorded/ contain commands, each followed by the indented reply of Redis. Arguments are
+ * separated by spaces, and quoted if they contain spaces. record.ts writes the replies.
  */
 export interface Exchange {
   readonly command: string;

@@ -19,7 +19,7 @@ const transfer = `
   return redis.call('incrby', KEYS[2], ARGV[1])
 `;
 
-t.test('scripts of several stores on the same keys take effect one after the other, each once', async (t) => {
+t.test('scripts on several stores with the same keys are serialized and applied once each', async (t) => {
   const { connect, ports } = await redisFor(t, {}, 2);
   const clients = ports.map((port) => connect(port));
   const [redis] = clients;
@@ -36,7 +36,7 @@ t.test('scripts of several stores on the same keys take effect one after the oth
   );
 });
 
-t.test('a script that fails has changed nothing, and one that catches an error goes on', async (t) => {
+t.test('a failed script changes nothing, and a script that catches an error continues', async (t) => {
   const redis = (await redisFor(t)).connect();
   await redis.set('text', 'x');
   await t.rejects(redis.eval("redis.call('set', 'a', 1) redis.call('incr', 'text')", 1, 'a'), {
@@ -49,14 +49,14 @@ t.test('a script that fails has changed nothing, and one that catches an error g
   t.same(await redis.mget('a', 'b', 'text'), ['1', null, 'x']);
 });
 
-t.test('a script may read more than fits its memory, one after the other', async (t) => {
+t.test('a script can read more than its memory limit in separate calls', async (t) => {
   const redis = (await redisFor(t)).connect();
   await redis.rpush('list', ...Array.from({ length: 7 }, () => Buffer.alloc(1024 * 1024, 'x')));
   const reading = "local sum = 0 for i = 1, 40 do sum = sum + #redis.call('lrange', KEYS[1], 0, -1) end return sum";
   t.equal(await redis.eval(reading, 1, 'list'), 280);
 });
 
-t.test('a script that was loaded is known to all stores', async (t) => {
+t.test('a loaded script is available on all stores', async (t) => {
   const { connect, ports } = await redisFor(t, {}, 2);
   const [redis, other] = [connect(), connect(ports[1])];
   const digest = String(await redis.script('LOAD', 'return ARGV[1]'));
@@ -65,7 +65,7 @@ t.test('a script that was loaded is known to all stores', async (t) => {
   await t.rejects(redis.evalsha(digest, 0, 'x'), { message: /^NOSCRIPT/ });
 });
 
-t.test('large scripts are forgotten before they take all memory', async (t) => {
+t.test('evicts large scripts from the cache at its size limit', async (t) => {
   const redis = (await redisFor(t)).connect();
   const sourceOf = (at: number): string => `return ${at} --`.padEnd(argumentBytesMax, 'x');
   const digestOf = (at: number): string => createHash('sha1').update(sourceOf(at)).digest('hex');
@@ -76,7 +76,7 @@ t.test('large scripts are forgotten before they take all memory', async (t) => {
   t.equal(await redis.evalsha(digestOf(last), 0), last);
 });
 
-t.test('a script that logs without end keeps nobody else from working', async (t) => {
+t.test('limits the lines that a script logs', async (t) => {
   const said: unknown[] = [];
   const logger = { ...silentLogger, info: (fields: object) => 'script' in fields && said.push(fields) };
   const redis = (await redisFor(t, { logger })).connect();
@@ -86,10 +86,10 @@ t.test('a script that logs without end keeps nobody else from working', async (t
   }
 });
 
-t.test('a script that hangs is ended, and others run on', async (t) => {
+t.test('terminates a hanging script while others keep running', async (t) => {
   const { cluster, connect } = await redisFor(t);
   const redis = connect();
-  // The search tries more ways than there are atoms.
+  // This pattern backtracks practically forever.
   const hanging = "redis.call('set', 'a', 1) return string.find(string.rep('a', 99), string.rep('a*', 99) .. 'b')";
   const result = redis.eval(hanging, 1, 'a').catch(String);
   t.equal(await connect().eval("return 'on'", 1, 'b'), 'on');
@@ -98,7 +98,7 @@ t.test('a script that hangs is ended, and others run on', async (t) => {
   t.equal(await redis.get('a'), null);
 });
 
-t.test('a script ends when it takes too many instructions or too much memory, whatever it catches', async (t) => {
+t.test('a script fails at its instruction or memory limit, even if it catches errors', async (t) => {
   const machine = await LuaMachine.create({}, { instructions: 1_000_000, bytes: 1024 * 1024 });
   const run = (source: string): unknown => machine.run(source, {});
   const endless = { ok: false, error: /the script ran more than 1000000 instructions/ };
@@ -119,7 +119,7 @@ t.test('a script ends when it takes too many instructions or too much memory, wh
   t.throws(() => run('local all = {} for _ = 1, 40 do all = {all, all} end return all'), { message: copied });
 });
 
-t.test('scripts leave nothing behind for others, and reach nothing but their keys', async (t) => {
+t.test('scripts leave no state behind and have no access to the host', async (t) => {
   const machine = await LuaMachine.create({}, { instructions: 1_000_000, bytes: 1024 * 1024 });
   machine.run("string.format = nil rawset(_G, 'left', 1)", {});
   t.match(machine.run("return {string.format('%d', 1), rawget(_G, 'left')}", {}), { ok: true, value: { list: ['1'] } });
@@ -128,7 +128,7 @@ t.test('scripts leave nothing behind for others, and reach nothing but their key
   }
 });
 
-t.test('compiled code, which could reach beyond the machine, is refused', async (t) => {
+t.test('rejects bytecode, which could escape the sandbox', async (t) => {
   const machine = await LuaMachine.create({}, { instructions: 1_000_000, bytes: 1024 * 1024 });
   const message = "Error compiling script (new function): user_script:1: unexpected symbol near 'char(27)'";
   t.match(machine.run('\x1bLua', {}), { ok: false, error: message });
@@ -136,11 +136,11 @@ t.test('compiled code, which could reach beyond the machine, is refused', async 
   t.match(machine.run(hiding, {}), { ok: true, value: 'compiled code is not allowed' });
 });
 
-t.test('a script that calls commands for ever is ended', async (t) => {
+t.test('terminates a script that calls commands forever', async (t) => {
   const { cluster, connect } = await redisFor(t);
   const redis = connect();
   const endless = redis.eval("redis.call('set', 'a', 1) while true do redis.call('ping') end", 1, 'a').catch(String);
-  // The script runs in real time. Between two steps it has some, so that it is not taken for silent.
+  // The script runs in real time. Give it some between the steps, so that it does not count as unresponsive.
   const other = connect();
   for (let ms = 0; ms <= scriptMsMax; ms += scriptSilenceMs / 4) {
     t.equal(await other.eval("return 'on'", 1, 'b'), 'on');
@@ -151,7 +151,7 @@ t.test('a script that calls commands for ever is ended', async (t) => {
   t.match(String(await redis.eval('return 1e21', 0)), /^92233720368547\d{5}$/, 'the greatest integer');
 });
 
-t.test('functions of a library are called at any store', async (t) => {
+t.test('the functions of a library can be called on any store', async (t) => {
   const { connect, ports } = await redisFor(t, {}, 2);
   const [redis, other] = [connect(), connect(ports[1])];
   const library = (step: number): string => `#!lua name=counters

@@ -19,7 +19,7 @@ function put(model: Model<Members>, key: string, members: Members): void {
   else model.set(key, members);
 }
 
-/** What a set becomes by another one. */
+/** A set operation. */
 type Change = (old: Members, others: Members) => Members;
 const without: Change = (old, others) => new Set([...old].filter((member) => !others.has(member)));
 const joined: Change = (old, others) => new Set([...old, ...others]);
@@ -76,11 +76,11 @@ const anyStep: fc.Arbitrary<Step<Members>> = fc.oneof(
   genericSteps<Members>((members) => members),
 );
 
-t.test('a set does what a set of the language does, also when commands share their writes', async (t) => {
+t.test('a set behaves like a Set, including in batched commands', async (t) => {
   await compareWithModel(t, redis, anyStep);
 });
 
-t.test('members that several clients pop at the same time are popped once each', async (t) => {
+t.test('concurrent SPOP calls return each member once', async (t) => {
   const members = Array.from({ length: 300 }, (_, at) => String(at));
   await redis.sadd('s', ...members);
   const clients = [connect(), connect(), connect()];
@@ -90,7 +90,7 @@ t.test('members that several clients pop at the same time are popped once each',
   t.equal(await redis.exists('s'), 0);
 });
 
-t.test('sets of more members than a page are combined as a whole', async (t) => {
+t.test('combines sets that are larger than one scan page', async (t) => {
   const numbers = (from: number, to: number): string[] =>
     Array.from({ length: to - from }, (_, at) => String(from + at));
   await redis.sadd('low', ...numbers(0, 2_500));
@@ -102,7 +102,7 @@ t.test('sets of more members than a page are combined as a whole', async (t) => 
   t.same(new Set(await redis.smembers('all')), new Set(numbers(0, 3_700)));
 });
 
-t.test('a set of any size is popped as a whole; a part of it has a limit', async (t) => {
+t.test('a whole set of any size can be popped, but a partial pop is limited', async (t) => {
   const members = Array.from({ length: 2 * elementsChangedMax }, (_, at) => String(at));
   t.equal(await redis.sadd('s', ...members), members.length);
   await t.rejects(redis.spop('s', elementsChangedMax + 1), { message: /^ERR the write changes more than 4000 rows/ });
@@ -113,7 +113,7 @@ t.test('a set of any size is popped as a whole; a part of it has a limit', async
   t.equal(await redis.scard('s'), 0);
 });
 
-t.test('also a new set has a limit for one command', async (t) => {
+t.test('limits the size of a set that one command creates', async (t) => {
   const members = Array.from({ length: elementsMadeMax + 1 }, (_, at) => String(at));
   await t.rejects(redis.call('sadd', ['s', ...members]), { message: /^ERR the write changes more than 200000 rows/ });
   t.equal(await redis.exists('s'), 0);

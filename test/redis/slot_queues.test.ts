@@ -8,7 +8,7 @@ import { RedisError, type Reply } from '../../src/redis/protocol/reply.js';
 import { SlotQueues } from '../../src/redis/slot_queues.js';
 import { queuesFor } from './support.js';
 
-t.test('a command that fails, however it does, fails no other that shares its write', async (t) => {
+t.test('a failing command does not fail the others in its batch', async (t) => {
   const { queues } = await queuesFor(t);
   const counter = Buffer.from('{a}');
   const run = (key: Buffer, work: (keys: Keys) => Reply | Promise<Reply>): Promise<Reply> =>
@@ -20,7 +20,7 @@ t.test('a command that fails, however it does, fails no other that shares its wr
       return next;
     });
   const tooLong = Buffer.concat([counter, Buffer.alloc(redisKeyBytesMax)]);
-  // The first one runs at once, and the others gather meanwhile.
+  // The first command runs immediately, and the others are batched behind it.
   const replies = await Promise.all([
     count(),
     count(),
@@ -42,7 +42,7 @@ t.test('a command that fails, however it does, fails no other that shares its wr
   ]);
 });
 
-t.test('commands that together take too much memory run one by one', async (t) => {
+t.test('commands that together exceed the memory limit run one by one', async (t) => {
   const value = Buffer.alloc(keptBytesMax / 4);
   const row = { value, tag: 0, expiresAtMs: 0, revision: 1 };
   const client = {

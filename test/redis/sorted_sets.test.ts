@@ -127,11 +127,11 @@ const anyStep: fc.Arbitrary<Step<Scores>> = fc.oneof(
   genericSteps<Scores>((scores) => scores),
 );
 
-t.test('a sorted set does what a sorted map does, also when commands share their writes', async (t) => {
+t.test('a sorted set behaves like a sorted map, including in batched commands', async (t) => {
   await compareWithModel(t, redis, anyStep);
 });
 
-t.test('scores sort as rows do', (t) => {
+t.test('encoded scores sort in numeric order', (t) => {
   const anyNumber = fc.double({ noNaN: true });
   fc.assert(
     fc.property(anyNumber, anyNumber, (one, other) => {
@@ -141,7 +141,7 @@ t.test('scores sort as rows do', (t) => {
   t.end();
 });
 
-t.test('a range of a large set begins at the nearer end, and gives the same either way', async (t) => {
+t.test('ranges and ranks of a large set are correct from either end', async (t) => {
   const names = Array.from({ length: 2_000 }, (_, at) => `m${String(at).padStart(4, '0')}`);
   await redis.zadd('z', ...names.flatMap((name, at) => [at, name]));
   t.same(await redis.zrange('z', 3, 5), names.slice(3, 6));
@@ -153,7 +153,7 @@ t.test('a range of a large set begins at the nearer end, and gives the same eith
   t.equal(await redis.zcount('z', '(10', 1_990), 1_980);
 });
 
-t.test('each element has two rows, and what one command adds has a limit; it removes any number', async (t) => {
+t.test('ZADD is limited at two rows per element, and a range removal is not limited', async (t) => {
   const elements = Array.from({ length: elementsChangedMax }, (_, at) => [at, String(at)]);
   t.equal(await redis.zadd('z', ...elements.flat()), elements.length);
   await redis.expire('z', 1_000);

@@ -3,19 +3,19 @@ import { until } from '../placement/support/running_members.js';
 import { redisFor } from './support.js';
 import { WireClient } from './wire_client.js';
 
-t.test('everybody who waits for a stream reads its new entries', async (t) => {
+t.test('all clients that block on a stream receive its new entries', async (t) => {
   const { connect, ports } = await redisFor(t, {}, 2);
   const [redis, other] = [connect(), connect(ports[1])];
   await redis.xadd('log', '1-1', 'old', 'x');
   const readers = [connect(), connect()].map((client) => client.xread('BLOCK', 0, 'STREAMS', 'log', 'none', '$', '$'));
   await until('they wait', async () => (await redis.info('clients')).includes('blocked_clients:2\r'));
-  // That they have looked at what is there, too: another, who came later, has.
+  // Once a later XREAD has finished, the blocked clients have also resolved their `$`.
   t.same(await redis.xread('BLOCK', 1, 'STREAMS', 'log', '$'), null);
   await other.xadd('log', '1-2', 'new', 'y');
   for (const reader of readers) t.same(await reader, [['log', [['1-2', ['new', 'y']]]]]);
 });
 
-t.test('a stream keeps as many entries as are wanted, in the order of ids that only rise', async (t) => {
+t.test('MAXLEN keeps the newest entries, in ascending id order', async (t) => {
   const redis = (await redisFor(t)).connect();
   const ids = await Promise.all(
     Array.from({ length: 100 }, (_, at) => redis.xadd('log', 'MAXLEN', '~', 30, '*', 'at', at)),
@@ -28,7 +28,7 @@ t.test('a stream keeps as many entries as are wanted, in the order of ids that o
   t.equal(new Set(ids).size, 100);
 });
 
-t.test('a stream whose last id is the greatest there is takes no more entries', async (t) => {
+t.test('a stream with the maximum id accepts no more entries', async (t) => {
   const redis = (await redisFor(t)).connect();
   const greatest = '18446744073709551615-18446744073709551615';
   t.equal(await redis.xadd('log', greatest, 'a', 'b'), greatest);
@@ -38,7 +38,7 @@ t.test('a stream whose last id is the greatest there is takes no more entries', 
   t.equal(await redis.xlen('log'), 1);
 });
 
-t.test('what was read of streams is a map with RESP3', async (t) => {
+t.test('XREAD replies with a map in RESP3', async (t) => {
   const { ports } = await redisFor(t);
   const client = new WireClient(ports[0] ?? 0);
   t.teardown(() => client.close());
@@ -49,7 +49,7 @@ t.test('what was read of streams is a map with RESP3', async (t) => {
   t.equal(await client.call('XREAD', 'STREAMS', 'log', '0'), `%1 $3 log ${entries}`);
 });
 
-t.test('a count below zero reads all entries', async (t) => {
+t.test('a negative count reads all entries', async (t) => {
   const redis = (await redisFor(t)).connect();
   await redis.xadd('log', '1-1', 'a', 'x');
   t.same(await redis.xread('COUNT', -1, 'STREAMS', 'log', 0), [['log', [['1-1', ['a', 'x']]]]]);

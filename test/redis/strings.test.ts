@@ -1,7 +1,7 @@
 import t from 'tap';
 import { redisFor } from './support.js';
 
-t.test('commands without a key take their turn in a transaction', async (t) => {
+t.test('commands without a key are queued in a transaction', async (t) => {
   const redis = (await redisFor(t)).connect();
   const replies = await redis.multi().set('k', 'v').ping('here').get('k').exec();
   t.same(replies, [
@@ -33,7 +33,7 @@ t.test('strings and counters', async (t) => {
   t.equal(await redis.incrbyfloat('c', 0.5), '1.5');
 });
 
-t.test('many increments of one counter share their writes, and each counts once', async (t) => {
+t.test('concurrent increments of one counter are each applied once', async (t) => {
   const { connect } = await redisFor(t);
   const clients = [connect(), connect(), connect()];
   const made = await Promise.all(clients.flatMap((client) => Array.from({ length: 200 }, () => client.incr('n'))));
@@ -43,7 +43,7 @@ t.test('many increments of one counter share their writes, and each counts once'
   );
 });
 
-t.test('a key expires at the time that was named, however often it is written', async (t) => {
+t.test('a key keeps its expiry time when it is incremented', async (t) => {
   const { cluster, connect } = await redisFor(t);
   const redis = connect();
   await redis.set('n', '1', 'PX', 60_000);
@@ -55,7 +55,7 @@ t.test('a key expires at the time that was named, however often it is written', 
   t.equal(await redis.ttl('n'), -2);
 });
 
-t.test('a transaction over several slots takes effect as a whole, unless a watched key has changed', async (t) => {
+t.test('a multi-slot transaction is atomic, and aborts if a watched key has changed', async (t) => {
   const { connect } = await redisFor(t);
   const [redis, other] = [connect(), connect()];
   await redis.mset({ from: '10', to: '0' });

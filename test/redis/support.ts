@@ -12,13 +12,13 @@ import { startCluster, type TestCluster } from '../../src/testing/index.js';
 
 export interface RedisCluster {
   readonly cluster: TestCluster;
-  /** Of the Redis ports of the first stores. */
+  /** The Redis ports of the first stores. */
   readonly ports: readonly number[];
-  /** Another connection, to the first port unless another is named; it ends with the test. */
+  /** Connects a client, by default to the first port. It is disconnected when the test ends. */
   readonly connect: (port?: number) => Redis;
 }
 
-/** The Redis port of a store of a cluster in this process: a real one. */
+/** Starts a Redis listener on a real port for a store of an in-process cluster. */
 export function serveRedis(
   { connection, stores }: TestCluster,
   storeId: number,
@@ -39,7 +39,7 @@ export function serveRedis(
   });
 }
 
-/** What runs commands, on a cluster in this process. `seen`: what the queues see of its client. */
+/** Creates the command queues on an in-process cluster. `seen` can wrap the client that they use. */
 export async function queuesFor(
   t: Test,
   seen = (client: SkerryClient): SkerryClient => client,
@@ -55,7 +55,7 @@ export async function queuesFor(
   return { queues, waiters: new BlockedClients(client, queues, runtime) };
 }
 
-/** A cluster in this process whose first stores serve Redis clients on real ports, and know each other. */
+/** Starts an in-process cluster whose first stores serve Redis, and waits until they discover each other. */
 export async function redisFor(t: Test, options: Partial<RedisServerOptions> = {}, stores = 1): Promise<RedisCluster> {
   const cluster = await startCluster();
   const clients: Redis[] = [];

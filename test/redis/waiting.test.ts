@@ -19,13 +19,13 @@ function commandOf(line: string): { readonly command: RedisCommand; readonly arg
   return { command: must(commands[name], name), args: words.map((word) => Buffer.from(word)) };
 }
 
-/** Resolves once so many clients of a store wait for elements. */
+/** Resolves once the store has `count` blocked clients. */
 async function blocked(redis: Redis, count: number): Promise<void> {
   const line = `blocked_clients:${count}\r`;
   await until(line, async () => (await redis.info('clients')).includes(line));
 }
 
-t.test('clients wait for elements of any store, and are served in the order in which they came', async (t) => {
+t.test('blocked clients receive elements from any store, in arrival order', async (t) => {
   const { connect, ports } = await redisFor(t, {}, 2);
   const [redis, other] = [connect(), connect(ports[1])];
   const waiting: Promise<[string, string] | null>[] = [];
@@ -43,7 +43,7 @@ t.test('clients wait for elements of any store, and are served in the order in w
   t.same(await other.lrange('jobs', 0, -1), ['5']);
 });
 
-t.test('a client waits until its time is over, and what it sent meanwhile is answered then', async (t) => {
+t.test('a client blocks until its timeout, and its pipelined requests run afterwards', async (t) => {
   const { cluster, connect, ports } = await redisFor(t);
   const redis = connect();
   const client = new WireClient(ports[0] ?? 0);
@@ -52,7 +52,7 @@ t.test('a client waits until its time is over, and what it sent meanwhile is ans
   client.send('ECHO', 'after');
   client.send('BLMPOP', '60', '2', 'a', 'b', 'LEFT');
   await blocked(redis, 1);
-  // Another type is nothing to wait for, and no reason to go.
+  // A key of another type does not unblock the client.
   await redis.set('from', 'text');
   await cluster.advance(60_000);
   t.equal(await client.next(), '$-1');
@@ -63,7 +63,7 @@ t.test('a client waits until its time is over, and what it sent meanwhile is ans
   await blocked(redis, 0);
 });
 
-t.test('clients wait for the ends of sorted sets, too', async (t) => {
+t.test('clients can block on sorted sets', async (t) => {
   const { connect } = await redisFor(t);
   const redis = connect();
   const lowest = connect().bzpopmin('none', 'scores', 0);
@@ -75,7 +75,7 @@ t.test('clients wait for the ends of sorted sets, too', async (t) => {
   t.same(await highest, ['scores', 'c', '3']);
 });
 
-t.test('a client that goes takes nothing with it', async (t) => {
+t.test('a disconnected client takes no element', async (t) => {
   const { connect, ports } = await redisFor(t);
   const redis = connect();
   const clients = [new WireClient(ports[0] ?? 0), new WireClient(ports[0] ?? 0)];
@@ -84,7 +84,7 @@ t.test('a client that goes takes nothing with it', async (t) => {
     client.write('BRPOP jobs 0\r\nECHO after\r\n');
     await blocked(redis, at + 1);
   }
-  // While something waits to be read, Node.js does not tell that a connection has ended.
+  // Node.js does not report the end of a connection while it has unread data.
   clients[0]?.send('ECHO', 'more');
   clients[0]?.close();
   await blocked(redis, 1);
@@ -92,9 +92,9 @@ t.test('a client that goes takes nothing with it', async (t) => {
   t.equal(await clients[1]?.next(), '*2 $4 jobs $3 one');
 });
 
-t.test('what is taken for a client while it goes is given back', async (t) => {
+t.test('puts an element back if its client disconnects while it is being taken', async (t) => {
   let leave = (): void => undefined;
-  // The waiting client goes at the moment at which a write is sent.
+  // The blocked client disconnects just as a write is sent.
   const { queues, waiters } = await queuesFor(t, (client) => {
     const write: SkerryClient['write'] = (...args) => {
       leave();
@@ -130,7 +130,7 @@ t.test('what is taken for a client while it goes is given back', async (t) => {
   }
 });
 
-t.test('when a store ends, who is about to get an element gets it, and all others wait elsewhere', async (t) => {
+t.test('on shutdown, an attempt in progress gets its element and all other clients must reconnect', async (t) => {
   const { queues, waiters } = await queuesFor(t);
   const { command, args } = commandOf('RPUSH jobs one');
   const push = (keys: Keys): Reply | Promise<Reply> => command.run(keys, args, { judge: () => undefined });
@@ -148,7 +148,7 @@ t.test('when a store ends, who is about to get an element gets it, and all other
   t.equal(waiters.count, 0);
 });
 
-t.test('an element goes from list to list through clients that wait', async (t) => {
+t.test('an element moves from list to list through blocked clients', async (t) => {
   const { connect } = await redisFor(t);
   const redis = connect();
   const second = connect().blpop('b', 0);
@@ -159,7 +159,7 @@ t.test('an element goes from list to list through clients that wait', async (t) 
   t.same(await second, ['b', 'x']);
 });
 
-t.test('an element that a client cannot take is for the next one', async (t) => {
+t.test('an element that one client cannot take goes to the next', async (t) => {
   const { connect } = await redisFor(t);
   const redis = connect();
   await redis.set('text', 'x');
@@ -173,7 +173,7 @@ t.test('an element that a client cannot take is for the next one', async (t) => 
   t.equal(await second, 'one');
 });
 
-t.test('a store has so many waiting clients and no more', async (t) => {
+t.test('limits the number of blocked clients of a store', async (t) => {
   const { waiters } = await queuesFor(t);
   const { waiting } = must(commands['BLPOP'], 'BLPOP');
   const args = [Buffer.from('jobs'), Buffer.from('0')];

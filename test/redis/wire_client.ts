@@ -1,8 +1,8 @@
 import { connect, type Socket } from 'node:net';
 
 /**
- * Speaks Redis's protocol and hides nothing: replies come as they were sent, with blanks in place of line
- * ends. `*2 $1 a :7` is an array of a string and an integer.
+ * A raw Redis client. It returns replies as they were sent, with spaces in place of line endings. For
+ * example, `*2 $1 a :7` is an array of a string and an integer.
  */
 export class WireClient {
   private readonly socket: Socket;
@@ -13,7 +13,7 @@ export class WireClient {
   constructor(port: number) {
     this.socket = connect({ port, host: '127.0.0.1', noDelay: true });
     this.socket.on('data', (chunk) => this.read(chunk));
-    // Who waits for a reply that does not come fails by its time.
+    // A test that waits for a missing reply fails by its timeout.
     this.socket.on('error', () => undefined);
   }
 
@@ -28,23 +28,23 @@ export class WireClient {
     this.write(`*${words.length}\r\n${parts.join('')}`);
   }
 
-  /** Sends any text. */
+  /** Sends raw text. */
   write(text: string): void {
     this.socket.write(text);
   }
 
-  /** Sends nothing more. */
+  /** Closes the sending side of the connection. */
   end(): void {
     this.socket.end();
   }
 
-  /** The next reply or message that nobody has taken yet. */
+  /** Returns the next unread reply or message. */
   next(): Promise<string> {
     const reply = this.unread.shift();
     return reply === undefined ? new Promise((resolve) => this.waiting.push(resolve)) : Promise.resolve(reply);
   }
 
-  /** Reads nothing more. */
+  /** Stops reading from the socket. */
   pause(): void {
     this.socket.pause();
   }
@@ -65,7 +65,7 @@ export class WireClient {
   }
 }
 
-/** Where the reply that begins at a place ends; null: it is not complete. */
+/** Returns the end of the reply that starts at `at`, or null if it is incomplete. */
 function endOf(text: string, at: number): number | null {
   const lineEnd = text.indexOf('\r\n', at);
   if (lineEnd === -1) return null;

@@ -4,7 +4,7 @@ import promised from 'node:timers/promises';
 import { promisify } from 'node:util';
 
 /**
- * Uses clusters, a client and an adapter under fake timers that nobody advances. The arguments say when the
+ * Uses a cluster, a client and an adapter under fake timers that never advance. The arguments say when the
  * fakes are installed (`before` or `after` the import) and which cluster runs (`memory` or `processes`).
  */
 const [when, kind] = process.argv.slice(2);

@@ -5,14 +5,14 @@ import { startCluster } from '../../src/testing/index.js';
 
 t.setTimeout(300_000);
 
-/** The server processes that this process has. One that has ended counts until the next turn is over. */
+/** Counts the child processes. One that has exited is still listed until the next event-loop iteration. */
 async function servers(): Promise<number> {
   await setImmediate();
   await setImmediate();
   return process.getActiveResourcesInfo().filter((name) => name === 'ProcessWrap').length;
 }
 
-t.test('a cluster of processes takes faults, and leaves nothing', async (t) => {
+t.test('a process cluster survives faults and leaves no processes or files behind', async (t) => {
   const temporary = t.testdir({});
   t.intercept(process, 'env', { value: { ...process.env, TMPDIR: temporary } });
   {
@@ -47,7 +47,7 @@ t.test('a cluster of processes takes faults, and leaves nothing', async (t) => {
   t.same(readdirSync(temporary), []);
 });
 
-t.test('stores that cannot be are refused before any process starts', async (t) => {
+t.test('rejects an invalid number of stores before any process starts', async (t) => {
   for (const stores of [0, 0.5, 100])
     await t.rejects(startCluster({ processes: true, stores }), { code: 'INVALID_ARGUMENT' });
 });

@@ -30,19 +30,19 @@ async function leaderOf(cluster: TestCluster): Promise<number> {
   throw new Error('the keyspace has no shard');
 }
 
-t.test('time goes on by itself, and jumps', async (t) => {
+t.test('time advances by itself and can be skipped', async (t) => {
   const cluster = await clusterFor(t);
   const kv = await cluster.connect();
   t.same(
     cluster.stores.map(({ id }) => id),
     [1, 2, 3],
   );
-  await t.test('an entry expires while somebody waits for it', async (t) => {
+  await t.test('an entry expires while a client watches it', async (t) => {
     const changes = kv.watch('soon')[Symbol.asyncIterator]();
     await changes.next();
     await kv.set('soon', 1, { expireIn: 50 });
     let last: string | undefined;
-    // The state in between may be left out.
+    // The watch may skip the intermediate state.
     while (last !== 'expire') last = (await changes.next()).value?.at(-1)?.type;
     t.equal(last, 'expire');
     await changes.return?.();
@@ -55,12 +55,12 @@ t.test('time goes on by itself, and jumps', async (t) => {
     await cluster.advance(60_000);
     t.equal((await kv.get('session')).value, null);
   });
-  await t.test('a lock that is held stays', async (t) => {
+  await t.test('a held lock does not expire', async (t) => {
     await using lock = await kv.lock('job');
     await cluster.advance(60_000);
     t.notOk(lock.signal.aborted);
   });
-  await t.test('expiresAt goes by the clock of this process', async (t) => {
+  await t.test('expiresAt follows the clock of this process', async (t) => {
     await cluster.clear();
     const other = await clusterFor(t);
     const own = await other.connect();
@@ -76,7 +76,7 @@ t.test('faults', async (t) => {
   const kv = await cluster.connect();
   t.afterEach(() => cluster.clear());
 
-  await t.test('the majority goes on without a leader that is cut off', async (t) => {
+  await t.test('the majority continues without a partitioned leader', async (t) => {
     await kv.set('x', 1);
     const alone = await leaderOf(cluster);
     const others = [1, 2, 3].filter((id) => id !== alone);
@@ -90,7 +90,7 @@ t.test('faults', async (t) => {
     t.equal((await kv.get('x')).value, 2);
   });
 
-  await t.test('clients that are cut off reach nobody until the network heals', async (t) => {
+  await t.test('partitioned clients reach no server until the network heals', async (t) => {
     cluster.partition(['clients'], [1, 2, 3, 'placement']);
     const read = codeOf(kv.get('x', { timeoutMs: 2_000 }));
     await cluster.advance(2_000);
@@ -99,7 +99,7 @@ t.test('faults', async (t) => {
     t.equal((await kv.get('x')).value, null);
   });
 
-  await t.test('what was written outlives the death of all stores', async (t) => {
+  await t.test('written data survives a crash of all stores', async (t) => {
     await kv.set('x', 3);
     await Promise.all(cluster.stores.map((store) => store.kill()));
     const read = kv.get('x');
@@ -108,7 +108,7 @@ t.test('faults', async (t) => {
     t.equal((await read).value, 3);
   });
 
-  await t.test('a leader that stands still is replaced, and comes back', async (t) => {
+  await t.test('a stalled leader is replaced and can rejoin', async (t) => {
     await kv.set('x', 4);
     const stalled = cluster.stores.find(({ id }) => id === 1);
     await stalled?.stall();
@@ -128,7 +128,7 @@ t.test('a test may write more than a few large values', async (t) => {
   t.equal((await kv.typed(codecs.bytes).get('large')).value?.length, valueBytesMax);
 });
 
-t.test('clear() leaves nothing of any keyspace', async (t) => {
+t.test('clear() empties all keyspaces', async (t) => {
   const cluster = await clusterFor(t, { keyspace: { splitKeys: ['m'] } });
   const admin = await AdminClient.connect(cluster.connection);
   await admin.createKeyspace('hashed', { hash: true, shards: 2, wait: true });
@@ -144,7 +144,7 @@ t.test('clear() leaves nothing of any keyspace', async (t) => {
   t.ok(await clients[0]?.lock('migrate', { wait: false }), 'the lock is free');
 });
 
-t.test('nothing is left after stop(), and nobody waits for ever', async (t) => {
+t.test('stop() leaves no timers and no hanging operations', async (t) => {
   const timers = (): number => process.getActiveResourcesInfo().filter((name) => name === 'Timeout').length;
   const before = timers();
   const cluster = await startCluster();
@@ -157,7 +157,7 @@ t.test('nothing is left after stop(), and nobody waits for ever', async (t) => {
   t.equal(await next, 'CLIENT_CLOSED');
   t.equal(timers(), before, 'no timer keeps this process');
   t.equal(await codeOf(kv.get('x')), 'CLIENT_CLOSED');
-  // It is not told, so only its deadline ends this.
+  // The cluster does not close this client, so only its deadline ends the request.
   const late = codeOf(own.get('x', { timeoutMs: 100 }));
   const kept = setTimeout(() => undefined, 30_000);
   t.equal(await late, 'DEADLINE_EXCEEDED');
@@ -165,7 +165,7 @@ t.test('nothing is left after stop(), and nobody waits for ever', async (t) => {
   await own.close();
 });
 
-t.test('clusters side by side know nothing of each other; a seed repeats the choices', async (t) => {
+t.test('concurrent clusters are independent, and a seed repeats the random choices', async (t) => {
   const clusters = await Promise.all([5, 5, 6].map((seed) => clusterFor(t, { seed })));
   const clients = await Promise.all(clusters.map((cluster) => cluster.connect()));
   await Promise.all(clients.map((kv, i) => kv.set('x', i)));
@@ -175,7 +175,7 @@ t.test('clusters side by side know nothing of each other; a seed repeats the cho
   t.not(a, c);
 });
 
-t.test('what cannot be done is refused with a reason', async (t) => {
+t.test('rejects invalid arguments', async (t) => {
   const cluster = await clusterFor(t, { stores: 1 });
   const invalid = { code: 'INVALID_ARGUMENT' };
   for (const groups of [[[1]], [[1], []], [[1], [1]], [[1], [2]]])

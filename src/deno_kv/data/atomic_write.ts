@@ -6,18 +6,18 @@ import { enqueued, nowhere } from './queue_rows.js';
 import { meet, type Source } from './snapshot_read.js';
 import { DenoKvError, numberOf } from './values.js';
 
-/** Everything of it takes effect at one moment, or nothing does. */
+/** An atomic write: either all of it is applied or none of it. */
 export interface DenoWrite {
-  /** Revisions that entries must have; 0: there must be none; -1: one that no entry can have. */
+  /** The expected revisions. 0 requires that the entry does not exist, and -1 never matches. */
   readonly checks: readonly { readonly key: Buffer; readonly revision: number }[];
-  /** In their order, also those of one key. */
+  /** Applied in order. A key may have several mutations. */
   readonly mutations: readonly DenoMutation[];
   readonly messages: readonly Enqueue[];
 }
 
 export type DenoWriteResult =
   | { readonly ok: true; readonly revision: number }
-  /** Places of the checks that did not hold. */
+  /** The indexes of the checks that failed. */
   | { readonly ok: false; readonly failedChecks: readonly number[] };
 
 /** All mutations of one key. */
@@ -28,10 +28,10 @@ interface Change {
 }
 
 /**
- * Carries a write out. A store knows neither numbers without a sign nor sums of V8 values, and takes one
- * mutation for each key. So entries whose present value counts are read first, and the write takes effect
- * only if they have not changed since; else it is planned anew. The usual sum, a KvU64 by itself, is added by
- * the store, so that many may be added to one entry at a time.
+ * Executes an atomic write. A store has no unsigned integers or sums of V8 values, and accepts only one
+ * mutation per key. Mutations that depend on the current value therefore use optimistic concurrency: the
+ * entries are read first, the write checks that they are unchanged, and a conflict causes a retry. The common
+ * case, a single KvU64 sum, is an atomic operation on the store, so concurrent sums do not conflict.
  * @throws DenoKvError, SkerryError
  */
 export async function atomicWrite(
@@ -44,7 +44,7 @@ export async function atomicWrite(
   if (hopeless.length > 0) return { ok: false, failedChecks: hopeless };
   const changes = changesOf(mutations);
   const others: ClientMutation[] = messages.flatMap(enqueued);
-  // It has a versionstamp of its own, too.
+  // An empty write still needs a versionstamp of its own.
   if (changes.length + others.length + checks.length === 0) others.push({ type: 'delete', key: nowhere });
   let mayAdd = true;
   for (let conflicts = 0; conflicts < conflictsMax; conflicts++) {
@@ -59,7 +59,7 @@ export async function atomicWrite(
     if (stale.length > 0) return { ok: false, failedChecks: stale };
     const own = looks.map(({ key }, at) => ({ key, revision: found[at]?.revision ?? 0 }));
     const planned = planOf(changes, seen);
-    // Checks come first: one that fails hides that a change is impossible.
+    // Checks take precedence: an invalid mutation is reported only if all checks pass.
     if (planned instanceof DenoKvError && checks.length === 0) throw planned;
     const all = planned instanceof DenoKvError ? [] : [...planned, ...others];
     try {
@@ -73,7 +73,7 @@ export async function atomicWrite(
       const failedChecks = placesOf(checks, ({ key }) => names.has(nameOf(key)));
       if (failedChecks.length > 0) return { ok: false, failedChecks };
     } catch (error) {
-      // A store could not add: it is no number, or the sum has its highest bit.
+      // The store could not add, because the value is not a counter or the sum overflows a signed integer.
       if (!mayAdd || !(error instanceof SkerryError) || error.code !== 'FAILED_PRECONDITION') throw error;
       mayAdd = false;
     }
@@ -94,17 +94,17 @@ function changesOf(mutations: readonly DenoMutation[]): Change[] {
   return [...changes.values()];
 }
 
-/** Whether the outcome depends on what is there. */
+/** Returns whether the result depends on the current value. */
 function looksAtEntry({ mutations: [first] }: Change): boolean {
   return first?.type !== 'set' && first?.type !== 'delete';
 }
 
-/** What the store can add by itself; null: it is another kind of change. */
+/** Returns the operand if the store can perform the change as an atomic sum, and otherwise null. */
 function addendOf({ mutations: [first, ...more] }: Change): bigint | null {
   return first?.type === 'sum' && first.bounds === null && more.length === 0 ? numberOf(first.value) : null;
 }
 
-/** The mutations of the whole, or why there are none. */
+/** Returns the store mutations for all changes, or the error of an invalid change. */
 function planOf(changes: readonly Change[], seen: ReadonlyMap<string, DenoRow | null>): ClientMutation[] | DenoKvError {
   try {
     return changes.map((change) => mutationOf(change, seen.get(change.name)));
@@ -114,7 +114,7 @@ function planOf(changes: readonly Change[], seen: ReadonlyMap<string, DenoRow | 
   }
 }
 
-/** `seen`: the entry that is there; undefined: it was not read. */
+/** `seen` is the current entry, or undefined if it was not read. */
 function mutationOf(change: Change, seen: DenoRow | null | undefined): ClientMutation {
   const { key, mutations } = change;
   const operand = seen === undefined ? addendOf(change) : null;

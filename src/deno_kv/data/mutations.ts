@@ -1,23 +1,23 @@
 import { DenoKvError, numberOf, storedSummand, type StoredValue, type Summand, summandOf } from './values.js';
 
-/** What a mutation of Deno KV does to an entry. */
+/** The semantics of Deno KV mutations. */
 export type DenoMutation =
   | {
       readonly type: 'set';
       readonly key: Buffer;
       readonly value: StoredValue;
-      /** Milliseconds since the Unix epoch; 0: never. */
+      /** Milliseconds since the Unix epoch, or 0 if the entry does not expire. */
       readonly expiresAtMs: number;
     }
   | { readonly type: 'delete'; readonly key: Buffer }
   | { readonly type: 'sum'; readonly key: Buffer; readonly value: StoredValue; readonly bounds: SumBounds | null }
   | { readonly type: 'min' | 'max'; readonly key: Buffer; readonly value: StoredValue };
 
-/** For sums of V8 values only. */
+/** Bounds apply only to sums of V8 values. */
 export interface SumBounds {
   readonly min: StoredValue | null;
   readonly max: StoredValue | null;
-  /** A sum beyond a bound becomes the bound. Otherwise the write is refused. */
+  /** If true, an out-of-range sum is clamped to the bound. Otherwise the write is rejected. */
   readonly clamp: boolean;
 }
 
@@ -26,7 +26,10 @@ export interface DenoRow extends StoredValue {
   readonly expiresAtMs: number;
 }
 
-/** The entry after a mutation; null: none. A number keeps its expiry. @throws DenoKvError */
+/**
+ * Returns the entry after a mutation, or null if it is deleted. sum, min and max keep the expiry.
+ * @throws DenoKvError
+ */
 export function changed(row: DenoRow | null, mutation: DenoMutation): DenoRow | null {
   switch (mutation.type) {
     case 'set':
@@ -64,7 +67,7 @@ function sumOf(row: DenoRow | null, value: StoredValue, bounds: SumBounds | null
   if (row === null) return value;
   if (operand.kind === 'u64' && numberOf(row) === null) throw notANumber('sum');
   const present = summandOf(row);
-  // A bigint may be added to a KvU64, which it was before there were sums of bigints.
+  // A bigint may be added to a KvU64, because bigint operands meant KvU64 before Deno had bigint sums.
   if (
     present.kind === 'u64' &&
     operand.kind === 'bigint' &&
@@ -78,7 +81,7 @@ function sumOf(row: DenoRow | null, value: StoredValue, bounds: SumBounds | null
   return storedSummand(within(sum, min, max, bounds?.clamp ?? false));
 }
 
-/** Null: they are of different kinds. */
+/** Returns null if the types differ. */
 function added(one: Summand, other: Summand): Summand | null {
   if (one.kind === 'number') return other.kind === 'number' ? { kind: 'number', n: one.n + other.n } : null;
   return other.kind === one.kind ? { kind: one.kind, n: one.n + other.n } : null;

@@ -5,20 +5,21 @@ import { encodeRare } from '../../wire/rare_messages.js';
 import { bellsMax } from '../limits.js';
 
 /**
- * Where messages wait, beside the entries of their database. No key of Deno begins with ff.
+ * The layout of the queue, which shares the keyspace with the entries. No Deno key starts with ff.
  *
- *   ff 00                          never has an entry: for writes without any
- *   ff 01 ‖ due u64 ‖ 16 bytes     a message, as an Enqueue; the 16 bytes are random
- *   ff 02 ‖ u8                     a bell: every new message rings one of them, so that listeners look
+ *   ff 00                          never exists; an empty write deletes it to get a versionstamp
+ *   ff 01 ‖ due u64 ‖ 16 bytes     a message, encoded as an Enqueue; the 16 bytes are random
+ *   ff 02 ‖ u8                     a notification key ("bell"); each enqueue writes one to wake the listeners
  *
- * Messages lie in the order in which they are due, milliseconds since the Unix epoch. Who handles one moves
- * it ahead first, and again while it goes on: the message is leased. If the process is gone, it is due again.
+ * Messages are ordered by due time, in milliseconds since the Unix epoch. A listener leases a message by
+ * moving its due time forward, and renews the lease while the handler runs. If the process dies, the message
+ * becomes due again.
  */
 const area = 0xff;
 const messages = 1;
 const bells = 2;
 
-/** Entries end here. */
+/** The exclusive upper bound of all entry keys. */
 export const entriesEnd: Buffer = Buffer.of(area);
 export const nowhere: Buffer = Buffer.of(area, 0);
 export const messagesPrefix: Buffer = Buffer.of(area, messages);
@@ -27,7 +28,7 @@ export const bellKeys: readonly Buffer[] = Array.from({ length: bellsMax }, (_, 
 const dueAt = messagesPrefix.length;
 const idBytes = 16;
 
-/** Puts a new message into the queue. */
+/** Returns the mutations that add a message to the queue. */
 export function enqueued(message: Enqueue): ClientMutation[] {
   const key = messageKey(message.deadlineMs, randomBytes(idBytes));
   return [
@@ -42,7 +43,7 @@ function messageKey(dueMs: number, id: Uint8Array): Buffer {
   return Buffer.concat([messagesPrefix, due, id]);
 }
 
-/** The key of the same message when it is due at another time. */
+/** Returns the key of the same message with another due time. */
 export function movedTo(key: Buffer, dueMs: number): Buffer {
   return messageKey(dueMs, key.subarray(dueAt + 8));
 }
@@ -52,8 +53,8 @@ export function dueMsOf(key: Buffer): number {
 }
 
 /**
- * Its key says when it is due. So the field for that is free to say whether somebody has it in hand, until it
- * is due.
+ * Encodes a message. The key already holds the due time, so `deadlineMs` is reused as a flag for whether the
+ * message is leased until then.
  */
 export function encodeMessage(message: Enqueue, isInHand: boolean): Buffer {
   return encodeRare(Enqueue, { ...message, deadlineMs: isInHand ? 1 : 0 });

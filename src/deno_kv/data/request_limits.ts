@@ -4,13 +4,13 @@ import type { DenoWrite } from './atomic_write.js';
 import type { ReadRange } from './snapshot_read.js';
 import { DenoKvError } from './values.js';
 
-/** Refuses what is too large for Deno KV, before anything is sent. Each throws DenoKvError. */
+/** Validates requests against the limits of Deno KV before they are sent. Violations throw DenoKvError. */
 
 function atMost(size: number, max: number, what: string): void {
   if (size > max) throw new DenoKvError(`${what}: ${size}; at most ${max} are allowed`);
 }
 
-/** Entries lie below ff; see queue_rows.ts. */
+/** Keys that start with ff are reserved for the queue (queue_rows.ts). */
 function checkKey(key: Uint8Array): void {
   atMost(key.length, limits.denoKeyBytesMax, 'too many bytes in a key');
   if (key.length === 0 || key[0] === 0xff) throw new DenoKvError('a key must not be empty or begin with the byte 0xff');
@@ -20,7 +20,7 @@ export function checkRanges(ranges: readonly ReadRange[]): void {
   atMost(ranges.length, limits.rangesMax, 'too many ranges in a read');
   for (const { start, end, limit } of ranges) {
     if (limit < 1) throw new DenoKvError('the limit of a range must be at least 1');
-    // One byte more: the key after the longest one.
+    // A bound may have one more byte, to express the successor of the longest key.
     for (const bound of [start, end]) atMost(bound.length, limits.denoKeyBytesMax + 1, 'too many bytes in a key');
   }
   const entries = ranges.reduce((sum, { limit }) => sum + limit, 0);
@@ -52,7 +52,7 @@ export function checkWrite({ checks, mutations, messages }: DenoWrite, wallMs: n
   atMost(bytes, limits.writeBytesMax, 'too many bytes in a write');
 }
 
-/** Returns its size. */
+/** Returns the size of the message. */
 function checkMessage({ payload, deadlineMs, keysIfUndelivered, backoffSchedule }: Enqueue, wallMs: number): number {
   atMost(payload.length, limits.denoValueBytesMax, 'too many bytes in a message');
   atMost(keysIfUndelivered.length, limits.undeliveredKeysMax, 'too many keys in keysIfUndelivered');

@@ -5,13 +5,13 @@ import { snapshotTriesMax } from '../limits.js';
 import { entriesEnd } from './queue_rows.js';
 
 /**
- * A database as one process sees it. Each shard has a clock of its own for revisions. So every write says
- * which was the last revision that this process has met, and gets a greater one.
+ * One process's handle on a database. Each shard assigns revisions independently. To keep versionstamps
+ * increasing, every write passes the highest revision that this process has observed and gets a higher one.
  */
 export interface Source {
   readonly client: SkerryClient;
   readonly runtime: Runtime;
-  /** The greatest revision so far. */
+  /** The highest revision observed so far. */
   latest: number;
 }
 
@@ -19,7 +19,7 @@ export function meet(source: Source, found: readonly (readonly { readonly revisi
   for (const { revision } of found.flat()) source.latest = Math.max(source.latest, revision);
 }
 
-/** The entries from `start` on and before `end`. */
+/** The entries from `start` up to but excluding `end`. */
 export interface ReadRange {
   readonly start: Buffer;
   readonly end: Buffer;
@@ -27,19 +27,19 @@ export interface ReadRange {
   readonly reverse: boolean;
 }
 
-/** The range of one key. */
+/** Returns the range that contains only this key. */
 export function rangeOfKey(key: Buffer): ReadRange {
   return { start: key, end: Buffer.concat([key, Buffer.alloc(1)]), limit: 1, reverse: false };
 }
 
 /**
- * Reads ranges as they were at one moment, in their order. An answer of one shard is of one moment by itself.
- * Entries of several shards are read twice; if both reads agree, that is it. What two reads cannot see is an
- * entry that appeared and vanished between both.
+ * Reads ranges as a consistent snapshot and returns them in request order. A single response from one shard
+ * is already consistent. Entries in several shards are read twice and accepted if both reads agree. This does
+ * not detect an entry that is created and deleted between the two reads.
  *
- * While others write all the time, no two reads agree. Then writers are kept away from single entries,
- * after a pause if there is no hurry. Longer ranges are given as they were found: their entries may be of
- * several moments.
+ * Under continuous writes the reads may never agree. If all ranges are single keys, they are then read under
+ * locks, after one more attempt if `pauseMs` is set. Longer ranges are returned as last read after
+ * snapshotTriesMax attempts, and may not be a consistent snapshot.
  * @throws SkerryError
  */
 export async function readSnapshot(
@@ -90,7 +90,7 @@ function rowsOf(key: Buffer, entry: Omit<KeyEntry, 'key'> | null = null): KeyEnt
   return entry === null ? [] : [{ key, ...entry }];
 }
 
-/** The only key that lies in a range; null: there are more. */
+/** Returns the key if the range can contain only one, and otherwise null. */
 function keyOf({ start, end }: ReadRange): Buffer | null {
   const isOne = start.length > 0 && end.length === start.length + 1 && end.at(-1) === 0;
   return isOne && end.compare(start, 0, start.length, 0, start.length) === 0 ? start : null;
@@ -110,7 +110,7 @@ async function scan(
   return rows;
 }
 
-/** Whether one shard has answered everything at a time. */
+/** Returns whether all results came from a single response of one shard. */
 function isOneAnswer(client: SkerryClient, ranges: readonly ReadRange[], found: readonly KeyEntry[][]): boolean {
   const calls = new Set(ranges.map((range, at) => (keyOf(range) === null ? at : 'keys')));
   if (calls.size > 1) return false;
@@ -122,7 +122,7 @@ function isOneAnswer(client: SkerryClient, ranges: readonly ReadRange[], found: 
   return !client.shards().some(({ startKey }) => startKey.compare(first) > 0 && startKey.compare(last) <= 0);
 }
 
-/** What had to be read of a range to find these entries. */
+/** Returns the part of a range that was scanned to find these entries. */
 function spanOf({ start, end, limit, reverse }: ReadRange, found: readonly KeyEntry[]): readonly [Buffer, Buffer] {
   const last = found.length < limit ? undefined : found.at(-1)?.key;
   return reverse ? [last ?? start, end] : [start, last ?? end];

@@ -3,16 +3,16 @@ import { anyRevision } from '../../wire/kv_codec.js';
 import { revisionOfText, revisionText } from '../../wire/row_codec.js';
 
 /**
- * A value as a store keeps it. Deno KV has three kinds: what V8 serializes, bytes, and numbers of 64 bits
- * without a sign. Each is kept under the tag that our own client has for it, so `skerry kv get` and other
- * programs can read it. A number is a counter: beyond 2^63 it shows there as a negative one.
+ * A value as a store holds it. Deno KV has three kinds: V8-serialized values, bytes and unsigned 64-bit
+ * integers. Each uses the tag of the matching Skerry codec, so `skerry kv get` and other clients can read it.
+ * An integer is stored as a counter, so those clients see values from 2^63 up as negative.
  */
 export interface StoredValue {
   readonly tag: number;
   readonly value: Buffer;
 }
 
-/** A request that can never succeed. Deno throws errors of this type, too. */
+/** An invalid request. It is a TypeError, as in Deno. */
 export class DenoKvError extends TypeError {
   override readonly name = 'TypeError';
 }
@@ -21,16 +21,19 @@ export function storedNumber(number: bigint): StoredValue {
   return { tag: codecs.counter.tag, value: Buffer.from(codecs.counter.encode(BigInt.asIntN(64, number))) };
 }
 
-/** Null: it is something else. */
+/** Returns the value of a KvU64, or null for any other type. */
 export function numberOf({ tag, value }: StoredValue): bigint | null {
   return tag === codecs.counter.tag ? BigInt.asUintN(64, codecs.counter.decode(value)) : null;
 }
 
-/** What V8 writes first for whole numbers, others and bigints. Two bytes with its version stand before it. */
+/** V8's type tags for integers, doubles and bigints. The tag follows a two-byte version header. */
 const numberMarks = 'IUNZ';
 const markAt = 2;
 
-/** A number that can be added to another. @throws DenoKvError */
+/**
+ * Decodes an operand of a sum.
+ * @throws DenoKvError if it is not numeric
+ */
 export function summandOf(stored: StoredValue): Summand {
   const u64 = numberOf(stored);
   if (u64 !== null) return { kind: 'u64', n: u64 };
@@ -43,7 +46,7 @@ export function summandOf(stored: StoredValue): Summand {
   throw new DenoKvError('unsupported value type: a sum requires a number, a bigint or a KvU64');
 }
 
-/** Null: it breaks off. */
+/** Returns null if the value is truncated. */
 function numberFrom(value: Buffer): unknown {
   try {
     return codecs.v8.decode(value);
@@ -60,14 +63,17 @@ export function storedSummand({ kind, n }: Summand): StoredValue {
   return { tag: codecs.v8.tag, value: Buffer.from(codecs.v8.encode(n)) };
 }
 
-/** A versionstamp is a revision: 10 bytes, or their 20 hex digits. */
+/** A versionstamp is a revision, encoded as 10 bytes or 20 hex digits. */
 export const versionstampText: (revision: number) => string = revisionText;
 
 export function versionstampOf(revision: number): Buffer {
   return Buffer.from(revisionText(revision), 'hex');
 }
 
-/** Empty: 0, there is no entry. What cannot have come from here is -1, which no entry has. */
+/**
+ * Returns 0 for an empty versionstamp, which stands for a missing entry. Returns -1, which matches no entry,
+ * for a versionstamp that Skerry cannot have issued.
+ */
 export function revisionOfVersionstamp(text: string): number {
   const revision = text === '' ? 0 : (revisionOfText(text) ?? anyRevision);
   return revision === anyRevision ? -1 : revision;

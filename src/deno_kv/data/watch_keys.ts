@@ -3,9 +3,8 @@ import { watchPauseMs } from '../limits.js';
 import { rangeOfKey, readSnapshot, type Source } from './snapshot_read.js';
 
 /**
- * Tells the entries of some keys as they are at one moment, then again whenever one has changed. null: there
- * is none. The store's own watch says that something has changed; what it is now is read together, so that a
- * write of several keys is told as a whole.
+ * Yields a consistent snapshot of the keys, and another whenever one of them changes. A missing entry is
+ * null. The cluster's watch only triggers a snapshot read, so a write to several keys is reported atomically.
  */
 export async function* watchKeys(
   source: Source,
@@ -15,7 +14,7 @@ export async function* watchKeys(
   const ranges = keys.map(rangeOfKey);
   let told: readonly number[] | null = null;
   for await (const changes of source.client.watch(keys, { signal })) {
-    // The end of the present state.
+    // An empty batch only marks the end of the initial state.
     if (told !== null && changes.length === 0) continue;
     const found = await readSnapshot(source, ranges, { signal }, watchPauseMs);
     const entries = found.map(([entry]) => entry ?? null);

@@ -14,7 +14,7 @@ import type {
 } from './types.js';
 import { encodeValue, KvU64, serialized } from './value_codec.js';
 
-/** Gathers checks, mutations and messages. commit() carries them out as a whole, or not at all. */
+/** Collects checks, mutations and queue messages, which commit() applies atomically. */
 export class AtomicOperation {
   readonly #wallMs: () => number;
   readonly #write: (write: DenoWrite) => Promise<DenoWriteResult>;
@@ -28,7 +28,7 @@ export class AtomicOperation {
     this.#write = write;
   }
 
-  /** Takes what get() returned. */
+  /** Makes the commit conditional on these versionstamps. You can pass the entries that get() returned. */
   check(...checks: readonly AtomicCheck[]): this {
     for (const { key, versionstamp } of checks) {
       this.#checks.push({ key: encodeKey(key), revision: revisionOfVersionstamp(versionstamp ?? '') });
@@ -49,7 +49,7 @@ export class AtomicOperation {
     return this.mutate({ type: 'delete', key });
   }
 
-  /** Adds to a KvU64, modulo 2^64. Without an entry it is 0. */
+  /** Adds to a KvU64, modulo 2^64. A missing entry counts as 0. */
   sum(key: KvKey, n: bigint): this {
     return this.mutate({ type: 'sum', key, value: new KvU64(n) });
   }
@@ -75,8 +75,9 @@ export class AtomicOperation {
   }
 
   /**
-   * `ok` is false if a check failed.
-   * @throws DenoKvError, SkerryError UNDETERMINED: nobody knows whether it took effect
+   * Commits the operation. `ok` is false if a check failed.
+   * @throws DenoKvError if the operation is invalid
+   * @throws SkerryError UNDETERMINED if the outcome is unknown
    */
   async commit(): Promise<KvCommitResult | KvCommitError> {
     const result = await this.#write({ checks: this.#checks, mutations: this.#mutations, messages: this.#messages });

@@ -4,15 +4,14 @@ export type KvKeyPart = Uint8Array | string | number | bigint | boolean;
 export type KvKey = readonly KvKeyPart[];
 
 /**
- * Keys as Deno writes them: the parts one after the other, each with its type in front, so that their bytes
- * sort as the keys do.
+ * Deno's order-preserving key encoding. The parts are concatenated, each prefixed with a type code.
  *
- *     bytes    01, the bytes with 00 as 00 ff, 00
- *     string   02, its UTF-8 in the same way
- *     bigint   14 + n, its n bytes, big endian; of a negative one 14 - n, and the bits inverted; with more
- *              than 8 bytes 1d, n (0b, and n inverted, too)
- *     number   21, IEEE 754, big endian; the sign bit inverted, of a negative number all bits
- *     boolean  26: false, 27: true
+ *     bytes    01, the bytes with 00 escaped as 00 ff, 00
+ *     string   02, its UTF-8 with the same escaping and terminator
+ *     bigint   14 + n, then its n bytes, big-endian; if negative, 14 - n and inverted bits;
+ *              above 8 bytes, 1d and n (if negative, 0b and inverted n)
+ *     number   21, IEEE 754, big-endian, with the sign bit inverted; if negative, all bits inverted
+ *     boolean  26 for false, 27 for true
  */
 const codes = {
   bytes: 0x01,
@@ -82,7 +81,7 @@ function invert(bytes: Buffer): void {
   for (const [at, byte] of bytes.entries()) bytes[at] = ~byte;
 }
 
-/** @throws DenoKvError: another program wrote it */
+/** @throws DenoKvError if the bytes are not a Deno key, for example because another client wrote them */
 export function decodeKey(bytes: Buffer): KvKeyPart[] {
   const parts: KvKeyPart[] = [];
   for (let at = 0; at < bytes.length;) {
@@ -93,7 +92,7 @@ export function decodeKey(bytes: Buffer): KvKeyPart[] {
   return parts;
 }
 
-/** The part that begins there, and where it ends. */
+/** Returns the part at `at` and the offset after it. */
 function decodePart(bytes: Buffer, at: number): [KvKeyPart, number] {
   const code = bytes[at] ?? 0;
   switch (code) {
@@ -130,7 +129,7 @@ function decodeBigint(bytes: Buffer, at: number): [bigint, number] {
   return [isNegative ? -value : value, start + length];
 }
 
-/** A copy. */
+/** Returns a copy of the bytes. */
 function taken(bytes: Buffer, at: number, length: number): Buffer {
   if (at + length > bytes.length) throw unreadable();
   return Buffer.from(bytes.subarray(at, at + length));

@@ -26,11 +26,11 @@ import type {
 import { decodeValue } from './value_codec.js';
 
 /**
- * Opens the database that a cluster's stores serve to Deno. It is created if there is none.
+ * Opens the database that a cluster's stores serve to Deno, and creates it if it does not exist.
  *
  *     const kv = await openKv('127.0.0.1:4000');       // placement, as for connect()
  *
- * @param where placement members, or all options of connect(). The keyspace is `deno` if none is named.
+ * @param where the placement addresses, or any options of connect(). The default keyspace is `deno`.
  * @throws SkerryError
  */
 export async function openKv(where: ConnectOptions['placement'] | ConnectOptions): Promise<Kv> {
@@ -40,8 +40,8 @@ export async function openKv(where: ConnectOptions['placement'] | ConnectOptions
 }
 
 /**
- * Deno's interface, without HTTP: operations go from here to the stores that lead the keys. Limits and errors
- * are Deno's; what has to do with the cluster is a SkerryError.
+ * The Deno KV API for Node.js. Operations go directly to the stores that lead the keys, without HTTP. Limits
+ * and validation errors follow Deno. Cluster failures are reported as SkerryError.
  */
 export class Kv implements Disposable {
   readonly #source: Source;
@@ -58,7 +58,7 @@ export class Kv implements Disposable {
     return entry;
   }
 
-  /** Entries as they were at one moment; at most 10. */
+  /** Reads up to 10 entries as a consistent snapshot. */
   async getMany<T extends readonly unknown[]>(
     keys: readonly [...{ [K in keyof T]: KvKey }],
     options: KvReadOptions = {},
@@ -93,9 +93,7 @@ export class Kv implements Disposable {
     );
   }
 
-  /**
-   * Tells the present entries, then again whenever one has changed. States in between may be left out.
-   */
+  /** Streams the current entries, and again whenever one changes. Intermediate states may be skipped. */
   watch<T extends readonly unknown[]>(
     keys: readonly [...{ [K in keyof T]: KvKey }],
   ): ReadableStream<{ [K in keyof T]: KvEntryMaybe<T[K]> }> {
@@ -125,15 +123,15 @@ export class Kv implements Disposable {
     );
   }
 
-  /** Puts a message into the queue of the database. */
+  /** Adds a message to the database's queue. */
   async enqueue(value: unknown, options: KvEnqueueOptions = {}): Promise<KvCommitResult> {
     return this.#done(this.atomic().enqueue(value, options));
   }
 
   /**
-   * Handles messages until close(), together with all other listeners of the database. Each message is
-   * delivered at least once. It comes again if the handler throws, or if its process ends.
-   * During an outage it emits a process warning and retries.
+   * Handles messages until close() is called. All listeners of the database share the queue. Delivery is at
+   * least once: a message is redelivered if the handler throws or its process exits. During an outage the
+   * listener emits a process warning and retries.
    * @throws SkerryError PERMISSION_DENIED, UNAUTHENTICATED, KEYSPACE_NOT_FOUND, CLUSTER_MISMATCH
    */
   async listenQueue(handler: (value: unknown) => Promise<void> | void): Promise<void> {
@@ -147,7 +145,7 @@ export class Kv implements Disposable {
     }
   }
 
-  /** Ends everything that is going on. Messages in hand are delivered again. */
+  /** Closes the database and aborts all operations. Messages that are being handled will be redelivered. */
   close(): void {
     this.#checkOpen();
     this.#over.abort();
@@ -168,7 +166,7 @@ export class Kv implements Disposable {
     return encodeKey(key);
   }
 
-  /** Without checks no write fails. */
+  /** Commits a write without checks, which always returns `ok`. */
   async #done(write: AtomicOperation): Promise<KvCommitResult> {
     const result = await write.commit();
     if (!result.ok) throw new DenoKvError('the write was rejected');

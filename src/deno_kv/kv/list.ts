@@ -5,7 +5,10 @@ import { listBatchDefault, listBatchMax } from '../limits.js';
 import { decodeKey, encodeKey, type KvKey } from './key_codec.js';
 import type { KvEntry, KvListIterator, KvListOptions, KvListSelector, KvReadOptions } from './types.js';
 
-/** What Deno's levels are here. @throws DenoKvError */
+/**
+ * Maps Deno's consistency levels to read options.
+ * @throws DenoKvError
+ */
 export function consistencyOf({ consistency = 'strong' }: KvReadOptions): ReadOptions {
   switch (consistency) {
     case 'strong':
@@ -44,13 +47,13 @@ function boundsOf({ prefix, start, end }: { readonly [name in 'prefix' | 'start'
   };
 }
 
-/** Reads a range in batches, each of them as of one moment. */
+/** Reads a range in batches. Each batch is one readSnapshot() call. */
 export class KvList<T> implements KvListIterator<T> {
   readonly #rows: AsyncGenerator<KeyEntry, boolean, undefined>;
   readonly #entryOf: (row: KeyEntry) => KvEntry<T>;
-  /** The key of the last entry; empty: there are no more; null: nothing was read yet. */
+  /** The key of the last entry returned. It is null before the first read and empty at the end. */
   #last: Buffer | null;
-  /** Entries that it may still return. */
+  /** The remaining limit. */
   #left: number;
 
   constructor(
@@ -95,7 +98,7 @@ export class KvList<T> implements KvListIterator<T> {
   }
 }
 
-/** Returns true at the end. A caller who goes on after an error gets no value. */
+/** Returns true on completion. If the caller continues after an error, the return value is undefined. */
 async function* rowsOf(
   source: Source,
   { start, end }: Bounds,

@@ -15,7 +15,7 @@ import { handledMessagesMax, messageLeaseMs, queuePollMsMax, queueRetryDelays } 
 
 type QueueHandler = (value: unknown) => Promise<void> | void;
 
-/** Errors that no retry can fix. They end the listener. */
+/** Errors that no retry can fix. They stop the listener. */
 const fatalCodes: ReadonlySet<SkerryErrorCode> = new Set([
   'PERMISSION_DENIED',
   'UNAUTHENTICATED',
@@ -23,37 +23,37 @@ const fatalCodes: ReadonlySet<SkerryErrorCode> = new Set([
   'CLUSTER_MISMATCH',
 ]);
 
-/** A message as it lies in the queue. */
+/** The key and revision of a message in the queue. */
 interface Place {
   readonly key: Buffer;
   readonly revision: number;
 }
 
 /**
- * Takes messages that are due, and hands them to a handler, many at a time.
+ * Leases due messages and passes them to a handler concurrently.
  *
- *     due ─take: moved ahead by its lease─▶ in hand ─handled─▶ gone
- *      ▲                                      │ ▲ └─▶ moved ahead again, while it takes long
- *      └── moved to its next attempt ◀─failed─┤
- *                                             └─ no attempt left ─▶ an entry for each key that wants it
+ *     due ─take: postponed by its lease─▶ leased ─handled─▶ deleted
+ *      ▲                                    │ └─▶ lease renewed while the handler runs
+ *      └─ postponed by its backoff ◀─failed─┤
+ *                                           └─ no attempts left ─▶ written to keysIfUndelivered
  *
- * All steps are writes that check the revision of the message, so that only one of several listeners has it.
- * If a process ends with a message in hand, the message is due again when its lease is over. That counts as a
- * failed attempt: a message that ends every process goes away, too.
+ * Every step is a write that checks the message's revision, so only one listener holds a message at a time.
+ * If a process exits while it holds one, the message becomes due when the lease expires. That counts as a
+ * failed attempt, so a message that crashes every listener is eventually dropped.
  */
 export class QueueListener {
   private readonly client: SkerryClient;
   private readonly runtime: Runtime;
   private readonly handler: QueueHandler;
   private readonly over: AbortSignal;
-  /** Aborted with the error that has ended this listener. */
+  /** Aborted with the error that has stopped this listener. */
   private readonly failed = new AbortController();
   /** The codes that were reported since the queue last worked, so that an outage is reported once. */
   private readonly reported = new Set<SkerryErrorCode>();
   private inHand = 0;
-  /** Ends the pause between two looks. */
+  /** Interrupts the wait between two polls. */
   private wake: () => void = () => undefined;
-  /** Something may have changed since the last look began. */
+  /** True if the queue may have changed since the last poll began. */
   private isRung = false;
 
   constructor(client: SkerryClient, runtime: Runtime, handler: QueueHandler, over: AbortSignal) {
@@ -63,7 +63,7 @@ export class QueueListener {
     this.over = over;
   }
 
-  /** Resolves once it is over. Rejects after an error that no retry can fix. */
+  /** Resolves when the database is closed. Rejects after an error that no retry can fix. */
   async run(): Promise<void> {
     void this.followBells();
     this.over.addEventListener('abort', () => this.ring(), { once: true });
@@ -81,7 +81,7 @@ export class QueueListener {
     }
   }
 
-  /** Ends the listener, or warns that it will retry. */
+  /** Stops the listener, or warns that it will retry. */
   private report(error: unknown): void {
     if (this.over.aborted) return;
     if (!(error instanceof SkerryError) || fatalCodes.has(error.code)) {
@@ -98,13 +98,13 @@ export class QueueListener {
     this.wake();
   }
 
-  /** Every new message rings a bell. */
+  /** Watches the notification keys, one of which is written for every new message. */
   private async followBells(): Promise<void> {
     try {
       const rings = this.client.watch(bellKeys, { signal: AbortSignal.any([this.over, this.failed.signal]) });
       while ((await rings.next()).done !== true) this.ring();
     } catch (error) {
-      // If the listener goes on without the watch, it finds messages by polling.
+      // If the listener continues without the watch, it finds messages by polling.
       if (!this.failed.signal.aborted) this.report(error);
     }
   }
@@ -120,7 +120,7 @@ export class QueueListener {
     });
   }
 
-  /** Takes what is due. Returns the milliseconds until the next look. */
+  /** Leases the due messages. Returns the time until the next poll, in ms. */
   private async look(): Promise<number> {
     const free = handledMessagesMax - this.inHand;
     if (free === 0) return queuePollMsMax;
@@ -133,13 +133,13 @@ export class QueueListener {
     const next = rows[due.length];
     if (next !== undefined) return Math.min(queuePollMsMax, dueMsOf(next.key) - nowMs);
     if (rows.length < free) return queuePollMsMax;
-    // Others have taken the rest, or it cannot be taken now.
+    // More messages may be due. Back off if other listeners won them all or the writes failed.
     return taken.length > 0 ? 0 : queueRetryDelays.firstMs;
   }
 
   private async take(row: KeyEntry): Promise<boolean> {
     const message = Enqueue.decode(row.value);
-    // The attempt that its process did not end is used up.
+    // An expired lease counts as a failed attempt.
     if (isInHand(message) && message.backoffSchedule.shift() === undefined) return this.giveUp(row, message);
     const value = encodeMessage(message, true);
     const place = await this.move(row, this.runtime.wallMs() + messageLeaseMs, value);
@@ -152,7 +152,7 @@ export class QueueListener {
     return true;
   }
 
-  /** Never rejects: what cannot be written now is made up for when the lease is over. */
+  /** Never rejects. If a write fails, the message is redelivered when its lease expires. */
   private async handle(taken: Place, message: Enqueue, value: Buffer): Promise<void> {
     let place: Promise<Place | null> = Promise.resolve(taken);
     const renewal = this.runtime.every(messageLeaseMs / 3, () => {
@@ -175,7 +175,7 @@ export class QueueListener {
     else await this.move(last, this.runtime.wallMs() + pause, encodeMessage({ ...message, backoffSchedule }, false));
   }
 
-  /** Null: somebody else has the message, or may have it. */
+  /** Changes the due time. Returns null if another listener holds the message or may hold it. */
   private async move(from: Place, dueMs: number, value: Buffer): Promise<Place | null> {
     const key = movedTo(from.key, dueMs);
     const revision = await this.write(from, [{ type: 'set', key, value }]);
@@ -188,7 +188,7 @@ export class QueueListener {
     return (await this.write(place, entries)) !== null;
   }
 
-  /** Removes a message from its place and does the rest, if it is still there. */
+  /** Deletes the message's row and applies `rest`, provided that the row is unchanged. */
   private async write({ key, revision }: Place, rest: readonly ClientMutation[]): Promise<number | null> {
     const stays = rest.some((mutation) => key.equals(Buffer.from(mutation.key)));
     const mutations = stays ? rest : [{ type: 'delete', key } as const, ...rest];

@@ -1,7 +1,7 @@
 import type { KvKey } from './key_codec.js';
 import type { KvU64 } from './value_codec.js';
 
-/** The types of Deno's interface. `versionstamp` has 20 hex digits; a later write has a greater one. */
+/** The types of the Deno KV API. A `versionstamp` has 20 hex digits, and a later write has a greater one. */
 export interface KvEntry<T> {
   readonly key: KvKey;
   readonly value: T;
@@ -11,16 +11,19 @@ export interface KvEntry<T> {
 export type KvEntryMaybe<T> = KvEntry<T> | { readonly key: KvKey; readonly value: null; readonly versionstamp: null };
 
 export interface KvReadOptions {
-  /** `eventual` may read a little in the past, and asks no other store. Default: `strong`. */
+  /** `eventual` may return slightly stale data, but needs no other store. The default is `strong`. */
   readonly consistency?: 'strong' | 'eventual' | undefined;
 }
 
 export interface KvSetOptions {
-  /** Milliseconds. */
+  /** The time until the entry expires, in milliseconds. */
   readonly expireIn?: number | undefined;
 }
 
-/** A prefix is that of whole parts, and no entry has it as its key. The start is included, the end is not. */
+/**
+ * Selects a range of keys. A prefix matches whole key parts and excludes the key that equals it. `start` is
+ * inclusive and `end` is exclusive.
+ */
 export type KvListSelector =
   | { readonly prefix: KvKey; readonly start?: never; readonly end?: never }
   | { readonly prefix: KvKey; readonly start: KvKey; readonly end?: never }
@@ -29,30 +32,32 @@ export type KvListSelector =
 
 export interface KvListOptions extends KvReadOptions {
   readonly limit?: number | undefined;
-  /** Where an earlier list stood; empty: at the start. */
+  /** The cursor of an earlier list to continue from. An empty string starts at the beginning. */
   readonly cursor?: string | undefined;
   readonly reverse?: boolean | undefined;
-  /** Entries that are read at a time, and are of one moment. At most 500. */
+  /** The number of entries that are read at a time, as one snapshot. The maximum is 500. */
   readonly batchSize?: number | undefined;
 }
 
 export interface KvListIterator<T> extends AsyncIterableIterator<KvEntry<T>, undefined, undefined> {
-  /** Goes on after the last entry that was returned. Empty once the range has no more. */
+  /** A cursor that continues after the last returned entry. It is empty once the range is exhausted. */
   readonly cursor: string;
 }
 
 export interface KvEnqueueOptions {
-  /** Milliseconds until the message is due; at most 30 days. */
+  /** The time until the message is due, in milliseconds. The maximum is 30 days. */
   readonly delay?: number | undefined;
-  /** Get the message as their value if it is given up. */
+  /** Keys that are set to the message if all delivery attempts fail. */
   readonly keysIfUndelivered?: readonly KvKey[] | undefined;
-  /** Milliseconds from each failed attempt to the next. Default: 100, 1,000, 5,000, 30,000, 60,000. */
+  /**
+   * The delay after each failed attempt, in milliseconds. The default is 100, 1,000, 5,000, 30,000, 60,000.
+   */
   readonly backoffSchedule?: readonly number[] | undefined;
 }
 
 export interface AtomicCheck {
   readonly key: KvKey;
-  /** null: there must be no entry. */
+  /** The expected versionstamp, or null if the entry must not exist. */
   readonly versionstamp: string | null;
 }
 

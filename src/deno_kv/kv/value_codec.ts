@@ -5,7 +5,7 @@ import { DenoKvError, numberOf, storedNumber, type StoredValue } from '../data/v
 
 const u64Max = 2n ** 64n - 1n;
 
-/** A number of 64 bits without a sign, which sum(), min() and max() work on. */
+/** An unsigned 64-bit integer, the type that sum(), min() and max() operate on. */
 export class KvU64 {
   readonly value: bigint;
 
@@ -45,7 +45,8 @@ export function decodeValue(stored: StoredValue): unknown {
 }
 
 /**
- * In V8's own format, which Deno reads. serialize() of Node.js writes arrays of bytes in another one.
+ * Serializes a value in V8's own format, which Deno reads. Node.js's serialize() writes typed arrays in a
+ * different format.
  * @throws DenoKvError
  */
 export function serialized(value: unknown): Buffer {
@@ -60,8 +61,8 @@ export function serialized(value: unknown): Buffer {
 }
 
 /**
- * The same value with copies of the views on a part of some memory. V8 writes all of that memory, and a
- * Buffer shares its own with others.
+ * Copies a value, giving each partial view of an ArrayBuffer its own memory. V8 would serialize the whole
+ * ArrayBuffer, which a pooled Buffer shares with unrelated data.
  */
 function withOwnMemory(value: unknown, seen: Map<object, unknown>): unknown {
   if (typeof value !== 'object' || value === null) return value;

@@ -4,7 +4,7 @@ import { type Browser, chromium } from 'playwright-core';
 
 const names = ['chromium', 'chromium-browser', 'google-chrome', 'google-chrome-stable'];
 
-/** The path of Chromium: SKERRY_BROWSER, or what is on the PATH; null: there is none. */
+/** Returns the path of Chromium from SKERRY_BROWSER or the PATH, or null if there is none. */
 export function findBrowser(): string | null {
   const { SKERRY_BROWSER: given = '', PATH: path = '' } = process.env;
   if (given !== '') return given;
@@ -21,7 +21,7 @@ function isProgram(path: string): boolean {
   }
 }
 
-/** It asks nobody but the pages that it is told to open. */
+/** Starts the browser with background network traffic disabled. */
 export function startBrowser(executablePath: string): Promise<Browser> {
   const quiet = ['--disable-gpu', '--disable-quic', '--disable-background-networking', '--disable-component-update'];
   return chromium.launch({ executablePath, args: [...quiet, '--disable-sync', '--no-first-run'] });
