@@ -22,7 +22,7 @@ const token = (name: string, text: string, expiresAtMs = 0): Change => ({
 });
 const required: Change = { $case: 'require', value: true };
 
-/** The reason of a refusal, or the value. */
+/** Applies a change. Returns its result, or the reason why it was rejected. */
 function change(state: ClusterState, content: Change, author = nobody, wallMs = 1_000): string | number {
   const command = { kind: 'changeAccess', change: { change: content }, author, wallMs } as const;
   const outcome = state.apply(decodeCommand(encodeCommand(command)));
@@ -31,27 +31,30 @@ function change(state: ClusterState, content: Change, author = nobody, wallMs = 
 
 const needsAdmin = 'failedPrecondition NEEDS_ADMIN';
 
-t.test('only who stays an administrator can require access, or change the rules afterwards', async (t) => {
-  const state = new ClusterState();
-  t.equal(change(state, user('ada', 'admin')), 0);
-  t.equal(change(state, token('ada', 'one', 5_000)), 1);
-  t.equal(change(state, token('ada', 'two')), 2);
-  t.equal(change(state, user('bob')), 0);
-  t.equal(change(state, required), needsAdmin, 'nobody would get in again');
-  t.equal(change(state, required, byToken('bob', 0)), needsAdmin);
-  t.equal(change(state, required, byToken('ada', 1), 6_000), needsAdmin, 'the token has expired');
-  t.notOk(state.access.rules.required);
-  t.equal(change(state, required, byToken('ada', 1)), 0);
-  t.equal(change(state, { $case: 'deleteToken', value: 1 }, byToken('ada', 1)), needsAdmin, 'its own');
-  t.equal(change(state, user('ada'), byToken('ada', 2)), needsAdmin);
-  t.equal(change(state, { $case: 'deleteUser', value: 'ada' }, byToken('ada', 2)), needsAdmin);
-  t.equal(change(state, { $case: 'deleteToken', value: 1 }, byToken('ada', 2)), 0);
-  t.equal(change(state, user('bob', 'admin'), byToken('ada', 2)), 0);
-  t.equal(change(state, { $case: 'deleteUser', value: 'ada' }, byToken('bob', 0)), 0, 'another administrator may');
-  t.same(state.access.rules.tokens, [], 'her tokens went with her');
-});
+t.test(
+  'only a user who remains an administrator can require authentication or change the rules afterwards',
+  async (t) => {
+    const state = new ClusterState();
+    t.equal(change(state, user('ada', 'admin')), 0);
+    t.equal(change(state, token('ada', 'one', 5_000)), 1);
+    t.equal(change(state, token('ada', 'two')), 2);
+    t.equal(change(state, user('bob')), 0);
+    t.equal(change(state, required), needsAdmin, 'nobody would get in again');
+    t.equal(change(state, required, byToken('bob', 0)), needsAdmin);
+    t.equal(change(state, required, byToken('ada', 1), 6_000), needsAdmin, 'the token has expired');
+    t.notOk(state.access.rules.required);
+    t.equal(change(state, required, byToken('ada', 1)), 0);
+    t.equal(change(state, { $case: 'deleteToken', value: 1 }, byToken('ada', 1)), needsAdmin, 'its own');
+    t.equal(change(state, user('ada'), byToken('ada', 2)), needsAdmin);
+    t.equal(change(state, { $case: 'deleteUser', value: 'ada' }, byToken('ada', 2)), needsAdmin);
+    t.equal(change(state, { $case: 'deleteToken', value: 1 }, byToken('ada', 2)), 0);
+    t.equal(change(state, user('bob', 'admin'), byToken('ada', 2)), 0);
+    t.equal(change(state, { $case: 'deleteUser', value: 'ada' }, byToken('bob', 0)), 0, 'another administrator may');
+    t.same(state.access.rules.tokens, [], 'her tokens went with her');
+  },
+);
 
-t.test('what does not fit together is refused', async (t) => {
+t.test('rejects invalid or inconsistent changes', async (t) => {
   const state = new ClusterState();
   const grant = { permission: Permission.READ, keyspaceId: 7, prefix: Buffer.alloc(0) };
   t.equal(change(state, user('ada', 'reader')), 'failedPrecondition ROLE_NOT_FOUND');
@@ -67,7 +70,7 @@ t.test('what does not fit together is refused', async (t) => {
   t.equal(change(state, { $case: 'putRole', value: large }), 'failedPrecondition ACCESS_FULL');
 });
 
-t.test('the rules come back from their row, and a repeated token is the same', async (t) => {
+t.test('restores the rules from their row, and adding a token is idempotent', async (t) => {
   const state = new ClusterState();
   change(state, user('ada', 'admin'));
   t.equal(change(state, token('ada', 'one')), 1);

@@ -21,12 +21,12 @@ const services: readonly ServiceDefinition[] = [
   PlacementService,
   RecoverService,
 ];
-/** They take away what the others are about. */
+/** These calls would remove the objects that the other calls need. */
 const leftOut = ['Access/Change', 'Members/Add', 'Members/Remove', 'Admin/DropKeyspace'];
 const calls = 1_000;
 
-/** A process that ends itself fails the test. */
-t.test('placement answers any request, and neither it nor a store ends', async (t) => {
+/** The test fails if a process exits on a fatal error. */
+t.test('placement responds to arbitrary requests, and neither it nor a store crashes', async (t) => {
   const world = await SimWorld.start({});
   const { cluster } = world;
   const shardIds = world.shardIds();
@@ -50,7 +50,7 @@ t.test('placement answers any request, and neither it nor a store ends', async (
     // Some calls wait for stores.
     if (answer instanceof RpcError && answer.failure !== 'deadline') t.fail(`${path}: ${answer.message}`);
   }
-  // Stores look at what has become of their shards.
+  // Give the stores time to process the changes to their shards.
   await world.clock.advance(10_000);
   t.equal(cluster.running().length, 3);
 });

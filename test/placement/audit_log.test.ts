@@ -7,7 +7,7 @@ import { silentLogger } from '../../src/base/logger.js';
 import { Permission } from '../../src/gen/skerry/v1/access.js';
 import { GuardedWorld } from '../access/support/guarded_world.js';
 
-t.test('the log has who did what as an administrator, also what was refused, but no key and no hash', async (t) => {
+t.test('logs administrative calls with their user, including rejected ones, without keys or hashes', async (t) => {
   const guarded = await GuardedWorld.start();
   const { world, admin } = guarded;
   const { audited } = must(world.cluster.placements[0], 'a placement machine');

@@ -61,7 +61,7 @@ function changed(state: ClusterState, shardId: number, part: Partial<Shard>): Sh
   return { ...shard, ...part };
 }
 
-/** An operator that changes what the shard should have. */
+/** An operator that changes the shard's target. */
 function targeted(shardId: number, voters: number, learnerStoreIds: readonly number[]): PlacementCommand {
   const operator = {
     ...{ format: 1, operatorId: 1_000, shardId, kind: 'add-replica', source: 'admin', planReason: '', steps: [] },
@@ -70,14 +70,14 @@ function targeted(shardId: number, voters: number, learnerStoreIds: readonly num
   return { kind: 'startOperator', operator, target: { voters, learnerStoreIds } };
 }
 
-t.test('the first bootstrap names the cluster and later ones change nothing', async (t) => {
+t.test('the first bootstrap sets the cluster id, and later ones change nothing', async (t) => {
   const state = new ClusterState();
   t.equal(ok(state.apply({ kind: 'bootstrap', clusterId: 5 })), 5);
   t.equal(ok(state.apply({ kind: 'bootstrap', clusterId: 6 })), 5);
   t.equal(state.clusterId, 5);
 });
 
-t.test('a store keeps its id by its directory, and a newcomer takes an address over', async (t) => {
+t.test('a store is identified by its directory, and an address can be reassigned', async (t) => {
   const state = new ClusterState();
   t.equal(ok(state.apply(registration('d1'))), 1);
   t.equal(ok(state.apply(registration('d2'))), 2);
@@ -87,7 +87,7 @@ t.test('a store keeps its id by its directory, and a newcomer takes an address o
   t.equal(refusal(state.apply(registration('d9', { storeId: 9 }))), 'storeNotFound');
 });
 
-t.test('stores past the limit are refused', async (t) => {
+t.test('rejects new stores above the limit', async (t) => {
   const state = new ClusterState();
   for (let i = 0; i < storesMax; i++) ok(state.apply(registration(`d${i}`)));
   t.equal(refusal(state.apply(registration('one-more'))), 'serverIsBusy');
@@ -105,7 +105,7 @@ t.test('a store becomes a tombstone only when it is drained and empty, and stays
   t.equal(refusal(state.apply(registration('d3'))), 'STORE_TOMBSTONE');
 });
 
-t.test('a store without replicas can be forgotten, and is known when it comes back', async (t) => {
+t.test('a store without replicas can be removed, and is rejected if it registers again', async (t) => {
   const state = populated();
   t.equal(refusal(state.apply({ kind: 'removeStore', storeId: 1 })), 'STORE_NOT_EMPTY');
   t.equal(refusal(state.apply({ kind: 'removeStore', storeId: 9 })), 'storeNotFound');
@@ -135,7 +135,7 @@ t.test('a keyspace is planned in chunks, created, and ready', async (t) => {
   t.same(ids, [1, 2, 3, 4, 5, 6, 7, 8, 9], 'ids are allocated in the command, in order');
 });
 
-t.test('a dropped keyspace is gone in any phase, and one of its name is another one', async (t) => {
+t.test('dropping a keyspace removes its shards, and a new keyspace of the same name gets a new id', async (t) => {
   const state = populated();
   const keyspaceId = state.keyspaces.named('ks')?.keyspaceId ?? 0;
   const [shard] = state.shards.all();
@@ -165,7 +165,7 @@ t.test('an abandoned keyspace leaves nothing behind, and its name is free', asyn
   t.equal(ok(state.apply(creation)), 2, 'ids are not used twice');
 });
 
-t.test('a descriptor is taken only if its epoch is newer', async (t) => {
+t.test('accepts a descriptor only if its epoch is newer', async (t) => {
   const cases: { confVer: number; version: number; taken: boolean }[] = [
     { confVer: 1, version: 1, taken: false },
     { confVer: 0, version: 1, taken: false },
@@ -181,7 +181,7 @@ t.test('a descriptor is taken only if its epoch is newer', async (t) => {
   }
 });
 
-t.test('a report of ids that nobody can have given out does not use up all others', async (t) => {
+t.test('ignores a report with implausibly high ids, which would exhaust the id space', async (t) => {
   const state = populated();
   const shard = changed(state, 1, { epoch: { confVer: 9, version: 1 } });
   const replicas = [
@@ -223,7 +223,7 @@ t.test('the halves of a split may be reported in either order', async (t) => {
   }
 });
 
-t.test('look-ups by key and range find exactly the shards concerned', async (t) => {
+t.test('lookups by key and by range find exactly the matching shards', async (t) => {
   const state = populated();
   const at = (key: string): number | undefined => state.shards.at(1, Buffer.from(key))?.shardId;
   t.same(['', 'a', 'ezz', 'f', 'lzz', 'm', 'zzz'].map(at), [1, 1, 1, 4, 4, 7, 7]);
@@ -237,7 +237,7 @@ t.test('look-ups by key and range find exactly the shards concerned', async (t) 
   t.equal(state.shards.at(9, Buffer.from('a')), undefined);
 });
 
-t.test('a shard target overrides the keyspace until it is taken back', async (t) => {
+t.test('a shard target overrides the keyspace until it is cleared', async (t) => {
   const state = populated();
   const shard = changed(state, 1, {}) as Parameters<ClusterState['wantedVoters']>[0];
   t.equal(state.wantedVoters(shard), 2);
@@ -248,7 +248,7 @@ t.test('a shard target overrides the keyspace until it is taken back', async (t)
   t.equal(refusal(state.apply(targeted(99, 1, []))), 'shardNotFound');
 });
 
-t.test('every command survives its encoding', async (t) => {
+t.test('every command survives an encoding round trip', async (t) => {
   const state = populated();
   const commands: PlacementCommand[] = [
     { kind: 'bootstrap', clusterId: 2 ** 52 - 1 },
@@ -267,7 +267,7 @@ t.test('every command survives its encoding', async (t) => {
   t.throws(() => decodeCommand(Buffer.from([9, 0, 0, 0, 0])), /version 9/);
 });
 
-t.test('changed rows, loaded again, make the same state', async (t) => {
+t.test('loading the changed rows restores the same state', async (t) => {
   const engine = new MemoryEngine();
   const state = new ClusterState();
   const reference = populated();
@@ -337,7 +337,7 @@ t.test('the range index keeps one shard per start key', async (t) => {
   t.equal(index.size, 1);
 });
 
-t.test('a merged shard takes the place of what it took in, and a late report does not bring that back', async (t) => {
+t.test('a merged shard replaces its source, and a delayed report does not bring the source back', async (t) => {
   const state = populated();
   const merge = { into: undefined, merged: [{ shardId: 4, version: 3 }] };
   const merged = changed(state, 7, { startKey: Buffer.from('f'), epoch: { confVer: 1, version: 3 }, merge });

@@ -7,11 +7,11 @@ import { fixedView } from './support/fixed_view.js';
 interface Drained extends FixedView {
   readonly watch: DrainWatch;
   readonly passMs: (ms: number) => void;
-  /** A replica of the draining store, the first, is somewhere else. */
+  /** Moves one replica away from store 1. */
   readonly leave: () => void;
 }
 
-/** Ten shards of 1,000 bytes with a replica on store 1, which is to be left. */
+/** Ten shards of 1,000 bytes, each with a replica on store 1, which is in the given state. */
 function drained(state: 'draining' | 'maintenance' | 'up'): Drained {
   const shard = { replicas: { 1: 'v', 2: 'v' }, leader: 2, bytes: 1_000 } as const;
   const fixed = fixedView({ stores: [{ state }, {}, {}], shards: Array.from({ length: 10 }, () => shard) });
@@ -35,7 +35,7 @@ function drained(state: 'draining' | 'maintenance' | 'up'): Drained {
   return { ...fixed, watch, passMs, leave };
 }
 
-t.test('what is left is known at once, how long it takes only when it was measured', (t) => {
+t.test('reports the remaining load immediately, and the remaining time only after measuring a rate', (t) => {
   const { watch, passMs, leave } = drained('draining');
   const left = { leaders: 0, replicas: 10, bytes: 10_000 };
   t.same(watch.progress(1), { left, perSecond: null, remainingMs: null });
@@ -51,7 +51,7 @@ t.test('what is left is known at once, how long it takes only when it was measur
   t.end();
 });
 
-t.test('when nothing leaves, nobody knows how long it takes', (t) => {
+t.test('the remaining time is unknown while the drain makes no progress', (t) => {
   const { watch, passMs, leave } = drained('draining');
   leave();
   passMs(drainMeasureMs);
@@ -61,7 +61,7 @@ t.test('when nothing leaves, nobody knows how long it takes', (t) => {
   t.end();
 });
 
-t.test('a store that is empty has no time left, and one that nobody leaves has no progress', (t) => {
+t.test('an empty store has no time left, and a store that is not draining has no progress', (t) => {
   const { watch, leave } = drained('draining');
   for (let i = 0; i < 10; i++) leave();
   t.same(watch.progress(1), { left: { leaders: 0, replicas: 0, bytes: 0 }, perSecond: null, remainingMs: 0 });
@@ -70,7 +70,7 @@ t.test('a store that is empty has no time left, and one that nobody leaves has n
   t.end();
 });
 
-t.test('in maintenance replicas stay, so only leaders are left to go', (t) => {
+t.test('in maintenance, replicas stay, so only leaders count', (t) => {
   const { watch, passMs } = drained('maintenance');
   t.equal(watch.progress(1)?.remainingMs, 0, 'store 2 leads everything');
   passMs(drainMeasureMs);

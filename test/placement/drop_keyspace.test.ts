@@ -45,7 +45,7 @@ class Stage {
     return new Stage(clock, cluster, await clock.resolve(cluster.admin()), client);
   }
 
-  /** Replicas and rows of a keyspace on all stores. */
+  /** Counts the replicas and rows of a keyspace on all stores. */
   async left(keyspaceId: number): Promise<{ replicas: number; rows: number }> {
     const { start, end } = dataRange(keyspaceId, none, none);
     let replicas = 0;
@@ -59,7 +59,7 @@ class Stage {
     return { replicas, rows };
   }
 
-  /** What placement answers to a store that asks about a replica without a leader. */
+  /** The error that placement returns to a store that looks up the shard of a leaderless replica. */
   async errorOfShard(shardId: number, keyspaceId: number): Promise<string | undefined> {
     const { net, around } = this.cluster;
     const channel = net.rpc.dial(
@@ -83,7 +83,7 @@ class Stage {
   }
 }
 
-t.test('a keyspace is dropped while its shards move, split and merge and a store is away', async (t) => {
+t.test('drops a keyspace while its shards move, split and merge and a store is down', async (t) => {
   const stage = await Stage.begin();
   const { clock, cluster, admin, client } = stage;
   for (let i = 0; i < 60; i++) await clock.resolve(client.set(`${String.fromCharCode(97 + (i % 26))}${i}`, 'x'));
@@ -106,7 +106,7 @@ t.test('a keyspace is dropped while its shards move, split and merge and a store
   await clock.resolve(
     admin
       .mergeShards({ shardId: must(third, 'a shard').shardId, targetShardId: into, wait: false })
-      // An operator runs on its target, or its replicas are elsewhere: as good.
+      // The merge may be rejected because its target is busy or on other stores, which is fine here.
       .catch(() => null),
   );
   const boot = away.boot.bind(away);

@@ -8,7 +8,7 @@ import { assert } from '../../src/base/assert.js';
 import { hashSplitKeys } from '../../src/base/encoded_key.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 
-/** A keyspace that is being created, and what its stores were told to make. */
+/** A keyspace that is being created, and the create commands that its stores received. */
 class Creation {
   readonly state = new ClusterState();
   readonly leaders = new LeaderTable();
@@ -20,7 +20,7 @@ class Creation {
   });
   readonly progress: KeyspaceProgress;
   readonly completed: number[] = [];
-  /** Shards named since the last call of takeNamed(), by store. */
+  /** The shards in create commands since the last call of takeNamed(), by store. */
   private named = new Map<number, number[]>();
 
   constructor(shards: number) {
@@ -58,7 +58,7 @@ class Creation {
     return outcome.value;
   }
 
-  /** What each store was told, which is the same for all three. */
+  /** Returns the shards that the stores were told to create, which are the same for all three. */
   takeNamed(): number[] {
     const [first = [], ...others] = [...this.named.values()];
     for (const other of others) assert(other.join() === first.join(), 'every store is told the same');
@@ -105,7 +105,7 @@ t.test('a large keyspace is created a bounded number of shards at a time', (t) =
   t.end();
 });
 
-t.test('more shards are named once there is room for a whole command of them', (t) => {
+t.test('starts more shards once there is capacity for a full command', (t) => {
   const creation = new Creation(shardsCreatingMax * 2);
   const named = creation.takeNamed();
   for (const shardId of named.slice(0, shardsPerCreateMax - 1)) creation.leads(shardId);
@@ -115,7 +115,7 @@ t.test('more shards are named once there is room for a whole command of them', (
   t.end();
 });
 
-t.test('when nothing moves, the shards that were named are named again, and no others', (t) => {
+t.test('without progress, resends only the commands for shards that were already started', (t) => {
   const creation = new Creation(shardsCreatingMax * 2);
   const named = creation.takeNamed();
   creation.leads(named[0] ?? 0);
@@ -125,7 +125,7 @@ t.test('when nothing moves, the shards that were named are named again, and no o
   t.end();
 });
 
-t.test('a store that comes back gets what was named so far and it lacks', (t) => {
+t.test('a store that reconnects gets commands for the started shards that it lacks', (t) => {
   const creation = new Creation(shardsCreatingMax * 2);
   const named = creation.takeNamed();
   creation.leads(named[0] ?? 0);
@@ -134,7 +134,7 @@ t.test('a store that comes back gets what was named so far and it lacks', (t) =>
   t.end();
 });
 
-t.test('a shard whose leader was reported before it was named needs no naming', (t) => {
+t.test('sends no create command for a shard whose leader has already reported', (t) => {
   const creation = new Creation(shardsCreatingMax + 1);
   const named = creation.takeNamed();
   const last = [...creation.state.shards.all()].map((s) => s.shardId).find((id) => !named.includes(id)) ?? 0;

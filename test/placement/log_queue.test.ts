@@ -10,7 +10,7 @@ interface Staged {
   /** The items of each command. */
   readonly sent: string[][];
   readonly failures: unknown[];
-  /** Without it commands are lost. */
+  /** While this is false, proposals fail. */
   hasLeader: boolean;
   readonly flush: () => Promise<void>;
 }
@@ -37,7 +37,7 @@ function stage(mayBeLeftOut?: (item: string) => boolean): Staged {
   return staged;
 }
 
-t.test('what waits goes out a limited number at a time, one command after the other', async (t) => {
+t.test('proposes queued items in bounded batches, one command at a time', async (t) => {
   const { queue, sent, flush } = stage();
   for (let id = 1; id <= itemsPerCommandMax + 1; id++) queue.add(id, `${id}`);
   queue.flush();
@@ -48,7 +48,7 @@ t.test('what waits goes out a limited number at a time, one command after the ot
   t.equal(queue.size, 0);
 });
 
-t.test('what did not get into the log is sent again, and the newest of an id counts', async (t) => {
+t.test('retries items that were not committed, and keeps only the newest item per id', async (t) => {
   const staged = stage();
   const { queue, sent, failures, flush } = staged;
   staged.hasLeader = false;
@@ -67,7 +67,7 @@ t.test('what did not get into the log is sent again, and the newest of an id cou
   t.same(sent.slice(2), [['old'], ['new']], 'also one that came while the older one was on its way');
 });
 
-t.test('past the backlog the oldest item is left out that may be', async (t) => {
+t.test('above the backlog limit, drops the oldest droppable item', async (t) => {
   const { queue, sent, flush } = stage((item) => item !== 'needed');
   queue.add(1, 'needed');
   for (let id = 2; id <= backlogMax + 1; id++) queue.add(id, `${id}`);
@@ -76,7 +76,7 @@ t.test('past the backlog the oldest item is left out that may be', async (t) => 
   t.same(sent[0], ['needed', '3', '4']);
 });
 
-t.test('a leader that has stopped leading writes nothing more', async (t) => {
+t.test('proposes nothing after it is closed', async (t) => {
   const { queue, sent, flush } = stage();
   for (let id = 1; id <= itemsPerCommandMax + 1; id++) queue.add(id, `${id}`);
   queue.flush();

@@ -13,17 +13,17 @@ import {
 } from '../../placement/limits.js';
 import { PlacementGroup } from './support/placement_group.js';
 
-// A guard against hanging, not a measurement: the machine may be busy.
+// This timeout only guards against hangs. It is generous because the machine may be busy.
 t.setTimeout(280_000);
 
-/** Adds a member and starts its machine, until it votes. */
+/** Adds a member, starts its machine, and waits until all members see it as a voter. */
 async function grow(group: PlacementGroup): Promise<PlacementMachine> {
   const machine = await growByOne(group);
   await group.untilVoters(group.running);
   return machine;
 }
 
-/** The same while others are down. */
+/** Like grow(), but works while other members are down. */
 async function growByOne(group: PlacementGroup): Promise<PlacementMachine> {
   const machine = group.newMachine();
   const admin = await group.admin(group.leader);
@@ -36,7 +36,7 @@ async function growByOne(group: PlacementGroup): Promise<PlacementMachine> {
   return machine;
 }
 
-t.test('a group of one grows to three, and then goes on without its first member', async (t) => {
+t.test('a group of one grows to three, and then survives the loss of its first member', async (t) => {
   const group = await PlacementGroup.start(1);
   const { clock } = group;
   const meta = await group.meta();
@@ -59,7 +59,7 @@ t.test('a group of one grows to three, and then goes on without its first member
   );
 });
 
-t.test('a leader that is removed hands over first, its process ends, and its id never comes again', async (t) => {
+t.test('a removed leader transfers leadership first, its process exits, and its id is never reused', async (t) => {
   const group = await PlacementGroup.start(3);
   const { clock } = group;
   const old = group.leader;
@@ -82,7 +82,7 @@ t.test('a leader that is removed hands over first, its process ends, and its id 
   );
 });
 
-/** A member is removed while it is down, and so are all that it knew. One that came later is left. */
+/** Removes a member while it is down, then all members that it knew. Only a newer member remains. */
 async function missRemoval(): Promise<{ group: PlacementGroup; away: PlacementMachine; left: PlacementMachine }> {
   const group = await PlacementGroup.start(3);
   const { clock } = group;
@@ -96,7 +96,7 @@ async function missRemoval(): Promise<{ group: PlacementGroup; away: PlacementMa
   return { group, away, left };
 }
 
-t.test('a member that missed its removal hears of it, although all that it knew are gone', async (t) => {
+t.test('a member that missed its removal is notified, although all members that it knew were replaced', async (t) => {
   const { group, away, left } = await missRemoval();
   left.powerCut();
   left.boot();
@@ -105,7 +105,7 @@ t.test('a member that missed its removal hears of it, although all that it knew 
   t.ok(away.wasRemoved, 'also from a leader that was started again');
 });
 
-t.test('the address of a member that was removed long ago is left alone', async (t) => {
+t.test('no notices are sent to the address of a member that was removed long ago', async (t) => {
   const { group, away, left } = await missRemoval();
   must(left.runtime, 'its process').stepWall(formerMemberKeptMs);
   away.boot();
@@ -114,7 +114,7 @@ t.test('the address of a member that was removed long ago is left alone', async 
 });
 
 for (const fate of ['votes', 'is removed'] as const) {
-  t.test(`a joining member that is started again without a state, and finds nobody, ${fate} later`, async (t) => {
+  t.test(`a joining member that restarts without a state and reaches no member ${fate} later`, async (t) => {
     const group = await PlacementGroup.start(1);
     const { clock } = group;
     const admin = await group.admin();
@@ -132,7 +132,7 @@ for (const fate of ['votes', 'is removed'] as const) {
   });
 }
 
-t.test('a process that nobody has added does not join', async (t) => {
+t.test('a process that has not been added cannot join', async (t) => {
   const group = await PlacementGroup.start(1);
   const stranger = group.newMachine();
   let refusal = '';
@@ -167,7 +167,7 @@ t.test('crashes of the leader and of the new member only delay a change', async 
   t.equal(machine.memberId, 4);
 });
 
-t.test('a removal that would take the majority waits, and says for what', async (t) => {
+t.test('a removal that would lose the quorum waits, and reports why', async (t) => {
   const group = await PlacementGroup.start(3);
   const { clock } = group;
   const [one, two] = group.others;
@@ -184,7 +184,7 @@ t.test('a removal that would take the majority waits, and says for what', async 
 });
 
 t.test(
-  'a member that was away while all that it knew were replaced is found, also when its vote is needed',
+  'a member that was down while all members it knew were replaced rejoins, even when its vote is needed',
   async (t) => {
     const group = await PlacementGroup.start(3);
     const { clock } = group;
@@ -240,7 +240,8 @@ t.test('all members are replaced one after the other while a client writes, and 
     await write(`leaving ${leaving.name}`);
     await clock.until(() => leaving.wasRemoved, 'it leaves');
     await group.untilLed();
-    // A client that asks by itself has no stream that tells it of changes: it asks anew when it connects.
+    // This client has no route stream that reports membership changes. It learns the members when it
+    // connects.
     writer.close();
     writer = await group.meta(group.leader);
   }
@@ -249,15 +250,12 @@ t.test('all members are replaced one after the other while a client writes, and 
   for (const key of written) t.ok(await clock.resolve(writer.exists(key)), key);
 });
 
-/**
- * Members are added and removed at random among power cuts and a network that loses frames; a client writes
- * all the while.
- */
+/** Adds and removes members at random during power cuts and packet loss, while a client keeps writing. */
 class Turmoil {
   private readonly group: PlacementGroup;
   private readonly prng: Prng;
   private readonly acked: string[] = [];
-  /** Whose addition is not known to have got through. */
+  /** The machines whose addition is not known to have succeeded. */
   private pending: PlacementMachine[] = [];
 
   constructor(group: PlacementGroup, prng: Prng) {
@@ -277,7 +275,7 @@ class Turmoil {
     await clock.resolve(running);
   }
 
-  /** Ends the faults. */
+  /** Stops injecting faults, and waits until the group matches its records. */
   async converge(): Promise<void> {
     const { group } = this;
     group.net.calm();
@@ -356,7 +354,7 @@ class Turmoil {
     }
   }
 
-  /** Reaches whatever there is: the first members may all be gone. */
+  /** Lists all machines, because the initial members may all have been removed. */
   private options() {
     return { ...this.group.clientOptions(), placement: this.group.machines.map((m) => m.name), timeoutMs: 2_000 };
   }
@@ -393,14 +391,17 @@ class Turmoil {
 }
 
 for (let seed = 1; seed <= 12; seed++) {
-  t.test(`turmoil ${seed}: members come and go under faults, and no acknowledged write is lost`, async (t) => {
-    const prng = new Prng(seed);
-    const group = await PlacementGroup.start(prng.int(0, 1) === 0 ? 1 : 3);
-    group.net.setWeather(5, 0.02);
-    const turmoil = new Turmoil(group, prng);
-    for (let step = 0; step < 30; step++) await turmoil.step(`step ${step}`);
-    await turmoil.converge();
-    t.ok(turmoil.ackedCount > 5, `${turmoil.ackedCount} acknowledged`);
-    t.same(turmoil.lost(), []);
-  });
+  t.test(
+    `turmoil ${seed}: members are added and removed under faults, and no acknowledged write is lost`,
+    async (t) => {
+      const prng = new Prng(seed);
+      const group = await PlacementGroup.start(prng.int(0, 1) === 0 ? 1 : 3);
+      group.net.setWeather(5, 0.02);
+      const turmoil = new Turmoil(group, prng);
+      for (let step = 0; step < 30; step++) await turmoil.step(`step ${step}`);
+      await turmoil.converge();
+      t.ok(turmoil.ackedCount > 5, `${turmoil.ackedCount} acknowledged`);
+      t.same(turmoil.lost(), []);
+    },
+  );
 }

@@ -25,7 +25,7 @@ async function shardsOf(cluster: ScriptedCluster): Promise<Shard[]> {
   return (await cluster.shards('orders')).flatMap(({ route }) => route?.shard ?? []);
 }
 
-/** A shard may be merged away while it is named here: then the split is asked for again. */
+/** Splits at each key. Retries if the shard is merged away between the lookup and the request. */
 async function splitAt(cluster: ScriptedCluster, ...keys: string[]): Promise<void> {
   for (const key of keys) {
     const splitKey = Buffer.from(key);
@@ -37,25 +37,22 @@ async function splitAt(cluster: ScriptedCluster, ...keys: string[]): Promise<voi
   }
 }
 
-t.test(
-  'shards that are split by hand and stay small come together again, down to those of the beginning',
-  async (t) => {
-    const cluster = await twoShards({ ...withoutRest, ...mergesInCluster(1) });
-    await splitAt(cluster, 'd', 'f', 'p', 's');
-    await cluster.until('two shards are left', async () => (await shardsOf(cluster)).length === 2);
-    const shards = await shardsOf(cluster);
-    t.same(shards[0]?.endKey, shards[1]?.startKey, 'they have all keys');
-    t.equal(shards[0]?.startKey.length, 0);
-    t.equal(shards[1]?.endKey.length, 0);
-    const { operators } = await cluster.call(AdminService.listOperators, { history: true });
-    const merges = operators.filter((o) => o.kind === 'merge-shards');
-    t.equal(merges.filter((o) => o.state === OperatorState.SUCCESS).length, 4);
-  },
-);
+t.test('manually split shards that stay small are merged again, down to the initial number of shards', async (t) => {
+  const cluster = await twoShards({ ...withoutRest, ...mergesInCluster(1) });
+  await splitAt(cluster, 'd', 'f', 'p', 's');
+  await cluster.until('two shards are left', async () => (await shardsOf(cluster)).length === 2);
+  const shards = await shardsOf(cluster);
+  t.same(shards[0]?.endKey, shards[1]?.startKey, 'they have all keys');
+  t.equal(shards[0]?.startKey.length, 0);
+  t.equal(shards[1]?.endKey.length, 0);
+  const { operators } = await cluster.call(AdminService.listOperators, { history: true });
+  const merges = operators.filter((o) => o.kind === 'merge-shards');
+  t.equal(merges.filter((o) => o.state === OperatorState.SUCCESS).length, 4);
+});
 
 /**
- * Until `why` says so of merging the keyspace's first shard: right after a split an operator may be at work
- * on it, or a neighbour may have yet to report.
+ * Waits until the merge decision for the keyspace's first shard matches the pattern. Right after a split, an
+ * operator may still be running, or a neighbour may not have reported yet.
  */
 async function untilWhySays(cluster: ScriptedCluster, pattern: RegExp): Promise<void> {
   await cluster.until(`why says ${pattern.source}`, async () => {
@@ -67,7 +64,7 @@ async function untilWhySays(cluster: ScriptedCluster, pattern: RegExp): Promise<
   });
 }
 
-t.test('why says what holds a merge back, and a merge that waits is no finding', async (t) => {
+t.test('shard why reports what blocks a merge, and a deferred merge is not a health issue', async (t) => {
   const cluster = await twoShards({ ...withoutRest, ...mergesInCluster(0) });
   await splitAt(cluster, 'd');
   await untilWhySays(

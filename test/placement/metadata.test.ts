@@ -35,7 +35,7 @@ function keysOf(state: ClusterState, prefix: string, after = ''): string[] {
   return [...state.metadata.list(prefix, after)].map((entry) => entry.key);
 }
 
-t.test('every change has a version of its own, and a key that comes back has a new one', (t) => {
+t.test('every change gets a unique version, including a key that is recreated', (t) => {
   const state = new ClusterState();
   t.same(set(state, 'a', '1'), { ok: true, value: 1 });
   t.same(set(state, 'b', '1'), { ok: true, value: 2 });
@@ -46,7 +46,7 @@ t.test('every change has a version of its own, and a key that comes back has a n
   t.end();
 });
 
-t.test('a write that expects another version is refused and changes nothing', (t) => {
+t.test('rejects a write that expects a different version, and changes nothing', (t) => {
   const state = new ClusterState();
   t.equal(refusalOf(set(state, 'a', '1', 7)), 'VERSION_NOT_MATCH');
   t.same(set(state, 'a', '1', 0), { ok: true, value: 1 }, 'none is expected, none is there');
@@ -59,7 +59,7 @@ t.test('a write that expects another version is refused and changes nothing', (t
   t.end();
 });
 
-t.test('past its number of entries the table takes changes and removals only', (t) => {
+t.test('at its entry limit, the table accepts only updates and deletions', (t) => {
   const state = new ClusterState();
   for (let i = 0; i < metadataEntriesMax; i++) state.metadata.set({ key: `k${i}`, value: Buffer.alloc(1), version: 1 });
   t.equal(refusalOf(set(state, 'one more', '')), 'METADATA_FULL');
@@ -69,7 +69,7 @@ t.test('past its number of entries the table takes changes and removals only', (
   t.end();
 });
 
-t.test('past its bytes the table takes only what makes it no larger', (t) => {
+t.test('at its size limit, the table accepts only writes that do not make it larger', (t) => {
   const state = new ClusterState();
   const large = Buffer.alloc(metadataValueBytesMax);
   let count = 0;
@@ -82,7 +82,7 @@ t.test('past its bytes the table takes only what makes it no larger', (t) => {
   t.end();
 });
 
-t.test('the table lists and counts as a plain map does, and its rows make the same table', (t) => {
+t.test('the table behaves like a plain map, and its rows restore the same table', (t) => {
   const key = fc.constantFrom('a', 'ab', 'abc', 'b', 'ba', 'ä', '\u{1f600}', '\uffff');
   const change = fc.record({ key, value: fc.option(fc.string({ maxLength: 4 })) });
   fc.assert(
@@ -135,7 +135,7 @@ async function listed(meta: MetaClient, prefix: string): Promise<string[]> {
   return keys;
 }
 
-t.test('a write to one member can be read from every member at once', async (t) => {
+t.test('a write through one member is immediately visible on every member', async (t) => {
   const group = await PlacementGroup.start(3);
   const { clock } = group;
   const clients = await Promise.all(group.machines.map((machine) => group.meta(machine)));
@@ -161,7 +161,7 @@ t.test('a write to one member can be read from every member at once', async (t) 
   t.equal(await clock.resolve(first.delete('service/a')), false);
 });
 
-t.test('what is too large is refused by its name, and pages are bounded by bytes', async (t) => {
+t.test('rejects oversized keys and values with specific errors, and limits pages by size', async (t) => {
   const group = await PlacementGroup.start(1);
   const { clock } = group;
   const meta = await group.meta();
@@ -184,7 +184,7 @@ t.test('what is too large is refused by its name, and pages are bounded by bytes
   t.equal(bytes, count * metadataValueBytesMax, 'and all values come, over several');
 });
 
-t.test('entries are there after a restart, and after a failover', async (t) => {
+t.test('entries survive a failover and a restart', async (t) => {
   const group = await PlacementGroup.start(3);
   const { clock } = group;
   const meta = await group.meta();
@@ -199,7 +199,7 @@ t.test('entries are there after a restart, and after a failover', async (t) => {
   t.ok((await clock.resolve(meta.set('kept', 'value'))) > version);
 });
 
-t.test('without a majority only stale reads are answered', async (t) => {
+t.test('without a quorum, only stale reads succeed', async (t) => {
   const group = await PlacementGroup.start(3);
   const { clock } = group;
   const survivor = must(group.others[0], 'another member');
@@ -210,25 +210,22 @@ t.test('without a majority only stale reads are answered', async (t) => {
   await clock.until(() => group.memberOf(survivor).leaderId() === 0, 'the survivor knows that nobody leads');
   t.equal((await clock.resolve(meta.get('a', { stale: true })))?.value.toString(), '1');
   t.equal(await rejection(clock.resolve(meta.get('a'))), 'PLACEMENT_UNAVAILABLE');
-  // An attempt that was still waiting for a leader at the deadline is not known to have failed.
+  // An attempt that was still waiting for a leader at the deadline has an unknown outcome.
   t.match(await rejection(clock.resolve(meta.set('a', '2'))), /^(PLACEMENT_UNAVAILABLE|UNDETERMINED)$/);
   t.equal((await clock.resolve(meta.get('a', { stale: true })))?.value.toString(), '1');
 });
 
-t.test(
-  'a write whose answer is lost on its way through another member is undetermined, and not repeated',
-  async (t) => {
-    const group = await PlacementGroup.start(3);
-    const { clock, leader } = group;
-    const through = must(group.others[0], 'another member');
-    const meta = await group.meta(through);
-    await clock.resolve(meta.set('a', '1'));
-    // The request reaches the leader, its answer does not come back.
-    group.net.cut(leader.name, through.name);
-    const outcome = rejection(meta.set('a', '2'));
-    t.equal(await clock.resolve(outcome), 'UNDETERMINED');
-    group.net.healAll();
-    const version = (await clock.resolve(meta.get('a')))?.version ?? 0;
-    t.ok(version <= 2, 'it took effect once at most');
-  },
-);
+t.test('a forwarded write whose response is lost is undetermined, and is not retried', async (t) => {
+  const group = await PlacementGroup.start(3);
+  const { clock, leader } = group;
+  const through = must(group.others[0], 'another member');
+  const meta = await group.meta(through);
+  await clock.resolve(meta.set('a', '1'));
+  // The request reaches the leader, but the response is lost.
+  group.net.cut(leader.name, through.name);
+  const outcome = rejection(meta.set('a', '2'));
+  t.equal(await clock.resolve(outcome), 'UNDETERMINED');
+  group.net.healAll();
+  const version = (await clock.resolve(meta.get('a')))?.version ?? 0;
+  t.ok(version <= 2, 'it took effect once at most');
+});

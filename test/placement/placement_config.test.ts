@@ -21,7 +21,7 @@ function problemOf(flags: Record<string, unknown>): string {
   }
 }
 
-t.test('members are given by flag, environment, list or map alike', async (t) => {
+t.test('members can be given by flag, environment variable, list or map', async (t) => {
   const expected = [
     { memberId: 1, address: 'h1:4000' },
     { memberId: 2, address: 'h2:4000' },
@@ -37,7 +37,7 @@ t.test('members are given by flag, environment, list or map alike', async (t) =>
   t.same(parse({ 1: 'h1:4000', 2: 'h2:4000', 3: 'h3:4000' }), expected);
 });
 
-t.test('what cannot work is refused by name', async (t) => {
+t.test('rejects invalid settings and names them', async (t) => {
   t.equal(problemOf({}), '');
   t.match(
     problemOf({ insecure: false }),
@@ -63,14 +63,14 @@ t.test('what cannot work is refused by name', async (t) => {
   t.match(problemOf({ limitsMovesPerStore: '0' }), /limits\.moves_per_store/);
 });
 
-t.test('a balance window is open from each match for its minutes', async (t) => {
+t.test('a balance window opens at each match and lasts for its duration', async (t) => {
   const windows = new Schedules([{ start: '30 2 * * *', minutes: 90 }], '');
   const at = (hour: number, minute: number): boolean =>
     windows.isBalanceOpen(new Date(2024, 4, 6, hour, minute, 20).getTime());
   t.same([at(2, 29), at(2, 30), at(3, 59), at(4, 0), at(14, 30)], [false, true, true, false, false]);
 });
 
-t.test('without windows balance may always work', async (t) => {
+t.test('without windows, balancing is always allowed', async (t) => {
   t.ok(new Schedules([], '').isBalanceOpen(0));
 });
 
@@ -88,7 +88,7 @@ t.test('windows are checked when they are configured', async (t) => {
   t.match(windowProblem({ start: '0 2 * * *', minutes: NaN }), /1 to 1440/);
 });
 
-t.test('members find the same transport id whatever their order, and other members another', async (t) => {
+t.test('the transport id depends on the members but not on their order', async (t) => {
   const one = { memberId: 1, address: 'a:1' };
   const two = { memberId: 2, address: 'b:1' };
   t.equal(transportClusterId([one, two]), transportClusterId([two, one]));

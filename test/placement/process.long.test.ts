@@ -9,10 +9,10 @@ import t from 'tap';
 import { exitCodes } from '../../src/base/exit_codes.js';
 import { packageRoot } from '../../src/config/package_root.js';
 
-// A guard against hanging, not a measurement: the machine may be busy.
+// This timeout only guards against hangs. It is generous because the machine may be busy.
 t.setTimeout(280_000);
 
-/** The command as people run it. */
+/** These tests run the real `skerry-placement` command. */
 const directory = t.testdir();
 
 function run(flags: readonly string[], environment: Record<string, string> = {}): ChildProcess {
@@ -48,7 +48,7 @@ function flagsFor(name: string, member = '1=127.0.0.1:0'): string[] {
   return ['--member-id', '1', '--members', member, '--data-dir', join(directory, name), '--log-level', 'warn'];
 }
 
-t.test('it says where it serves, serves its figures, and ends in order on a signal', async (t) => {
+t.test('prints its addresses, serves metrics, and shuts down cleanly on a signal', async (t) => {
   const child = run(flagsFor('signal'));
   const end = ended(child);
   const line = await ready(child);
@@ -60,7 +60,7 @@ t.test('it says where it serves, serves its figures, and ends in order on a sign
   t.match(await end, { code: 0, stderr: '' });
 });
 
-t.test('it ends with its parent when asked to, and starts again from its directory', async (t) => {
+t.test('exits when its standard input closes if asked to, and restarts from its directory', async (t) => {
   for (const round of [1, 2]) {
     const child = run([...flagsFor('stdin'), '--exit-on-stdin-end']);
     const end = ended(child);
@@ -74,7 +74,7 @@ t.test('it ends with its parent when asked to, and starts again from its directo
   t.match(stderr, /belongs to placement member 1.*give each member its own directory/s);
 });
 
-t.test('a second server on one directory, an address in use and a foreign directory are refused by name', async (t) => {
+t.test('reports a locked directory, an address in use and a foreign directory with specific errors', async (t) => {
   const child = run(flagsFor('twice'));
   const end = ended(child);
   await ready(child);
@@ -99,7 +99,7 @@ t.test('a second server on one directory, an address in use and a foreign direct
   t.match(foreign.stderr, /not empty and not a placement data directory/);
 });
 
-t.test('a configuration that cannot work is refused with every problem', async (t) => {
+t.test('rejects an invalid configuration and lists every problem', async (t) => {
   const bad = await ended(run(['--member-id', '1', '--members', '1=a:1,2=b:2']));
   t.equal(bad.code, exitCodes.usage);
   t.match(bad.stderr, /data_dir: is required/);

@@ -26,7 +26,7 @@ async function outcomeOf(decided: ProposalOutcome): Promise<string> {
   }
 }
 
-t.test('each fate of a proposal has its answer', async (t) => {
+t.test('maps each proposal outcome to its result or error', async (t) => {
   const applied = (result: unknown): ProposalOutcome => ({ status: 'applied', index: 1, result });
   t.equal(await outcomeOf(applied({ ok: true, value: 7 })), 'value 7');
   t.equal(await outcomeOf(applied({ ok: false, error: storeNotFound(3) })), 'storeNotFound');
@@ -35,7 +35,7 @@ t.test('each fate of a proposal has its answer', async (t) => {
   t.equal(await outcomeOf({ status: 'undetermined', leaderId: 0 }), 'placementUnavailable');
 });
 
-t.test('past the limit of proposals in flight a caller is told to wait', async (t) => {
+t.test('above the limit of proposals in flight, a caller gets ServerIsBusy', async (t) => {
   const { group, waiting } = stubGroup();
   const proposer = new Proposer(group, () => '');
   const command = { kind: 'allocateIds', count: 1 } as const;

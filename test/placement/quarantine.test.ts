@@ -6,7 +6,7 @@ import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { Replica } from '../../src/gen/skerry/v1/meta.js';
 import { ScriptedCluster } from './support/scripted_cluster.js';
 
-t.test('a replica that its store reports as damaged is replaced, and its store is told to drop it', async (t) => {
+t.test('a replica that its store reports as corrupt is replaced, and its store is told to destroy it', async (t) => {
   const cluster = await ScriptedCluster.start(3);
   await cluster.createKeyspace('ks', { shards: 1 });
   const shard = async (): Promise<ShardStatus> => must((await cluster.shards('ks'))[0], 'the shard');

@@ -9,7 +9,7 @@ const at = (
   return new Date(year, month - 1, day, ...time).getTime();
 };
 
-t.test('an impossible cron expression is refused, and its field named', (t) => {
+t.test('rejects an invalid cron expression and names the field', (t) => {
   t.equal(cronProblem('*/5 0-6 1,15 * mon-fri'), null);
   t.match(cronProblem('61 * * * *'), /its minute is "61"/);
   t.match(cronProblem('0 25 * * *'), /its hour is "25"/);

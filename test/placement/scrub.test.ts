@@ -24,7 +24,9 @@ import { fixedView } from './support/fixed_view.js';
 
 const index = 100;
 
-/** Checksums of the replicas on stores 1, 2, 3, ...; null: none came; a text: why not. */
+/**
+ * The results of the replicas on stores 1, 2, 3, ...: a checksum, a failure message, or null for no report.
+ */
 function replicas(...sums: readonly (number | string | null)[]): CheckedReplica[] {
   return sums.map((sum, i) => {
     const replicaId = 101 + i;
@@ -38,7 +40,7 @@ function replicas(...sums: readonly (number | string | null)[]): CheckedReplica[
 const short = (verdict: ScrubVerdict): string =>
   `${verdict.outcome}: ${verdict.replicas.map((r) => r.state).join(' ')}`;
 
-t.test('a majority names the odd replica, and nothing less does', async (t) => {
+t.test('only a majority can identify the odd replica', async (t) => {
   const cases: readonly (readonly [readonly (number | string | null)[], string])[] = [
     [[7, 7, 7], 'consistent: agrees agrees agrees'],
     [[7, 8, 7], 'inconsistent: agrees odd agrees'],
@@ -96,7 +98,7 @@ function stage(
     ...fixed,
     scrubber,
     sent,
-    /** Answers every command so far for the replicas of its shard, and forgets it. */
+    /** Responds to all commands sent so far with a checksum from each replica, and clears them. */
     answer: (sum) => {
       for (const { command } of sent.splice(0)) {
         if (command.command?.$case !== 'verifyShard') continue;
@@ -127,7 +129,7 @@ function stage(
 
 const three: ShardSpec = { replicas: { 1: 'v', 2: 'v', 3: 'v' } };
 
-t.test('a round compares every shard, few at a time, and requests go first', async (t) => {
+t.test('a round checks every shard, a few at a time, and manual requests have priority', async (t) => {
   const { scrubber, sent, answer } = stage(Array.from({ length: 7 }, () => three));
   scrubber.startRound();
   t.equal(sent.length, scrubShardsInFlightMax);
@@ -146,7 +148,7 @@ t.test('a round compares every shard, few at a time, and requests go first', asy
   t.equal(sent.length, scrubShardsInFlightMax, 'and another one, once it is over');
 });
 
-t.test('a round that finds no shards, or whose shards go away, does not stand in the way of the next', async (t) => {
+t.test('a round without shards, or whose shards disappear, does not block the next round', async (t) => {
   const { scrubber, sent, answer, state } = stage(Array.from({ length: 7 }, () => three));
   const shards = [...state.shards.all()];
   for (const shard of shards) state.shards.drop(shard);
@@ -161,7 +163,7 @@ t.test('a round that finds no shards, or whose shards go away, does not stand in
   t.equal(sent.length, scrubShardsInFlightMax);
 });
 
-t.test('past the bound of requests that wait, another one is refused', async (t) => {
+t.test('rejects requests above the queue limit', async (t) => {
   const { scrubber, answer } = stage([three, three]);
   const checks = Array.from({ length: scrubRequestsMax + scrubShardsInFlightMax }, () => scrubber.request(1));
   t.notOk(checks.includes(null));
@@ -171,7 +173,7 @@ t.test('past the bound of requests that wait, another one is refused', async (t)
 });
 
 t.test(
-  'a leader that refuses is asked again with another id, and a late answer to the first one counts for nothing',
+  'retries with a new id after a leader rejects the check, and ignores a late report for the old id',
   async (t) => {
     const { scrubber, sent, answer, passMs } = stage([three]);
     const check = must(scrubber.request(1), 'a check');
@@ -186,7 +188,7 @@ t.test(
   },
 );
 
-t.test('a leader that refuses for good leaves the shard unchecked, with its reason', async (t) => {
+t.test('a leader that keeps rejecting the check leaves the shard unchecked, with the reason', async (t) => {
   const { scrubber, sent, passMs } = stage([three]);
   const check = must(scrubber.request(1), 'a check');
   for (let passed = 0; passed <= scrubStartMs && check.verdict === null; passed += 250) {
@@ -198,7 +200,7 @@ t.test('a leader that refuses for good leaves the shard unchecked, with its reas
   t.match(check.verdict, { outcome: 'unchecked', replicas: [{ reason: /its leader rejected/ }, {}, {}] });
 });
 
-t.test('a replica that does not answer in time is unchecked, and one that moved away is not waited for', async (t) => {
+t.test('a replica that does not report in time is unchecked, and a removed replica is not waited for', async (t) => {
   const { scrubber, answer, passMs, state } = stage([three, three]);
   const silent = must(scrubber.request(1), 'a check');
   const moved = must(scrubber.request(2), 'a check');
@@ -213,7 +215,7 @@ t.test('a replica that does not answer in time is unchecked, and one that moved 
   t.equal(moved.verdict?.replicas.length, 2);
 });
 
-t.test('a report in the name of a replica of another store counts for nothing', async (t) => {
+t.test('ignores a report for a replica of another store', async (t) => {
   const { scrubber, sent, passMs } = stage([three]);
   const check = must(scrubber.request(1), 'a check');
   const { commandId } = must(sent[0], 'a command').command;
@@ -225,7 +227,7 @@ t.test('a report in the name of a replica of another store counts for nothing', 
   t.match(check.verdict, { outcome: 'unchecked', replicas: [{ state: 'agrees' }, {}, {}] });
 });
 
-t.test('a difference stays a finding until the shard is found equal or is gone', async (t) => {
+t.test('an inconsistency is kept until the shard is found consistent or is deleted', async (t) => {
   const { scrubber, answer, passMs } = stage([three]);
   const check = (sum: (storeId: number) => number | null): void => {
     scrubber.request(1);
@@ -244,7 +246,7 @@ t.test('a difference stays a finding until the shard is found equal or is gone',
   t.equal(scrubber.inconsistent.size, 0);
 });
 
-t.test('a schedule is due once in each minute that matches; an empty one never', async (t) => {
+t.test('a schedule is due once in each matching minute, and an empty schedule never', async (t) => {
   const schedule = new Schedules([], '30 3 * * *');
   const at = (hour: number, minute: number, second = 0): boolean =>
     schedule.isScrubDue(new Date(2024, 4, 6, hour, minute, second).getTime());
@@ -254,34 +256,31 @@ t.test('a schedule is due once in each minute that matches; an empty one never',
   t.notOk([0, 1, 2].some((hour) => never.isScrubDue(hour * 3_600_000)));
 });
 
-t.test(
-  'the group remembers what was found, over a failover and a restart, until it is equal again or gone',
-  async (t) => {
-    const { state } = fixedView({ stores: [{}, {}, {}], shards: [three, three] });
-    const record = (shardId: number, ...sums: number[]): CommandOutcome => {
-      const verdict = sums.length === 0 ? null : judge(shardId, replicas(...sums));
-      const command: PlacementCommand = { kind: 'recordFindings', findings: [{ shardId, verdict }] };
-      return state.apply(decodeCommand(encodeCommand(command)));
-    };
-    t.same(record(1, 7, 8, 7), { ok: true, value: 1 });
-    t.same(record(2, 7, 7, 8), { ok: true, value: 1 });
-    t.same(record(99, 7, 8, 7), { ok: true, value: 0 }, 'a shard that is gone');
-    const copy = new ClusterState();
-    const rows = changedRows(state, state.takeChanges());
-    for (const { key, value } of rows) if (value !== null) restoreRow(copy, key, value);
-    t.same([...copy.findings.all()], [judge(1, replicas(7, 8, 7)), judge(2, replicas(7, 7, 8))]);
-    t.same(record(1), { ok: true, value: 1 });
-    t.same(record(1), { ok: true, value: 0 });
-    t.same(
-      [...state.findings.all()].map((v) => v.shardId),
-      [2],
-    );
-    const gone = changedRows(state, state.takeChanges());
-    t.same(gone.filter((row) => row.value === null).length, 1, 'its row is deleted');
-  },
-);
+t.test('inconsistencies are persisted in the state until the shard is consistent again or deleted', async (t) => {
+  const { state } = fixedView({ stores: [{}, {}, {}], shards: [three, three] });
+  const record = (shardId: number, ...sums: number[]): CommandOutcome => {
+    const verdict = sums.length === 0 ? null : judge(shardId, replicas(...sums));
+    const command: PlacementCommand = { kind: 'recordFindings', findings: [{ shardId, verdict }] };
+    return state.apply(decodeCommand(encodeCommand(command)));
+  };
+  t.same(record(1, 7, 8, 7), { ok: true, value: 1 });
+  t.same(record(2, 7, 7, 8), { ok: true, value: 1 });
+  t.same(record(99, 7, 8, 7), { ok: true, value: 0 }, 'a shard that is gone');
+  const copy = new ClusterState();
+  const rows = changedRows(state, state.takeChanges());
+  for (const { key, value } of rows) if (value !== null) restoreRow(copy, key, value);
+  t.same([...copy.findings.all()], [judge(1, replicas(7, 8, 7)), judge(2, replicas(7, 7, 8))]);
+  t.same(record(1), { ok: true, value: 1 });
+  t.same(record(1), { ok: true, value: 0 });
+  t.same(
+    [...state.findings.all()].map((v) => v.shardId),
+    [2],
+  );
+  const gone = changedRows(state, state.takeChanges());
+  t.same(gone.filter((row) => row.value === null).length, 1, 'its row is deleted');
+});
 
-t.test('a new leader begins with what was found before', async (t) => {
+t.test('a new leader starts with the recorded inconsistencies', async (t) => {
   const fixed = fixedView({ stores: [{}, {}, {}], shards: [three] });
   const verdict = judge(1, replicas(7, 8, 7));
   fixed.state.apply({ kind: 'recordFindings', findings: [{ shardId: 1, verdict }] });
@@ -294,7 +293,7 @@ t.test('a new leader begins with what was found before', async (t) => {
   t.same([scrubber.inconsistent.size, found], [0, [null]]);
 });
 
-t.test('past their number findings are not remembered by the group', async (t) => {
+t.test('the state records no further inconsistencies above the limit', async (t) => {
   const { state } = fixedView({ stores: [{}], shards: Array.from({ length: inconsistenciesMax + 1 }, () => three) });
   const found = (...shardIds: number[]): CommandOutcome =>
     state.apply({

@@ -48,7 +48,7 @@ async function freshMachine(engine: Engine): Promise<PlacementStateMachine> {
   return machine;
 }
 
-t.test('state and applied position are found again together', async (t) => {
+t.test('the state and the applied position are restored together', async (t) => {
   const engine = new MemoryEngine();
   const machine = await freshMachine(engine);
   const results = await applyAll(machine, engine, 6, [{ kind: 'bootstrap', clusterId: 9 }, registration('a')]);
@@ -70,7 +70,7 @@ t.test('an entry is applied once', async (t) => {
   t.throws(() => machine.apply(6, 6, []), /applied once/);
 });
 
-t.test('listeners hear of the rows that a batch touched, once it was handed over', async (t) => {
+t.test('notifies the listener of the rows that a batch changed, after the batch is written', async (t) => {
   const engine = new MemoryEngine();
   const machine = await freshMachine(engine);
   const heard: (readonly number[] | null)[] = [];
@@ -80,7 +80,7 @@ t.test('listeners hear of the rows that a batch touched, once it was handed over
   t.same(heard, [[1, 2], [2]]);
 });
 
-t.test('a snapshot carries everything, and replaces everything', async (t) => {
+t.test("a snapshot contains the whole state and replaces the receiver's state", async (t) => {
   const source = new MemoryEngine();
   const machine = await freshMachine(source);
   const names = Array.from({ length: 5_000 }, (_, i) => `store-${i}`);

@@ -17,7 +17,7 @@ import type { WatchSink } from '../../placement/leader/route_feed.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import { StoreSessions } from '../../placement/leader/store_sessions.js';
 
-/** Turns are taken by hand. */
+/** A runtime whose turns the test runs manually. */
 function turns(): { runtime: Runtime; turn: () => void } {
   const queue: (() => void)[] = [];
   const unused = (): never => {
@@ -98,7 +98,7 @@ class Sink implements WatchSink {
 
 const noMembers = (): MemberList => MemberList.create();
 
-t.test('a listing goes out in frames, the last one says so', async (t) => {
+t.test('sends a listing in frames, and marks the last frame', async (t) => {
   const { runtime } = turns();
   const state = stateWith(routesPerFrameMax + 1);
   const feed = new RouteFeed(runtime, () => state, new LeaderTable(), noMembers);
@@ -113,7 +113,7 @@ t.test('a listing goes out in frames, the last one says so', async (t) => {
   );
 });
 
-t.test('changes of a turn are one frame, and those of a slow watcher gather', async (t) => {
+t.test('batches the changes of a turn into one frame, and coalesces them for a slow watcher', async (t) => {
   const { runtime, turn } = turns();
   const state = stateWith(10);
   const leaders = new LeaderTable();
@@ -144,7 +144,7 @@ t.test('changes of a turn are one frame, and those of a slow watcher gather', as
   t.same(stranger.routes(), [], 'watchers of other keyspaces hear nothing');
 });
 
-t.test('a watcher whose backlog passes the limit is ended', async (t) => {
+t.test('closes the stream of a watcher whose backlog exceeds the limit', async (t) => {
   const { runtime, turn } = turns();
   const state = stateWith(1);
   const feed = new RouteFeed(runtime, () => state, new LeaderTable(), noMembers);
@@ -160,7 +160,7 @@ t.test('a watcher whose backlog passes the limit is ended', async (t) => {
   t.equal(feed.size, 0);
 });
 
-t.test('watchers past the limit are refused, and mirrors end with leadership', async (t) => {
+t.test('rejects watchers above the limit, and closes mirrors when leadership is lost', async (t) => {
   const { runtime } = turns();
   const state = stateWith(1);
   const feed = new RouteFeed(runtime, () => state, new LeaderTable(), noMembers);
@@ -192,7 +192,7 @@ function commandNumber(commandId: number): StoreCommand {
   return { commandId, command: { $case: 'transferLeader', value: { shardId: 1, toReplicaId: 1 } } };
 }
 
-t.test('commands of a turn leave in frames of a bounded size, and past the backlog they are dropped', async (t) => {
+t.test('sends the commands of a turn in bounded frames, and drops those above the backlog limit', async (t) => {
   const { runtime, turn } = turns();
   const state = stateWith(0);
   const sessions = new StoreSessions(
@@ -217,7 +217,7 @@ t.test('commands of a turn leave in frames of a bounded size, and past the backl
   t.equal(sink.frames.flatMap((f) => f.commands).length, sessionBacklogMax, 'the rest in order');
 });
 
-t.test('a store learns of removed stores, also of those that went while it was away', (t) => {
+t.test('a store learns of removed stores, including those removed while it was disconnected', (t) => {
   const { runtime, turn } = turns();
   const state = stateWith(0);
   const register = (address: string): void => {
@@ -249,7 +249,7 @@ t.test('a store learns of removed stores, also of those that went while it was a
   t.end();
 });
 
-t.test('a frame of large commands holds few of them', async (t) => {
+t.test('a frame holds fewer commands if they are large', async (t) => {
   const { runtime, turn } = turns();
   const sessions = new StoreSessions(
     runtime,
@@ -269,7 +269,7 @@ t.test('a frame of large commands holds few of them', async (t) => {
   t.equal(sink.frames.length, 2, '16 commands of 256 shards each');
 });
 
-t.test('a second session of a store replaces the first, and the end of leadership sends all away', async (t) => {
+t.test('a second session of a store replaces the first, and losing leadership redirects all stores', async (t) => {
   const { runtime } = turns();
   const sessions = new StoreSessions(
     runtime,

@@ -1,18 +1,18 @@
 of: balance-leaders
 cases:
-  - name: the store with most hands over to the one with least until they are even
+  - name: the store with the most leaders transfers to the one with the fewest until they are balanced
     stores: [up, up, up]
     shards:
       - { replicas: '1 2 3', leader: 1, times: 4 }
     plans:
       - '1: transfer leader to store 2'
       - '2: transfer leader to store 3'
-  - name: a voter that lags, a learner or a store that cannot be reached is no heir
+  - name: a lagging voter, a learner or an unreachable store cannot become the leader
     stores: [up, up, silent, up]
     shards:
       - { replicas: '1 2! 3 4l', leader: 1, times: 4 }
     plans: []
-  - name: a store that is away gets no leaders, for however short a time
+  - name: a store gets no leaders while it is unreachable, even briefly
     stores: [up, lost, mute, up]
     shards:
       - { replicas: '1 2 3 4', leader: 1, times: 4 }
@@ -24,7 +24,7 @@ cases:
     shards:
       - { replicas: '1 2', leader: 1, times: 4 }
     plans: []
-  - name: a leader that is where the policy wants it stays
+  - name: a leader on a store with the policy's leader labels stays
     stores: [zone=a, zone=b, zone=b]
     rules: { voters: 3, leader: { zone: a } }
     shards: [{ replicas: '1 2 3', times: 6 }]
@@ -35,22 +35,22 @@ cases:
     plans:
       - '1: transfer leader to store 3'
       - '2: transfer leader to store 3'
-  - name: a difference of one leader is even
+  - name: a difference of one leader is within tolerance
     stores: [up, up]
     shards: ['1 2']
     plans: []
-  - name: a hot leader goes when no other may, where there is less load
+  - name: a hot leader moves to a store with less load if no other leader can move
     stores: [up, up]
     shards: [{ replicas: '1 2', leader: 1, reads: 300, times: 3 }, { replicas: '1', leader: 1 }]
     plans:
       - '1: transfer leader to store 2'
-  - name: a hot leader stays where the other store would have the larger part of the load
+  - name: a hot leader stays if the target would get most of the load
     stores: [up, up]
     shards:
       - { replicas: '1 2', leader: 1, reads: 3000 }
       - { replicas: '1', leader: 1, times: 2 }
     plans: []
-  - name: a leader that is not hot goes before a hot one
+  - name: a leader that is not hot moves before a hot one
     stores: [up, up]
     shards:
       - { replicas: '1 2', leader: 1, reads: 300, times: 3 }
@@ -58,7 +58,7 @@ cases:
     plans:
       - '4: transfer leader to store 2'
       - '1: transfer leader to store 2'
-  - name: of busy and idle leaders as many of each go
+  - name: busy and idle leaders move in equal numbers
     stores: [up, up]
     shards:
       - { replicas: '1 2', leader: 1, reads: 100, times: 30 }

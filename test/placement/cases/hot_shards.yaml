@@ -1,6 +1,6 @@
 of: hot-shards
 cases:
-  - name: the hottest shard that makes things more even is handed over
+  - name: the hottest shard whose transfer improves the balance is transferred
     stores: [up, up, up]
     shards:
       - { replicas: '1 2 3', leader: 1, reads: 6000 }
@@ -13,11 +13,11 @@ cases:
     stores: [up, up]
     shards: [{ replicas: '1 2', leader: 1, reads: 9000 }, { replicas: '1 2', leader: 2, reads: 100 }]
     plans: []
-  - name: little load is nobody's concern
+  - name: low load is not balanced
     stores: [up, up]
     shards: [{ replicas: '1 2', leader: 1, reads: 900, times: 2 }, { replicas: '1 2', leader: 2 }]
     plans: []
-  - name: stores within a fifth of the mean are even
+  - name: stores within a fifth of the mean are within tolerance
     stores: [up, up]
     shards:
       [{ replicas: '1 2', leader: 1, reads: 11000, times: 2 }, { replicas: '1 2', leader: 2, reads: 9500, times: 2 }]

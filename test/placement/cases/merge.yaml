@@ -5,7 +5,7 @@ cases:
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB, times: 2 }]
     finds: 'merge-shards: merge into shard 2'
-  - name: a keyspace keeps the shards that it began with
+  - name: a keyspace keeps its initial number of shards
     stores: [up, up, up]
     initialShards: 2
     shards: [{ replicas: '1 2 3', bytes: 1 MiB, times: 2 }]
@@ -20,7 +20,7 @@ cases:
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB, keys: 200000 }, { replicas: '1 2 3', bytes: 1 MiB }]
     finds: 'sound'
-  - name: a shard whose size nobody has measured stays
+  - name: a shard whose size is unknown is not merged
     stores: [up, up, up]
     initialShards: 1
     shards: ['1 2 3', { replicas: '1 2 3', bytes: 1 MiB }]
@@ -30,32 +30,32 @@ cases:
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 0 B }, { replicas: '1 2 3', bytes: 1 MiB }]
     finds: 'merge-shards: merge into shard 2'
-  - name: a neighbour whose size nobody has measured waits
+  - name: a merge waits for a neighbour whose size is unknown
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, '1 2 3']
     finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known'
-  - name: two shards that would soon have to be split again stay two
+  - name: two shards are not merged if the result would soon be split by size
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3', bytes: 130 MiB }]
     finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 would be too large after the merge'
-  - name: so do two that would be by their keys
+  - name: two shards are not merged if the result would soon be split by key count
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3', bytes: 1 MiB, keys: 2000001 }]
     finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 would be too large after the merge'
-  - name: and by their load
+  - name: two shards are not merged if the result would soon be split by load
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB, reads: 3000 }, { replicas: '1 2 3', bytes: 1 MiB, writes: 7001 }]
     finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 would be too large after the merge'
-  - name: a neighbour with a replica that lags waits
+  - name: a merge waits for a neighbour with a lagging replica
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3!', bytes: 1 MiB }]
     finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 is not ready to merge: its replicas must be up-to-date voters that satisfy its policy, and its size must be known'
-  - name: a neighbour that was given another number of voters by hand is left alone
+  - name: a shard is not merged into a neighbour whose number of voters was changed manually
     stores: [up, up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3 4', bytes: 1 MiB, target: { voters: 4 } }]
@@ -65,23 +65,23 @@ cases:
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB, reads: 11000 }, { replicas: '1 2 3', bytes: 1 MiB }]
     finds: 'sound'
-  - name: shards of two keyspaces are no neighbours
+  - name: shards of different keyspaces are not neighbours
     stores: [up, up, up]
     initialShards: 0
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 3', bytes: 1 MiB, keyspace: 2 }]
     finds: 'resting: less than 16777216 bytes and 200000 keys; it has no neighbour'
-  - name: a keyspace with learners by policy merges nothing
+  - name: a keyspace whose policy has learners is not merged
     stores: [up, up, up, up]
     initialShards: 1
     rules: { voters: 3, learners: [{ count: 1 }] }
     shards: [{ replicas: '1 2 3 4l', bytes: 1 MiB, times: 2 }]
     finds: 'resting: less than 16777216 bytes and 200000 keys; not all of its replicas are up-to-date voters'
-  - name: replicas on one other store move beside the neighbour's first
+  - name: a replica on a different store first moves to the neighbour's store
     stores: [up, up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '2 3 4', bytes: 1 MiB }]
     finds: 'merge-shards: add learner on store 4; enter joint: promote store 4, remove store 1; leave joint; merge into shard 2'
-  - name: replicas on all other stores move together, and one that came leads before the last ones leave
+  - name: replicas that are all on different stores move together, and a new one leads before the old ones leave
     stores: [up, up, up, up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '4 5 6', bytes: 1 MiB, leader: 5 }]
@@ -91,7 +91,7 @@ cases:
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '2 3 4', bytes: 1 MiB }]
     finds: 'resting: less than 16777216 bytes and 200000 keys; shard 2 is on a store that accepts no replicas'
-  - name: nothing moves to where the policy likes it less
+  - name: replicas do not move to stores that satisfy the policy less well
     stores: [up zone=a, up zone=b, up zone=c, up zone=b]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB }, { replicas: '1 2 4', bytes: 1 MiB }]

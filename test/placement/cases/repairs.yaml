@@ -1,6 +1,6 @@
 of: checkers
 cases:
-  - name: a shard as it should be is sound
+  - name: a healthy shard needs no repair
     stores: [up, up, up, up]
     shards:
       - '1 2 3'
@@ -15,17 +15,17 @@ cases:
     shards:
       - { replicas: '1 2 3', leader: 1 }
     finds: 'blocked: its group has to elect a leader; the shard has no reachable leader'
-  - name: a joint configuration left behind is left, before anything else
+  - name: an abandoned joint configuration is left before any other repair
     stores: [up, up, down, up]
     shards:
       - '1 2 3o 4i'
     finds: 'leave-joint: leave joint'
-  - name: a missing voter is added by way of a learner
+  - name: a missing voter is added as a learner first
     stores: [up, up, up]
     shards:
       - '1 2'
     finds: 'add-replica: add learner on store 3; promote learner on store 3'
-  - name: a missing voter without a store to take it is said
+  - name: a missing voter is reported if no store can accept it
     stores: [up, up]
     shards:
       - '1 2'
@@ -35,37 +35,37 @@ cases:
     shards:
       - '1 2'
     finds: 'blocked: 2 of 3 voters; no store can accept the replica: store 1 already holds a replica, store 2 already holds a replica, store 3 has a full disk'
-  - name: a learner left behind becomes the voter that is missing
+  - name: an orphaned learner becomes the missing voter
     stores: [up, up, up, up]
     shards:
       - '1 2 3l'
     finds: 'promote-learner: add learner on store 3; promote learner on store 3'
-  - name: a learner left behind replaces a voter on a store that is down
+  - name: an orphaned learner replaces a voter on a store that is down
     stores: [up, down, up, up]
     shards:
       - '1 2 3 4l'
     finds: 'promote-learner: add learner on store 4; enter joint: promote store 4, remove store 2; leave joint'
-  - name: a learner left behind on the host of a voter is of no use
+  - name: an orphaned learner on the same host as a voter is not promoted
     stores: [host=a, host=b, host=b, host=c]
     shards:
       - '1 2 3l'
     finds: 'remove-learner: remove replica on store 3'
-  - name: a learner left behind is removed where no voter is missing
+  - name: an orphaned learner is removed if no voter is missing
     stores: [up, up, up, up]
     shards:
       - '1 2 3 4l'
     finds: 'remove-learner: remove replica on store 4'
-  - name: a learner that someone asked for stays
+  - name: a requested learner stays
     stores: [up, up, up, up]
     shards:
       - { replicas: '1 2 3 4l', target: { voters: 3, learners: [4] } }
     finds: 'sound'
-  - name: a learner that someone asked for leaves a draining store
+  - name: a requested learner is removed from a draining store
     stores: [up, up, up, draining]
     shards:
       - { replicas: '1 2 3 4l', target: { voters: 3, learners: [4] } }
     finds: 'remove-learner: remove replica on store 4'
-  - name: a learner that someone asked for leaves a store that is down
+  - name: a requested learner is removed from a store that is down
     stores: [up, up, up, down]
     shards:
       - { replicas: '1 2 3 4l', target: { voters: 3, learners: [4] } }
@@ -75,116 +75,116 @@ cases:
     shards:
       - '1 2 3'
     finds: 'replace-down-replica: add learner on store 4; enter joint: promote store 4, remove store 2; leave joint'
-  - name: a voter on a store that was silent for a moment is waited for
+  - name: a voter on a briefly disconnected store is not replaced
     stores: [up, silent, up, up]
     shards:
       - '1 2 3'
     finds: 'sound'
-  - name: a voter on a store that is down, without one to replace it, is said
+  - name: a voter on a store that is down is reported if no store can replace it
     stores: [up, down, up]
     shards:
       - '1 2 3'
     finds: 'blocked: store 2 is down; no store can accept the replica: store 1 already holds a replica, store 3 already holds a replica'
-  - name: a damaged voter is replaced at once where another store can take it
+  - name: a corrupt voter is replaced immediately if another store can accept it
     stores: [up, up, up, up]
     shards:
       - '1 2x 3'
     finds: 'replace-damaged-replica: add learner on store 4; enter joint: promote store 4, remove store 2; leave joint'
-  - name: a damaged voter that no other store can take is removed and made anew on its own store
+  - name: a corrupt voter that no other store can accept is removed and recreated on its own store
     stores: [up, up, up]
     shards:
       - '1 2x 3'
     finds: 'renew-damaged-replica: remove replica on store 2; add learner on store 2; promote learner on store 2'
-  - name: a damaged voter stays while another one has not caught up
+  - name: a corrupt voter stays while another voter has not caught up
     stores: [up, up, up]
     shards:
       - '1 2x 3!'
     finds: 'blocked: the replica on store 2 lost data; a majority of the other voters must catch up first'
-  - name: a damaged voter stays while another one cannot be reached
+  - name: a corrupt voter stays while another voter is unreachable
     stores: [up, up, silent]
     shards:
       - '1 2x 3'
     finds: 'blocked: the replica on store 2 lost data; a majority of the other voters must catch up first'
-  - name: a damaged voter on a full disk is not removed, since nothing could take its place
+  - name: a corrupt voter on a full disk is not removed, because it could not be replaced
     stores: [up, disk-full, up]
     shards:
       - '1 2x 3'
     finds: 'blocked: the replica on store 2 lost data; no store can accept the replica: store 1 already holds a replica, store 3 already holds a replica'
-  - name: of two damaged voters of five one is made anew
+  - name: if two of five voters are corrupt, one is recreated
     stores: [up, up, up, up, up]
     shards:
       - '1 2 3 4x 5x'
     replicaCount: 5
     finds: 'renew-damaged-replica: remove replica on store 4; add learner on store 4; promote learner on store 4'
-  - name: a second damaged voter waits until the first has its successor
+  - name: a second corrupt voter waits until the first has been replaced
     stores: [up, up, up, up, up]
     shards:
       - '1 2 3 5x'
     replicaCount: 5
     finds: 'add-replica: add learner on store 4; promote learner on store 4'
-  - name: a second damaged voter waits also when nothing can take the place of the first
+  - name: a second corrupt voter waits even if the first cannot be replaced
     stores: [up, up, up, disk-full, up]
     shards:
       - '1 2 3 5x'
     replicaCount: 5
     finds: 'blocked: 4 of 5 voters; no store can accept the replica: store 1 already holds a replica, store 2 already holds a replica, store 3 already holds a replica, store 4 has a full disk, store 5 already holds a replica'
-  - name: a damaged voter is made anew although another one is down that nobody can replace
+  - name: a corrupt voter is recreated even if another voter is down and cannot be replaced
     stores: [up, up, up, down, up]
     shards:
       - '1 2 3 4 5x'
     replicaCount: 5
     finds: 'renew-damaged-replica: remove replica on store 5; add learner on store 5; promote learner on store 5'
-  - name: of too many voters, a damaged one goes first
+  - name: with too many voters, a corrupt one is removed first
     stores: [up, up, up, up]
     shards:
       - '1 2 3x 4'
     finds: 'remove-extra-replica: remove replica on store 3'
-  - name: a damaged learner that was left behind is not made a voter
+  - name: a corrupt orphaned learner is not promoted
     stores: [up, up, up]
     shards:
       - '1 2 3lx'
     finds: 'remove-learner: remove replica on store 3'
-  - name: a learner left behind replaces a damaged voter
+  - name: an orphaned learner replaces a corrupt voter
     stores: [up, up, up, up]
     shards:
       - '1 2x 3 4l'
     finds: 'promote-learner: add learner on store 4; enter joint: promote store 4, remove store 2; leave joint'
-  - name: a damaged learner that someone asked for is made anew
+  - name: a corrupt requested learner is recreated
     stores: [up, up, up, up]
     shards:
       - { replicas: '1 2 3 4lx', target: { voters: 3, learners: [4] } }
     finds: 'replace-damaged-learner: remove replica on store 4; add learner on store 4'
-  - name: a draining store hands its leader over before its voter goes
+  - name: a draining store transfers leadership before its voter is removed
     stores: [draining, up, up, up]
     shards:
       - { replicas: '1 2 3', leader: 1 }
     finds: 'drain-replica: add learner on store 4; transfer leader to store 2; enter joint: promote store 4, remove store 1; leave joint'
-  - name: a leader is not handed to a store whose disk does not sync
+  - name: leadership is not transferred to a store whose disk is stalled
     stores: [draining, disk-stalled, up, up]
     shards:
       - { replicas: '1 2 3', leader: 1 }
     finds: 'drain-replica: add learner on store 4; transfer leader to store 3; enter joint: promote store 4, remove store 1; leave joint'
-  - name: of too many voters, one on a store that is down goes first
+  - name: with too many voters, one on a store that is down is removed first
     stores: [up, up, down, up]
     shards:
       - '1 2 3 4'
     finds: 'remove-extra-replica: remove replica on store 3'
-  - name: of too many voters, one that shares its host goes before others
+  - name: with too many voters, one that shares its host is removed before the others
     stores: [host=a, host=b, host=c, host=c]
     shards:
       - { replicas: '1 2 3 4', leader: 3 }
     finds: 'remove-extra-replica: remove replica on store 4'
-  - name: of too many voters, the leader stays
+  - name: with too many voters, the leader stays
     stores: [up, up, up, up]
     shards:
       - { replicas: '1 2 3 4', leader: 1 }
     finds: 'remove-extra-replica: remove replica on store 2'
-  - name: a voter that someone added by hand stays
+  - name: a manually added voter stays
     stores: [up, up, up, up]
     shards:
       - { replicas: '1 2 3 4', target: { voters: 4 } }
     finds: 'sound'
-  - name: a voter that someone removed by hand is not brought back
+  - name: a manually removed voter is not added again
     stores: [up, up, up, up]
     shards:
       - { replicas: '1 2', target: { voters: 2 } }
@@ -194,7 +194,7 @@ cases:
     shards:
       - { replicas: '1 2 3', leader: 3 }
     finds: 'move-misplaced-replica: add learner on store 4; enter joint: promote store 4, remove store 1; leave joint'
-  - name: two voters on one host without another host are said
+  - name: two voters on one host are reported if there is no other host
     stores: [host=a, host=a, host=b]
     shards:
       - { replicas: '1 2 3', leader: 3 }
@@ -204,17 +204,17 @@ cases:
     shards:
       - { replicas: '1 2 3', leader: 3 }
     finds: 'move-misplaced-replica: add learner on store 4; enter joint: promote store 4, remove store 1; leave joint'
-  - name: voters that have as many zones as there are stay
+  - name: voters that already span all zones stay
     stores: [zone=x, zone=x, zone=y, zone=y]
     shards:
       - '1 2 3'
     finds: 'sound'
-  - name: a replacement goes to a zone of its own, whatever its load
+  - name: a replacement goes to an unused zone regardless of load
     stores: [zone=x, down zone=y, zone=z, zone=x, zone=y]
     shards:
       - '1 2 3'
     finds: 'replace-down-replica: add learner on store 5; enter joint: promote store 5, remove store 2; leave joint'
-  - name: a replacement leaves out a disk that is nearly full, also for a zone of its own
+  - name: a replacement avoids a nearly full disk, even in an unused zone
     stores: [zone=x, down zone=y, zone=z, zone=x, zone=y used=900]
     shards:
       - '1 2 3'
@@ -229,7 +229,7 @@ cases:
     shards:
       - '1 2 3'
     finds: 'replace-down-replica: add learner on store 5; enter joint: promote store 5, remove store 2; leave joint'
-  - name: a voter does not move to a zone of its own on a disk that is nearly full
+  - name: a voter does not move to a nearly full disk to gain a zone
     stores: [zone=x, zone=x, zone=z, zone=y used=900]
     shards:
       - '1 2 3'

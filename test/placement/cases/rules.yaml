@@ -1,26 +1,26 @@
 of: checkers
 cases:
-  - name: a voter on a store without the labels asked for moves to one that has them
+  - name: a voter on a store without the required labels moves to one that has them
     stores: [disk=ssd, disk=ssd, disk=hdd, disk=ssd]
     rules: { voters: 3, on: { disk: ssd } }
     shards: ['1 2 3']
     finds: 'move-misplaced-replica: add learner on store 4; enter joint: promote store 4, remove store 3; leave joint'
-  - name: where no store has the labels asked for, that is said
+  - name: it is reported if no store has the required labels
     stores: [disk=ssd, disk=ssd, disk=hdd, disk=hdd]
     rules: { voters: 3, on: { disk: ssd } }
     shards: ['1 2 3']
     finds: 'blocked: 1 of its voters are not on stores with disk=ssd; no store can accept the replica: store 2 already holds a replica, store 3 already holds a replica, store 4 lacks a label that the policy requires, store 1 already holds a replica'
-  - name: a missing voter goes only to a store with the labels asked for
+  - name: a missing voter is added only on a store with the required labels
     stores: [disk=ssd, disk=ssd, disk=hdd, disk=ssd]
     rules: { voters: 3, on: { disk: ssd } }
     shards: ['1 2']
     finds: 'add-replica: add learner on store 4; promote learner on store 4'
-  - name: three voters over three zones that are in two move apart
+  - name: three voters in two zones move apart if the policy requires three zones
     stores: [zone=a, zone=a, zone=b, zone=c]
     rules: { voters: 3, over: 3 }
     shards: ['1 2 3']
     finds: 'move-misplaced-replica: add learner on store 4; transfer leader to store 2; enter joint: promote store 4, remove store 1; leave joint'
-  - name: three voters over three zones where there are two is said
+  - name: it is reported if the policy requires three zones and there are only two
     stores: [zone=a, zone=a, zone=b, zone=b]
     rules: { voters: 3, over: 3 }
     shards: ['1 2 3']
@@ -45,32 +45,32 @@ cases:
     rules: { voters: 3, leader: { zone: b } }
     shards: ['1 2! 3']
     finds: 'blocked: the leader should be on a store with zone=b; no other voter is caught up and on a store that accepts leaders'
-  - name: without a voter in the leader's zone one moves there, from the zone that has two
+  - name: if the leader's zone has no voter, one moves there from the zone that has two
     stores: [zone=b, zone=b, zone=c, zone=a]
     rules: { voters: 3, leader: { zone: a } }
     shards: ['1 2 3']
     finds: 'move-misplaced-replica: add learner on store 4; transfer leader to store 2; enter joint: promote store 4, remove store 1; leave joint'
-  - name: a voter that must go leaves its place to one in the leader's zone
+  - name: a voter that must move is replaced in the leader's zone
     stores: [zone=a down, zone=b, zone=c, zone=d, zone=a]
     rules: { voters: 3, leader: { zone: a } }
     shards: [{ replicas: '1 2 3', leader: 2 }]
     finds: 'replace-down-replica: add learner on store 5; enter joint: promote store 5, remove store 1; leave joint'
-  - name: a learner that the policy asks for is added where it asks for it
+  - name: a learner that the policy requires is added on a store with its labels
     stores: [zone=a, zone=b, zone=a, zone=c]
     rules: { voters: 3, on: { zone: [a, b] }, learners: [{ count: 1, on: { zone: c } }] }
     shards: ['1 2 3']
     finds: 'add-learner: add learner on store 4'
-  - name: a learner that the policy asks for stays
+  - name: a learner that the policy requires stays
     stores: [zone=a, zone=b, zone=a, zone=c]
     rules: { voters: 3, on: { zone: [a, b] }, learners: [{ count: 1, on: { zone: c } }] }
     shards: ['1 2 3 4l']
     finds: 'sound'
-  - name: a learner in a zone that the policy does not ask for is removed, and another added afterwards
+  - name: a learner in the wrong zone is removed, and another is added afterwards
     stores: [zone=a, zone=b, zone=a, zone=b, zone=c]
     rules: { voters: 3, on: { zone: [a, b] }, learners: [{ count: 1, on: { zone: c } }] }
     shards: ['1 2 3 4l']
     finds: 'remove-learner: remove replica on store 4'
-  - name: a learner that the policy asks for and no store can take is said
+  - name: a required learner is reported if no store can accept it
     stores: [zone=a, zone=b, zone=a, zone=c disk-full]
     rules: { voters: 3, on: { zone: [a, b] }, learners: [{ count: 1, on: { zone: c } }] }
     shards: ['1 2 3']
@@ -80,17 +80,17 @@ cases:
     rules: { voters: 3, on: { zone: [a, b] }, learners: [{ count: 1, on: { zone: c } }] }
     shards: ['1 2 3 4l']
     finds: 'remove-learner: remove replica on store 4'
-  - name: five voters where three are wanted lose those that do least for the zones
+  - name: reducing five voters to three removes those that contribute least to the zone spread
     stores: [zone=a, zone=a, zone=b, zone=b, zone=c]
     rules: { voters: 3 }
     shards: ['1 2 3 4 5']
     finds: 'remove-extra-replica: remove replica on store 2'
-  - name: three voters where five are wanted get a fourth first
+  - name: increasing three voters to five adds a fourth first
     stores: [up, up, up, up, up]
     rules: { voters: 5 }
     shards: ['1 2 3']
     finds: 'add-replica: add learner on store 4; promote learner on store 4'
-  - name: three voters over two zones do not ask for a third
+  - name: three voters do not need a third zone if the policy requires two
     stores: [zone=a, zone=a, zone=b, zone=c]
     rules: { voters: 3, over: 2 }
     shards: ['1 2 3']
@@ -100,7 +100,7 @@ cases:
     rules: { voters: 5 }
     shards: ['1 2 3 4 6']
     finds: 'move-misplaced-replica: add learner on store 5; transfer leader to store 2; enter joint: promote store 5, remove store 1; leave joint'
-  - name: five voters of which no zone has a majority stay
+  - name: five voters stay if no zone has a majority
     stores: [zone=a, zone=a, zone=a, zone=b, zone=b, zone=c, zone=c]
     rules: { voters: 5 }
     shards: ['1 2 4 5 6']
@@ -115,22 +115,22 @@ cases:
     rules: { voters: 5 }
     shards: ['1 2 3 4 5']
     finds: sound
-  - name: a missing fifth voter goes to a zone that has no majority with it
+  - name: a missing fifth voter goes to a zone in which it does not form a majority
     stores: [zone=a, zone=a, zone=a, zone=b, zone=b, zone=c]
     rules: { voters: 5 }
     shards: ['1 2 4 6']
     finds: 'add-replica: add learner on store 5; promote learner on store 5'
-  - name: of six voters one leaves the zone that would have the majority of five
+  - name: reducing six voters to five removes one from the zone that would have a majority
     stores: [zone=b, zone=b, zone=a, zone=a, zone=a, zone=c]
     rules: { voters: 5 }
     shards: [{ replicas: '1 2 3 4 5 6', leader: 3 }]
     finds: 'remove-extra-replica: remove replica on store 4'
-  - name: a voter that must go leaves its place to one in the leader's zone, also on a disk that is nearly full
+  - name: a voter that must move is replaced in the leader's zone, even on a nearly full disk
     stores: [zone=a down, zone=b, zone=c, zone=d, zone=a used=900]
     rules: { voters: 3, leader: { zone: a } }
     shards: [{ replicas: '1 2 3', leader: 2 }]
     finds: 'replace-down-replica: add learner on store 5; enter joint: promote store 5, remove store 1; leave joint'
-  - name: zones that a policy counts come before the space on a disk
+  - name: zones that the policy requires take precedence over disk space
     stores: [zone=a, zone=b, zone=c draining, zone=c used=900, zone=a]
     rules: { voters: 3, over: 3 }
     shards: [{ replicas: '1 2 3', leader: 1 }]

@@ -9,7 +9,7 @@ cases:
     stores: [up, up, up, up]
     shards: ['1 2 3', '2 3 4', '3 4 1', '4 1 2']
     plans: []
-  - name: nothing goes to a store that has more than its share already
+  - name: no replica moves to a store that already has more than its share
     stores: [up, up, up, up]
     shards: [{ replicas: '1 2 3', times: 6 }, { replicas: '4!', keyspace: 2, times: 20 }]
     plans: []

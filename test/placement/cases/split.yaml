@@ -1,6 +1,6 @@
 of: checkers
 cases:
-  - name: a shard above the size is split near its middle
+  - name: a shard above the size threshold is split near its middle
     stores: [up, up, up]
     shards: [{ replicas: '1 2 3', bytes: 300 MiB }]
     finds: 'split-shard: split near the middle'
@@ -12,7 +12,7 @@ cases:
     stores: [up, up, up]
     shards: [{ replicas: '1 2 3', reads: 15000, writes: 6000 }]
     finds: 'split-shard: split near the middle'
-  - name: a shard at the size is not
+  - name: a shard exactly at the size threshold is not split
     stores: [up, up, up]
     shards: [{ replicas: '1 2 3', bytes: 256 MiB, keys: 4000000, reads: 20000 }]
     finds: 'sound'
@@ -20,26 +20,26 @@ cases:
     stores: [up, up, up]
     shards: [{ replicas: '1 2 3!', bytes: 300 MiB }]
     finds: 'resting: 314572800 bytes, above 268435456; not all of its replicas are up-to-date voters'
-  - name: what a large shard lacks comes before its split
+  - name: a large shard is repaired before it is split
     stores: [up, up, up]
     shards: [{ replicas: '1 2', bytes: 300 MiB }]
     finds: 'add-replica: add learner on store 3; promote learner on store 3'
-  - name: an ordered keyspace with a twelfth of the shards that it should have splits at a twelfth of the size
+  - name: an ordered keyspace with a twelfth of its target shard count splits at a twelfth of the size
     stores: [up, up, up]
     perStore: 4
     shards: [{ replicas: '1 2 3', bytes: 22 MiB }]
     finds: 'split-shard: split near the middle'
-  - name: below that it does not
+  - name: such a keyspace does not split below that size
     stores: [up, up, up]
     perStore: 4
     shards: [{ replicas: '1 2 3', bytes: 21 MiB, writes: 1600 }]
     finds: 'sound'
-  - name: a little load is enough for it, too
+  - name: such a keyspace also splits at a lower load
     stores: [up, up, up]
     perStore: 4
     shards: [{ replicas: '1 2 3', writes: 1700 }]
     finds: 'split-shard: split near the middle'
-  - name: with as many shards as it should have it splits like any other
+  - name: a keyspace that has its target shard count uses the normal thresholds
     stores: [up]
     replicaCount: 1
     perStore: 2

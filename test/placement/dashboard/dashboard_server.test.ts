@@ -40,7 +40,7 @@ function ask(path: string, headers: Readonly<Record<string, string>> = {}, metho
 
 const bearer = (token: string): Record<string, string> => ({ authorization: `Bearer ${token}` });
 
-t.test('only who may read the cluster sees it', async (t) => {
+t.test('the dashboard requires permission to read the cluster', async (t) => {
   const reader = await guarded.user('reader', [Permission.READ]);
   const watcher = await guarded.user('watcher', [Permission.CLUSTER_READ]);
   const pages = ['overview', 'stores', 'store?store=1', 'keys', 'shard?shard=1', 'moves'];
@@ -63,7 +63,7 @@ t.test('only who may read the cluster sees it', async (t) => {
   );
 });
 
-t.test('another site gets nothing, by whatever name it calls this server', async (t) => {
+t.test('rejects cross-site requests and unknown host names', async (t) => {
   const admin = bearer(guarded.adminToken);
   t.equal((await ask('/', { host: 'evil.example:4002' })).status, 421, 'DNS that points here');
   t.equal((await ask('/api/overview', { ...admin, host: 'evil.example' })).status, 421);
@@ -78,7 +78,7 @@ t.test('another site gets nothing, by whatever name it calls this server', async
   t.equal(headers['cross-origin-resource-policy'], 'same-origin');
 });
 
-t.test('a page runs only what this server has', async (t) => {
+t.test("the content security policy allows only this server's files", async (t) => {
   const { status, headers, body } = await ask('/');
   t.same([status, headers['content-type'], body], [200, page.type, '<p>']);
   const policy = String(headers['content-security-policy']);
@@ -87,7 +87,7 @@ t.test('a page runs only what this server has', async (t) => {
   t.equal(headers['x-content-type-options'], 'nosniff');
 });
 
-t.test('nothing can be changed, and nothing else is served', async (t) => {
+t.test('rejects methods other than GET and HEAD, and paths outside the dashboard', async (t) => {
   for (const method of ['POST', 'PUT', 'DELETE']) t.equal((await ask('/api/overview', {}, method)).status, 405, method);
   for (const path of [
     '/package.json',

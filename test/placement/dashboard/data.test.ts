@@ -11,7 +11,7 @@ import { rowsShownMax } from '../../../placement/limits.js';
 import { GuardedWorld } from '../../access/support/guarded_world.js';
 import type { CreateKeyspaceOptions } from '../../../src/client/index.js';
 
-/** Asks as a browser does. An error is returned as its kind. */
+/** Sends requests as a browser does. An error is returned as its kind. */
 async function browser(keyspace?: CreateKeyspaceOptions): Promise<{
   guarded: GuardedWorld;
   look: (about: Record<string, string>, token?: string) => Promise<Data | string>;
@@ -40,7 +40,7 @@ function page(answer: Data | string): Data {
 
 const texts = ({ entries }: Data): string[] => entries.map(({ key }) => keyText(key, false));
 
-t.test('keys are found by what they begin with, in all shards', async (t) => {
+t.test('lists keys by prefix across all shards', async (t) => {
   const { guarded, look } = await browser();
   const { world } = guarded;
   const kv = await guarded.connect('writer', guarded.adminToken);
@@ -66,7 +66,7 @@ t.test('keys are found by what they begin with, in all shards', async (t) => {
   t.equal(await look({ keyspace: 'none' }), 'keyspaceNotFound');
 });
 
-t.test('only who may read a key sees that it is there', async (t) => {
+t.test('shows a key only to a user who may read it', async (t) => {
   const { guarded, look } = await browser();
   const kv = await guarded.connect('writer', guarded.adminToken);
   await guarded.world.resolve(kv.set('a/1', 1));
@@ -85,7 +85,7 @@ t.test('only who may read a key sees that it is there', async (t) => {
   );
 });
 
-t.test('a hash keyspace finds a key, and lists all from slot to slot', async (t) => {
+t.test('finds a key in a hash keyspace, and lists all keys slot by slot', async (t) => {
   const { guarded, look } = await browser({ hash: true, shards: 4 });
   const kv = await guarded.connect('writer', guarded.adminToken);
   const names = Array.from({ length: 30 }, (_, n) => `key-${n}`);

@@ -22,7 +22,7 @@ function bands(starts: readonly string[], writes: readonly number[]): Bands {
   };
 }
 
-t.test('what was there before a split or a merge is spread over the present ranges', async (t) => {
+t.test('projects load from before a split or merge onto the current ranges', async (t) => {
   const rows = ['', 'c', 'f', 'k'].map((start) => Buffer.from(start));
   const projected = (...given: Parameters<typeof bands>): number[] => project(bands(...given), 'writes', rows);
   t.same(projected(['', 'c', 'f', 'k'], [1, 2, 3, 4]), [1, 2, 3, 4], 'nothing has changed');
@@ -31,7 +31,7 @@ t.test('what was there before a split or a merge is spread over the present rang
   t.same(projected(['', 'd'], [4, 6]), [2, 4, 2, 2], 'the ranges overlap');
 });
 
-t.test('the hottest shard stands first, and in its row', async (t) => {
+t.test('lists the hottest shard first, and names it in its row', async (t) => {
   const { view } = fixedView({
     stores: [{}, {}, {}],
     shards: [
@@ -61,7 +61,7 @@ t.test('the hottest shard stands first, and in its row', async (t) => {
   t.throws(() => keyMapOf({ view, history }, { by: 'constructor' }), /constructor/);
 });
 
-t.test('the leader keeps the last minutes, however long it leads', async (t) => {
+t.test('the load history is bounded regardless of how long the leader runs', async (t) => {
   const { view } = fixedView({ stores: [{}, {}, {}], shards: [{ replicas, writes: 5 }] });
   const history = new LoadHistory(view);
   for (let at = 0; at < 2 * keyColumnsMax + 10; at++) history.sample(at);
@@ -71,7 +71,7 @@ t.test('the leader keeps the last minutes, however long it leads', async (t) => 
   t.equal(columnsAtS.length, keyColumnsMax);
 });
 
-t.test('history and answer stay small with 100,000 shards', async (t) => {
+t.test('the history and the response stay small with 100,000 shards', async (t) => {
   const state = new ClusterState();
   const view = new ClusterView({
     state: () => state,
@@ -87,7 +87,7 @@ t.test('history and answer stay small with 100,000 shards', async (t) => {
     key.writeUInt32BE(at);
     return at % count === 0 ? Buffer.alloc(0) : key;
   };
-  // A few long keys do: the memory for all of them would only slow the test down.
+  // A few long keys are enough. Allocating long keys for all shards would only slow the test down.
   const short = (at: number): Buffer => (at % 1_000 === 0 ? keyAt(at) : keyAt(at).subarray(0, 4));
   for (let at = 0; at < count; at++) {
     const epoch = { confVer: 1, version: 1 };

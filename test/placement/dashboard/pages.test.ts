@@ -17,7 +17,7 @@ async function look<P extends Page>(
   return JSON.parse(json) as Answers[P];
 }
 
-t.test('a list of many stores begins with those that need somebody, and counts the others', async (t) => {
+t.test('a long store list shows stores with problems first, and counts the omitted ones', async (t) => {
   const cluster = await ScriptedCluster.start(rowsShownMax + 5);
   const silent = cluster.stores.slice(-12);
   for (const store of silent) store.disconnect();
@@ -41,7 +41,7 @@ t.test('a list of many stores begins with those that need somebody, and counts t
   t.equal(storesUp, rowsShownMax - 7);
 });
 
-t.test('a member that does not lead asks the leader', async (t) => {
+t.test('a follower forwards dashboard requests to the leader', async (t) => {
   const cluster = await ScriptedCluster.start(3, {}, 3);
   await cluster.createKeyspace('orders');
   const other = must(cluster.group.others[0], 'another member');
@@ -53,9 +53,9 @@ t.test('a member that does not lead asks the leader', async (t) => {
   t.same(replicas.map(({ role }) => role).sort(), ['leader', 'voter', 'voter']);
 });
 
-t.test('a drain is no problem unless it cannot go on', async (t) => {
+t.test('a drain is not a health issue unless it is blocked', async (t) => {
   const cluster = await ScriptedCluster.start(4);
-  // More than may move at a time.
+  // More shards than may move concurrently.
   await cluster.createKeyspace('orders', { shards: 400 });
   const [first, second] = cluster.stores;
   const { storeId } = must(first, 'a store');

@@ -21,7 +21,7 @@ async function addKeyspace(group: PlacementGroup): Promise<{ storeId: number; ke
   return { storeId, keyspaceId };
 }
 
-t.test('a leader that slept while another one took over does not deny what that one made', async (t) => {
+t.test('a leader that was paused during a failover does not report a newer keyspace as missing', async (t) => {
   const group = await PlacementGroup.start(3);
   const { clock, net, leader: old } = group;
   const { clusterId } = group.memberOf(old).state;
@@ -32,7 +32,7 @@ t.test('a leader that slept while another one took over does not deny what that 
   await addKeyspace(group);
 
   const answer = channel.unary(PlacementService.getKeyspace, { clusterId, name: 'new' }, { timeoutMs: 5_000 });
-  // It is the first thing that the old leader sees.
+  // The request is the first event that the old leader handles when it resumes.
   await clock.advance(100);
   old.resume();
   const { error, keyspace } = await clock.resolve(answer);
@@ -40,7 +40,7 @@ t.test('a leader that slept while another one took over does not deny what that 
   t.ok(keyspace?.name === 'new' || error?.detail?.$case === 'placementUnavailable');
 });
 
-t.test('a new leader counts no leaders of shards that were dropped while it followed', async (t) => {
+t.test('a new leader forgets the leaders of shards that were dropped while it was a follower', async (t) => {
   const group = await PlacementGroup.start(3);
   const { clock, leader: old } = group;
   const { storeId, keyspaceId } = await addKeyspace(group);

@@ -5,7 +5,7 @@ import { memberLagMax, membersMax } from '../../../placement/limits.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import type { CommandOutcome } from '../../../placement/state/commands.js';
 
-/** 1, 2, 3: members; 4-: leaving. Progress: ok, slow (behind), silent, snapshot. The leader is 1. */
+/** `members` lists member ids, with a trailing `-` for a leaving member. Member 1 is the leader. */
 interface Case {
   readonly title: string;
   readonly members: string;
@@ -145,7 +145,7 @@ function idOf(outcome: CommandOutcome): number | string {
   return detail?.$case === 'failedPrecondition' ? detail.value.reason : (detail?.$case ?? 'untyped');
 }
 
-t.test('ids of members are given once, addresses belong to one member, and the last one stays', (t) => {
+t.test('member ids are never reused, addresses are unique, and the last member cannot be removed', (t) => {
   const state = new ClusterState();
   const put = (memberId: number, address: string): number | string =>
     idOf(state.apply({ kind: 'putMember', memberId, address }));
@@ -173,7 +173,7 @@ t.test('ids of members are given once, addresses belong to one member, and the l
   t.end();
 });
 
-t.test('of the removed members the last ones are remembered', (t) => {
+t.test('remembers the most recently removed members', (t) => {
   const state = new ClusterState();
   state.apply({ kind: 'putMember', memberId: 1, address: 'm:1' });
   for (let memberId = 2; memberId <= membersMax + 2; memberId++) {
@@ -186,7 +186,7 @@ t.test('of the removed members the last ones are remembered', (t) => {
   t.end();
 });
 
-t.test('past their number members are refused', (t) => {
+t.test('rejects new members above the limit', (t) => {
   const state = new ClusterState();
   for (let i = 1; i <= membersMax; i++) state.apply({ kind: 'putMember', memberId: i, address: `m:${i}` });
   t.equal(idOf(state.apply({ kind: 'putMember', memberId: 0, address: 'm:99' })), 'serverIsBusy');

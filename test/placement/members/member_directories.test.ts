@@ -7,18 +7,18 @@ import { MemberDirectories, answerIntroduction, introduce } from '../../../place
 import type { MemberIdentity } from '../../../placement/group/member_directory.js';
 import { MemberDirectoryError } from '../../../placement/group/member_directory.js';
 
-// A guard against hanging, not a measurement: the machine may be busy.
+// This timeout only guards against hangs. It is generous because the machine may be busy.
 t.setTimeout(280_000);
 
-/** The members of a group with their disks; one that is up answers. */
+/** The members of a group and their disks. Only members that are up respond. */
 class Group {
   readonly up = new Set<number>();
   readonly disks = new Map<number, MemberIdentity>();
   private readonly running = new Map<number, Introduced>();
-  /** What the leader knows that each member acknowledged, and the last entry in their logs. */
+  /** The last index that the leader knows each member has acknowledged, and the last index in its log. */
   readonly acknowledged = new Map<number, number>();
   readonly lastIndex = new Map<number, number>();
-  /** Whom others called that. */
+  /** The members that were reported as belonging to a different group. */
   readonly strangers: number[] = [];
   private readonly size: number;
   private directories = 0;
@@ -27,7 +27,7 @@ class Group {
     this.size = size;
   }
 
-  /** `transportId`: that of its list of members. */
+  /** `transportId` stands for the member list with which the member is started. */
   start(memberId: number, transportId = 7): void {
     const directoryId = `d${++this.directories}`;
     const empty = {
@@ -62,7 +62,7 @@ class Group {
     return this.disks.get(memberId)?.takesPart ?? false;
   }
 
-  /** What its start comes to. */
+  /** Introduces the member, and returns the outcome. */
   async introduce(memberId: number): Promise<'takes part' | 'waits' | 'refused'> {
     const self = this.running.get(memberId);
     if (self === undefined || !this.up.has(memberId)) throw new Error('it does not run');
@@ -87,7 +87,7 @@ class Group {
   }
 }
 
-t.test('first members that start one after the other: a majority begins, and the last one comes later', async (t) => {
+t.test('initial members that start one by one: a majority forms the group, and the last one joins later', async (t) => {
   const group = new Group(3);
   group.start(1);
   t.equal(await group.introduce(1), 'waits');
@@ -101,7 +101,7 @@ t.test('first members that start one after the other: a majority begins, and the
   t.equal(await group.introduce(3), 'takes part');
 });
 
-t.test('a member that lost its disk is refused by any other, and waits while none answers', async (t) => {
+t.test('a member that lost its disk is rejected by any other member, and waits while none responds', async (t) => {
   for (const witness of [1, 2]) {
     const group = new Group(3);
     for (const id of [1, 2, 3]) group.start(id);
@@ -116,7 +116,7 @@ t.test('a member that lost its disk is refused by any other, and waits while non
   }
 });
 
-t.test('a directory that lacks what it acknowledged is refused; one that takes part waits for nobody', async (t) => {
+t.test('rejects a directory that lacks acknowledged entries; a participating directory does not wait', async (t) => {
   const group = new Group(3);
   for (const id of [1, 2, 3]) group.start(id);
   for (const id of [1, 2, 3]) t.equal(await group.introduce(id), 'takes part');
@@ -131,28 +131,28 @@ t.test('a directory that lacks what it acknowledged is refused; one that takes p
   t.equal(await group.introduce(3), 'takes part', 'nobody is there to notice');
 });
 
-t.test('new members make no group of their own while one of their list belongs to another', async (t) => {
+t.test('new members do not form a group while a member in their list belongs to a different group', async (t) => {
   const group = new Group(3);
   group.start(1, 8);
   for (const id of [2, 3]) group.start(id);
   for (const id of [2, 3]) t.equal(await group.introduce(id), 'waits');
   t.same(group.strangers, [1, 1]);
-  // Its list was the wrong one, and is corrected.
+  // Restart member 1 with the corrected member list.
   group.start(1);
   for (const id of [1, 2, 3]) t.equal(await group.introduce(id), 'takes part');
 });
 
-t.test('a single member asks nobody', async (t) => {
+t.test('a single member needs no introduction', async (t) => {
   const group = new Group(1);
   group.start(1);
   t.equal(await group.introduce(1), 'takes part');
 });
 
-/** Who runs for a while, and who loses its disk then. */
+/** A sequence of phases: a bit mask of the running members, and the member that then loses its disk. */
 const spells = fc.array(fc.record({ up: fc.nat(31), loses: fc.nat(5) }), { maxLength: 10 });
 const sizes = fc.constantFrom(3, 5);
 
-/** Has these members run, and no others, and introduces each once. Its outcome by id. */
+/** Runs exactly the members in the mask `up`, and introduces each once. Returns the outcomes by id. */
 async function run(group: Group, ids: readonly number[], up: number): Promise<Map<number, string>> {
   const runs = (id: number): boolean => ((up >> (id - 1)) & 1) === 1;
   for (const id of ids) {
@@ -166,7 +166,7 @@ async function run(group: Group, ids: readonly number[], up: number): Promise<Ma
 
 const idsOf = (size: number): number[] => Array.from({ length: size }, (_, at) => at + 1);
 
-t.test('no second directory takes part under an id while a majority has kept what it had', async (t) => {
+t.test('a second directory never participates under an id while a majority of the disks is intact', async (t) => {
   let wiped = 0;
   let refused = 0;
   await fc.assert(
@@ -190,7 +190,7 @@ t.test('no second directory takes part under an id while a majority has kept wha
   t.ok(wiped > 0 && refused > 0, `${wiped} disks were lost, ${refused} starts refused`);
 });
 
-t.test('however the first starts went, all members take part once all run', async (t) => {
+t.test('all members participate once all are running, regardless of the order of their first starts', async (t) => {
   await fc.assert(
     fc.asyncProperty(sizes, spells, async (size, given) => {
       const group = new Group(size);

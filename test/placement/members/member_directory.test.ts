@@ -9,7 +9,7 @@ import {
   saveIdentity,
 } from '../../../placement/group/member_directory.js';
 
-t.test('a first start that ended while it wrote its identity can be repeated', async (t) => {
+t.test('a first start that crashed while writing its identity can be repeated', async (t) => {
   const path = mkdtempSync(join(tmpdir(), 'skerry-member-'));
   t.teardown(() => rmSync(path, { recursive: true }));
   writeFileSync(join(path, 'identity.json.new'), '{"kind":"plac');
@@ -24,14 +24,14 @@ t.test('other users of the machine cannot read a new directory', async (t) => {
   t.equal(statSync(path).mode & 0o777, 0o700);
 });
 
-t.test('a new file system is an empty directory', async (t) => {
+t.test('a directory that contains only lost+found counts as empty', async (t) => {
   const path = mkdtempSync(join(tmpdir(), 'skerry-member-'));
   t.teardown(() => rmSync(path, { recursive: true }));
   mkdirSync(join(path, 'lost+found'));
   t.match((await prepareDataDirectory(path, 1)).identity, { memberId: 1 });
 });
 
-t.test('a directory with data and without an identity is refused', async (t) => {
+t.test('rejects a directory that has data but no identity', async (t) => {
   const path = mkdtempSync(join(tmpdir(), 'skerry-member-'));
   t.teardown(() => rmSync(path, { recursive: true }));
   mkdirSync(join(path, 'engine'));
@@ -39,7 +39,7 @@ t.test('a directory with data and without an identity is refused', async (t) => 
   await t.rejects(prepareDataDirectory(path, 1), MemberDirectoryError);
 });
 
-t.test('a corrected list of members counts until the member takes part', async (t) => {
+t.test('accepts a corrected member list until the member participates', async (t) => {
   const path = join(t.testdir(), 'data');
   await prepareDataDirectory(path, 1, { transportId: 7 });
   const { identity } = await prepareDataDirectory(path, 1, { transportId: 8 });

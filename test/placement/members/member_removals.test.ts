@@ -11,11 +11,11 @@ import { TypedFailure } from '../../../placement/typed_failure.js';
 
 const times = { storeDisconnectMs: 1_000, storeDownMs: 10_000 };
 
-/** Placement members 1, 2, ... and stores 1, 2, ..., all at time 0 and none of them heard yet. */
+/** Placement members 1, 2, ... and stores 1, 2, ... at time 0, before any store has reported. */
 class World {
   readonly state = new ClusterState();
   readonly view: ClusterView;
-  /** What was proposed and is not applied yet. */
+  /** The proposals that have not been applied yet. */
   private readonly log: { command: PlacementCommand; settle: (applied: boolean) => void }[] = [];
   readonly removals: MemberRemovals;
 
@@ -44,7 +44,7 @@ class World {
     );
   }
 
-  /** 'begun', or the reason of the refusal. */
+  /** Returns 'begun', or the reason why the removal was rejected. */
   async remove(memberId: number, { voters = [1, 2, 3], force = false } = {}): Promise<string> {
     try {
       await this.removals.remove(memberId, { voters, force });
@@ -58,7 +58,7 @@ class World {
     }
   }
 
-  /** The group agrees on the oldest proposal, or loses it. */
+  /** Commits the oldest proposal, or drops it. */
   settle(applied: boolean): void {
     this.log.shift()?.settle(applied);
   }
@@ -76,7 +76,7 @@ class World {
   }
 }
 
-t.test('a store knows the members of the list that it has, and no later one', (t) => {
+t.test('a store knows the members in its list, but not those added later', (t) => {
   const world = new World(3, 2);
   world.heartbeat(1, 3);
   world.heartbeat(2, 2);
@@ -91,7 +91,7 @@ t.test('a store knows the members of the list that it has, and no later one', (t
   t.end();
 });
 
-t.test('a member that moved is known where it was, which is of no use', (t) => {
+t.test('a store that has only the old address of a member does not know that member', (t) => {
   const world = new World(2, 1);
   world.heartbeat(1, world.listVersion);
   t.same(world.uninformed(1), []);
@@ -102,7 +102,7 @@ t.test('a member that moved is known where it was, which is of no use', (t) => {
   t.end();
 });
 
-t.test('a store counts by what it said last, until it has been silent for too long or is removed', (t) => {
+t.test('the last report of a store counts until the store is down or removed', (t) => {
   const world = new World(2, 4);
   world.heartbeat(1, 0);
   world.heartbeat(2, world.listVersion);
@@ -117,7 +117,7 @@ t.test('a store counts by what it said last, until it has been silent for too lo
   t.end();
 });
 
-t.test('a removal is refused while a store knows no voter that stays, and names it', async (t) => {
+t.test('rejects a removal while a store knows no remaining voter, and names the store', async (t) => {
   const world = new World(3, 2);
   world.heartbeat(1, world.listVersion);
   world.heartbeat(2, 1);
@@ -132,27 +132,24 @@ t.test('a removal is refused while a store knows no voter that stays, and names 
   t.equal(await now, 'begun');
 });
 
-t.test(
-  'what the state refuses is refused for its own reason, and what is done already is no new removal',
-  async (t) => {
-    const world = new World(2, 1);
-    const unknown = world.remove(7);
+t.test('errors of the state machine take precedence, and a repeated removal succeeds', async (t) => {
+  const world = new World(2, 1);
+  const unknown = world.remove(7);
+  world.settle(true);
+  t.equal(await unknown, 'MEMBER_NOT_FOUND ');
+  world.heartbeat(1, world.listVersion);
+  for (const title of ['begun', 'asked for twice']) {
+    const removal = world.remove(1);
     world.settle(true);
-    t.equal(await unknown, 'MEMBER_NOT_FOUND ');
-    world.heartbeat(1, world.listVersion);
-    for (const title of ['begun', 'asked for twice']) {
-      const removal = world.remove(1);
-      world.settle(true);
-      t.equal(await removal, 'begun', title);
-      world.heartbeat(1, 0);
-    }
-    const last = world.remove(2);
-    world.settle(true);
-    t.equal(await last, 'LAST_MEMBER ');
-  },
-);
+    t.equal(await removal, 'begun', title);
+    world.heartbeat(1, 0);
+  }
+  const last = world.remove(2);
+  world.settle(true);
+  t.equal(await last, 'LAST_MEMBER ');
+});
 
-t.test('force removes a member whatever the stores have heard', async (t) => {
+t.test('force removes a member regardless of what the stores know', async (t) => {
   const world = new World(2, 1);
   t.equal(await world.remove(1), 'STORES_NOT_TOLD 1');
   const forced = world.remove(1, { force: true });
@@ -162,7 +159,7 @@ t.test('force removes a member whatever the stores have heard', async (t) => {
 });
 
 t.test(
-  'of two removals at once the second is refused if they leave a store nobody, and let through when the first is lost',
+  'rejects the second of two concurrent removals that would leave a store no member, unless the first is lost',
   async (t) => {
     const world = new World(3, 1);
     world.heartbeat(1, 2);
@@ -176,7 +173,7 @@ t.test(
   },
 );
 
-t.test('the text names a few stores, the detail all of them', async (t) => {
+t.test('the message names a few stores, and the detail lists all of them', async (t) => {
   const stores = storesNamedMax + 3;
   const world = new World(2, stores);
   const error: unknown = await world.removals.remove(1, { voters: [1, 2], force: false }).catch((e: unknown) => e);

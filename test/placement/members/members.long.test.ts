@@ -8,7 +8,7 @@ import { prepareDataDirectory } from '../../../placement/group/member_directory.
 import type { RunningMember } from '../support/running_members.js';
 import { call, raftOfSeveral, startMember, startMembers, until } from '../support/running_members.js';
 
-// A guard against hanging, not a measurement: the machine may be busy.
+// This timeout only guards against hangs. It is generous because the machine may be busy.
 t.setTimeout(280_000);
 
 /** Three members in this process, on real ports, logs and engines. */
@@ -31,7 +31,7 @@ async function untilLed(members: readonly RunningMember[]): Promise<RunningMembe
   return leader;
 }
 
-t.test('a member that lost its disk, or has an old copy of it, is refused by the others', async (t) => {
+t.test('a member that lost its disk, or has an old copy of it, is rejected by the others', async (t) => {
   const dataDir = freshDirectory();
   const members = await startMembers(dataDir, { balance: false });
   const leader = await untilLed(members);
@@ -68,7 +68,7 @@ t.test('a member that lost its disk, or has an old copy of it, is refused by the
   );
 });
 
-t.test('a directory that has never taken part joins nobody while no member answers', async (t) => {
+t.test('a directory that has never participated cannot join while no member responds', async (t) => {
   const dataDir = freshDirectory();
   await prepareDataDirectory(join(dataDir, 'member-2'), 2, { transportId: 7, joinedClusterId: 8 });
   const settings = { members: undefined, join: ['127.0.0.1:1'], address: '127.0.0.1:2' };
@@ -78,7 +78,7 @@ t.test('a directory that has never taken part joins nobody while no member answe
   });
 });
 
-t.test('a member that waits for one that never starts joins when that one is removed', async (t) => {
+t.test('a joining member that waits for a member that never starts joins once that member is removed', async (t) => {
   const dataDir = freshDirectory();
   const first = await startMember(dataDir);
   t.teardown(() => first.stop());
@@ -97,18 +97,21 @@ t.test('a member that waits for one that never starts joins when that one is rem
   t.same(joining.fatal, []);
 });
 
-t.test('members that all moved at once find each other by their configurations', async (t) => {
-  const dataDir = freshDirectory();
-  const before = await startMembers(dataDir);
-  const { clusterId } = (await untilLed(before)).server;
-  await until('all have the records of all', async () => {
-    const admin = await AdminClient.connect({ placement: before.map((m) => m.server.address) });
-    const members = await admin.listMembers().finally(() => admin.close());
-    return members.length === 3 && members.every((m) => m.lag === 0);
-  });
-  await Promise.all(before.map((m) => m.stop()));
-  // On other ports.
-  const after = await startMembers(dataDir);
-  t.teardown(() => Promise.all(after.map((m) => m.stop())));
-  t.equal((await untilLed(after)).server.clusterId, clusterId);
-});
+t.test(
+  'members whose addresses all changed at the same time find each other through their configurations',
+  async (t) => {
+    const dataDir = freshDirectory();
+    const before = await startMembers(dataDir);
+    const { clusterId } = (await untilLed(before)).server;
+    await until('all have the records of all', async () => {
+      const admin = await AdminClient.connect({ placement: before.map((m) => m.server.address) });
+      const members = await admin.listMembers().finally(() => admin.close());
+      return members.length === 3 && members.every((m) => m.lag === 0);
+    });
+    await Promise.all(before.map((m) => m.stop()));
+    // The members restart on different ports.
+    const after = await startMembers(dataDir);
+    t.teardown(() => Promise.all(after.map((m) => m.stop())));
+    t.equal((await untilLed(after)).server.clusterId, clusterId);
+  },
+);

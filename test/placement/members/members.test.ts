@@ -7,7 +7,7 @@ import { ScriptedCluster, reasonOf, withoutBalance } from '../support/scripted_c
 
 const reconnects = { times: { storeDisconnectMs: 2_000, storeDownMs: 600_000 } };
 
-t.test('three members agree on one cluster, and any of them answers', async (t) => {
+t.test('three members agree on one cluster, and each of them serves requests', async (t) => {
   const cluster = await ScriptedCluster.start(3, {}, 3);
   const { group, clusterId } = cluster;
   const { leader } = group;
@@ -64,7 +64,7 @@ t.test('when the leader stops another takes over, and nothing is lost', async (t
   t.ok(firstId > Math.max(...ids));
 });
 
-t.test('a member that is away is a problem of the cluster until it is back', async (t) => {
+t.test('a member that is down is a health issue until it is back', async (t) => {
   const cluster = await ScriptedCluster.start(0, {}, 3);
   const { group } = cluster;
   const away = must(group.others[0], 'a follower');
@@ -82,7 +82,7 @@ t.test('a member that is away is a problem of the cluster until it is back', asy
   await cluster.until('all is well again', async () => (await problems()).length === 0);
 });
 
-t.test('a member without a majority says so within the deadline, and still answers look-ups', async (t) => {
+t.test('a member without a quorum fails writes within the deadline, and still serves lookups', async (t) => {
   const cluster = await ScriptedCluster.start(1, withoutBalance, 3);
   const { group } = cluster;
   await cluster.createKeyspace('alone', { replicaCount: 1 });
@@ -101,7 +101,7 @@ t.test('a member without a majority says so within the deadline, and still answe
   );
 });
 
-t.test('a member that was away catches up from the log', async () => {
+t.test('a member that was down catches up from the log', async () => {
   const cluster = await ScriptedCluster.start(0, {}, 3);
   const { group } = cluster;
   const away = must(group.others[0], 'a follower');

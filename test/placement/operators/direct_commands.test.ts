@@ -5,7 +5,7 @@ import { DirectCommands } from '../../../placement/operators/direct_commands.js'
 
 const epoch = { confVer: 1, version: 1 };
 
-t.test('each command has an id of its own, by which a refusal leads back to it', (t) => {
+t.test('each command has a unique id, by which a rejection is matched to it', (t) => {
   const sent: StoreCommand[] = [];
   const commands = new DirectCommands((_storeId, command) => sent.push(command));
   commands.send(1, { $case: 'destroyReplica', value: { shardId: 4, replicaId: 5, epoch } });
@@ -18,7 +18,7 @@ t.test('each command has an id of its own, by which a refusal leads back to it',
   t.end();
 });
 
-t.test('past their number the oldest are forgotten', (t) => {
+t.test('forgets the oldest commands above the limit', (t) => {
   const ids: number[] = [];
   const commands = new DirectCommands((_storeId, command) => ids.push(command.commandId));
   const send = (replicaId: number): void =>

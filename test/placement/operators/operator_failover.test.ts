@@ -12,8 +12,8 @@ import type { StoreMachine } from '../../../src/testing/machines/store_machine.j
 import { VirtualClock } from '../../../src/testing/simulated/virtual_runtime.js';
 
 /**
- * Real stores and three real placement members on a virtual clock: the leader of placement dies while an
- * operator is half done. To delay the operator, the store that gets a replica is cut off from the other
+ * Real stores and three real placement members on a virtual clock. The placement leader crashes while an
+ * operator is in progress. To delay the operator, the store that gets a replica is partitioned from the other
  * stores, but not from placement.
  */
 class Stage {
@@ -62,7 +62,7 @@ class Stage {
     }
   }
 
-  /** The member that leads dies, and stays away. */
+  /** Kills the placement leader permanently, and waits for a new one. */
   async failOver(): Promise<void> {
     const leader = must(this.cluster.placementLeader(), 'a leader');
     const machine = must(
@@ -74,7 +74,7 @@ class Stage {
   }
 
   private stayAway(machine: PlacementMachine): void {
-    // Its supervisor would start it again.
+    // Keep its supervisor from restarting it.
     machine.boot = () => undefined;
     machine.kill();
   }
@@ -83,7 +83,7 @@ class Stage {
     return this.clock.resolve(this.admin.listOperators(history, this.shard.shardId));
   }
 
-  /** Until the operator has ended, however; as the history shows it then. */
+  /** Waits until the operator has finished in any state, and returns its entry in the history. */
   async ended(operatorId: number): Promise<Operator> {
     for (let looks = 0; looks < 600; looks++) {
       const found = (await this.operators(true)).find((o) => o.operatorId === operatorId);
@@ -93,13 +93,13 @@ class Stage {
     throw new Error(`operator ${operatorId} does not end`);
   }
 
-  /** Until the learner of a change is there. */
+  /** Waits until the store has a replica of the shard. */
   async untilHeldBy(storeId: number): Promise<void> {
     await this.clock.until(() => this.holds(storeId), `store ${storeId} has a replica`);
   }
 }
 
-t.test('a move goes on under the next placement leader, and copies nothing twice', async (t) => {
+t.test('a move continues under the next placement leader, and copies no data twice', async (t) => {
   const stage = await Stage.begin();
   const { target } = stage;
   const from = must(stage.shard.replicas[0], 'a replica').storeId;
@@ -135,7 +135,7 @@ t.test('a move goes on under the next placement leader, and copies nothing twice
   t.same(others, [], 'no checker had to repair anything');
 });
 
-t.test('an operator of an earlier leader is canceled, and what it wanted is taken back', async (t) => {
+t.test("canceling an operator of an earlier leader restores the shard's target", async (t) => {
   const stage = await Stage.begin();
   const { target } = stage;
   stage.cutOff(target);
@@ -152,7 +152,7 @@ t.test('an operator of an earlier leader is canceled, and what it wanted is take
   await t.rejects(stage.clock.resolve(stage.admin.cancelOperator(begun.operatorId)), { code: 'OPERATOR_NOT_FOUND' });
 });
 
-/** The first shard is split, and its second half waits for the first one to take it in again. */
+/** Splits the first shard, and starts to merge the second half back into the first. */
 async function halfMerged({ clock, cluster, admin, shard }: Stage): Promise<{ shardId: number; operatorId: number }> {
   const { shardId: targetShardId } = shard;
   await clock.resolve(admin.splitShard({ shardId: targetShardId, splitKey: Buffer.from([128, 0]), wait: true }));
@@ -165,7 +165,7 @@ async function halfMerged({ clock, cluster, admin, shard }: Stage): Promise<{ sh
   return { shardId, operatorId };
 }
 
-t.test('a merge that the stores have begun is taken back when somebody cancels it', async (t) => {
+t.test('a merge that the stores have started is rolled back when it is canceled', async (t) => {
   const stage = await Stage.begin();
   const { clock, cluster, admin } = stage;
   const { shardId, operatorId } = await halfMerged(stage);
@@ -182,29 +182,32 @@ t.test('a merge that the stores have begun is taken back when somebody cancels i
   await t.rejects(clock.resolve(admin.cancelOperator(operatorId)), { code: 'OPERATOR_NOT_FOUND' });
 });
 
-t.test('a waiting command gets an error that says that the next leader continues', async (t) => {
-  const stage = await Stage.begin();
-  const { target } = stage;
-  stage.cutOff(target);
-  const waiting = stage.admin.addReplica({
-    shardId: stage.shard.shardId,
-    storeId: target.storeId,
-    learner: false,
-    wait: true,
-  });
-  const outcome = waiting.then(
-    () => 'done',
-    (error: unknown) => (error instanceof SkerryError ? error.code : 'another error'),
-  );
-  await stage.untilHeldBy(target.storeId);
-  const [running] = await stage.operators();
-  await stage.failOver();
-  stage.cluster.net.healAll();
-  t.equal(
-    await stage.clock.resolve(outcome),
-    'UNDETERMINED',
-    'the member that was asked died: the client does not ask again',
-  );
-  const ended = await stage.ended(must(running, 'an operator').operatorId);
-  t.equal(ended.state, OperatorState.SUCCESS, ended.reason);
-});
+t.test(
+  'a caller that waits during a failover gets UNDETERMINED, and the next leader completes the operator',
+  async (t) => {
+    const stage = await Stage.begin();
+    const { target } = stage;
+    stage.cutOff(target);
+    const waiting = stage.admin.addReplica({
+      shardId: stage.shard.shardId,
+      storeId: target.storeId,
+      learner: false,
+      wait: true,
+    });
+    const outcome = waiting.then(
+      () => 'done',
+      (error: unknown) => (error instanceof SkerryError ? error.code : 'another error'),
+    );
+    await stage.untilHeldBy(target.storeId);
+    const [running] = await stage.operators();
+    await stage.failOver();
+    stage.cluster.net.healAll();
+    t.equal(
+      await stage.clock.resolve(outcome),
+      'UNDETERMINED',
+      'the member that was asked died: the client does not ask again',
+    );
+    const ended = await stage.ended(must(running, 'an operator').operatorId);
+    t.equal(ended.state, OperatorState.SUCCESS, ended.reason);
+  },
+);

@@ -41,7 +41,7 @@ function recordOf(operatorId: number, part: Partial<OperatorRecord> = {}): Opera
   return { ...toRecord(operatorOf(operatorId), clocks), ...part };
 }
 
-/** A state with one shard of a keyspace that wants two voters. */
+/** A state with one shard, in a keyspace with two voters per shard. */
 function stateWithShard(): ClusterState {
   const state = new ClusterState();
   const partitioning = Partitioning.RANGE;
@@ -51,7 +51,7 @@ function stateWithShard(): ClusterState {
   return state;
 }
 
-/** As it happens: through the bytes of the log. */
+/** Applies a command after an encoding round trip, as the log does. */
 function apply(state: ClusterState, command: PlacementCommand): CommandOutcome {
   return state.apply(decodeCommand(encodeCommand(command)));
 }
@@ -74,7 +74,7 @@ function end(state: ClusterState, operatorId: number, outcome: 'success' | 'time
   return apply(state, { kind: 'recordOperators', operators: [record] });
 }
 
-t.test('an operator that fails takes its target back with its end, and one that succeeds leaves it', (t) => {
+t.test('a failed operator restores the previous target, and a successful one keeps the new target', (t) => {
   for (const [outcome, voters] of [
     ['timeout', undefined],
     ['success', 3],
@@ -82,7 +82,7 @@ t.test('an operator that fails takes its target back with its end, and one that 
     const state = stateWithShard();
     t.same(start(state, recordOf(100), 3), { ok: true, value: 100 });
     t.equal(state.targets.get(shardId)?.voters, 3);
-    // How far it is says nothing of the target, and must not lose it.
+    // A progress record does not contain the previous target, and must not erase it.
     apply(state, { kind: 'recordOperators', operators: [recordOf(100, { currentStep: 2 })] });
     t.equal(state.operators.get(100)?.currentStep, 2);
     t.same(end(state, 100, outcome), { ok: true, value: 1 });
@@ -107,7 +107,7 @@ t.test('a member that loads its rows knows the same operators', (t) => {
   t.end();
 });
 
-t.test('past their number operators are refused until one ends', (t) => {
+t.test('above the limit, rejects new operators until one finishes', (t) => {
   const state = stateWithShard();
   for (let id = 1; id <= recordedOperatorsMax; id++) start(state, recordOf(id), null);
   t.equal(state.operators.running().length, recordedOperatorsMax);
@@ -119,9 +119,9 @@ t.test('past their number operators are refused until one ends', (t) => {
   t.end();
 });
 
-t.test('the history keeps those made last, the same ones on every member, whenever it loaded its rows', (t) => {
+t.test('every member keeps the same newest operators in its history, regardless of when it loaded its rows', (t) => {
   const state = stateWithShard();
-  // The order in which they end is not the order in which rows are loaded.
+  // The operators finish in the opposite order from that in which their rows are loaded.
   for (let id = operatorHistoryMax; id > 0; id--) end(state, id, 'success');
   const late = reloaded(state);
   for (const member of [state, late]) {
@@ -136,7 +136,7 @@ t.test('the history keeps those made last, the same ones on every member, whenev
   t.end();
 });
 
-t.test('an operator comes out of its record as it went in, with times of the clock here', (t) => {
+t.test('an operator survives a round trip through its record, with times converted to the local clock', (t) => {
   const split: Step = {
     kind: 'splitShard',
     splitKey: Buffer.from([1, 255]),
@@ -161,7 +161,7 @@ t.test('an operator comes out of its record as it went in, with times of the clo
   t.end();
 });
 
-t.test('an operator of a later version is left alone', (t) => {
+t.test('an operator that a later version recorded is not restored', (t) => {
   t.equal(fromRecord(recordOf(1, { format: operatorRecordFormat + 1 }), clocks), null);
   t.equal(fromRecord(recordOf(1, { steps: [{ kind: 'sing' }] }), clocks), null);
   t.end();
@@ -173,7 +173,7 @@ interface Journaled {
   answer: (error?: Error) => Promise<void>;
 }
 
-/** A journal whose commands wait for their answer. */
+/** A journal whose proposals stay pending until the test completes them. */
 function journaled(): Journaled {
   const commands: OperatorRecord[][] = [];
   let pending: { resolve: (outcome: CommandOutcome) => void; reject: (error: Error) => void } | null = null;
@@ -204,7 +204,7 @@ function by(
   return operatorOf(operatorId, { plan, ...part });
 }
 
-t.test('what someone asked for and what copies data is recorded as it gets on; of the rest, the end', async (t) => {
+t.test('records the progress of admin and data-copying operators, and only the end of the others', async (t) => {
   const { journal, commands, answer } = journaled();
   const transfer: Step[] = [{ kind: 'transferLeader', storeId: 2 }];
   journal.note(by('admin', 1, transfer));
@@ -261,7 +261,7 @@ t.test('with a full backlog the journal drops the records that only the history 
   t.end();
 });
 
-t.test('an operator that waits for its record has its shard and sends nothing', (t) => {
+t.test('an operator that waits to be recorded reserves its shard and sends nothing', (t) => {
   const { controller, sentKinds, operators } = driveNeighbours();
   const steps = move.map((step) => (step.kind === 'addLearner' ? { ...step, replicaId: 0 } : step));
   const admission = controller.admit(operatorOf(1, {}, steps).plan, 'record');
@@ -297,7 +297,7 @@ t.test('the next leader assumes that an earlier one may have sent the merge', (t
   t.end();
 });
 
-t.test('a shard that an earlier leader moved goes on resting', (t) => {
+t.test('the cooldown of a shard that an earlier leader moved continues', (t) => {
   const table = new OperatorTable();
   table.remember(by('scheduler', 5, move, { state: 'success', finishedAtMs: 4_000 }), 4_000);
   t.same(table.moveObstacle(5, 5_000)?.kind, 'resting');

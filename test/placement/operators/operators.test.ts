@@ -42,7 +42,7 @@ interface StepCase {
 }
 
 const add: Step = { kind: 'addLearner', storeId: 4, replicaId: 104 };
-/** Its id comes with the operator. */
+/** The replica id is assigned when the operator is admitted. */
 const newLearner: Step = { ...add, replicaId: 0 };
 const joint: Step = { kind: 'enterJoint', promote: [4], remove: [3] };
 const remove: Step = { kind: 'removePeer', storeId: 3, replicaId: 103 };
@@ -210,7 +210,7 @@ function admit({ controller }: Driven, steps: readonly Step[]): Operator {
   return admission.operator;
 }
 
-t.test('an operator without anything left to do succeeds at once', async (t) => {
+t.test('an operator whose steps are already complete succeeds immediately', async (t) => {
   const cluster = driven({ replicas: { 1: 'v', 2: 'v' } });
   const operator = admit(cluster, [{ kind: 'transferLeader', storeId: 1 }]);
   t.equal(operator.state, 'success');
@@ -237,36 +237,33 @@ t.test('a new replica gets a fresh id, and the command goes to the leader with t
   t.ok((replicaId ?? 0) >= 1_000);
 });
 
-t.test(
-  'ids that were in hand before there was the shard are passed over: a later replica has the higher id',
-  async (t) => {
-    const fixed = viewOf({ replicas: { 1: 'v', 2: 'v', 3: 'v' } });
-    const ids = new IdPool((count) => ids.give(400, count));
-    ids.give(50, 52);
-    const { controller } = drive(fixed, ids);
-    const plan = { shardId: 1, kind: 'test', source: 'admin', steps: [{ ...add, replicaId: 0 }], reason: '' } as const;
-    t.same(controller.admit(plan), { ok: false, reason: 'NO_IDS' }, 'up to 101, and the shard has 103');
-    t.match(controller.admit(plan), {
-      ok: true,
-      operator: { plan: { steps: [{ kind: 'addLearner', replicaId: 401 }] } },
-    });
-  },
-);
+t.test('skips pooled ids that are older than the shard, so that a later replica has a higher id', async (t) => {
+  const fixed = viewOf({ replicas: { 1: 'v', 2: 'v', 3: 'v' } });
+  const ids = new IdPool((count) => ids.give(400, count));
+  ids.give(50, 52);
+  const { controller } = drive(fixed, ids);
+  const plan = { shardId: 1, kind: 'test', source: 'admin', steps: [{ ...add, replicaId: 0 }], reason: '' } as const;
+  t.same(controller.admit(plan), { ok: false, reason: 'NO_IDS' }, 'up to 101, and the shard has 103');
+  t.match(controller.admit(plan), {
+    ok: true,
+    operator: { plan: { steps: [{ kind: 'addLearner', replicaId: 401 }] } },
+  });
+});
 
-t.test('a learner that was to be continued with, and was removed, is not added again under its id', async (t) => {
+t.test('a learner that has been removed is not added again under its old id', async (t) => {
   const cluster = driven({ replicas: { 1: 'v' } });
   const operator = admit(cluster, [add]);
   t.equal(operator.state, 'replaced');
   t.same(cluster.sent, []);
 });
 
-t.test('a command is sent again when nothing came of it, not before', async (t) => {
+t.test('resends a command only after the resend interval has passed without progress', async (t) => {
   const cluster = driven({ replicas: { 1: 'v' } });
   admit(cluster, [newLearner]);
   cluster.controller.shardChanged(1);
   t.equal(cluster.sent.length, 1);
   cluster.view.setTime(cluster.view.nowMs + stepResendMs);
-  // The store must still be heard of to be sent to.
+  // Commands are sent only to stores with a recent heartbeat.
   for (const id of [1, 4]) cluster.view.storeHeartbeat(id, must(cluster.view.report(id)));
   cluster.controller.tick();
   t.equal(cluster.sent.length, 2);
@@ -277,7 +274,7 @@ function must<T>(value: T | undefined): T {
   return value;
 }
 
-t.test('a step that takes too long ends the operator, and copying may take longer', async (t) => {
+t.test('a step that times out ends the operator, and a copy step has a longer timeout', async (t) => {
   const limits: [Step, number][] = [
     [newLearner, stepTimeoutMsCopy],
     [{ kind: 'promoteLearner', storeId: 2 }, stepTimeoutMsShort],
@@ -298,7 +295,7 @@ t.test('a step that takes too long ends the operator, and copying may take longe
   }
 });
 
-t.test('a refusal for good ends the operator, a passing one does not', async (t) => {
+t.test('a permanent error ends the operator, and a temporary one does not', async (t) => {
   const cases: { error: Parameters<OperatorController['commandResult']>[1]; step: Step; ends: boolean }[] = [
     { error: invalidArgument('split_key', 'SPLIT_KEY'), step: split, ends: true },
     { error: failedPrecondition('TOO_FEW_KEYS'), step: split, ends: true },
@@ -335,7 +332,7 @@ t.test('history keeps the last finished operators', async (t) => {
   t.equal(cluster.operators.history().at(-1)?.operatorId, last);
 });
 
-t.test('without ids no operator starts, and ids are asked for once', async (t) => {
+t.test('no operator starts without ids, and ids are requested only once', async (t) => {
   const cluster = viewOf({ replicas: { 1: 'v' } });
   let asked = 0;
   const ids = new IdPool(() => {
@@ -356,7 +353,7 @@ t.test('without ids no operator starts, and ids are asked for once', async (t) =
   t.equal(controller.admit(plan).ok, true);
 });
 
-t.test('the effect of a plan is what its steps add, remove and lead to', async (t) => {
+t.test('the effect of a plan lists the added and removed replicas and the new leader', async (t) => {
   t.same(computePlanEffect({ steps: [add, { kind: 'transferLeader', storeId: 2 }, joint, { kind: 'leaveJoint' }] }), {
     adds: [4],
     removes: [3],

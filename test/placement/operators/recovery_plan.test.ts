@@ -10,7 +10,7 @@ import { decodeCommand, encodeCommand } from '../../../placement/state/command_c
 import { changedRows, restoreRow } from '../../../placement/state/rows.js';
 
 interface Given {
-  /** Stores of the replicas, each with its role behind it: v voter, l learner, i incoming, o outgoing. */
+  /** The stores of the replicas, each followed by its role: v voter, l learner, i incoming, o outgoing. */
   readonly replicas: string;
   readonly id?: number;
   readonly start?: string;
@@ -46,7 +46,7 @@ function shardOf(given: Given) {
   };
 }
 
-/** What a store says of its replica of the shard. */
+/** A store's report on its replica of the shard. */
 function held(
   storeId: number,
   shard: Shard,
@@ -94,7 +94,7 @@ function inShort({ recoveries, unrecoverable }: RecoveryPlan): string[] {
   ];
 }
 
-t.test('of the remaining replicas the one whose log ends last is recovered, by term before index', async (t) => {
+t.test('chooses the surviving replica with the most up-to-date log, comparing term before index', async (t) => {
   const shard = shardOf({ replicas: '1 2 3 4 5', confVer: 7 });
   const three = shardOf({ replicas: '1 2 4 5 3l', confVer: 7 });
   t.same(
@@ -112,7 +112,7 @@ t.test('of the remaining replicas the one whose log ends last is recovered, by t
   t.match(plan.recoveries[0]?.record, { epoch: { confVer: 1_000_007, version: 1 }, term: 1_000_009 });
 });
 
-t.test('a learner may go on where no voter is left, and who lost data may not', async (t) => {
+t.test('a learner can be chosen if no voter is left, but a replica that lost data cannot', async (t) => {
   const shard = shardOf({ replicas: '4 5 1l' });
   t.same(inShort(planOf(stateOf(shard), [held(1, shard, [3, 9])])), ['1 from store 1']);
   const reason = '1: no usable replica is left';
@@ -123,15 +123,15 @@ t.test('a learner may go on where no voter is left, and who lost data may not', 
   t.same(inShort(planOf(stateOf(damaged), replicas)), ['1 from store 2'], 'damage counts as loss');
 });
 
-t.test('in a joint configuration both halves need their majority', async (t) => {
+t.test('in a joint configuration, both halves need a majority', async (t) => {
   const shard = shardOf({ replicas: '1 2 3i 4o' });
   t.same(inShort(planOf(stateOf(shard), [held(1, shard, [3, 9])])), [], '2 of 3, and 3 of 3');
   const worse = shardOf({ replicas: '1 4o 5o 2i 3i' });
   t.same(inShort(planOf(stateOf(worse), [held(1, worse, [3, 9]), held(2, worse, [3, 8])])), ['1 from store 1']);
 });
 
-t.test('the newest configuration decides who votes, wherever it is known', async (t) => {
-  // Placement has heard that the shard moved to the dead stores; the replica left has not.
+t.test('the newest known configuration determines the voters', async (t) => {
+  // Placement knows that the shard moved to the dead stores, but the surviving replica does not.
   const old = shardOf({ replicas: '1 2 3', confVer: 5 });
   const now = shardOf({ replicas: '1 4 5', confVer: 9 });
   const plan = planOf(stateOf(now), [held(1, old, [3, 9])]);
@@ -139,7 +139,7 @@ t.test('the newest configuration decides who votes, wherever it is known', async
   t.equal(plan.recoveries[0]?.record.epoch.confVer, 1_000_009);
 });
 
-t.test('splits that only one side knows of', async (t) => {
+t.test('handles splits that only placement or only the replica knows about', async (t) => {
   const whole = shardOf({ replicas: '1 4 5', version: 1 });
   const left = shardOf({ replicas: '1 4 5', version: 2, end: 'm' });
   const right = shardOf({ id: 2, replicas: '1 4 5', version: 2, start: 'm' });
@@ -156,7 +156,7 @@ t.test('splits that only one side knows of', async (t) => {
   ]);
 });
 
-t.test('a shard in the middle of a merge, and one that is led, are left alone', async (t) => {
+t.test('does not recover a shard that is being merged or that has a leader', async (t) => {
   const merging = shardOf({ replicas: '1 4 5', merging: true });
   t.same(inShort(planOf(stateOf(merging), [held(1, merging, [3, 9])])), ['1: a merge of the shard was in progress']);
   const shard = shardOf({ replicas: '1 4 5' });
@@ -165,7 +165,7 @@ t.test('a shard in the middle of a merge, and one that is led, are left alone', 
   t.same(inShort(led), []);
 });
 
-t.test('a choice stays while its store is there, survives a restart, and ends with the shard’s report', async (t) => {
+t.test('a choice is kept while its store exists, survives a restart, and ends with the shard’s report', async (t) => {
   const shard = shardOf({ replicas: '1 2 4 5' });
   const state = stateOf(shard);
   const replicas = [held(1, shard, [3, 9]), held(2, shard, [3, 8])];
@@ -197,7 +197,7 @@ t.test('a choice stays while its store is there, survives a restart, and ends wi
   t.same(state.apply(command), { ok: true, value: 0 }, 'and a late command does not begin it again');
 });
 
-t.test('when the chosen store is lost, too, another one is chosen, above the first', async (t) => {
+t.test('if the chosen store is lost too, chooses another replica with a higher epoch and term', async (t) => {
   const shard = shardOf({ replicas: '1 2 4 5' });
   const state = stateOf(shard);
   const record = { shardId: 1, replicaId: 11, storeId: 1, epoch: { confVer: 1_000_005, version: 1 }, term: 1_000_004 };
@@ -214,7 +214,7 @@ t.test('when the chosen store is lost, too, another one is chosen, above the fir
   t.same(state.apply({ kind: 'recoverShards', shards: plan.recoveries.map((r) => r.record) }), { ok: true, value: 1 });
 });
 
-t.test('a chosen replica that found a split in the end of its log is chosen again, as is the new half', async (t) => {
+t.test('a chosen replica that found a split in the tail of its log is chosen again, as is the new half', async (t) => {
   const shard = shardOf({ replicas: '1 2 4 5' });
   const state = stateOf(shard);
   const replicas = [held(1, shard, [3, 9]), held(2, shard, [3, 8])];
@@ -239,7 +239,7 @@ t.test('a chosen replica that found a split in the end of its log is chosen agai
   t.same(inShort(planOf(state, after)), [], 'each is chosen once');
 });
 
-t.test('of equal replicas one that is about to leave the shard is chosen last', async (t) => {
+t.test('among equally up-to-date replicas, an outgoing voter is chosen last', async (t) => {
   const shard = shardOf({ replicas: '1o 2i 4 5' });
   const plan = planOf(stateOf(shard), [held(1, shard, [3, 9]), held(2, shard, [3, 9])]);
   t.match(plan.recoveries, [{ record: { storeId: 2 } }]);

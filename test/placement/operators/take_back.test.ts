@@ -22,12 +22,12 @@ const plan: OperatorPlan = {
 
 interface Merging extends Driven {
   readonly operator: Operator;
-  /** As its leader reports the shard. */
+  /** Updates the descriptor as if the shard's leader had reported it. */
   readonly report: (version: number, waits: boolean) => void;
   readonly pass: (ms: number) => void;
 }
 
-/** The merge was sent. */
+/** Returns an operator whose merge command has been sent. */
 function merging(): Merging {
   const world = driveNeighbours();
   const admission = world.controller.admit(plan);
@@ -46,7 +46,7 @@ function merging(): Merging {
   return { ...world, operator: admission.operator, report, pass };
 }
 
-t.test('a merge that the stores cannot have begun is canceled at once', (t) => {
+t.test('a merge that the stores cannot have started is canceled immediately', (t) => {
   const { controller, sentKinds } = driveNeighbours();
   const admission = controller.admit(plan, 'record');
   if (!admission.ok) throw new Error(admission.reason);
@@ -56,7 +56,7 @@ t.test('a merge that the stores cannot have begun is canceled at once', (t) => {
   t.end();
 });
 
-t.test('a merge that may have begun is canceled once the shard serves again, and holds both shards until then', (t) => {
+t.test('a merge that may have started is canceled once it is rolled back, and locks both shards until then', (t) => {
   const { controller, operators, operator, sentKinds, report, pass } = merging();
   t.same(sentKinds, ['mergeShard']);
   t.equal(controller.cancel(operator.operatorId, 'enough'), operator);
@@ -74,7 +74,7 @@ t.test('a merge that may have begun is canceled once the shard serves again, and
   t.end();
 });
 
-t.test('a merge that was quicker than its cancellation ends as what it is', (t) => {
+t.test('a merge that completes before its rollback is reported as a success', (t) => {
   const { controller, operator, view } = merging();
   controller.cancel(operator.operatorId, 'enough');
   const target = must(view.state.shards.get(2), 'the target');
@@ -90,7 +90,7 @@ t.test('a merge that was quicker than its cancellation ends as what it is', (t) 
   t.end();
 });
 
-t.test('a merge that takes too long is taken back by itself, and waited for no longer than any step', (t) => {
+t.test('a merge that times out is rolled back automatically, and the rollback has a timeout too', (t) => {
   t.equal(mergeTimeoutMs + rollbackTimeoutMs, stepTimeoutMsShort);
   const back = merging();
   back.report(2, true);
@@ -117,7 +117,7 @@ t.test('a merge that takes too long is taken back by itself, and waited for no l
   t.end();
 });
 
-t.test('the next leader goes on to take a merge back', (t) => {
+t.test('the next leader continues the rollback of a merge', (t) => {
   const { controller, operator } = merging();
   t.equal(outlivesLeader({ ...operator, plan: { ...operator.plan, source: 'checker' } }), false);
   controller.cancel(operator.operatorId, 'enough');
@@ -133,7 +133,7 @@ t.test('the next leader goes on to take a merge back', (t) => {
   t.end();
 });
 
-t.test('why says of a merge that is given up that it is being taken back', (t) => {
+t.test('shard why reports that a canceled merge is being rolled back', (t) => {
   const { controller, operator, state, context: fixed } = merging();
   controller.cancel(operator.operatorId, 'enough');
   const context = { planning: fixed(), balance: null, blocked: new Map() };

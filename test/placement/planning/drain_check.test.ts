@@ -12,7 +12,7 @@ function refusal(spec: ViewSpec, storeId: number): string | undefined {
   return refusalOfDrain(view, loads(), storeId)?.message;
 }
 
-t.test('a drain needs as many other hosts as there are replicas, and says why stores do not count', (t) => {
+t.test('a drain needs as many other hosts as there are replicas, and explains why stores are ineligible', (t) => {
   t.equal(refusal({ stores: [{}, {}, {}, {}], shards: [onThree] }, 1), undefined);
   t.match(
     refusal({ stores: [{}, {}, {}], shards: [onThree] }, 1),
@@ -27,7 +27,7 @@ t.test('a drain needs as many other hosts as there are replicas, and says why st
   t.end();
 });
 
-t.test('a drain needs places with the labels of the policy', (t) => {
+t.test('a drain needs enough stores with the labels of the policy', (t) => {
   const rules = { ...plainRules(3), votersOn: [{ key: 'disk', values: ['ssd'] }] };
   const missing = refusal({ stores: [ssd, ssd, ssd, {}, {}], shards: [onThree], rules }, 1);
   t.match(missing, /needs 3 hosts with disk=ssd for its replicas, and only 2 would be left/);
@@ -36,7 +36,7 @@ t.test('a drain needs places with the labels of the policy', (t) => {
   t.end();
 });
 
-t.test('learners need places beside the voters', (t) => {
+t.test('learners need hosts in addition to those of the voters', (t) => {
   const rules = { ...plainRules(3), learners: [{ count: 1, on: [] }] };
   const shard = { replicas: { 1: 'v', 2: 'v', 3: 'v', 4: 'l' } };
   t.match(refusal({ stores: [{}, {}, {}, {}], shards: [shard], rules }, 1), /needs 4 hosts .* 3 would be left/);

@@ -26,7 +26,7 @@ function contextOf(
   return { ...context, held };
 }
 
-t.test('why a shard stays: each part of placement names what holds it back', async (t) => {
+t.test('each checker and scheduler reports its blocking reason for a shard', async (t) => {
   const even = { stores: [{}, {}, {}], shards: [{ replicas: three }] };
   t.equal(contextOf(even).held('replicas'), 'nothing');
   t.equal(contextOf(even).held('balance-replicas'), 'noCandidate', 'every store holds a replica');
@@ -42,7 +42,7 @@ t.test('why a shard stays: each part of placement names what holds it back', asy
   t.equal(contextOf(leaderless).held('leader'), 'noLeader');
 });
 
-t.test('why an operator runs: its step, and what that waits for', async (t) => {
+t.test('explains the current step of an operator and what it waits for', async (t) => {
   const fixed = fixedView({ stores: [{}, {}, {}, {}], shards: [{ replicas: { ...three, 4: 'l!' } }] });
   const steps = [{ kind: 'addLearner', storeId: 4, replicaId: 104 }] as const;
   drive(fixed).controller.admit({ shardId: 1, kind: 'move-replica', source: 'admin', steps, reason: 'asked for' });
@@ -53,14 +53,14 @@ t.test('why an operator runs: its step, and what that waits for', async (t) => {
   );
 });
 
-t.test('why a limit holds a repair back: its name and its value', async (t) => {
+t.test('reports that a limit blocks a repair', async (t) => {
   const context = contextOf({ stores: [{}, {}, {}], shards: [{ replicas: { 1: 'v', 2: 'v' } }] });
   const load = must(context.planning.loads.get(3), 'store 3');
   load.incoming = moveLimitsDefault.repairsPerStore;
   t.equal(context.held('replicas'), 'limit');
 });
 
-t.test('why a store keeps what it has: the drain, and the shards that wait', async (t) => {
+t.test('explains the drain of a store and its blocked shards', async (t) => {
   const spec: ViewSpec = { stores: [{ state: 'draining' }, {}, {}], shards: [{ replicas: three, leader: 1 }] };
   const obstacle = { kind: 'noCandidate', rejected: [] } as const;
   const wants = { kind: 'drain-replica', reason: 'store 1 is being drained' };
@@ -75,7 +75,7 @@ t.test('why a store keeps what it has: the drain, and the shards that wait', asy
   ]);
 });
 
-t.test('a dry run counts what a policy sets in motion, and changes nothing', async (t) => {
+t.test('a dry run counts the changes that a policy would cause, and changes nothing', async (t) => {
   const { planning } = contextOf({ stores: [{}, {}, {}, {}, {}], shards: [{ replicas: three }, { replicas: three }] });
   const changes = planPolicy(planning, 1, plainRules(5));
   t.same(changes, ['2 shards: add-replica', 'store 4 gets 1 replicas', 'store 5 gets 1 replicas']);

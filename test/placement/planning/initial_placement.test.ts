@@ -77,7 +77,7 @@ const cases: readonly Case[] = [
 ];
 
 for (const { name, stores, shards, replicaCount = 3, spread = 1, zones = 0, perZone = replicaCount } of cases) {
-  t.test(`${name}: replicas and first leaders are even, hosts apart`, async (t) => {
+  t.test(`${name}: replicas and initial leaders are balanced, and hosts are distinct`, async (t) => {
     const loads = loadsOf(stores);
     const placed = placeInitially({ seed: name, shards, rules: plainRules(replicaCount), loads });
     if (placed === null) throw new Error('too few hosts');
@@ -105,20 +105,20 @@ for (const { name, stores, shards, replicaCount = 3, spread = 1, zones = 0, perZ
   });
 }
 
-t.test('fewer hosts than replicas are too few', async (t) => {
+t.test('fails if there are fewer hosts than replicas', async (t) => {
   const twoHosts = ['a', 'a', 'b'].map((host) => ({ labels: { host } }));
   t.equal(placeInitially({ seed: '', shards: 1, rules: plainRules(3), loads: loadsOf(twoHosts) }), null);
   t.equal(placeInitially({ seed: '', shards: 1, rules: plainRules(1), loads: [] }), null);
 });
 
-t.test('the same keyspace on the same stores is placed alike', async (t) => {
+t.test('placement is deterministic for the same keyspace and stores', async (t) => {
   const place = (seed: string): unknown =>
     placeInitially({ seed, shards: 64, rules: plainRules(3), loads: loadsOf(same(5)) });
   t.same(place('a'), place('a'));
   t.notSame(place('a'), place('b'), 'and another one differently');
 });
 
-t.test('keyspaces of one shard do not all lead on one store', async (t) => {
+t.test('single-shard keyspaces do not all have their leader on one store', async (t) => {
   const loads = loadsOf(same(3));
   const leaders = Array.from({ length: 9 }, (_, i) => {
     const placed = placeInitially({ seed: `ks-${i}`, shards: 1, rules: plainRules(3), loads });

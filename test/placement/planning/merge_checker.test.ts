@@ -35,14 +35,14 @@ function start(fixed: FixedView, plan: OperatorPlan, operatorId: number): Operat
   return operator;
 }
 
-t.test('merges under way count: together they do not go below the shards that a keyspace began with', async (t) => {
+t.test('merges in progress count, so that a keyspace never drops below its initial number of shards', async (t) => {
   const fixed = smallShards(6, 4);
   start(fixed, planned(fixed, 1), 1);
   start(fixed, planned(fixed, 3), 2);
   t.equal(finding(fixed, 5).kind, 'sound', 'the fifth and the sixth shard are the third and fourth from now on');
 });
 
-t.test('what was merged rests, and so does its neighbour; what failed rests for less', async (t) => {
+t.test('both shards of a merge get a cooldown, which is shorter after a failure', async (t) => {
   const fixed = smallShards(6, 1);
   const merged = start(fixed, planned(fixed, 1), 1);
   transition(merged, 'success', '', nowMs);
@@ -59,7 +59,7 @@ t.test('what was merged rests, and so does its neighbour; what failed rests for 
   t.match(finding(fixed, 3), { kind: 'plan', plan: { steps: [{ targetShardId: 4 }] } }, 'others do not');
 });
 
-t.test('no more merges run at once than the limit says, and a person is not held back by it', async (t) => {
+t.test('limits concurrent merges, except those of administrators', async (t) => {
   const fixed = smallShards(8, 1);
   start(fixed, planned(fixed, 1), 1);
   start(fixed, planned(fixed, 3), 2);

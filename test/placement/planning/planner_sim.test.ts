@@ -19,7 +19,7 @@ function clusterOf(stores: number, shards: number, replicaCount = 3): SimCluster
   return cluster;
 }
 
-t.test('a cluster that is even from the start is left alone', async (t) => {
+t.test('a cluster that is balanced from the start gets no operators', async (t) => {
   const cluster = clusterOf(3, 256);
   cluster.run(200);
   t.equal(cluster.finished.length, 0, 'no operator was made');
@@ -44,12 +44,12 @@ t.test('a larger store takes a larger share', async (t) => {
   cluster.addStore({}, 2_000);
   t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster comes to rest');
   const replicas = cluster.replicasPerStore();
-  // 600 replicas over weights 1, 1, 1, 1 and 2, but a store holds each shard once at most.
+  // There are 600 replicas and weights 1, 1, 1, 1 and 2, but a store holds at most one replica per shard.
   t.ok(Math.abs((replicas.get(5) ?? 0) - 200) <= 4, `${replicas.get(5)} replicas on the larger store`);
   t.ok(Math.abs((replicas.get(1) ?? 0) - 100) <= 4, `${replicas.get(1)} replicas on a smaller one`);
 });
 
-t.test('the replicas of a dead store are rebuilt elsewhere, and only after its grace time', async (t) => {
+t.test('the replicas of a dead store are rebuilt elsewhere, but only after the grace period', async (t) => {
   const cluster = clusterOf(4, 100);
   cluster.kill(2);
   cluster.run(30);
@@ -61,7 +61,7 @@ t.test('the replicas of a dead store are rebuilt elsewhere, and only after its g
   t.ok(Math.max(...living) - Math.min(...living) <= 2, `leaders are even: ${living.join(' ')}`);
 });
 
-t.test('with no store to spare a dead store is waited for, and said to be missed', async (t) => {
+t.test('without a spare store, the shards of a dead store are blocked until it returns', async (t) => {
   const cluster = clusterOf(3, 20);
   cluster.kill(2);
   cluster.run(200);
@@ -86,12 +86,12 @@ t.test('a store that stops being drained is filled again', async (t) => {
   cluster.apply({ kind: 'setStoreState', storeId: 3, state: 'draining' });
   cluster.runUntilQuiet(20_000);
   cluster.apply({ kind: 'setStoreState', storeId: 3, state: 'up' });
-  // Shards that balance moved rest for a while; those that were drained away do not.
+  // Shards that balancing moved have a cooldown, but those that a drain moved do not.
   t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster comes to rest');
   t.ok(spread(cluster.replicasPerStore()) <= 2, [...cluster.replicasPerStore().values()].join(' '));
 });
 
-t.test('leaders that an outage piled up are spread again', async (t) => {
+t.test('leaders that an outage concentrated are spread again', async (t) => {
   const cluster = clusterOf(3, 90);
   cluster.kill(1);
   cluster.run(20);
@@ -102,12 +102,12 @@ t.test('leaders that an outage piled up are spread again', async (t) => {
 });
 
 for (const busyFirst of [true, false]) {
-  t.test(`of leaders that an outage piled up, busy and idle ones return, busy first: ${busyFirst}`, async (t) => {
+  t.test(`after an outage, both busy and idle leaders move back, busy first: ${busyFirst}`, async (t) => {
     const cluster = new SimCluster({ limits: { ...moveLimitsDefault, transfersPerStore: 30 } });
     for (let i = 0; i < 2; i++) cluster.addStore();
     cluster.createKeyspace(60, 2, { readsPerS: (at) => (at < 30 === busyFirst ? 100 : 0) });
     cluster.run(8);
-    // Twice, so that the store got the leaders in the order of their shards.
+    // Two steps, so that the store receives the leaders in shard order.
     for (const storeId of [2, 1]) cluster.leadAll(storeId);
     t.equal(cluster.view.leaders.countOn(1), 60);
     t.not(cluster.runUntilQuiet(5_000), -1, 'the cluster comes to rest');
@@ -118,11 +118,11 @@ for (const busyFirst of [true, false]) {
   });
 }
 
-t.test('nothing swings to and fro over 1,000 rounds', async (t) => {
+t.test('balancing does not oscillate over 1,000 rounds', async (t) => {
   const cluster = clusterOf(5, 51, 3);
   cluster.runUntilQuiet(5_000);
   const before = cluster.finished.length;
-  // Disks that grow and shrink a little.
+  // The capacities fluctuate slightly.
   for (let round = 0; round < 1_000; round++) {
     for (const store of cluster.stores.values()) store.capacityBytes = 1_000 + ((round * store.storeId) % 7);
     cluster.run(2);
@@ -130,7 +130,7 @@ t.test('nothing swings to and fro over 1,000 rounds', async (t) => {
   t.equal(cluster.finished.length, before, 'no operator was made');
 });
 
-t.test('replicas stay on hosts and in zones of their own through every move', async (t) => {
+t.test('replicas stay on distinct hosts and in distinct zones through every move', async (t) => {
   const cluster = new SimCluster();
   for (const host of ['a', 'a', 'b', 'b', 'c', 'c']) cluster.addStore({ host, zone: `z${host}` });
   cluster.createKeyspace(60);
@@ -144,7 +144,7 @@ t.test('replicas stay on hosts and in zones of their own through every move', as
   t.ok((cluster.replicasPerStore().get(7) ?? 0) > 20, 'the new host took its share');
 });
 
-t.test('balance that is switched off leaves an empty store empty, and repairs go on', async (t) => {
+t.test('with balancing switched off, an empty store stays empty but repairs continue', async (t) => {
   const cluster = clusterOf(3, 30);
   cluster.balancing = false;
   cluster.addStore();

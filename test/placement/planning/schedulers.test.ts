@@ -11,7 +11,7 @@ import { evenEnough, planRound } from '../../../placement/planning/schedulers/sc
 import type { ShardSpec } from '../support/fixed_view.js';
 import { fixedView } from '../support/fixed_view.js';
 
-t.test('limits bound what is in flight per store and in the cluster', async (t) => {
+t.test('limits bound the changes in flight per store and in the cluster', async (t) => {
   const shard: ShardSpec = { replicas: { 1: 'v', 2: 'v', 3: 'v' }, leader: 1 };
   const fixed = fixedView({ stores: [{}, {}, {}, {}], shards: Array.from({ length: 60 }, () => shard) });
   const planned = (scheduler: Scheduler, limits: Partial<typeof moveLimitsDefault>): number =>
@@ -23,7 +23,7 @@ t.test('limits bound what is in flight per store and in the cluster', async (t) 
 });
 
 t.test(
-  'replicas that are only removed count, too: thousands do not go at once when a policy asks for fewer',
+  'removals count against the limits, so that lowering the replica count does not start thousands at once',
   async (t) => {
     const fixed = fixedView({ stores: [{}, {}], shards: [{ replicas: { 1: 'v', 2: 'v' }, leader: 1 }] });
     const loads = fixed.loads();
@@ -41,7 +41,7 @@ t.test(
   },
 );
 
-t.test('a round of a scheduler that always wants more ends, and each plan knows the shards before it', async (t) => {
+t.test('a scheduler round is bounded, and each plan sees the shards planned before it', async (t) => {
   const fixed = fixedView({ stores: [{}, {}], shards: [{ replicas: { 1: 'v', 2: 'v' }, leader: 1 }] });
   const seen: number[] = [];
   const plans = planRound(fixed.context(), (taken) => {
@@ -52,11 +52,11 @@ t.test('a round of a scheduler that always wants more ends, and each plan knows 
   t.same(seen, [...plans.keys()]);
 });
 
-t.test('shares are even within one shard, or one in a hundred', async (t) => {
+t.test('the tolerance is one shard or one percent', async (t) => {
   t.same([0, 10, 150, 1_000].map(evenEnough), [1, 1, 1, 10]);
 });
 
-t.test('a round goes on where the last one stopped, and looks at each shard once', async (t) => {
+t.test('a round continues where the last one stopped, and visits each shard once', async (t) => {
   const cursors = new SchedulerCursors();
   const set = new Set([1, 2, 3]);
   const first = cursors.through('x', set);
@@ -66,7 +66,7 @@ t.test('a round goes on where the last one stopped, and looks at each shard once
   t.same([...cursors.through('x', set)], [3, 1], 'what was removed is not looked at');
 });
 
-t.test('a round looks at no more shards than it may, and the next one at the rest', async (t) => {
+t.test('a round stays within its budget, and the next round visits the rest', async (t) => {
   const cursors = new SchedulerCursors();
   const set = new Set(Array.from({ length: candidatesPerRoundMax + 10 }, (_, i) => i));
   t.equal([...cursors.through('x', set)].length, candidatesPerRoundMax);

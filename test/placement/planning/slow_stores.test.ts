@@ -6,7 +6,7 @@ import { LeaderTable } from '../../../placement/view/leader_table.js';
 import { SlowStores } from '../../../placement/view/slow_stores.js';
 import { StoreReport } from '../../../src/gen/skerry/v1/placement.js';
 
-/** Each store says for a while how long its syncs take: as long as a slow one's, or hardly. */
+/** Reports a high sync latency for `slowIds` and zero for the others, for long enough to take effect. */
 function hear(slow: SlowStores, slowIds: readonly number[], stores: number, fromMs: number): number {
   const untilMs = fromMs + Math.max(slowAfterMs, healthyAfterMs);
   for (const nowMs of [fromMs, untilMs]) {
@@ -19,7 +19,7 @@ function hear(slow: SlowStores, slowIds: readonly number[], stores: number, from
 const found = (slow: SlowStores, stores: number): number[] =>
   Array.from({ length: stores }, (_, i) => i + 1).filter((storeId) => slow.has(storeId));
 
-t.test('a store is slow when it said so for a while, and sound when it said that for longer', (t) => {
+t.test('a store is slow after a period of high sync latency, and healthy after a longer period of low latency', (t) => {
   const slow = new SlowStores();
   const nowMs = hear(slow, [2], 3, 0);
   t.same(found(slow, 3), [2]);
@@ -28,7 +28,7 @@ t.test('a store is slow when it said so for a while, and sound when it said that
   t.end();
 });
 
-t.test('when many are slow, none counts as such: leaders would only crowd on the others', (t) => {
+t.test('if many stores are slow, none counts as slow, so that leaders do not concentrate on the others', (t) => {
   const slow = new SlowStores();
   let nowMs = hear(slow, [1, 2, 3], 4, 0);
   t.same(found(slow, 4), [], 'three of four');

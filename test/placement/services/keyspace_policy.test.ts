@@ -16,7 +16,7 @@ const policy: PlacementPolicy = {
 /** Zone and disk of each store. */
 const stores = ['a ssd', 'a ssd', 'b ssd', 'c ssd', 'c ssd', 'b hdd', 'd hdd'];
 
-t.test('a keyspace is created where its policy wants it, and a plan creates nothing', async (t) => {
+t.test('a keyspace is placed according to its policy, and a dry run creates nothing', async (t) => {
   const cluster = await ScriptedCluster.start(0, withoutBalance);
   for (const [i, text] of stores.entries()) {
     const [zone = '', disk = ''] = text.split(' ');

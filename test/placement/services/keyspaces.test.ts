@@ -54,7 +54,7 @@ t.test('routes are listed a page at a time', async (t) => {
   );
 });
 
-t.test('a range keyspace begins with the split keys given, sorted', async (t) => {
+t.test('an ordered keyspace starts with the given split keys, sorted', async (t) => {
   const cluster = await ScriptedCluster.start(1);
   const splitKeys = [Buffer.from('m'), Buffer.from('f')];
   const range = { partitioning: Partitioning.RANGE, shards: 0, splitKeys, replicaCount: 1 };
@@ -67,7 +67,7 @@ t.test('a range keyspace begins with the split keys given, sorted', async (t) =>
   );
 });
 
-t.test('bad wishes for a keyspace are refused with a typed error that names the cure', async (t) => {
+t.test('rejects invalid keyspace requests with typed errors', async (t) => {
   const cluster = await ScriptedCluster.start(1);
   const create = async (part: Partial<CreateKeyspaceRequest>): Promise<string> =>
     reasonOf((await cluster.createKeyspace('x', part)).error);
@@ -98,33 +98,36 @@ t.test('bad wishes for a keyspace are refused with a typed error that names the 
   t.equal(reasonOf((await askFor('none')).error), 'keyspaceNotFound');
 });
 
-t.test('questions about what is not there, and drains that leave too few stores, are refused by name', async (t) => {
-  const cluster = await ScriptedCluster.start(1);
-  await cluster.createKeyspace('one', { replicaCount: 1 });
-  const { getShardById, lookupRoute, allocateIds } = PlacementService;
-  const { getShard, drainStore, cancelOperator } = AdminService;
-  const answers = [
-    await cluster.call(getShardById, { shardId: 99 }),
-    await cluster.call(lookupRoute, { keyspaceId: 99, encodedKey: Buffer.alloc(2) }),
-    await cluster.call(getShard, { shardId: 99 }),
-    await cluster.call(drainStore, { storeId: 99 }),
-    await cluster.call(cancelOperator, { operatorId: 99 }),
-    await cluster.call(allocateIds, { count: 0 }),
-    await cluster.call(drainStore, { storeId: 1 }),
-  ];
-  t.same(
-    answers.map(({ error }) => reasonOf(error)),
-    [
-      'shardNotFound',
-      'keyspaceNotFound',
-      'shardNotFound',
-      'storeNotFound',
-      'operatorNotFound',
-      'invalidArgument COUNT_OUT_OF_RANGE',
-      'failedPrecondition TOO_FEW_STORES',
-    ],
-  );
-});
+t.test(
+  'rejects requests for unknown objects, and drains that leave too few stores, with specific errors',
+  async (t) => {
+    const cluster = await ScriptedCluster.start(1);
+    await cluster.createKeyspace('one', { replicaCount: 1 });
+    const { getShardById, lookupRoute, allocateIds } = PlacementService;
+    const { getShard, drainStore, cancelOperator } = AdminService;
+    const answers = [
+      await cluster.call(getShardById, { shardId: 99 }),
+      await cluster.call(lookupRoute, { keyspaceId: 99, encodedKey: Buffer.alloc(2) }),
+      await cluster.call(getShard, { shardId: 99 }),
+      await cluster.call(drainStore, { storeId: 99 }),
+      await cluster.call(cancelOperator, { operatorId: 99 }),
+      await cluster.call(allocateIds, { count: 0 }),
+      await cluster.call(drainStore, { storeId: 1 }),
+    ];
+    t.same(
+      answers.map(({ error }) => reasonOf(error)),
+      [
+        'shardNotFound',
+        'keyspaceNotFound',
+        'shardNotFound',
+        'storeNotFound',
+        'operatorNotFound',
+        'invalidArgument COUNT_OUT_OF_RANGE',
+        'failedPrecondition TOO_FEW_STORES',
+      ],
+    );
+  },
+);
 
 t.test('watchers get all routes first, and then each change', async (t) => {
   const cluster = await ScriptedCluster.start(3, withoutBalance);
@@ -157,7 +160,7 @@ t.test('watchers get all routes first, and then each change', async (t) => {
   );
 });
 
-t.test('everything is there after a restart', async (t) => {
+t.test('the state survives a restart', async (t) => {
   const cluster = await ScriptedCluster.start(3);
   const { group } = cluster;
   await cluster.createKeyspace('kept', { shards: 600 });

@@ -14,7 +14,7 @@ async function fourShards(): Promise<ScriptedCluster> {
   return cluster;
 }
 
-/** The second and the third are gone; the first can not lead without them. */
+/** Stops stores 2 and 3. Store 1 cannot lead without them. */
 function loseTwo(cluster: ScriptedCluster): void {
   cluster.store(2).disconnect();
   cluster.store(3).disconnect();
@@ -25,7 +25,7 @@ function plan(cluster: ScriptedCluster, deadStoreIds: number[]): Promise<Recover
   return cluster.call(RecoverService.plan, { deadStoreIds });
 }
 
-t.test('stores that are given up must be known and silent, and all others must answer', async (t) => {
+t.test('dead stores must be known and disconnected, and all other stores must be connected', async (t) => {
   const cluster = await fourShards();
   t.equal(reasonOf((await plan(cluster, [])).error), 'invalidArgument NO_STORES');
   t.equal(reasonOf((await plan(cluster, [9])).error), 'storeNotFound');
@@ -38,7 +38,7 @@ t.test('stores that are given up must be known and silent, and all others must a
   );
 });
 
-t.test('a plan is applied once it is confirmed, and its stores never come back', async (t) => {
+t.test('a plan is applied once it is confirmed, and its dead stores cannot rejoin', async (t) => {
   const cluster = await fourShards();
   loseTwo(cluster);
   await cluster.until('both are missed', async () => (await plan(cluster, [2, 3])).shards.length === 4);
@@ -69,30 +69,27 @@ t.test('a plan is applied once it is confirmed, and its stores never come back',
   t.same((await plan(cluster, [2, 3])).shards, [], 'nothing is left to recover');
 });
 
-t.test(
-  'a recovery that its store refuses is listed with the reason, and goes on when it does not any more',
-  async (t) => {
-    const cluster = await fourShards();
-    const left = cluster.store(1);
-    left.ignored.add('forceReplica');
-    loseTwo(cluster);
-    await cluster.until('both are missed', async () => (await plan(cluster, [2, 3])).shards.length === 4);
-    const { planId, confirmation } = await plan(cluster, [2, 3]);
-    const request = { deadStoreIds: [2, 3], planId, confirmation, wait: false };
-    t.match(await cluster.call(RecoverService.apply, request), { shards: 4, underWay: 4 });
-    const status = () => cluster.call(RecoverService.status, {});
-    t.equal((await status()).shards.length, 4);
-    const orders = () => left.commands.filter((c) => c.command?.$case === 'forceReplica');
-    await cluster.until('the store is told', () => orders().length >= 4);
-    const commandId = orders()[0]?.commandId ?? 0;
-    const error = {
-      message: 'not now',
-      detail: { $case: 'failedPrecondition' as const, value: { reason: 'FORCE', storeIds: [] } },
-    };
-    left.send({ results: [{ commandId, error }] });
-    await cluster.until('why is told', async () => (await status()).shards.some((s) => s.detail === 'not now'));
-    left.ignored.delete('forceReplica');
-    await cluster.until('it is told again', async () => (await status()).shards.length === 0);
-    t.pass();
-  },
-);
+t.test('a recovery that its store rejects is listed with the reason, and is retried until it succeeds', async (t) => {
+  const cluster = await fourShards();
+  const left = cluster.store(1);
+  left.ignored.add('forceReplica');
+  loseTwo(cluster);
+  await cluster.until('both are missed', async () => (await plan(cluster, [2, 3])).shards.length === 4);
+  const { planId, confirmation } = await plan(cluster, [2, 3]);
+  const request = { deadStoreIds: [2, 3], planId, confirmation, wait: false };
+  t.match(await cluster.call(RecoverService.apply, request), { shards: 4, underWay: 4 });
+  const status = () => cluster.call(RecoverService.status, {});
+  t.equal((await status()).shards.length, 4);
+  const orders = () => left.commands.filter((c) => c.command?.$case === 'forceReplica');
+  await cluster.until('the store is told', () => orders().length >= 4);
+  const commandId = orders()[0]?.commandId ?? 0;
+  const error = {
+    message: 'not now',
+    detail: { $case: 'failedPrecondition' as const, value: { reason: 'FORCE', storeIds: [] } },
+  };
+  left.send({ results: [{ commandId, error }] });
+  await cluster.until('why is told', async () => (await status()).shards.some((s) => s.detail === 'not now'));
+  left.ignored.delete('forceReplica');
+  await cluster.until('it is told again', async () => (await status()).shards.length === 0);
+  t.pass();
+});

@@ -27,7 +27,7 @@ async function oneShard() {
 
 const everywhere = [1, 2, 3, 4];
 
-t.test('operators of people run to their end, and the shard keeps what they asked for', async (t) => {
+t.test('admin operators run to completion, and the checkers do not undo them', async (t) => {
   const { cluster, shardId, free, holders, leader } = await oneShard();
   const { addReplica, removeReplica, moveReplica, transferLeader, promoteLearner } = AdminService;
   const run = async (answer: Promise<{ operator: { state: OperatorState } | undefined }>): Promise<void> => {
@@ -71,7 +71,7 @@ t.test('operators of people run to their end, and the shard keeps what they aske
   );
 });
 
-t.test('a split makes two shards with ids of their own', async (t) => {
+t.test('a split creates two shards with distinct ids', async (t) => {
   const cluster = await ScriptedCluster.start(3);
   const { keyspace } = await cluster.createKeyspace('halves', { shards: 1 });
   const { keyspaceId } = must(keyspace, 'the keyspace');
@@ -110,7 +110,7 @@ t.test('an operator whose command is not carried out can be canceled', async (t)
   const canceled = await cluster.call(AdminService.cancelOperator, { operatorId, wait: true });
   t.equal(canceled.operator?.state, OperatorState.CANCELED);
   for (const store of cluster.stores) store.ignored.delete('changeReplicas');
-  // In between a checker may have begun to fulfil the target; what it added is removed again.
+  // A checker may have started to fulfil the target in the meantime. Its replica is removed again.
   await cluster.until('nothing runs and the shard has as many replicas as before', async () => {
     const { operators } = await cluster.call(AdminService.listOperators, {});
     return operators.length === 0 && (await holders()).length === 3;
@@ -128,7 +128,7 @@ t.test('a store that has only just registered gets the replica once it reports',
   t.equal(reasonOf((await cluster.group.clock.resolve(begun)).error), 'none');
 });
 
-t.test('a store that is gone gets no replica', async (t) => {
+t.test('a disconnected store gets no replica', async (t) => {
   const { cluster, shardId, free } = await oneShard();
   cluster.store(free).disconnect();
   const { error } = await cluster.call(AdminService.addReplica, { shardId, storeId: free });

@@ -16,7 +16,7 @@ async function addresses(cluster: ScriptedCluster): Promise<string[]> {
   return (await cluster.call(AdminService.listStores, {})).stores.map((s) => s.address);
 }
 
-t.test('a single member bootstraps itself and names the cluster', async (t) => {
+t.test('a single member bootstraps the cluster and assigns its id', async (t) => {
   const cluster = await ScriptedCluster.start(0);
   const { clusterId } = cluster;
   t.ok(clusterId > 0);
@@ -25,7 +25,7 @@ t.test('a single member bootstraps itself and names the cluster', async (t) => {
   t.equal((await cluster.call(PlacementService.bootstrap, {})).clusterId, clusterId, 'bootstrap is idempotent');
 });
 
-t.test('a store whose Raft timing differs from that of the connected ones is refused', async (t) => {
+t.test('rejects a store whose Raft timing differs from that of the connected stores', async (t) => {
   const cluster = await ScriptedCluster.start(2);
   const [first, second] = [cluster.store(1), cluster.store(2)];
   const usual = { tickMs: 100, electionTicks: 10, leases: true };
@@ -52,7 +52,7 @@ t.test('a store whose Raft timing differs from that of the connected ones is ref
   await cluster.until('without any store another one can begin', async () => (await refusalOf(other)) === 'none');
 });
 
-t.test('a store finds its id again by its directory, and a foreign directory is refused', async (t) => {
+t.test('a store is identified by its directory, and a different directory is rejected', async (t) => {
   const cluster = await ScriptedCluster.start(0);
   const request = { address: 'a:1', directoryId: 'd1' };
   const refusalOf = async (part: Partial<RegisterStoreRequest>): Promise<string> =>
@@ -83,7 +83,7 @@ t.test('the address of a store that is connected and advertises it is not given 
   t.same(await addresses(cluster), [taken, '', free]);
 });
 
-t.test('a leader that has not heard the stores yet gives nobody’s address away', async (t) => {
+t.test('a leader does not reassign an address before the stores have had time to report', async (t) => {
   const cluster = await ScriptedCluster.start(0);
   const refusalOf = async (directoryId: string): Promise<string> =>
     reasonOf((await register(cluster, { address: 'a:1', directoryId })).error);
@@ -93,7 +93,7 @@ t.test('a leader that has not heard the stores yet gives nobody’s address away
   await cluster.until('the store has had its time to connect', async () => (await refusalOf('d2')) === 'none');
 });
 
-t.test('a session of an unregistered store is refused, and others go on', async (t) => {
+t.test('rejects the session of an unregistered store without affecting other sessions', async (t) => {
   const cluster = await ScriptedCluster.start(1);
   const refusals: string[] = [];
   const stream = cluster.channel().duplex(PlacementService.storeSession, {
@@ -107,7 +107,7 @@ t.test('a session of an unregistered store is refused, and others go on', async 
   t.equal(cluster.store(1).ended, false);
 });
 
-t.test('a silent store is disconnected, then down, and the status says so', async (t) => {
+t.test('a silent store becomes disconnected and then down, and the status reports it', async (t) => {
   const cluster = await ScriptedCluster.start(3);
   await cluster.createKeyspace('quiet');
   const stateNow = async (): Promise<StoreState | undefined> =>
@@ -129,7 +129,7 @@ t.test('a silent store is disconnected, then down, and the status says so', asyn
   );
 });
 
-t.test('a store that was drained and stopped becomes a tombstone, and its directory is refused', async (t) => {
+t.test('a store that was drained and stopped becomes a tombstone, and its directory is rejected', async (t) => {
   const cluster = await ScriptedCluster.start(4);
   await cluster.createKeyspace('left');
   const drained = await cluster.call(AdminService.drainStore, { storeId: 4 });
@@ -144,7 +144,7 @@ t.test('a store that was drained and stopped becomes a tombstone, and its direct
   t.equal(reasonOf(back.error), 'failedPrecondition STORE_TOMBSTONE');
 });
 
-t.test('who only asks for the leaders neither replaces nor ends a drain', async (t) => {
+t.test('a leaders-only request neither replaces nor cancels a drain', async (t) => {
   const cluster = await ScriptedCluster.start(4);
   const drain = async (flags: { cancel?: boolean; leadersOnly?: boolean }): Promise<StoreState | undefined> =>
     (await cluster.call(AdminService.drainStore, { storeId: 4, ...flags })).store?.state;
@@ -156,7 +156,7 @@ t.test('who only asks for the leaders neither replaces nor ends a drain', async 
   t.equal(await drain({ cancel: true }), StoreState.UP);
 });
 
-t.test('a store that serves and stays in maintenance is found', async (t) => {
+t.test('a running store that stays in maintenance is a health issue', async (t) => {
   const cluster = await ScriptedCluster.start(3);
   const problems = async (): Promise<string[]> => {
     const { findings, cures } = await cluster.call(AdminService.getClusterStatus, {});
@@ -173,13 +173,13 @@ t.test('a store that serves and stays in maintenance is found', async (t) => {
   t.same(await problems(), []);
 });
 
-t.test('a lost store whose replicas were replaced harms nothing, and is forgotten when asked', async (t) => {
+t.test('a lost store whose replicas were replaced is not a health issue, and can be removed', async (t) => {
   const cluster = await ScriptedCluster.start(4);
   await cluster.createKeyspace('healed');
   const remove = async (): Promise<string> =>
     reasonOf((await cluster.call(AdminService.removeStore, { storeId: 4 })).error);
   t.equal(await remove(), 'failedPrecondition STORE_CONNECTED');
-  // Scripted stores elect nobody: its leaders have to be elsewhere before it is lost.
+  // Scripted stores hold no elections, so its leaders must be transferred before it is lost.
   await cluster.call(AdminService.drainStore, { storeId: 4, leadersOnly: true });
   const leadersLeft = async () => (await cluster.call(AdminService.listStores, {})).stores[3]?.leaderCount;
   await cluster.until('it leads nothing', async () => (await leadersLeft()) === 0);

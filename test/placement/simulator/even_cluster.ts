@@ -2,10 +2,10 @@ import type { Scale } from './sim_case.js';
 import type { SimOptions } from './sim_cluster.js';
 import { SimCluster } from './sim_cluster.js';
 
-/** Ticks in which a new cluster's stores and shards have all been heard of. */
+/** The number of ticks after which all stores and shards of a new cluster have reported. */
 export const settleTicks = 8;
 
-/** Equal stores with shards of three replicas, placed as a new keyspace is. */
+/** Creates equal stores and shards with three replicas, using the initial placement of a new keyspace. */
 export function evenCluster({ stores, shards }: Scale, options: SimOptions): SimCluster {
   const cluster = new SimCluster(options);
   for (let i = 0; i < stores; i++) cluster.addStore();
@@ -15,5 +15,5 @@ export function evenCluster({ stores, shards }: Scale, options: SimOptions): Sim
   return cluster;
 }
 
-/** A hash keyspace has no more. */
+/** The maximum number of shards in a hash keyspace. */
 const shardsPerKeyspace = 16_384;

@@ -1,7 +1,7 @@
 import { simCases } from './cases.js';
 import { runCase } from './sim_case.js';
 
-/** Runs one case, or all, at the size of the goals, and prints what happened and how it ended. */
+/** Runs one case or all cases at full scale, and prints the results. */
 export function printCases(only: string | undefined): void {
   const percent = (part: number): string => (Number.isNaN(part) ? '-' : `${(part * 100).toFixed(1)}%`);
   for (const simCase of simCases) {

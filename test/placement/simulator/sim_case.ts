@@ -1,47 +1,47 @@
 import type { SimCluster, SimOptions } from './sim_cluster.js';
 
-/** How large a case is: tests run small ones, the benchmark the goals' own. */
+/** The size of a case. Tests run small sizes, and the benchmark runs the full size. */
 export interface Scale {
   readonly stores: number;
   readonly shards: number;
 }
 
-/** A case of the placement simulator: a cluster at rest, and what happens to it. */
+/** A case of the placement simulator: a stable cluster, and an event that disturbs it. */
 export interface SimCase {
   readonly name: string;
   readonly about: string;
-  /** The goals' own size. */
+  /** The full size, which the benchmark uses. */
   readonly scale: Scale;
   prepare(scale: Scale, options: SimOptions): SimCluster;
-  /** What happens. Time passes until the cluster is at rest again after it returns. */
+  /** Causes the event. Afterwards, the simulator runs until the cluster is stable again. */
   act(cluster: SimCluster): void;
 }
 
 export interface CaseReport {
   readonly stores: number;
   readonly shards: number;
-  /** Replicas that were made on a store. */
+  /** The number of replicas that were created. */
   readonly moves: number;
-  /** Replicas that stores have more in the end than in the beginning: no fewer moves lead there. */
+  /** The net number of replicas that stores gained, which is a lower bound for `moves`. */
   readonly leastMoves: number;
-  /** Shards of which more replicas were made than one. */
+  /** The number of shards for which more than one replica was created. */
   readonly movedTwice: number;
   readonly transfers: number;
-  /** Virtual time until nothing more was planned; -1: it never came to rest. */
+  /** The virtual time until the last operator finished, or -1 if the cluster never became stable. */
   readonly restAfterMs: number;
-  /** The largest difference from a fair share, as a part of it, over stores that are up. */
+  /** The largest relative deviation from the fair share, over the stores that are up. */
   readonly replicaSpread: number;
   readonly leaderSpread: number;
-  /** The same for bytes and for operations per second; NaN where there are none. */
+  /** The same for bytes and for operations per second, or NaN if there are none. */
   readonly byteSpread: number;
   readonly workSpread: number;
 }
 
-/** Virtual time that a case may take: five hours. */
+/** The maximum virtual time of a case: about five hours. */
 const ticksMax = 70_000;
 /**
- * Ticks without an operator after which a cluster is at rest: longer than any rest of a shard or of a store
- * that came and went.
+ * The number of ticks without an operator after which a cluster is stable. It exceeds the cooldowns of moved
+ * shards and flapping stores.
  */
 const quietTicks = 2_600;
 
@@ -80,7 +80,7 @@ function reportOf(cluster: SimCluster, before: ReadonlyMap<number, number>, rest
   };
 }
 
-/** The largest difference of a value from its fair share by weight, as a part of that share. */
+/** The largest relative deviation of a value from its weighted fair share. */
 function spreadOf(values: readonly number[], weights: readonly number[]): number {
   const total = values.reduce((sum, v) => sum + v, 0);
   const weight = weights.reduce((sum, w) => sum + w, 0);

@@ -20,16 +20,16 @@ import { plainRules } from '../../../placement/planning/rules/placement_rules.js
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { storeLoads } from '../../../placement/view/store_loads.js';
 
-/** A store that exists as numbers only. */
+/** A simulated store, which has no data. */
 export interface SimStore {
   readonly storeId: number;
   alive: boolean;
   capacityBytes: number;
-  /** What its heartbeats say of its disk, microseconds. */
+  /** The p99 sync latency that its heartbeats report, in microseconds. */
   syncP99Us: number;
 }
 
-/** What the shards of a keyspace are like, by their position. */
+/** The size and load of a keyspace's shards, by their position. */
 export interface ShardNature {
   readonly bytes?: (at: number) => number;
   readonly readsPerS?: (at: number) => number;
@@ -53,7 +53,7 @@ const tickMs = 250;
 const scheduleEveryTicks = 2;
 const heartbeatEveryTicks = 4;
 const catchUpTicks = 4;
-/** Bytes of a snapshot that a store takes in per tick. */
+/** The snapshot bytes that a store receives per tick. */
 const snapshotBytesPerTick = 16 * 1024 * 1024;
 const electionTicks = 8;
 
@@ -64,7 +64,7 @@ export interface SimOptions {
   readonly timed?: (what: 'tick' | 'round', run: () => void) => void;
 }
 
-/** The planner with stores that carry out its commands, on a clock that the test turns. */
+/** The real planner with simulated stores that execute its commands, on a clock that the test advances. */
 export class SimCluster {
   readonly state = new ClusterState();
   readonly view: ClusterView;
@@ -75,11 +75,11 @@ export class SimCluster {
   /** Shards with a replica that is catching up, and shards whose leader's store died. */
   private readonly catchingUp = new Set<SimShard>();
   private readonly leaderless = new Set<SimShard>();
-  /** Leaderships handed over by command. */
+  /** The number of leader transfers. */
   transfers = 0;
   /** When the last operator ran. */
   lastBusyMs = 0;
-  /** Replicas that were made on a store after the beginning, by shard. */
+  /** The number of replicas created after the initial placement, by shard. */
   readonly arrivals = new Map<number, number>();
   balancing = true;
   private readonly timed: NonNullable<SimOptions['timed']>;
@@ -87,7 +87,7 @@ export class SimCluster {
   private readonly inbox: { readonly storeId: number; readonly command: StoreCommand }[] = [];
   private ticks = 0;
 
-  /** timed: runs each tick and each round of the planner, so that a benchmark can look at its clock. */
+  /** `options.timed` wraps each tick and round of the planner, so that a benchmark can time them. */
   constructor(options: SimOptions = {}) {
     this.timed = options.timed ?? ((_what, run) => run());
     this.random = new Prng(options.seed ?? 1);
@@ -175,7 +175,7 @@ export class SimCluster {
     }
   }
 
-  /** The store stops, with everything on it. */
+  /** Stops the store and all of its replicas. */
   kill(storeId: number): void {
     must(this.stores.get(storeId), 'the store').alive = false;
     this.view.sessionEnded(storeId);
@@ -184,12 +184,12 @@ export class SimCluster {
     }
   }
 
-  /** It comes back with what it had. */
+  /** Restarts the store with its data. */
   revive(storeId: number): void {
     must(this.stores.get(storeId), 'the store').alive = true;
   }
 
-  /** The store leads all shards of which it has a replica, as after an outage of the others. */
+  /** Makes the store the leader of all of its shards, as after an outage of the other stores. */
   leadAll(storeId: number): void {
     for (const sim of this.shards.values()) {
       if (sim.leaderStoreId !== storeId && sim.shard.replicas.some((r) => r.storeId === storeId))
@@ -201,12 +201,14 @@ export class SimCluster {
     return this.ticks * tickMs;
   }
 
-  /** Turns the clock by a number of ticks of 250 ms. */
+  /** Advances the clock by a number of ticks of 250 ms. */
   run(ticks: number): void {
     for (let i = 0; i < ticks; i++) this.tick();
   }
 
-  /** Runs until nothing is in flight and nothing new is planned for a while; the number of ticks, or -1. */
+  /**
+   * Runs until there has been no operator for `quietTicks`. Returns the number of ticks, or -1 on timeout.
+   */
   runUntilQuiet(ticksMax: number, quietTicks = 40): number {
     let quiet = 0;
     for (let i = 0; i < ticksMax; i++) {

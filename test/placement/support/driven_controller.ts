@@ -5,7 +5,7 @@ import type { Operator } from '../../../placement/operators/operator.js';
 import type { FixedView } from './fixed_view.js';
 import { fixedView } from './fixed_view.js';
 
-/** A controller over a fixed view, and what it did. */
+/** A controller on a fixed view, with a record of its commands and finished operators. */
 export interface Driven extends FixedView {
   readonly controller: OperatorController;
   readonly sent: readonly { readonly storeId: number; readonly command: StoreCommand }[];
@@ -37,7 +37,7 @@ function poolFrom(firstId: number): IdPool {
   return ids;
 }
 
-/** Over four stores and two neighbouring shards on the same two of them. */
+/** Creates a controller for four stores and two adjacent shards, both on stores 1 and 2. */
 export function driveNeighbours(): Driven {
   const shard = { replicas: { 1: 'v', 2: 'v' } as const, leader: 1, bytes: 1 };
   return drive(fixedView({ stores: [{}, {}, {}, {}], shards: [shard, shard] }));

@@ -19,15 +19,15 @@ import { storeLoads } from '../../../placement/view/store_loads.js';
 import type { StoreLoad } from '../../../placement/view/store_loads.js';
 
 /**
- * v voter, l learner, i incoming, o outgoing; with ! behind it: pending; with x: it lost data. Keys are store
- * ids.
+ * The replicas by store id. Each has a role (v voter, l learner, i incoming, o outgoing), optionally followed
+ * by `!` if it is pending or `x` if it lost data.
  */
 export type ReplicaSpec = Readonly<Record<number, string>>;
 
 export interface StoreSpec {
   /**
-   * These are up: lost: its session ended just now; mute: it misses reports; silent: disconnected; down:
-   * silent for too long.
+   * Besides the stored states, four values describe a store that is `up` but unreachable: `lost` (its session
+   * just closed), `mute` (it has missed reports), `silent` (disconnected) and `down`.
    */
   readonly state?: StoredStoreState | 'lost' | 'mute' | 'silent' | 'down';
   readonly labels?: Readonly<Record<string, string>>;
@@ -42,7 +42,7 @@ export interface StoreSpec {
 
 export interface ShardSpec {
   readonly replicas: ReplicaSpec;
-  /** Store that leads; default: the first voter's; 0: none. */
+  /** The leader's store, or 0 for no leader. The default is the store of the first voter. */
   readonly leader?: number;
   readonly target?: { readonly voters: number; readonly learners?: readonly number[] };
   /** Default: 1. */
@@ -56,11 +56,11 @@ export interface ShardSpec {
 export interface ViewSpec {
   /** Stores 1, 2, 3, ... */
   readonly stores: readonly StoreSpec[];
-  /** Shards 1, 2, 3, ..., each one after the other in its keyspace. */
+  /** Shards 1, 2, 3, ..., in key order within each keyspace. */
   readonly shards: readonly ShardSpec[];
   readonly replicaCount?: number;
   readonly rules?: PlacementRules;
-  /** Default: as many as there are. */
+  /** The default is the number of shards. */
   readonly initialShards?: number;
 }
 
@@ -72,7 +72,7 @@ const roles: Readonly<Record<string, ReplicaRole>> = {
 };
 const reportIntervalMs = 200;
 const times = { storeDisconnectMs: 1_000, storeDownMs: 10_000 };
-/** Late enough that a view which began at 0 has seen everything that rests come to an end. */
+/** Late enough that all cooldowns have expired in a view that started at 0. */
 export const nowMs = 10_000_000;
 const silenceMs: Readonly<Record<string, number>> = { mute: 500, silent: 5_000, down: 50_000 };
 const storedStates: readonly StoredStoreState[] = ['up', 'maintenance', 'draining', 'tombstone'];
@@ -86,7 +86,7 @@ export interface FixedView {
   readonly context: (changed?: Partial<MoveLimits & ShardSizes>) => PlanningContext;
 }
 
-/** A cluster as a table says it, at rest. Replica ids are 100 × shard + store. */
+/** Builds a static cluster from a specification. Replica ids are 100 × shard id + store id. */
 export function fixedView(spec: ViewSpec): FixedView {
   const state = new ClusterState();
   const view = new ClusterView({ state: () => state, leaders: new LeaderTable(), times, sinceMs: 0 });
@@ -94,7 +94,7 @@ export function fixedView(spec: ViewSpec): FixedView {
   const heard = spec.stores.flatMap((store, i) =>
     heartbeatTimes(store).map((atMs) => ({ atMs, storeId: i + 1, store })),
   );
-  // The view's clock does not go back.
+  // The view's clock cannot go backwards.
   heard.sort((a, b) => a.atMs - b.atMs);
   for (const { atMs, storeId, store } of heard) {
     view.setTime(atMs);
@@ -128,7 +128,7 @@ export function fixedView(spec: ViewSpec): FixedView {
   };
 }
 
-/** Position of the shard that comes after this one in its keyspace; -1: none. */
+/** Returns the position of the next shard in the same keyspace, or -1 if there is none. */
 function nextOf(shards: readonly ShardSpec[], at: number): number {
   return shards.findIndex((shard, i) => i > at && (shard.keyspace ?? 1) === (shards[at]?.keyspace ?? 1));
 }

@@ -7,10 +7,7 @@ import type { PlacementRules } from '../../../placement/planning/rules/placement
 import type { LabelRule } from '../../../src/gen/skerry/v1/admin.js';
 import type { ReplicaSpec, ShardSpec, StoreSpec, ViewSpec } from './fixed_view.js';
 
-/**
- * The files under test/placement/cases, as its FORMAT.md describes them. Anything that the format does not
- * know is an error.
- */
+/** Reads the files in test/placement/cases, which FORMAT.md there describes. Unknown keys are errors. */
 const directory = join('test', 'placement', 'cases');
 
 const labels = z.record(z.string(), z.union([z.string(), z.array(z.string())]));
@@ -54,9 +51,9 @@ export interface PlacementCase {
   readonly view: ViewSpec;
   readonly limits: Readonly<Record<string, number>>;
   readonly perStore: number;
-  /** Of a checker: what it finds of the first shard. */
+  /** For a checker case, the expected result for the first shard. */
   readonly finds: string | undefined;
-  /** Of a scheduler. */
+  /** For a scheduler case, the expected plans. */
   readonly plans: readonly string[] | undefined;
 }
 
@@ -67,7 +64,7 @@ export interface CaseFile {
   readonly cases: readonly PlacementCase[];
 }
 
-/** @throws ZodError, YAMLParseError, or an Error that names what is not understood */
+/** @throws ZodError, YAMLParseError, or an Error that names the invalid value */
 export function readCaseFiles(): CaseFile[] {
   const files = readdirSync(directory).filter((name) => name.endsWith('.yaml'));
   return files.sort().map((file) => {
@@ -126,7 +123,9 @@ function shardsOf(raw: RawCase['shards'][number]): ShardSpec[] {
   return Array.from({ length: times }, () => shard);
 }
 
-/** `1 2 3l 4v!`: store ids, each with its role (a voter without one) and its condition. */
+/**
+ * Parses a list such as `1 2 3l 4v!`: store ids, each with an optional role (default voter) and condition.
+ */
 function replicasOf(text: string): ReplicaSpec {
   const replicas: Record<number, string> = {};
   for (const word of text.split(' ')) {

@@ -9,8 +9,8 @@ import { PlacementMachine } from '../../../src/testing/machines/placement_machin
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 
 /**
- * Placement members on a virtual clock, network and disk, without stores. A process that ends itself fails
- * the test.
+ * Placement members on a virtual clock, network and disk, without stores. The test fails if a process exits
+ * on a fatal error.
  */
 export class PlacementGroup {
   readonly clock = new VirtualClock();
@@ -19,7 +19,7 @@ export class PlacementGroup {
   private readonly around: MachineEnvironment;
   private readonly callers = new VirtualRuntime(this.clock, 99);
 
-  /** A process ended itself. */
+  /** Called when a process exits on a fatal error. */
   onUnexpected: (error: Error) => void = (error) => {
     throw error;
   };
@@ -66,7 +66,7 @@ export class PlacementGroup {
     return this.machines.filter((machine) => machine.member !== null);
   }
 
-  /** A machine for a member that joins; it is not started. */
+  /** Creates a machine for a joining member, without starting it. */
   newMachine(): PlacementMachine {
     const number = this.machines.length + 1;
     const machine = new PlacementMachine(`placement-${number}:1`, this.around, number);
@@ -75,7 +75,7 @@ export class PlacementGroup {
     return machine;
   }
 
-  /** Until every running member knows these voters, and no others. */
+  /** Waits until each of these members sees exactly these members as voters. */
   async untilVoters(machines: readonly PlacementMachine[]): Promise<void> {
     const wanted = machines.map((machine) => machine.memberId).sort((a, b) => a - b);
     const agrees = (machine: PlacementMachine): boolean => {

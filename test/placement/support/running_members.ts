@@ -61,13 +61,13 @@ export async function startMember(
 }
 
 /**
- * Of a member among others. A log that does not sync for two election timeouts costs its member the
- * leadership, and all members share a disk with whatever else runs here, so theirs are longer than those of a
- * single member, which leads in any case.
+ * The Raft settings for a group of several members. A leader steps down if its log does not sync for two
+ * election timeouts, and the members share a disk with other processes. Their timeouts are therefore longer
+ * than those of a single member, which always leads.
  */
 export const raftOfSeveral = { tickMs: 50 };
 
-/** Starts of the members with fresh ports when someone else took one of them in the meantime. */
+/** How often to try to start the members with fresh ports, in case another process takes one of them. */
 const portAttemptsMax = 5;
 
 /** Three members on free ports. */
@@ -104,7 +104,7 @@ export function call<Q, A>(
   });
 }
 
-/** Polls until it holds; the deadline is a guard against hanging only. */
+/** Polls until the condition holds. The deadline only guards against hangs. */
 export async function until(what: string, holds: () => boolean | Promise<boolean>, timeoutMs = 30_000): Promise<void> {
   const deadline = Date.now() + timeoutMs;
   while (!(await holds())) {

@@ -48,7 +48,7 @@ export class ScriptedCluster {
     return this.world.clusterId;
   }
 
-  /** A store that registers under this name, and connects. */
+  /** Registers a store under this name and connects it. */
   async addStore(name: string, labels: Label[] = []): Promise<ScriptedStore> {
     const address = `${name}:1`;
     const request = { address, labels, engine: 'script', directoryId: name, supportedVersions };
@@ -71,7 +71,7 @@ export class ScriptedCluster {
     return channel;
   }
 
-  /** Calls a member, the leader unless another one is named. What the request leaves out has its default. */
+  /** Calls a member, by default the leader. Omitted request fields have their default values. */
   call<Request extends object, Reply>(
     method: Method<Request, Reply>,
     part: Partial<Request>,
@@ -80,7 +80,7 @@ export class ScriptedCluster {
     return this.group.clock.resolve(this.begin(method, part, machine));
   }
 
-  /** The same without letting time pass. */
+  /** Like call(), but does not advance the clock. */
   begin<Request extends object, Reply>(
     method: Method<Request, Reply>,
     part: Partial<Request>,
@@ -90,7 +90,7 @@ export class ScriptedCluster {
     return this.channel(machine).unary(method, request, { timeoutMs: 30_000 });
   }
 
-  /** Lets time pass until it holds. */
+  /** Advances the clock until the condition holds. */
   async until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
     for (let looks = 0; !(await holds()); looks++) {
       if (looks === looksMax) throw new Error(`never: ${what}`);
@@ -109,7 +109,7 @@ export class ScriptedCluster {
   }
 }
 
-/** What kind of refusal it is, with its reason if it has one. */
+/** Returns the kind of an error, followed by its reason if it has one. */
 export function reasonOf(error: TypedError | undefined): string {
   const detail = error?.detail;
   if (detail === undefined) return 'none';

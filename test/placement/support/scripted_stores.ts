@@ -30,7 +30,7 @@ interface Led {
   term: number;
 }
 
-/** What scripted stores share. */
+/** The state that scripted stores share. */
 export interface World {
   readonly clusterId: number;
   readonly runtime: Runtime;
@@ -41,26 +41,24 @@ export interface World {
 const beatMs = 250;
 
 /**
- * Stores as placement sees them, without the real store: they register, keep a session, and apply commands to
- * a shared table of shards. They can be told to misbehave. Real stores are in the cluster tests.
+ * A fake store that implements only the protocol with placement. It keeps a session and applies commands to a
+ * shared table of shards. Tests can make it misbehave. The cluster tests use real stores.
  */
 export class ScriptedStore {
   supportedVersions: VersionRange | undefined = supportedVersions;
   clusterVersion = initialClusterVersion;
-  /** False: the store ignores the cluster versions that placement announces. */
+  /** If false, the store ignores the cluster versions that placement announces. */
   recordsVersion = true;
   readonly storeId: number;
   readonly commands: StoreCommand[] = [];
   readonly responses: StoreSessionResponse[] = [];
-  /** Commands of these kinds are taken and not carried out. */
+  /** Commands of these kinds are received but not executed. */
   readonly ignored = new Set<string>();
-  /** The checksum of every replica here. */
+  /** The checksum that every replica on this store reports. */
   checksum = 7;
-  /** What its heartbeats name as damaged. */
+  /** The replicas that its heartbeats report as corrupt. */
   quarantined: HeldReplica[] = [];
-  /**
-   * Which list of the placement members it says that it has; undefined: it is of a version that does not say.
-   */
+  /** The member list version that it reports. If undefined, it acts like a release that reports none. */
   membersVersion: number | undefined = undefined;
   raftTiming: RaftTiming | undefined = undefined;
   ended = false;
@@ -69,7 +67,7 @@ export class ScriptedStore {
   private stream: RpcStream<StoreSessionRequest> | null = null;
   private beat: TimerHandle | null = null;
 
-  /** Of a store that placement has registered. */
+  /** The store must already be registered with placement. */
   constructor(world: World, storeId: number, address: string) {
     this.address = address;
     this.world = world;
@@ -90,7 +88,7 @@ export class ScriptedStore {
     this.beat = this.world.runtime.every(beatMs, () => this.send({ store: this.storeReport() }));
   }
 
-  /** The newest list of the placement members that it was sent. */
+  /** The version of the newest member list that it has received. */
   get listSent(): number {
     return Math.max(0, ...this.responses.map(({ memberList }) => memberList?.version ?? 0));
   }
@@ -170,9 +168,9 @@ export class ScriptedStore {
   }
 
   /**
-   * Null: this store does not lead the shard, there is none, or not any more as of this epoch. As with real
-   * stores, the command came too late then: placement sends one again that is not answered for some seconds,
-   * which may be just when it was carried out.
+   * Returns the shard if this store leads it and the epoch matches, and otherwise null. As with real stores,
+   * a command can arrive late: placement resends a command after a few seconds without a response, possibly
+   * just as the first one is executed.
    */
   private ledHere(shardId: number, epoch?: Epoch): Led | null {
     const at = this.world.shards.get(shardId);
@@ -181,7 +179,7 @@ export class ScriptedStore {
     return epoch === undefined || (confVer === epoch.confVer && version === epoch.version) ? at : null;
   }
 
-  /** Every connected store answers for its replica. */
+  /** Every connected store reports the checksum of its replica. */
   private verify({ shardId, checkId }: VerifyShard): void {
     for (const { replicaId, storeId } of this.world.shards.get(shardId)?.shard.replicas ?? []) {
       const store = must(this.world.stores.get(storeId), 'the store');
@@ -190,7 +188,7 @@ export class ScriptedStore {
     }
   }
 
-  /** Makes this store the leader of a shard, with a report. */
+  /** Makes this store the leader of a shard, and reports that. */
   lead(shard: Shard, term: number): void {
     this.world.shards.set(shard.shardId, { shard, leaderStoreId: this.storeId, term });
     this.send({ shards: [this.reportOf(shard.shardId)] });
@@ -228,7 +226,7 @@ export class ScriptedStore {
     this.lead({ ...at.shard, endKey: splitKey, epoch }, at.term);
   }
 
-  /** Every replica here, as if each were up to date. */
+  /** Reports every replica on this store as up to date. */
   private survey(surveyId: number): void {
     const replicas = [...this.world.shards.values()].flatMap(({ shard, term }) => {
       const own = shard.replicas.find((r) => r.storeId === this.storeId);
@@ -243,7 +241,7 @@ export class ScriptedStore {
     this.lead({ ...shard, epoch, replicas: [{ replicaId, storeId: this.storeId, role: ReplicaRole.VOTER }] }, term + 1);
   }
 
-  /** All at once: real stores need some time. */
+  /** Merges instantly, unlike real stores. */
   private merge({ shardId, epoch, targetShardId }: MergeShard): void {
     const { shards } = this.world;
     const source = this.ledHere(shardId, epoch);
@@ -261,7 +259,7 @@ export class ScriptedStore {
     this.lead({ ...at.shard, startKey, endKey, epoch: { confVer, version }, merge }, at.term);
   }
 
-  /** Merges happen all at once here, so there is none under way. */
+  /** Merges are instant here, so none is in progress. This only advances the version. */
   private cancelMerge({ shardId, epoch }: CancelMerge): void {
     const at = this.world.shards.get(shardId);
     if (at?.leaderStoreId !== this.storeId || at.shard.epoch?.version !== epoch?.version) return;

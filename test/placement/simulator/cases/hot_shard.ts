@@ -11,8 +11,8 @@ export const hotShard: SimCase = {
   prepare(scale, options) {
     const cluster = new SimCluster(options);
     for (let i = 0; i < scale.stores; i++) cluster.addStore();
-    // Which shards the first store leads is known only once they are placed, so a cold twin of the cluster is
-    // asked.
+    // The shards that store 1 leads are known only after placement, so look them up in an identical cluster
+    // without load.
     const twin = evenCluster(scale, {});
     const led = new Set(twin.view.leaders.ledBy(1));
     const order = [...twin.shards.values()].map(({ shard }) => led.has(shard.shardId));
