@@ -4,14 +4,14 @@ import t, { type Test } from 'tap';
 import { SkerryLevel } from '../../src/adapters/abstract_level.js';
 import { kvFor } from './support.js';
 
-/** The suite that abstract-level brings along for its implementations, on real servers. */
+/** Runs the conformance suite of abstract-level against real servers. */
 
 const kv = await kvFor(t);
 let databases = 0;
 
 type Run = (t: object) => unknown;
 
-/** The suite is written for tape, whose names for assertions are others. */
+/** Adapts tap to the assertion names of tape, for which the suite is written. */
 function asTape(t: Test): object {
   return {
     plan: (n: number) => t.plan(n),

@@ -7,7 +7,7 @@ import { SkerryStore } from '../../src/adapters/express_session.js';
 import type { Kv } from '../../src/client/index.js';
 import { kvFor } from './support.js';
 
-/** express-session itself in HTTP servers, on real servers. */
+/** Runs the real express-session in HTTP servers, against a real cluster. */
 
 const kv = await kvFor(t);
 
@@ -43,7 +43,7 @@ async function browserOf(
   };
 }
 
-t.test('a session lives from request to request, until it is destroyed', async (t) => {
+t.test('a session persists across requests until it is destroyed', async (t) => {
   const entries = kv.at('sessions', 'visits');
   const get = await browserOf(t, entries, { cookie: { maxAge: 60_000 } }, (session, { url }) => {
     if (url === '/out') return new Promise((resolve) => session.destroy(() => resolve('bye')));
@@ -58,7 +58,7 @@ t.test('a session lives from request to request, until it is destroyed', async (
   t.equal(await get('/'), 1);
 });
 
-t.test('a session whose cookie ends with the browser lives for the time of the store', async (t) => {
+t.test('a session with a browser-session cookie uses the TTL of the store', async (t) => {
   const entries = kv.at('sessions', 'browser');
   const get = await browserOf(t, entries, { cookie: { maxAge: 60_000 } }, (session) => {
     Object.assign(session.cookie, { expires: false });
@@ -68,7 +68,7 @@ t.test('a session whose cookie ends with the browser lives for the time of the s
   for await (const { expiresAt } of entries.list({})) t.ok((expiresAt ?? 0) > Date.now() + 3_600_000);
 });
 
-t.test('a request that changes only the life of the cookie changes it for good', async (t) => {
+t.test('a request that changes only the cookie lifetime persists the change', async (t) => {
   const entries = kv.at('sessions', 'remembered');
   const get = await browserOf(t, entries, { cookie: { maxAge: 60_000 }, rolling: true }, (session, { url }) => {
     if (url === '/in') session.visits = 1;
@@ -82,7 +82,7 @@ t.test('a request that changes only the life of the cookie changes it for good',
   }
 });
 
-t.test('a request that began before the life changed does not change it back', async (t) => {
+t.test('a request that began before a lifetime change does not revert it', async (t) => {
   const entries = kv.at('sessions', 'overlapping');
   let began = (): void => undefined;
   let release = (): void => undefined;
@@ -107,7 +107,7 @@ t.test('a request that began before the life changed does not change it back', a
   for await (const { expiresAt } of entries.list({})) t.ok((expiresAt ?? 0) > Date.now() + 3_000_000);
 });
 
-t.test('a session that is read and written back keeps the life of its cookie', async (t) => {
+t.test('a session that is read and written back keeps its cookie lifetime', async (t) => {
   const entries = kv.at('sessions', 'written');
   const get = await browserOf(t, entries, { cookie: { maxAge: 60_000 } }, (session) => (session.visits = 1));
   await get('/');

@@ -5,14 +5,14 @@ import t, { type Test } from 'tap';
 import { KeyvSkerry } from '../../src/adapters/keyv.js';
 import { kvFor } from './support.js';
 
-/** The suite that Keyv publishes for its stores, on real servers. */
+/** Runs the conformance suite of Keyv against real servers. */
 
 const kv = await kvFor(t);
 
 type Expect = Record<`to${string}`, (wanted?: unknown) => unknown>;
 type Run = (t: { expect: (value: unknown) => Expect }) => unknown;
 
-/** What the suite uses of vitest, for which it is written. */
+/** Emulates the parts of vitest that the suite uses. */
 function vitestFor(t: Test): object {
   const before: (() => Promise<void>)[] = [];
   const after: (() => Promise<void>)[] = [];
@@ -53,7 +53,7 @@ for (const [name, suite] of Object.entries({
   });
 }
 
-t.test('cache-manager keeps its entries there, with their time to live', async (t) => {
+t.test('cache-manager stores entries with their TTL', async (t) => {
   const entries = kv.at('cache');
   const cache = createCache({ stores: [new Keyv({ store: new KeyvSkerry(entries), throwOnErrors: true })] });
   let calls = 0;
@@ -70,7 +70,7 @@ t.test('cache-manager keeps its entries there, with their time to live', async (
   t.equal(await cache.get('b'), undefined);
 });
 
-t.test('an error is no miss with throwOnErrors', async (t) => {
+t.test('with throwOnErrors, an error is not reported as a miss', async (t) => {
   const cache = new Keyv({ store: store(), throwOnErrors: true });
   await t.rejects(cache.set('x'.repeat(5_000), 1), { code: 'INVALID_ARGUMENT' });
   await t.rejects(cache.get('x'.repeat(5_000)), { code: 'INVALID_ARGUMENT' });

@@ -3,7 +3,7 @@ import t from 'tap';
 import { runCoordinator } from '../../src/adapters/node_cron.js';
 import { kvsFor } from './support.js';
 
-/** node-cron itself in three replicas of a service, each with a connection of its own. */
+/** Runs the real node-cron in three replicas of a service, each with its own connection. */
 
 t.test('each run of a job happens in one of three replicas', async (t) => {
   const runs: string[] = [];

@@ -5,7 +5,7 @@ import { SimWorld } from '../client/support/sim_world.js';
 
 const world = await SimWorld.start({});
 
-await world.test(t, 'a process that was cut off does not do a run again', async (t, kv) => {
+await world.test(t, 'a partitioned process does not repeat a run', async (t, kv) => {
   const lease = 5_000;
   const late = await connect(world.options(world.newProcess(), 'late'));
   await late.get('warm');

@@ -3,7 +3,7 @@ import t from 'tap';
 import { RateLimiterSkerry } from '../../src/adapters/rate_limiter_flexible.js';
 import { kvsFor } from './support.js';
 
-/** rate-limiter-flexible itself in several processes' place, on real servers. */
+/** Runs the real rate-limiter-flexible against real servers. Each client stands for one process. */
 
 const clients = await kvsFor(t, 3);
 
@@ -12,7 +12,7 @@ function limiters(name: string, options: { points: number; duration: number; blo
   return clients.map((kv) => new RateLimiterSkerry({ storeClient: kv.at('limits', name), ...options }));
 }
 
-t.test('processes that count at the same time share the points, to the last one', async (t) => {
+t.test('concurrent processes share the points exactly', async (t) => {
   const all = limiters('shared', { points: 50, duration: 3_600 });
   const calls = all.flatMap((limiter) => Array.from({ length: 40 }, () => limiter.consume('a')));
   const outcomes = await Promise.allSettled(calls);
@@ -29,19 +29,19 @@ t.test('a new window begins when the old one has expired', async (t) => {
   const refused = await limiter.consume('a').catch((reason: unknown) => reason);
   if (!(refused instanceof RateLimiterRes)) throw refused;
   await new Promise((resolve) => setTimeout(resolve, refused.msBeforeNext + 1));
-  // Its clock is that of the store.
+  // The window expires by the store's clock, so poll.
   for (let answer = null; answer === null;) answer = await limiter.consume('a').catch(() => null);
   t.match(await limiter.get('a'), { consumedPoints: 1 });
 });
 
-t.test('a block that begins during a burst lets nobody else through', async (t) => {
+t.test('a block that begins during a burst rejects all further requests', async (t) => {
   const all = limiters('burst', { points: 10, duration: 60, blockDuration: 60 });
   const calls = Array.from({ length: 100 }, () => all.map((limiter) => limiter.consume('a'))).flat();
   const outcomes = await Promise.allSettled(calls);
   t.equal(outcomes.filter(({ status }) => status === 'fulfilled').length, 10);
 });
 
-t.test('points are given back, set, blocked and deleted for all', async (t) => {
+t.test('rewarding, setting, blocking and deleting points affects all processes', async (t) => {
   const [one, two] = limiters('changes', { points: 5, duration: 0 });
   if (one === undefined || two === undefined) throw new Error('no limiters');
   await one.consume('a', 3);

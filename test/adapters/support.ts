@@ -5,7 +5,7 @@ interface Owner {
   teardown(fn: () => Promise<void> | void): unknown;
 }
 
-/** Connects as many processes to a cluster with nothing in it. All of it ends with the test. */
+/** Starts an empty cluster and connects `count` clients. Everything is stopped when the test ends. */
 export async function kvsFor(t: Owner, count: number): Promise<Kv[]> {
   const cluster = await startCluster();
   t.teardown(() => cluster.stop());

@@ -4,13 +4,13 @@ import { createStorage, type Storage } from 'unstorage';
 import { skerryDriver } from '../../src/adapters/unstorage.js';
 import { kvFor } from './support.js';
 
-/** unstorage itself on its driver, on real servers. */
+/** Runs the real unstorage with the Skerry driver, against real servers. */
 
 const kv = await kvFor(t);
 let storages = 0;
 const empty = (): Storage => createStorage({ driver: skerryDriver(kv.at('storage', storages++)) });
 
-t.test('items come back with the type they had', async (t) => {
+t.test('items keep their types', async (t) => {
   const storage = empty();
   t.equal(await storage.hasItem('a:b'), false);
   t.equal(await storage.getItem('a:b'), null);
@@ -27,7 +27,7 @@ t.test('items come back with the type they had', async (t) => {
   t.equal(await storage.hasItem('a:b'), false);
 });
 
-t.test('many at a time, in the order that was asked for', async (t) => {
+t.test('batch calls return items in the requested order', async (t) => {
   const storage = empty();
   await storage.setItems([
     { key: 'n:1', value: 'one' },
@@ -40,7 +40,7 @@ t.test('many at a time, in the order that was asked for', async (t) => {
   ]);
 });
 
-t.test('keys by base and depth, of this mount alone', async (t) => {
+t.test('lists keys by base and depth, only within the mount', async (t) => {
   const storage = empty();
   const other = skerryDriver(kv.at('storage', 'other'));
   storage.mount('other', other);
@@ -65,7 +65,7 @@ t.test('an item expires after its own ttl, or that of the driver', async (t) => 
   t.same([await secondsLeft('a'), await secondsLeft('b')], [3_600, 60]);
 });
 
-t.test('watch() tells what others write, and nothing after unwatch()', async (t) => {
+t.test('watch() reports writes by other clients, and nothing after unwatch()', async (t) => {
   const entries = kv.at('storage', 'watched');
   await entries.set('before', 'x');
   const storage = createStorage({ driver: skerryDriver(entries) });
@@ -87,7 +87,7 @@ t.test('watch() tells what others write, and nothing after unwatch()', async (t)
   t.equal(events.length, 2);
 });
 
-t.test('a watch that cannot go on ends with a warning, and the application goes on', async (t) => {
+t.test('a failed watch ends with a warning, and the application continues', async (t) => {
   const entries = kv.at('storage', 'unreadable');
   const storage = createStorage({ driver: skerryDriver(entries) });
   await storage.watch(() => undefined);

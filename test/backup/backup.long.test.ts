@@ -8,7 +8,7 @@ import { AdminClient, MetaClient, SkerryClient } from '../../src/client/index.js
 import { clusterFor, eventually, shardId, shardsOf } from '../cluster/support.js';
 import { type Ended, runSkerry } from '../cli/support/run_skerry.js';
 
-// Real processes take their time on a busy machine.
+// Real processes can be slow on a busy machine.
 t.setTimeout(280_000);
 
 const cluster = await clusterFor(t, { stores: 4 });
@@ -42,7 +42,7 @@ async function entriesOf(keyspace: string): Promise<Map<string, string>> {
   return found;
 }
 
-t.test('a backup of a busy cluster has all that was acknowledged before', async (t) => {
+t.test('a backup of a busy cluster contains all previously acknowledged writes', async (t) => {
   await Promise.all([...before].map(([key, value]) => client.set(key, value)));
   await client.set('key-0-short', 'x', { expireInMs: 1_000 });
   await client.set('key-0-long', 'x', { expireInMs: 3_600_000 });
@@ -55,7 +55,7 @@ t.test('a backup of a busy cluster has all that was acknowledged before', async 
       await client.batchWrite(mutations, { atomic: true, timeoutMs: 60_000 });
     }
   });
-  // The reading is slow enough for all of this to come meanwhile.
+  // The rate limit makes the backup slow enough for all these events to happen during it.
   const creating = backup('create', '--to', place, '--bytes-per-second', '400000');
   const shards = await shardsOf(admin, 'default');
   await admin.splitShard({
@@ -83,7 +83,7 @@ t.test('a backup of a busy cluster has all that was acknowledged before', async 
   t.match(again, { code: exitCodes.conflict, stderr: /ALREADY_EXISTS/ });
 });
 
-t.test('users and metadata come back on demand', async (t) => {
+t.test('users and metadata are restored on request', async (t) => {
   const meta = await MetaClient.connect(cluster.connection);
   await meta.set('flag', 'on');
   await admin.setUser('web', ['admin']);
@@ -111,7 +111,7 @@ t.test('an incremental backup writes what has changed', async (t) => {
   t.match((await backup('verify', '--from', place)).stderr, /is intact/);
 });
 
-t.test('damage is found and named', async (t) => {
+t.test('verify detects and names corrupt and missing chunks', async (t) => {
   const chunks = readdirSync(join(place, 'chunks'), { recursive: true, withFileTypes: true }).filter((f) => f.isFile());
   const [flipped, missing] = chunks.map(({ parentPath, name }) => ({ path: join(parentPath, name), name }));
   const { path, name } = must(flipped, 'a chunk');
@@ -125,7 +125,7 @@ t.test('damage is found and named', async (t) => {
   t.match(verified.stderr, new RegExp(`${must(missing, 'another chunk').name} is missing`));
 });
 
-t.test('a backup that failed is a finding until the next one is whole', async (t) => {
+t.test('a failed backup is a health problem until the next one succeeds', async (t) => {
   const health = async (): Promise<string> => (await runSkerry(['cluster', 'health'], { env })).stdout.toString();
   const json = await runSkerry(['cluster', 'health', '--output', 'json'], { env });
   const report = JSON.parse(json.stdout.toString()) as { health: string; healthy: boolean; sound: boolean };

@@ -39,7 +39,7 @@ function placeFor(t: { teardown(fn: () => void): unknown }): string {
   return place;
 }
 
-t.test('a directory has whole files by name', async (t) => {
+t.test('a directory target stores whole files by name', async (t) => {
   const place = placeFor(t);
   const target = openTarget(place, {});
   t.same(await target.list('chunks'), []);
@@ -54,13 +54,13 @@ t.test('a directory has whole files by name', async (t) => {
   await t.rejects(openTarget(join(place, 'chunks/aa/two'), {}).put('x', Buffer.alloc(0)), { code: 'PLACE' });
 });
 
-t.test('places that cannot be are refused with the cure', async (t) => {
+t.test('invalid locations are rejected with a hint', async (t) => {
   t.throws(() => openTarget('ftp://host/x', {}), { code: 'PLACE', message: /a directory or an s3/ });
   t.throws(() => openTarget('s3://', {}), { code: 'PLACE', message: /specify a bucket/ });
   t.throws(() => openTarget('s3://bucket', {}), { code: 'PLACE', message: /AWS_ACCESS_KEY_ID/ });
 });
 
-t.test('old backups go, with the chunks that only they have', async (t) => {
+t.test('pruning removes old backups and the chunks that only they use', async (t) => {
   const place = placeFor(t);
   const target = openTarget(place, {});
   for (const letter of ['a', 'b', 'c']) await target.put(chunkName(hash(letter)), Buffer.from(letter));
@@ -79,7 +79,7 @@ t.test('old backups go, with the chunks that only they have', async (t) => {
   t.ok(new BackupError('CLOCK', 'x') instanceof Error);
 });
 
-t.test('a backup cuts the keys where the last one did', async (t) => {
+t.test('a backup reuses the chunk boundaries of the previous one', async (t) => {
   const known = new KnownChunks(manifestWith(hash('a'), hash('b')).keyspaces);
   t.match(known.at(Buffer.from([0])), { chunk: { sha256: hash('a') }, next: Buffer.from([1]) });
   t.match(known.at(Buffer.from([1])), { chunk: { sha256: hash('b') }, next: Buffer.alloc(0) });

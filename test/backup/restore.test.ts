@@ -10,7 +10,7 @@ import { linesOf, recordOf } from '../../src/cli/commands/kv_transfer.js';
 import { AdminClient, type KeyEntry, MetaClient, SkerryClient } from '../../src/client/index.js';
 import { startCluster, type TestCluster } from '../../src/testing/index.js';
 
-/** A place in memory. */
+/** An in-memory backup target. */
 function memoryTarget(): BackupTarget {
   const files = new Map<string, Buffer>();
   return {
@@ -43,12 +43,12 @@ async function entriesOf(client: SkerryClient): Promise<KeyEntry[]> {
   return entries;
 }
 
-t.test('all keys come back but locks and the places of those who wait for them', async (t) => {
+t.test('all keys are restored except locks and their wait queues', async (t) => {
   const { cluster, saved } = await clusterFor(t);
   const kv = await cluster.connect();
   await kv.set(['a', 1], 'x');
   const bytes = Buffer.from('00ff80fe0a', 'hex');
-  // The first bytes of locks and of places, and those that Deno's queue has.
+  // These include the first bytes of locks, of wait queue entries, and of the Deno KV queue.
   const keys = ['00', 'fa', 'fa026100', 'fb01', 'fc', 'ff01', 'ffff'].map((hex) => Buffer.from(hex, 'hex'));
   for (const key of keys) await kv.raw.set(key, bytes, { tag: 200 });
   await kv.raw.set(Buffer.from('fa0262', 'hex'), bytes, { expireInMs: 3_600_000 });
@@ -81,14 +81,14 @@ t.test('all keys come back but locks and the places of those who wait for them',
   await waiting;
 });
 
-t.test('an export has no line that an import refuses', async (t) => {
-  // In text a zero takes six characters.
+t.test('import accepts every line of an export', async (t) => {
+  // JSON escapes a zero byte as six characters.
   const value = Buffer.alloc(valueBytesMax);
   const entry = { key: Buffer.alloc(keyBytesMax, 'k'), value, tag: 0, expiresAtMs: 0, revision: 1 };
   for await (const line of linesOf(Readable.from([entry]))) t.ok(recordOf(line, 1, false).value.equals(value));
 });
 
-t.test('of two backups that begin at the same moment one is made', async (t) => {
+t.test('only one of two simultaneous backups runs', async (t) => {
   const { cluster, saved } = await clusterFor(t);
   const kv = await cluster.connect();
   await kv.set('a', '1');
@@ -114,7 +114,7 @@ t.test('no backup begins while another one removes chunks', async (t) => {
   const remove = async (name: string): Promise<void> => {
     if (name.startsWith(chunkFolder)) {
       chunks++;
-      // For longer than an interrupted backup is silent.
+      // Wait for longer than the timeout after which a backup counts as interrupted.
       await cluster.advance(120_000);
       await t.rejects(createBackup(saved, target, { ...whole, incremental: true }), { code: 'RUNNING' });
     }
@@ -126,7 +126,7 @@ t.test('no backup begins while another one removes chunks', async (t) => {
   t.same(await backupNames(target, true), []);
 });
 
-t.test('a backup is the newest one, whatever the clock was when others were made', async (t) => {
+t.test('a new backup sorts last, even if earlier ones had a wrong clock', async (t) => {
   const { cluster, saved } = await clusterFor(t);
   const target = memoryTarget();
   const { name, manifest } = await createBackup(saved, target, whole);
@@ -135,7 +135,7 @@ t.test('a backup is the newest one, whatever the clock was when others were made
   await writeManifest(target, future, { ...manifest, endedAt: '2099-01-01T00:00:00.000Z' }, true);
   let looks = 0;
   const get: BackupTarget['get'] = (file) => {
-    // It waits whether somebody still writes this one.
+    // The backup waits to see whether this draft is still being updated.
     if (file.endsWith('.part.json') && looks++ === 0) setImmediate(() => void cluster.advance(60_000));
     return target.get(file);
   };
@@ -144,7 +144,7 @@ t.test('a backup is the newest one, whatever the clock was when others were made
   t.same([await backupNames(target), await backupNames(target, true)], [[next.name], []]);
 });
 
-t.test('a backup leaves everything there if another one began while it stood still', async (t) => {
+t.test('a backup prunes nothing if another one started while it was paused', async (t) => {
   const { saved } = await clusterFor(t);
   const target = memoryTarget();
   const first = await createBackup(saved, target, whole);
@@ -157,7 +157,7 @@ t.test('a backup leaves everything there if another one began while it stood sti
   t.same(await backupNames(target), [first.name, second.name]);
 });
 
-t.test('a keyspace that is dropped while others are copied is left out, also if there is a new one', async (t) => {
+t.test('a keyspace that is dropped during a backup is skipped, even if it is recreated', async (t) => {
   const { saved } = await clusterFor(t);
   for (const name of ['gone', 'other']) await saved.admin.createKeyspace(name, { replicas: 1, wait: true });
   const connect = async (keyspace: string): Promise<SkerryClient> => {

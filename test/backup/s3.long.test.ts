@@ -24,7 +24,7 @@ function accepts(port: number): Promise<true | null> {
   });
 }
 
-t.test('a bucket has whole files by name', { skip }, async (t) => {
+t.test('an S3 target stores whole files by name', { skip }, async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'skerry-s3-'));
   mkdirSync(join(directory, 'bucket'));
   const [port = 0] = await freePorts(1);

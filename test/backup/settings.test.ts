@@ -9,7 +9,7 @@ import { ScriptedCluster } from '../placement/support/scripted_cluster.js';
 const none = Buffer.alloc(0);
 const grant = (keyspaceId: number) => ({ permission: Permission.READ, keyspaceId, prefix: none });
 
-t.test('users come back with roles and tokens, and nobody who exists is changed', async (t) => {
+t.test('users are restored with their roles and tokens, and existing users are unchanged', async (t) => {
   const { group, ...before } = await clusterWith('orders', 'gone');
   const admin = await group.admin();
   const [orders = 0, gone = 0] = before.ids;
@@ -52,7 +52,7 @@ t.test('users come back with roles and tokens, and nobody who exists is changed'
   t.same((await clock.resolve(other.accessRules())).tokens[0]?.hash, none, 'only a backup asks for hashes');
 });
 
-t.test('the metadata table comes back where it has no entries', async (t) => {
+t.test('only missing entries of the metadata table are restored', async (t) => {
   const { group } = await ScriptedCluster.start(0);
   const meta = await group.meta();
   for (const [key, value] of [

@@ -7,10 +7,10 @@ import { exitCodes } from '../../src/cli/command_errors.js';
 import { clusterFor } from '../cluster/support.js';
 import { type Ended, runSkerry } from './support/run_skerry.js';
 
-// Real processes take their time on a busy machine.
+// Real processes can be slow on a busy machine.
 t.setTimeout(280_000);
 
-t.test('a cluster is closed, and users get what they may do, with the commands alone', async (t) => {
+t.test('the CLI alone can enable authentication and grant permissions', async (t) => {
   const log = join(t.testdir(), 'audit.jsonl');
   const cluster = await clusterFor(t, { stores: 1, tls: true, placementFlags: ['--audit-log', log] });
   await writeCertificates({ directory: cluster.certificates, hosts: [], users: ['web'], days: 1 });

@@ -4,7 +4,7 @@ import t from 'tap';
 import { exitCodes } from '../../src/base/exit_codes.js';
 import { runSkerry } from './support/run_skerry.js';
 
-t.test('skerry cert makes what is missing, and renews only what is named', async (t) => {
+t.test('skerry cert creates missing certificates, and renews only the named ones', async (t) => {
   const dir = join(t.testdir(), 'certs');
   const cert = async (...args: string[]): Promise<{ code: number | null; said: string }> => {
     const { code, stdout, stderr } = await runSkerry(['cert', '--dir', dir, ...args]);

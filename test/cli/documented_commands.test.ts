@@ -5,7 +5,7 @@ import t from 'tap';
 import { program } from '../../src/cli/main.js';
 import { packageRoot } from '../../src/config/package_root.js';
 
-/* Pages and messages tell people what to type. Commands and flags are renamed now and then. */
+/* Checks that the commands and flags quoted in docs and messages still exist. */
 
 function filesBelow(folder: string, ending: string): string[] {
   const names = readdirSync(join(packageRoot, folder), { recursive: true, encoding: 'utf8' });
@@ -18,7 +18,7 @@ const files = [
   ...['src', 'store', 'placement'].flatMap((folder) => filesBelow(folder, '.ts')),
 ];
 
-/** What is wrong with a command line, as far as it is written out; null: nothing. */
+/** Returns the problem with a possibly incomplete command line, or null if there is none. */
 function problemOf(root: Command, line: string): string | null {
   let command = root;
   for (const word of line.split(' ').slice(1)) {
@@ -35,10 +35,10 @@ function problemOf(root: Command, line: string): string | null {
   return null;
 }
 
-t.test('every command that people are told to type is there', async (t) => {
+t.test('every documented command exists', async (t) => {
   const root = program(false);
   const nouns = root.commands.map((command) => command.name()).join('|');
-  // As far as the line, the code or the sentence goes on.
+  // Match up to the end of the line, the code span or the clause.
   const lines = new RegExp(`\\bskerry(?:\\.js)? (?:--[a-z]+ \\d+ )?(?:${nouns}) [^\`'"\\n;|,()#]*`, 'g');
   let found = 0;
   for (const file of files) {

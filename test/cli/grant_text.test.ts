@@ -4,7 +4,7 @@ import { Keyspace } from '../../src/gen/skerry/v1/meta.js';
 
 const keyspaces = [{ ...Keyspace.create(), keyspaceId: 4, name: 'orders' }];
 
-t.test('a grant reads back as it was written, with the locks of its prefix', async (t) => {
+t.test('a grant round-trips through text, and covers the locks of its prefix', async (t) => {
   const texts = ['cluster', 'metadata-read', 'read:*', 'write:orders', 'admin:orders:web/', 'read:orders:["web",7]'];
   for (const text of texts) {
     const grants = grantsOf(text, keyspaces);
@@ -17,7 +17,7 @@ t.test('a grant reads back as it was written, with the locks of its prefix', asy
   t.equal(Buffer.from(grant?.prefix ?? []).toString(), 'a:b');
 });
 
-t.test('what is no grant is refused with what was meant, perhaps', async (t) => {
+t.test('an invalid grant is rejected with a hint', async (t) => {
   const refusals: Readonly<Record<string, RegExp>> = {
     nonsense: /must begin with read, write, admin, cluster-read, cluster, recover, metadata-read, metadata$/,
     read: /read:orders, or read:\* for all$/,

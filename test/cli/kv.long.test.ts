@@ -6,7 +6,7 @@ import { exitCodes } from '../../src/cli/command_errors.js';
 import { FakeCluster, failure } from '../client/support/fake_cluster.js';
 import { type Ended, noTerminal, onTerminal, runSkerry, skerryInShell } from './support/run_skerry.js';
 
-// Real processes take their time on a busy machine.
+// Real processes can be slow on a busy machine.
 t.setTimeout(280_000);
 
 t.test('skerry kv', async (t) => {
@@ -18,7 +18,7 @@ t.test('skerry kv', async (t) => {
       ...(input === undefined ? {} : { input }),
     });
 
-  await t.test('get writes exactly the bytes that set took', async (t) => {
+  await t.test('get prints exactly the bytes that set stored', async (t) => {
     const set = await kv(['set', 'greeting', 'hällo']);
     t.equal(set.code, exitCodes.ok, set.stderr);
     t.equal(set.stdout.length, 0);
@@ -32,7 +32,7 @@ t.test('skerry kv', async (t) => {
     t.equal((await kv(['get', key, '--base64'])).stdout.toString(), `${bytes.toString('base64')}\n`);
   });
 
-  await t.test('a key without a value has an exit code of its own', async (t) => {
+  await t.test('a missing key has its own exit code', async (t) => {
     const get = await kv(['get', 'nothing']);
     t.equal(get.code, exitCodes.notFound);
     t.match(get.stderr, /no value at key nothing/);
@@ -64,7 +64,7 @@ t.test('skerry kv', async (t) => {
     t.match(run.stderr, /nowhere.*KEYSPACE_NOT_FOUND/);
   });
 
-  await t.test('an import comes out of an export as it went in, text and bytes', async (t) => {
+  await t.test('text and binary records round-trip through import and export', async (t) => {
     const directory = await mkdtemp(join(tmpdir(), 'skerry-kv-test-'));
     t.teardown(() => rm(directory, { recursive: true }));
     const lines = Array.from({ length: 500 }, (_, i) => JSON.stringify({ key: `import/${i}`, value: `value ${i}\n` }));
@@ -83,7 +83,7 @@ t.test('skerry kv', async (t) => {
     t.match(Buffer.from(first.key, 'base64').toString(), /^import\/1/);
   });
 
-  await t.test('a line that cannot be imported is named by its number', async (t) => {
+  await t.test('an import error names the line number', async (t) => {
     for (const [line, words] of [
       ['{"key": "a"', /line 2 is not JSON/],
       ['{"key": "a"}', /line 2: expected/],
@@ -96,7 +96,7 @@ t.test('skerry kv', async (t) => {
     }
   });
 
-  await t.test('a file that cannot be written or read is named in one line', async (t) => {
+  await t.test('a file error is reported in one line', async (t) => {
     await kv(['set', 'exported', 'x']);
     const lost = [
       ['export', '/nowhere/x'],
@@ -111,7 +111,7 @@ t.test('skerry kv', async (t) => {
     }
   });
 
-  await t.test('get, scan and export say in JSON what a value is, in one way', async (t) => {
+  await t.test('get, scan and export use the same JSON format for values', async (t) => {
     const values = new Map([
       ['json/text', Buffer.from('hello')],
       ['json/escaped', Buffer.from('\\x00')],
@@ -131,7 +131,7 @@ t.test('skerry kv', async (t) => {
   });
 
   await t.test(
-    'on a terminal a value ends its line, and one that is awaited is asked for',
+    'on a terminal, a value ends with a newline and a missing value is prompted for',
     { skip: noTerminal },
     async (t) => {
       const environment = { SKERRY_PLACEMENT: cluster.placement };
@@ -144,7 +144,7 @@ t.test('skerry kv', async (t) => {
     },
   );
 
-  await t.test('scan prints rows for people and for programs', async (t) => {
+  await t.test('scan prints rows as text and as JSON', async (t) => {
     await kv(['set', 'scan/a', 'one']);
     await kv(['set', 'scan/b', 'tab\there']);
     const table = (await kv(['scan', '--prefix', 'scan/', '--full-scan'])).stdout
@@ -160,9 +160,10 @@ t.test('skerry kv', async (t) => {
     t.equal((await kv(['scan', '--start', 'a'])).code, exitCodes.usage, 'a hash keyspace has no order to start in');
   });
 
-  await t.test('a write whose fate is not known has an exit code of its own', async (t) => {
+  await t.test('a write with an unknown outcome has its own exit code', async (t) => {
     cluster.trick = () => 'ignore';
-    // Enough for a process that has yet to connect on a busy machine: only what was sent may be undetermined.
+    // The timeout must let the process connect on a busy machine, because only a sent write can be
+    // undetermined.
     const run = await kv(['set', 'a', 'b', '--timeout', '6000']);
     t.equal(run.code, exitCodes.undetermined);
     t.match(run.stderr, /may or may not take effect.*UNDETERMINED/);

@@ -15,7 +15,7 @@ import {
   startSkerry,
 } from './support/run_skerry.js';
 
-// Real processes take their time on a busy machine.
+// Real processes can be slow on a busy machine.
 t.setTimeout(280_000);
 
 const cluster = await clusterFor(t, { stores: 3 });
@@ -25,7 +25,7 @@ const skerry = (...args: string[]): Promise<Ended> => runSkerry(args, { env });
 const locked = (...args: string[]): ChildProcess => startSkerry(['lock', ...args], { env, keepInput: true });
 const run = skerryInShell();
 
-/** Resolves once the command has said this. */
+/** Resolves once the command has printed `words`. */
 function said(child: ChildProcess, words: string): Promise<string> {
   let text = '';
   return new Promise((resolve, reject) => {
@@ -126,7 +126,7 @@ t.test('the job is killed if skerry is, even if it ignores SIGTERM', async (t) =
   t.same(isListed(), [false, false]);
 });
 
-t.test('what a holder writes that was stopped past its lease has no effect', async (t) => {
+t.test('writes by a holder that was paused past its lease are rejected', async (t) => {
   const job = `echo ready; read word; ${run} kv set result old --holding; echo "exit code $?"; exec sleep 1000`;
   const stopped = locked('single', '--ttl', '2000', '--', 'sh', '-c', job);
   await said(stopped, 'ready');
@@ -142,7 +142,7 @@ t.test('what a holder writes that was stopped past its lease has no effect', asy
   t.equal((await skerry('kv', 'get', 'result')).stdout.toString(), 'new');
 });
 
-t.test('writes have conditions and an expiry, and counters add up', async (t) => {
+t.test('kv commands support conditions, TTLs and counters', async (t) => {
   t.equal((await skerry('kv', 'set', 'once', '1', '--if-revision', 'none')).code, 0);
   const again = await skerry('kv', 'set', 'once', '2', '--if-revision', 'none');
   t.match(again, { code: exitCodes.conflict, stderr: /a different revision/ });

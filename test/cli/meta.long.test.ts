@@ -3,7 +3,7 @@ import { exitCodes } from '../../src/cli/command_errors.js';
 import { startMember } from '../placement/support/running_members.js';
 import { type Ended, runSkerry } from './support/run_skerry.js';
 
-// Real processes take their time on a busy machine.
+// Real processes can be slow on a busy machine.
 t.setTimeout(280_000);
 const directory = t.testdir();
 

@@ -11,7 +11,7 @@ import { ScriptedStore } from '../placement/support/scripted_stores.js';
 import { type Ended, runSkerry } from './support/run_skerry.js';
 import { supportedVersions } from '../../src/base/cluster_version.js';
 
-// Real processes take their time on a busy machine.
+// Real processes can be slow on a busy machine.
 t.setTimeout(280_000);
 const directory = t.testdir();
 

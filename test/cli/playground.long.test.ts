@@ -11,10 +11,10 @@ import { startLocalCluster } from '../../src/cli/playground/local_cluster.js';
 import { hidingPackages } from '../engine/hiding_packages.js';
 import { ended, runSkerry, skerryInShell, startSkerry } from './support/run_skerry.js';
 
-// Real processes take their time on a busy machine.
+// Real processes can be slow on a busy machine.
 t.setTimeout(280_000);
 
-/** Pids of the servers, from what the playground says at its start. */
+/** Extracts the server pids from the playground's startup messages. */
 function pidsIn(stderr: string): number[] {
   return [...stderr.matchAll(/\(pid (\d+)/g)].map((match) => Number(match[1]));
 }
@@ -28,12 +28,12 @@ function runs(pid: number): boolean {
   }
 }
 
-/** Looks every 50 ms; the test's own timeout ends a wait in vain. */
+/** Polls every 50 ms until the processes have exited. The test's timeout bounds the wait. */
 async function gone(pids: readonly number[]): Promise<void> {
   while (pids.some(runs)) await new Promise((resolve) => setTimeout(resolve, 50));
 }
 
-/** Resolves with all that was said so far once it contains the words. */
+/** Resolves with the output so far, once it contains `words`. */
 function said(child: ChildProcess, words: string): Promise<string> {
   let text = '';
   return new Promise((resolve, reject) => {
@@ -97,7 +97,7 @@ t.test('where the default engine has no binary, a playground uses another one', 
   }
 });
 
-t.test('with --tls all that it runs is encrypted, and commands have what they need', async (t) => {
+t.test('with --tls, all connections are encrypted and commands get the certificates', async (t) => {
   const skerry = skerryInShell();
   const plain = `SKERRY_TLS_CA= SKERRY_TLS_CERT= SKERRY_TLS_KEY= ${skerry} --timeout 1000 kv get a`;
   const command = `${skerry} kv set a b && ${skerry} kv get a && ${plain}`;
@@ -150,7 +150,7 @@ t.test('a playground that cannot start says why', async (t) => {
   t.match(run.stderr, file);
 });
 
-t.test('free ports are free and different', async (t) => {
+t.test('free ports are available and distinct', async (t) => {
   const ports = await freePorts(5);
   t.equal(new Set(ports).size, 5);
   for (const port of ports) {

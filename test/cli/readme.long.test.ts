@@ -7,12 +7,12 @@ import { packageRoot } from '../../src/config/package_root.js';
 import { blocks } from '../support/pages.js';
 import { type Ended, ended } from './support/run_skerry.js';
 
-/** What the README and the pages for users have people type runs, word for word, on a fresh cluster. */
+/** Runs the examples of the README and the user documentation verbatim, on a fresh cluster. */
 
-// Real processes take their time on a busy machine.
+// Real processes can be slow on a busy machine.
 t.setTimeout(280_000);
 
-/** What the shorter pieces of docs/client.md take for granted. */
+/** Declarations that the shorter snippets of docs/client.md assume. */
 const around = `
 import type { Kv } from 'skerry';
 declare const kv: Kv;
@@ -25,10 +25,10 @@ function run(command: string, args: readonly string[]): Promise<Ended> {
   return ended(spawn(command, args, { cwd: packageRoot, stdio: ['ignore', 'pipe', 'pipe'] }));
 }
 
-t.test('the code of the pages', async (t) => {
+t.test('the examples in the documentation', async (t) => {
   const cluster = await startLocalCluster({ stores: 3, placementPort });
   t.teardown(() => cluster.stop());
-  // Only another program that has the port makes a difference to the text.
+  // The text changes only if another program is using the default port.
   const here = (text: string): string => text.replaceAll(`127.0.0.1:${placementPort}`, cluster.placement);
 
   const programs = new Map(
@@ -49,7 +49,7 @@ t.test('the code of the pages', async (t) => {
   }
   const directory = t.testdir(files);
 
-  await t.test('TypeScript has the right types', async (t) => {
+  await t.test('the TypeScript examples type-check', async (t) => {
     const flags = '--ignoreConfig --noEmit --strict --skipLibCheck --module nodenext --target es2022 --types node';
     const pages = Object.keys(files).filter((name) => name.endsWith('.mts'));
     const types = await run(process.execPath, [

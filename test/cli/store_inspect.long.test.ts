@@ -13,13 +13,13 @@ import { encodeWriteCommand } from '../../src/wire/write_codec.js';
 import { StoreDirectory } from '../../store/store_directory.js';
 import { runSkerry } from './support/run_skerry.js';
 
-// Real processes take their time on a busy machine.
+// Real processes can be slow on a busy machine.
 t.setTimeout(280_000);
 
 const root = mkdtempSync(join(tmpdir(), 'skerry-inspect-'));
 t.teardown(() => rmSync(root, { recursive: true }));
 
-/** A digest over the names, sizes, times of change and bytes of everything below a directory. */
+/** A digest of the names, sizes, modification times and contents of everything under a directory. */
 function fingerprint(directory: string): string {
   const hash = createHash('sha256');
   const add = (path: string): void => {
@@ -33,8 +33,8 @@ function fingerprint(directory: string): string {
 }
 
 /**
- * A directory as a store leaves it: shard 1 with a write of each kind, shard 2 with a vote. Not closed if
- * `killed`.
+ * Creates a store's data directory, in which shard 1 has a write of each kind and shard 2 has a vote. With
+ * `killed`, the log is not closed cleanly.
  */
 async function makeStore(name: string, o: { killed: boolean }): Promise<string> {
   const path = join(root, name);
@@ -91,7 +91,7 @@ async function makeStore(name: string, o: { killed: boolean }): Promise<string> 
   return path;
 }
 
-t.test('a stopped store is shown as a table and as JSON, and not a byte of it changes', async (t) => {
+t.test('a stopped store is shown as a table and as JSON, without being modified', async (t) => {
   const path = await makeStore('closed', { killed: false });
   const before = fingerprint(path);
   const text = await runSkerry(['store', 'inspect', path]);
@@ -141,7 +141,7 @@ t.test('the entries of a shard are decoded', async (t) => {
   t.equal(fingerprint(path), before);
 });
 
-t.test('a damaged log ends with failure, names the shards, and stays as it is', async (t) => {
+t.test('a corrupt log causes a failure that names the shards, and is not modified', async (t) => {
   const path = await makeStore('damaged', { killed: false });
   const file = join(path, 'raftlog', '000000000001.log');
   const bytes = readFileSync(file);
@@ -155,27 +155,24 @@ t.test('a damaged log ends with failure, names the shards, and stays as it is', 
   t.equal(fingerprint(path), before);
 });
 
-t.test(
-  'a running store, an absent directory and one that is not of a store are refused, each with its code',
-  async (t) => {
-    const path = await makeStore('running', { killed: false });
-    const refused = async (args: string[], code: number, says: RegExp): Promise<void> => {
-      const ended = await runSkerry(['store', 'inspect', ...args]);
-      t.equal(ended.code, code, args.join(' '));
-      t.match(ended.stderr, says);
-      t.equal(ended.stdout.length, 0);
-    };
-    const running = StoreDirectory.open(path);
-    const before = fingerprint(path);
-    await refused([path], exitCodes.conflict, new RegExp(`in use by process ${process.pid}`));
-    t.equal(fingerprint(path), before);
-    running.close();
-    await refused([join(root, 'nothing')], exitCodes.notFound, /is not a directory/);
-    mkdirSync(join(root, 'empty'));
-    await refused([join(root, 'empty')], exitCodes.notFound, /holds no Raft log \[noLog\]/);
-    await refused([path, '--shard', '9'], exitCodes.notFound, /no shard 9/);
-    await refused([path, '--entries'], exitCodes.usage, /--entries requires --shard/);
-    writeFileSync(join(path, 'identity'), 'garbage');
-    await refused([path], exitCodes.failure, /identity is damaged/);
-  },
-);
+t.test('a running store, a missing directory and a foreign directory each fail with their exit code', async (t) => {
+  const path = await makeStore('running', { killed: false });
+  const refused = async (args: string[], code: number, says: RegExp): Promise<void> => {
+    const ended = await runSkerry(['store', 'inspect', ...args]);
+    t.equal(ended.code, code, args.join(' '));
+    t.match(ended.stderr, says);
+    t.equal(ended.stdout.length, 0);
+  };
+  const running = StoreDirectory.open(path);
+  const before = fingerprint(path);
+  await refused([path], exitCodes.conflict, new RegExp(`in use by process ${process.pid}`));
+  t.equal(fingerprint(path), before);
+  running.close();
+  await refused([join(root, 'nothing')], exitCodes.notFound, /is not a directory/);
+  mkdirSync(join(root, 'empty'));
+  await refused([join(root, 'empty')], exitCodes.notFound, /holds no Raft log \[noLog\]/);
+  await refused([path, '--shard', '9'], exitCodes.notFound, /no shard 9/);
+  await refused([path, '--entries'], exitCodes.usage, /--entries requires --shard/);
+  writeFileSync(join(path, 'identity'), 'garbage');
+  await refused([path], exitCodes.failure, /identity is damaged/);
+});

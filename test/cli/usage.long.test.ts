@@ -2,12 +2,12 @@ import t from 'tap';
 import { exitCodes } from '../../src/cli/command_errors.js';
 import { runSkerry } from './support/run_skerry.js';
 
-// Real processes take their time on a busy machine.
+// Real processes can be slow on a busy machine.
 t.setTimeout(280_000);
 
 const here = '127.0.0.1:1';
 
-t.test('wrong arguments end with the usage code, say what is wrong, and print no data', async (t) => {
+t.test('invalid arguments exit with the usage code, explain the problem, and print no data', async (t) => {
   const cases: [string[], RegExp][] = [
     [['bogus'], /unknown command 'bogus'/],
     [['kv', 'get'], /missing required argument 'key'/],
@@ -38,7 +38,7 @@ t.test('wrong arguments end with the usage code, say what is wrong, and print no
   }
 });
 
-t.test('errors are JSON when JSON is asked for, wrong arguments included', async (t) => {
+t.test('with --output json, all errors are JSON, including usage errors', async (t) => {
   const cases: [string[], string][] = [
     [['bogus', '--output', 'json'], 'USAGE'],
     [['kv', '--output=json'], 'USAGE'],
@@ -54,14 +54,14 @@ t.test('errors are JSON when JSON is asked for, wrong arguments included', async
   }
 });
 
-t.test('a placement service that is not there is named with its address, within the time given', async (t) => {
+t.test('an unreachable placement service is reported with its address, within the timeout', async (t) => {
   const run = await runSkerry(['shard', 'list', '--timeout', '500'], { env: { SKERRY_PLACEMENT: here } });
   t.equal(run.code, exitCodes.unavailable);
   t.match(run.stderr, /127\.0\.0\.1:1/);
   t.match(run.stderr, /PLACEMENT_UNAVAILABLE/);
 });
 
-t.test('help and version are asked for, so they are data and no failure', async (t) => {
+t.test('--help and --version print to standard output and succeed', async (t) => {
   const help = await runSkerry(['--help']);
   t.equal(help.code, exitCodes.ok);
   t.match(help.stdout.toString(), /playground/);

@@ -18,7 +18,7 @@ import {
 } from '../../src/gen/skerry/v1/admin.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 
-t.test('a range is shown in slots, in keys, or in bytes, as it can be', async (t) => {
+t.test('a range is shown as slots, keys or bytes, as appropriate', async (t) => {
   const text = (partitioning: string, start: Buffer, end: Buffer): string =>
     rangeText({ partitioning, startKey: start.toString('hex'), endKey: end.toString('hex') });
   const none = Buffer.alloc(0);
@@ -30,7 +30,7 @@ t.test('a range is shown in slots, in keys, or in bytes, as it can be', async (t
   t.equal(text('range', Buffer.from([0]), none), '"\\\\x00" to end');
 });
 
-t.test('a cluster is sound, unsound, or not known yet', async (t) => {
+t.test('cluster health is healthy ("sound"), unhealthy ("unsound") or not known yet', async (t) => {
   const healthOf = (status: Partial<GetClusterStatusResponse>): string =>
     clusterView({ ...GetClusterStatusResponse.create(), ...status }).health;
   t.equal(healthOf({}), 'sound');
@@ -78,7 +78,7 @@ t.test('a shard is shown with what is known of each replica', async (t) => {
   t.match(shardView(ShardStatus.fromPartial({})), { shardId: 0, replicas: [] });
 });
 
-t.test('a comparison of replicas is shown with every replica that does not agree', async (t) => {
+t.test('a consistency check lists every replica that does not agree', async (t) => {
   const { ODD, AGREES, UNCHECKED } = ReplicaCheckState;
   const view = verifyView({
     error: undefined,
@@ -98,7 +98,7 @@ t.test('a comparison of replicas is shown with every replica that does not agree
   );
 });
 
-t.test('bytes for people are text where they can be, and say what they are where not', async (t) => {
+t.test('bytes are displayed as text if possible, and escaped otherwise', async (t) => {
   t.equal(printable(Buffer.from('grüße')), 'grüße');
   t.equal(printable(Buffer.from([0, 65, 255])), '\\x00A\\xff');
   t.equal(printable(Buffer.from('a\nb')), 'a\\x0ab');
@@ -120,7 +120,7 @@ t.test('columns line up', async (t) => {
   t.equal(text, 'A       B\nx       1\nlonger  22\n');
 });
 
-t.test('a record of an export is text when both parts are, and base64 else', async (t) => {
+t.test('an exported record is text if both key and value are, and base64 otherwise', async (t) => {
   const plain = { key: Buffer.from('k'), value: Buffer.from('v'), tag: 0, expiresAtMs: 0, revision: 255 };
   t.strictSame(jsonOfEntry(plain), { key: 'k', value: 'v', revision: '000000000000000000ff' });
   const full = { ...plain, tag: 4, expiresAtMs: 1_700_000_000_000 };
@@ -140,7 +140,7 @@ t.test('every kind of failure has its exit code', async (t) => {
   t.equal(chooseExitCode(new Error('')), exitCodes.failure);
 });
 
-t.test('text that is not what it claims to be is refused, and nothing is decoded half', async (t) => {
+t.test('text that is invalid in its encoding is rejected, not partly decoded', async (t) => {
   t.same(bytesOfText('YWI=', 'base64'), Buffer.from('ab'));
   t.same(bytesOfText('YWI', 'base64'), Buffer.from('ab'), 'padding may be left out');
   t.same(bytesOfText('00fF', 'hex'), Buffer.from([0, 255]));
@@ -157,7 +157,7 @@ t.test('text that is not what it claims to be is refused, and nothing is decoded
   t.throws(() => recordOf(garbage, 7, false), { message: /^line 7: "not base64 !!" is not base64$/ });
 });
 
-t.test('JSON of keys and values is text or marked as base64, and tells every value from every other', async (t) => {
+t.test('keys and values in JSON are text or marked as base64, and are unambiguous', async (t) => {
   t.same(jsonOfBytes({ key: Buffer.from('k'), value: Buffer.from([0]) }), { key: 'k', value: '\u0000' });
   t.same(jsonOfBytes({ key: Buffer.from('k'), value: Buffer.from('\\x00') }), { key: 'k', value: '\\x00' });
   const bytes = jsonOfBytes({ key: Buffer.from('k'), value: Buffer.from([255]) });
@@ -165,14 +165,14 @@ t.test('JSON of keys and values is text or marked as base64, and tells every val
   t.same(jsonOfBytes({ value: Buffer.from('v') }, true), { value: 'dg==', encoding: 'base64' });
 });
 
-t.test('an error has a code in JSON, whether or not the client made it', async (t) => {
+t.test('every JSON error has a code, whether or not it is a SkerryError', async (t) => {
   const busy = new SkerryError('SERVER_BUSY', 'later');
   t.same(errorJson(busy), { error: { code: 'SERVER_BUSY', message: 'later', exitCode: exitCodes.unavailable } });
   const missing = new CommandError(exitCodes.notFound, 'no value');
   t.same(errorJson(missing), { error: { code: 'NOT_FOUND', message: 'no value', exitCode: exitCodes.notFound } });
 });
 
-t.test('the documented exit codes are those of the code', async (t) => {
+t.test('the documented exit codes match the code', async (t) => {
   const page = readFileSync(`${packageRoot}/docs/command_line.md`, 'utf8');
   const documented = [...page.matchAll(/^\| (\d+) +\| ([a-z ]+?) +\|/gm)].map(([, code, name]) => [name, Number(code)]);
   const words = (name: string): string => name.replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);

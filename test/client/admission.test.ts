@@ -14,10 +14,10 @@ interface Item {
 const windowOf = (ops: number): DelayWindow =>
   new DelayWindow({ targetMs: 1, intervalMs: 1, opsMin: ops, opsFirst: ops, opsMax: ops, growthOps: 1 });
 const item = (bytes: number): Item => ({ bytes, admitted: false, apart: false, done: false });
-/** Bytes for so many waiting items of one byte. */
+/** The queue capacity in bytes for this many one-byte items. */
 const roomFor = (items: number): number => items * (waitingOpBytes + 1);
 
-t.test('without room in flight operations wait in order, and beyond the waiting limit they are refused', async (t) => {
+t.test('when the window is full, operations queue in order, and are rejected above the queue limit', async (t) => {
   const admission = new ClientAdmission<Item>(windowOf(2), 1_000, roomFor(2));
   const items = [item(1), item(1), item(1), item(1), item(1)];
   t.same(
@@ -35,7 +35,7 @@ t.test('without room in flight operations wait in order, and beyond the waiting 
   t.equal(admission.waiting, 1);
 });
 
-t.test('bytes are bounded too, but one item larger than all room goes alone', async (t) => {
+t.test('bytes are limited too, but an oversized item is admitted alone', async (t) => {
   const admission = new ClientAdmission<Item>(windowOf(10), 100, roomFor(10));
   const large = item(500);
   t.equal(admission.enter(large), 'admitted');
@@ -47,7 +47,7 @@ t.test('bytes are bounded too, but one item larger than all room goes alone', as
   t.equal(admission.enter(item(1)), 'waiting');
 });
 
-t.test('an item that ends while it waits gives its place away', async (t) => {
+t.test('an item that finishes while queued frees its capacity', async (t) => {
   const admission = new ClientAdmission<Item>(windowOf(1), 100, roomFor(5));
   const [running, quitter, next] = [item(1), item(1), item(1)];
   for (const i of [running, quitter, next]) admission.enter(i);
@@ -59,36 +59,33 @@ t.test('an item that ends while it waits gives its place away', async (t) => {
   t.equal(admission.next(), next);
 });
 
-t.test(
-  'operations that are not at a store leave their room to others, and are bounded by the largest window',
-  async (t) => {
-    const window = new DelayWindow({ targetMs: 1, intervalMs: 1, opsMin: 1, opsFirst: 1, opsMax: 3, growthOps: 1 });
-    const admission = new ClientAdmission<Item>(window, 1_000, roomFor(10));
-    const [a, b, c, d] = [item(1), item(1), item(1), item(1)];
-    for (const i of [a, b, c, d]) admission.enter(i);
-    t.equal(admission.next(), null);
-    admission.stepAside(a);
-    t.equal(admission.next(), b);
-    t.equal(admission.next(), null, 'the window is full again');
-    admission.stepAside(b);
-    admission.stepAside(b);
-    t.equal(admission.next(), c);
-    admission.stepAside(c);
-    t.equal(admission.inFlight, 3);
-    t.equal(admission.next(), null, 'three are in flight: no more, wherever they are');
-    admission.stepBack(a);
-    t.equal(window.ops, 1);
-    for (const i of [a, b]) {
-      i.done = true;
-      admission.leave(i);
-    }
-    t.equal(admission.inFlight, 1);
-    t.equal(admission.inFlightBytes, 1);
-    t.equal(admission.next(), d);
-  },
-);
+t.test('operations that are not at a store leave the window, and are bounded by its maximum size', async (t) => {
+  const window = new DelayWindow({ targetMs: 1, intervalMs: 1, opsMin: 1, opsFirst: 1, opsMax: 3, growthOps: 1 });
+  const admission = new ClientAdmission<Item>(window, 1_000, roomFor(10));
+  const [a, b, c, d] = [item(1), item(1), item(1), item(1)];
+  for (const i of [a, b, c, d]) admission.enter(i);
+  t.equal(admission.next(), null);
+  admission.stepAside(a);
+  t.equal(admission.next(), b);
+  t.equal(admission.next(), null, 'the window is full again');
+  admission.stepAside(b);
+  admission.stepAside(b);
+  t.equal(admission.next(), c);
+  admission.stepAside(c);
+  t.equal(admission.inFlight, 3);
+  t.equal(admission.next(), null, 'three are in flight: no more, wherever they are');
+  admission.stepBack(a);
+  t.equal(window.ops, 1);
+  for (const i of [a, b]) {
+    i.done = true;
+    admission.leave(i);
+  }
+  t.equal(admission.inFlight, 1);
+  t.equal(admission.inFlightBytes, 1);
+  t.equal(admission.next(), d);
+});
 
-t.test('counts are right and bounds hold after any history', async () => {
+t.test('counts and limits hold for any sequence of operations', async () => {
   fc.assert(
     fc.property(fc.array(fc.tuple(fc.boolean(), fc.nat(60)), { maxLength: 300 }), (steps) => {
       const admission = new ClientAdmission<Item>(windowOf(5), 100, roomFor(20));

@@ -5,7 +5,7 @@ import type { Trick } from './support/fake_cluster.js';
 import { failure } from './support/fake_cluster.js';
 import { setUp } from './support/set_up.js';
 
-/** Failures of every kind at random; the streams break now and then, before or after an effect. */
+/** Injects random failures of every kind, including streams that break before or after a write is applied. */
 function chaos(prng: Prng): Trick {
   return (op, storeId) => {
     const { shardId } = op;
@@ -35,7 +35,7 @@ function chaos(prng: Prng): Trick {
 }
 
 for (const seed of [1, 2, 3]) {
-  t.test(`every write takes effect once, and floors never pass it, under random failures (seed ${seed})`, async (t) => {
+  t.test(`each write is applied once, above the watermark, under random failures (seed ${seed})`, async (t) => {
     const prng = new Prng(seed);
     const { cluster, client } = await setUp(
       t,
@@ -46,7 +46,7 @@ for (const seed of [1, 2, 3]) {
     const rounds = 5;
     let splits = 0;
     for (let round = 0; round < rounds; round++) {
-      // Leaders move and a shard splits while the writes of the round are on their way.
+      // Leaders move and a shard splits while the writes of this round are in flight.
       const work = Array.from({ length: 60 }, (_, i) => client.set(`k${i % 10}/${i}`, `${round}`));
       await new Promise((resolve) => setImmediate(resolve));
       for (const shardId of cluster.shards.keys()) if (prng.chance(0.5)) cluster.setLeader(shardId, prng.int(1, 3));
@@ -61,8 +61,8 @@ for (const seed of [1, 2, 3]) {
       await Promise.all(work);
     }
     for (let i = 0; i < 60; i++) t.same(cluster.values.get(`k${i % 10}/${i}`), Buffer.from(`${rounds - 1}`));
-    // Effects by sequence, over all shards: a split hands the table on, so each sequence is counted once per
-    // write.
+    // Count the applied sequence numbers over all shards. A split copies the session table, so each must
+    // appear once.
     const effects = cluster.writes.filter((w) => w.tookEffect).map((w) => w.command.sequence);
     t.equal(new Set(effects).size, effects.length, 'no sequence took effect twice');
     t.equal(effects.length, rounds * 60, 'and every write did once');

@@ -24,7 +24,7 @@ for (const storeProtocol of ['tcp', 'grpc'] as const) {
     t.equal(await client.exists(key), false);
   });
 
-  t.test(`a broken stream is made again and what it carried is repeated, over ${storeProtocol}`, async (t) => {
+  t.test(`a broken stream is reopened and its operations are retried, over ${storeProtocol}`, async (t) => {
     const { cluster, client } = await setUp(t, {}, { storeProtocol });
     const tricks: Trick[] = [() => 'breakAfter', () => 'breakBefore'];
     cluster.trick = (op, storeId) => tricks.pop()?.(op, storeId) ?? null;
@@ -35,7 +35,7 @@ for (const storeProtocol of ['tcp', 'grpc'] as const) {
   });
 }
 
-t.test('compareAndSwap replaces what is expected and tells what is there otherwise', async (t) => {
+t.test('compareAndSwap replaces an expected value, and otherwise returns the current one', async (t) => {
   const { client } = await setUp(t);
   t.same(await client.compareAndSwap('k', null, 'one'), { swapped: true, current: null });
   t.same(await client.compareAndSwap('k', null, 'two'), { swapped: false, current: Buffer.from('one') });
@@ -45,7 +45,7 @@ t.test('compareAndSwap replaces what is expected and tells what is there otherwi
   t.equal(await client.get('k'), null);
 });
 
-t.test('operations of one turn travel in few frames of bounded size', async (t) => {
+t.test('operations of one tick are batched into few frames of bounded size', async (t) => {
   const { cluster, client } = await setUp(t, { stores: 1, shards: 1 });
   await client.set('first', 'opens the connection and the session');
   const before = client.stats().stores[0]?.frames ?? 0;
@@ -54,7 +54,7 @@ t.test('operations of one turn travel in few frames of bounded size', async (t) 
   t.equal(cluster.values.size, batchOpsMax * 3 + 1);
 });
 
-t.test('batchGet answers in the order of its keys, over all shards, with null for what is not there', async (t) => {
+t.test('batchGet returns values in the requested order across shards, with null for missing keys', async (t) => {
   const { client } = await setUp(t);
   const keys = Array.from({ length: 50 }, (_, i) => `k${i}`);
   await Promise.all(keys.map((key, i) => (i % 3 === 0 ? Promise.resolve() : client.set(key, `v${i}`))));
@@ -66,7 +66,7 @@ t.test('batchGet answers in the order of its keys, over all shards, with null fo
   t.same(await client.batchGet([]), []);
 });
 
-t.test('batchGet goes on where an answer had no room for more', async (t) => {
+t.test('batchGet continues after a response that hit the size limit', async (t) => {
   const { cluster, client } = await setUp(t, { pageRows: 3, shards: 2 });
   const keys = Array.from({ length: 20 }, (_, i) => `k${i}`);
   await Promise.all(keys.map((key, i) => (i % 4 === 0 ? Promise.resolve() : client.set(key, key))));
@@ -79,7 +79,7 @@ t.test('batchGet goes on where an answer had no room for more', async (t) => {
   t.ok(cluster.operations.length >= 7, `${cluster.operations.length} questions`);
 });
 
-t.test('batchWrite writes over all shards, and of two writes to one key the last counts', async (t) => {
+t.test('batchWrite writes across shards, and the last write to a key wins', async (t) => {
   const { client } = await setUp(t);
   await client.set('gone', 'x');
   const sets = Array.from({ length: 50 }, (_, i) => ({ type: 'set', key: `k${i}`, value: `v${i}` }) as const);
@@ -93,7 +93,7 @@ t.test('batchWrite writes over all shards, and of two writes to one key the last
   t.same(await client.batchWrite([]), { applied: true });
 });
 
-t.test('an atomic batch takes effect as a whole or not at all', async (t) => {
+t.test('an atomic batch is applied entirely or not at all', async (t) => {
   const { client } = await setUp(t);
   const batch = (expected: string | null) =>
     client.batchWrite(
@@ -131,7 +131,7 @@ t.test('scan walks the shards of a hash keyspace in slot order, page by page', a
   t.same(limited, rows.slice(0, 7));
 });
 
-t.test('scan by prefix finds the keys with it in every shard, and one hash tag in one', async (t) => {
+t.test('a prefix scan reads every shard, or only one if the prefix has a hash tag', async (t) => {
   const { cluster, client } = await setUp(t);
   for (const key of ['a/1', 'a/2', 'b/1', '{a}1', '{a}2', '{b}1']) await client.set(key, '');
   const found = async (prefix: string): Promise<string[]> => {
@@ -154,7 +154,7 @@ t.test('scan by prefix finds the keys with it in every shard, and one hash tag i
   );
 });
 
-t.test('scan of a range keyspace keeps the order of keys and its bounds', async (t) => {
+t.test('a scan of an ordered keyspace respects key order and bounds', async (t) => {
   const { client } = await setUp(t, { partitioning: Partitioning.RANGE, splitKeys: ['g', 'p'], pageRows: 2 });
   const keys = Array.from({ length: 26 }, (_, i) => String.fromCharCode(97 + i));
   await Promise.all(keys.map((key) => client.set(key, key)));
@@ -172,7 +172,7 @@ t.test('scan of a range keyspace keeps the order of keys and its bounds', async 
   t.equal(await found({ start: 'y', limit: 5 }), 'yz');
 });
 
-t.test('the deadline of a scan is that of all its pages, and timeoutMs that of each', async (t) => {
+t.test('the deadline of a scan applies to all pages, and timeoutMs to each page', async (t) => {
   const real = nodeRuntime();
   let skippedMs = 0;
   const runtime = { ...real, nowMs: () => real.nowMs() + skippedMs, wallMs: () => real.wallMs() + skippedMs };
@@ -191,7 +191,7 @@ t.test('the deadline of a scan is that of all its pages, and timeoutMs that of e
   t.equal(await rowsOf({ deadline: new Date(runtime.wallMs() + 60_000) }), 20);
 });
 
-t.test('a scan that is left early leaves nothing behind', async (t) => {
+t.test('a scan that is abandoned early leaks nothing', async (t) => {
   const { client } = await setUp(t, { pageRows: 1 });
   await Promise.all(Array.from({ length: 20 }, (_, i) => client.set(`k${i}`, '')));
   for await (const row of client.scan()) {
@@ -202,7 +202,7 @@ t.test('a scan that is left early leaves nothing behind', async (t) => {
   t.equal(client.stats().waiting, 0);
 });
 
-t.test('what can never work is refused before anything is sent', async (t) => {
+t.test('invalid arguments are rejected before anything is sent', async (t) => {
   const { cluster, client } = await setUp(t);
   cluster.operations.length = 0;
   const big = Buffer.alloc(8 * 1024 * 1024 + 1);

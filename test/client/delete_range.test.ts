@@ -4,7 +4,7 @@ import { errorOf, setUp } from './support/set_up.js';
 
 const range = { partitioning: Partitioning.RANGE } as const;
 
-t.test('a prefix is deleted with one command for each shard that it lies in', async (t) => {
+t.test('a prefix is deleted with one command per shard', async (t) => {
   const { cluster, client } = await setUp(t, { ...range, splitKeys: ['a/3', 'a/6', 'x'] });
   for (const key of ['a/1', 'a/4', 'a/5', 'a/7', 'a0', 'a', 'y']) await client.set(key, '1');
   cluster.writes.length = 0;
@@ -15,7 +15,7 @@ t.test('a prefix is deleted with one command for each shard that it lies in', as
   t.same([...cluster.values.keys()], ['a']);
 });
 
-t.test('a deletion whose answer got lost takes effect once, although its shard was split', async (t) => {
+t.test('a deletion whose response was lost is applied once, even after a split', async (t) => {
   const { cluster, client } = await setUp(t, range);
   for (const key of ['a', 'k', 'z']) await client.set(key, '1');
   cluster.writes.length = 0;
@@ -35,7 +35,7 @@ t.test('a deletion whose answer got lost takes effect once, although its shard w
   t.equal(cluster.writes.filter((write) => write.tookEffect).length, 1);
 });
 
-t.test('in a hash keyspace a prefix is a range with a hash tag, and is looked for without one', async (t) => {
+t.test('in a hash keyspace, a prefix with a hash tag is a range, and any other prefix needs a scan', async (t) => {
   const { cluster, client } = await setUp(t, { shards: 4 });
   for (const key of ['{u1}a', '{u1}b', '{u2}a', 'p/1', 'p/2', 'p/3', 'q']) await client.set(key, '1');
   cluster.writes.length = 0;
@@ -48,10 +48,7 @@ t.test('in a hash keyspace a prefix is a range with a hash tag, and is looked fo
   t.match(await errorOf(client.deleteRange({ start: 'a' })), { details: { reason: 'NEEDS_RANGE_KEYSPACE' } });
 });
 
-t.test(
-  'a range without any bound is refused: a bound that was left out by mistake would delete everything',
-  async (t) => {
-    const { client } = await setUp(t, range);
-    t.match(await errorOf(client.deleteRange({ prefix: undefined })), { details: { reason: 'RANGE_UNBOUNDED' } });
-  },
-);
+t.test('an unbounded range is rejected, so that a forgotten bound cannot delete everything', async (t) => {
+  const { client } = await setUp(t, range);
+  t.match(await errorOf(client.deleteRange({ prefix: undefined })), { details: { reason: 'RANGE_UNBOUNDED' } });
+});

@@ -12,12 +12,14 @@ const notLeader = failure('no leader', {
   value: { shardId: 100, leaderReplicaId: 0, leaderStoreId: 0, term: 6 },
 });
 
-/** Writes to every shard: what comes next finds its session and its connection, and is sent at once. */
+/**
+ * Writes to every shard, so that later operations have a session and a connection and are sent immediately.
+ */
 async function warmUp(cluster: FakeCluster, client: SkerryClient): Promise<void> {
   for (const shardId of cluster.shards.keys()) await client.set(keyIn(cluster, shardId), 'warm');
 }
 
-t.test('a write that surely had no effect ends as DEADLINE_EXCEEDED and names the last failure', async (t) => {
+t.test('a write that certainly had no effect fails with DEADLINE_EXCEEDED and names the last failure', async (t) => {
   const { cluster, client } = await setUp(t);
   cluster.trick = () => notLeader;
   const error = await errorOf(client.set('k', 'x', { timeoutMs: 3_000 }));
@@ -28,9 +30,9 @@ t.test('a write that surely had no effect ends as DEADLINE_EXCEEDED and names th
   t.equal(cluster.applied.size, 0);
 });
 
-t.test('a write that was sent and not answered ends as UNDETERMINED', async (t) => {
+t.test('a write that gets no response fails with UNDETERMINED', async (t) => {
   const { cluster, client } = await setUp(t);
-  // With its session and connection there it is sent at once.
+  // Open the session and the connection, so that the next write is sent immediately.
   await client.set('k', '');
   cluster.trick = () => 'ignore';
   const error = await errorOf(client.set('k', 'x', { timeoutMs: 1_000 }));
@@ -38,14 +40,14 @@ t.test('a write that was sent and not answered ends as UNDETERMINED', async (t) 
   t.equal(error.retryable, false);
 });
 
-t.test('a read that was sent and not answered ends as DEADLINE_EXCEEDED', async (t) => {
+t.test('a read that gets no response fails with DEADLINE_EXCEEDED', async (t) => {
   const { cluster, client } = await setUp(t);
   cluster.trick = () => 'ignore';
   t.equal((await errorOf(client.get('k', { timeoutMs: 150 }))).code, 'DEADLINE_EXCEEDED');
   t.equal((await errorOf(client.get('k', { deadline: new Date(Date.now() + 100) }))).code, 'DEADLINE_EXCEEDED');
 });
 
-t.test('once an attempt was uncertain, later certain failures do not make the write certain again', async (t) => {
+t.test('after an attempt with an unknown outcome, later rejections leave the write undetermined', async (t) => {
   const { cluster, client } = await setUp(t);
   await client.set('k', '');
   let asked = 0;
@@ -57,7 +59,7 @@ t.test('once an attempt was uncertain, later certain failures do not make the wr
 
 const expired = failure('who are you', { $case: 'sessionExpired', value: { sessionId: 9_000 } });
 
-t.test('a retry of an uncertain write is UNDETERMINED at once if the session expired', async (t) => {
+t.test('a retry of a possibly applied write fails immediately with UNDETERMINED if the session expired', async (t) => {
   const { cluster, client } = await setUp(t);
   let asked = 0;
   cluster.trick = () => (++asked === 1 ? 'breakBefore' : expired);
@@ -66,7 +68,7 @@ t.test('a retry of an uncertain write is UNDETERMINED at once if the session exp
   t.equal(asked, 2);
 });
 
-t.test('a write whose sequence was forgotten before any attempt took effect gets a new one', async (t) => {
+t.test('a write gets a new sequence number if its old one expired before any attempt was applied', async (t) => {
   const { cluster, client } = await setUp(t);
   let asked = 0;
   cluster.trick = () => (++asked === 1 ? expired : null);
@@ -76,7 +78,7 @@ t.test('a write whose sequence was forgotten before any attempt took effect gets
   t.equal((await client.get('k'))?.toString(), 'x');
 });
 
-t.test('an argument that a store refuses is final, and no earlier attempt of it took effect', async (t) => {
+t.test('an invalid-argument error from a store is final, and means that no attempt was applied', async (t) => {
   const { cluster, client } = await setUp(t);
   let asked = 0;
   const refusal = failure('too large here', {
@@ -89,7 +91,7 @@ t.test('an argument that a store refuses is final, and no earlier attempt of it 
   t.equal(error.details['reason'], 'VALUE_TOO_LARGE');
 });
 
-t.test('a placement service without routes is named at the deadline', async (t) => {
+t.test('a timeout reports that the placement service had no route', async (t) => {
   const { cluster, client } = await setUp(t);
   cluster.withholdWatch = true;
   cluster.shards.clear();
@@ -102,7 +104,7 @@ t.test('a placement service without routes is named at the deadline', async (t) 
   t.equal(client.stats().inFlight, 0);
 });
 
-t.test('the first write of a connected client needs no placement', async (t) => {
+t.test('the first write of a connected client does not need the placement service', async (t) => {
   const { cluster, client } = await setUp(t);
   await client.get('k');
   cluster.killPlacement();
@@ -131,7 +133,7 @@ t.test('without a session writes fail and reads do not', async (t) => {
   t.equal((await client.get('k'))?.toString(), 'x');
 });
 
-t.test('an abort ends the wait at once and tells what is known of a write', async (t) => {
+t.test('an abort rejects immediately and reports whether a write may have been applied', async (t) => {
   const { cluster, client } = await setUp(t);
   await client.set('k', 'x');
   const controller = new AbortController();
@@ -148,7 +150,7 @@ t.test('an abort ends the wait at once and tells what is known of a write', asyn
   t.equal(client.stats().inFlight, 0);
 });
 
-t.test('an aborted batch is not sent when its turn comes through the same abort', async (t) => {
+t.test('an aborted batch is not sent when the same abort unblocks it', async (t) => {
   const { cluster, client } = await setUp(t, { shards: 2 });
   const keys = [keyIn(cluster, 100), keyIn(cluster, 101)];
   const write = (value: string, signal?: AbortSignal): Promise<unknown> =>
@@ -180,7 +182,7 @@ t.test('an aborted batch is not sent when its turn comes through the same abort'
   t.equal(client.stats().inFlight, 0);
 });
 
-t.test('one signal has one listener, however many operations follow it, and none when they are over', async (t) => {
+t.test('operations that share a signal share one listener, which is removed when they finish', async (t) => {
   const { cluster, client } = await setUp(t, { shards: 20 });
   const { signal } = new AbortController();
   const keys = Array.from({ length: 100 }, (_, i) => `k${i}`);
@@ -197,7 +199,7 @@ t.test('one signal has one listener, however many operations follow it, and none
   t.equal(getEventListeners(giveUp.signal, 'abort').length, 0);
 });
 
-t.test('close ends everything, and nothing begins after it', async (t) => {
+t.test('close fails all operations and rejects new ones', async (t) => {
   const { cluster, client } = await setUp(t);
   cluster.trick = () => 'ignore';
   const pending = [errorOf(client.get('a')), errorOf(client.set('b', 'x'))];
@@ -208,7 +210,7 @@ t.test('close ends everything, and nothing begins after it', async (t) => {
   t.equal((await errorOf(client.get('a'))).code, 'CLIENT_CLOSED');
 });
 
-t.test('past its limits a client waits, and past those it refuses', async (t) => {
+t.test('a client queues operations above the in-flight limits, and rejects them above the queue limits', async (t) => {
   const { cluster, client } = await setUp(t, {}, { inFlightOps: 4, waitingBytes: 6 * (waitingOpBytes + 3) });
   await client.set('warm', 'up');
   let seenAtOnce = 0;
@@ -228,7 +230,7 @@ t.test('past its limits a client waits, and past those it refuses', async (t) =>
   t.equal(seenAtOnce, 4);
 });
 
-t.test('an operation that waits for room still ends at its deadline', async (t) => {
+t.test('a queued operation still times out at its deadline', async (t) => {
   const { cluster, client } = await setUp(t, {}, { inFlightOps: 1 });
   await warmUp(cluster, client);
   cluster.trick = () => 'ignore';
@@ -244,7 +246,7 @@ t.test('an operation that waits for room still ends at its deadline', async (t) 
   await client.set(key, 'x');
 });
 
-t.test('part of a batch that took effect is never called "no effect"', async (t) => {
+t.test('a partly applied batch is never reported as having no effect', async (t) => {
   const { cluster, client } = await setUp(t);
   await warmUp(cluster, client);
   const refused = keyIn(cluster, 101);

@@ -26,7 +26,7 @@ class Write implements QueuedWrite {
 
 type Step = { kind: 'enter' | 'leave' | 'divide'; pick: number; names: number[] };
 
-t.test('a write has its turn when no earlier one has a key of it, whatever ends in whatever order', async () => {
+t.test('a write starts when no earlier write shares a key, in any order of completion', async () => {
   const step: fc.Arbitrary<Step> = fc.record({
     kind: fc.constantFrom('enter', 'enter', 'leave', 'leave', 'divide'),
     pick: fc.nat(),
@@ -35,7 +35,7 @@ t.test('a write has its turn when no earlier one has a key of it, whatever ends 
   fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const turns = new KeyQueues<Write>();
-      /** In the order of their calls; parts stand where the whole stood. */
+      /** The writes in call order. Parts take the position of their original write. */
       const model: Write[] = [];
       const begun = new Set<Write>();
       const hasTurn = (write: Write): boolean =>

@@ -11,7 +11,7 @@ import { KeyspaceState, Partitioning } from '../../src/gen/skerry/v1/meta.js';
 const shape: KeyspaceShape = { name: 'k', partitioning: Partitioning.HASH, replicaCount: 3, shards: 4, wait: true };
 const deadlineMs = 20 * keyspaceCheckMs;
 
-/** A clock that only pauses move on, and they take no time. */
+/** A clock that advances only through sleeps, which return immediately. */
 function leapingClock(): Runtime {
   let nowMs = 0;
   const node = nodeRuntime();
@@ -33,7 +33,7 @@ function failure(code: ConstructorParameters<typeof SkerryError>[0]): SkerryErro
   return new SkerryError(code, code);
 }
 
-/** Answers in order; the last one again and again. */
+/** Returns the scripted responses in order, and repeats the last one. */
 function scripted(
   create: readonly (Keyspace | SkerryError)[],
   list: readonly (Keyspace[] | SkerryError)[],
@@ -56,13 +56,13 @@ function scripted(
 const creating = keyspace(KeyspaceState.CREATING);
 const ready = keyspace(KeyspaceState.READY);
 
-t.test('a keyspace is created with one request when it is answered', async (t) => {
+t.test('a keyspace is created with one request if it gets a response', async (t) => {
   const { asked, run } = scripted([ready], [[]]);
   t.equal(await run(), ready);
   t.same(asked, { create: 1, list: 0 });
 });
 
-t.test('a refusal of the first attempt is returned', async (t) => {
+t.test('a rejection of the first attempt is returned', async (t) => {
   const { asked, run } = scripted([failure('ALREADY_EXISTS')], [[ready]]);
   await t.rejects(run(), { code: 'ALREADY_EXISTS' });
   t.equal(asked.list, 0);
@@ -80,24 +80,24 @@ t.test('an interrupted request without effect is repeated', async (t) => {
   t.same(asked, { create: 2, list: 1 });
 });
 
-t.test('one that is still planned, which nobody lists, is waited for', async (t) => {
+t.test('the client waits for a keyspace that is still being planned and is not listed', async (t) => {
   const { asked, run } = scripted([failure('UNDETERMINED'), failure('ALREADY_EXISTS')], [[], [], [creating], [ready]]);
   t.equal(await run(), ready);
   t.same(asked, { create: 3, list: 4 });
 });
 
-t.test('a keyspace of another shape is not taken for the one that was asked for', async (t) => {
+t.test('a keyspace with different settings is not mistaken for the requested one', async (t) => {
   const { run } = scripted([failure('UNDETERMINED')], [[keyspace(KeyspaceState.READY, 16)]]);
   await t.rejects(run(), { code: 'ALREADY_EXISTS' });
 });
 
-t.test('a keyspace that was there before is never taken for the one that was asked for', async (t) => {
+t.test('a keyspace that already existed is never mistaken for the requested one', async (t) => {
   const { asked, run } = scripted([failure('UNDETERMINED')], [[ready]], null);
   await t.rejects(run(), { code: 'UNDETERMINED' });
   t.same(asked, { create: 1, list: 0 });
 });
 
-t.test('who may not look is told by placement what creating takes', async (t) => {
+t.test('a user without permission gets the permission error of the create call', async (t) => {
   const refusal = failure('PERMISSION_DENIED');
   const { run } = scripted([refusal], [[]], failure('PERMISSION_DENIED'));
   t.equal(await run().catch((error: unknown) => error), refusal);

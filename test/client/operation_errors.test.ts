@@ -8,12 +8,15 @@ const invalid = (reason: string): ErrorReply => ({
   detail: { $case: 'invalidArgument', value: { field: 'transaction', reason } },
 });
 
-t.test('a refusal proves that earlier attempts had no effect, unless it depends on the clock of a store', async (t) => {
-  const init = { key: Buffer.from('a'), consistency: 0, deadlineMs: Infinity, bytes: 0, reject: () => undefined };
-  const write = new WriteOperation(init, [], [], () => undefined);
-  const codeAfter = (reason: string): string => finalError(write, 'INVALID_ARGUMENT', invalid(reason), reason).code;
-  t.equal(codeAfter('REVISION_TOO_LATE'), 'INVALID_ARGUMENT', 'nothing was sent before');
-  write.maybeApplied = true;
-  t.equal(codeAfter('KEY_TOO_LARGE'), 'INVALID_ARGUMENT');
-  t.equal(codeAfter('REVISION_TOO_LATE'), 'UNDETERMINED');
-});
+t.test(
+  'an invalid-argument error proves that earlier attempts had no effect, unless it depends on a store clock',
+  async (t) => {
+    const init = { key: Buffer.from('a'), consistency: 0, deadlineMs: Infinity, bytes: 0, reject: () => undefined };
+    const write = new WriteOperation(init, [], [], () => undefined);
+    const codeAfter = (reason: string): string => finalError(write, 'INVALID_ARGUMENT', invalid(reason), reason).code;
+    t.equal(codeAfter('REVISION_TOO_LATE'), 'INVALID_ARGUMENT', 'nothing was sent before');
+    write.maybeApplied = true;
+    t.equal(codeAfter('KEY_TOO_LARGE'), 'INVALID_ARGUMENT');
+    t.equal(codeAfter('REVISION_TOO_LATE'), 'UNDETERMINED');
+  },
+);

@@ -23,19 +23,19 @@ interface Sent {
 }
 
 /**
- * Clients' routers and one store on a clock that the test turns: the store works its queue off, or refuses.
- * Keys from 'z' on are in a shard of their own.
+ * Simulates client routers and one store on a manual clock. The store either serves its queue or rejects
+ * requests. Keys from 'z' onwards are in a second shard.
  */
 class World {
   nowMs = 0;
-  /** Taken in by the store and not worked on yet. */
+  /** Operations that the store has received but not yet served. */
   readonly queue: Sent[] = [];
-  /** Operations sent, retries included; and those that were over by their turn. */
+  /** The operations sent, including retries, and those that had already failed when the store served them. */
   sent = 0;
   inVain = 0;
-  /** What operations came to: 'done' or the error's code. */
+  /** Counts of the outcomes, which are 'done' or an error code. */
   readonly outcomes = new Map<string, number>();
-  /** How long operations that were done took, in the order of their ends. */
+  /** The latencies of successful operations, in order of completion. */
   readonly tookMs: number[] = [];
   slowestMs = 0;
   lastError: SkerryError | null = null;
@@ -103,7 +103,7 @@ class World {
     return this.outcomes.get(outcome) ?? 0;
   }
 
-  /** What was gathered in this turn is written to the store. */
+  /** Writes the operations that were queued in this tick to the store. */
   flush(): Sent[] {
     const gathered = this.gathered.splice(0);
     const written = gathered.filter(({ router, operation }) => router.prepare(operation, 1, this.nowMs));
@@ -111,7 +111,7 @@ class World {
     return written;
   }
 
-  /** A millisecond: the store takes in what was sent and serves so many, in order. */
+  /** Simulates one millisecond in which the store receives operations and serves `count` of them in order. */
   serve(count: number): void {
     this.queue.push(...this.flush());
     for (const { router, operation } of this.queue.splice(0, count)) {
@@ -124,7 +124,7 @@ class World {
     this.pass();
   }
 
-  /** A millisecond: the store refuses all that was sent. */
+  /** Simulates one millisecond in which the store rejects all operations. */
   refuse(limit: string, retryAfterMs: number): void {
     const body = encodeErrorResult(serverIsBusy(limit, retryAfterMs));
     for (const { router, operation } of this.flush()) router.answered(operation, ResultKind.error, body);
@@ -138,7 +138,7 @@ class World {
 }
 
 t.test(
-  'at three times what a store serves it stays busy with operations in time, and the rest is refused early',
+  'at three times its capacity, a store keeps serving timely operations and the rest are rejected early',
   async (t) => {
     const world = new World();
     const seconds = 12;
@@ -180,7 +180,7 @@ for (const [clients, servedPerMs] of [
   );
 }
 
-t.test('without overload nothing is refused, also in a burst that takes long', async (t) => {
+t.test('without overload nothing is rejected, even in a long burst', async (t) => {
   const world = new World();
   for (let i = 0; i < 8_000; i++) world.write(10_000);
   for (let ms = 0; ms < 4_010; ms++) world.serve(2);
@@ -188,30 +188,27 @@ t.test('without overload nothing is refused, also in a burst that takes long', a
   t.ok(world.slowestMs > serviceTargetMs);
 });
 
-t.test(
-  'calls wait within their time, also when it is known how long: one burst after the other is served',
-  async (t) => {
-    const world = new World();
-    const [rounds, burst] = [3, 12_000];
-    for (let round = 1; round <= rounds; round++) {
-      for (let part = 0; part < 4; part++) {
-        for (let i = 0; i < burst / 4; i++) world.write(10_000);
-        for (let ms = 0; ms < 150; ms++) world.serve(2);
-      }
-      while (world.tookMs.length < round * burst && world.outcomes.size <= 1) world.serve(2);
+t.test('consecutive bursts are queued and served within their timeouts, even once the rate is known', async (t) => {
+  const world = new World();
+  const [rounds, burst] = [3, 12_000];
+  for (let round = 1; round <= rounds; round++) {
+    for (let part = 0; part < 4; part++) {
+      for (let i = 0; i < burst / 4; i++) world.write(10_000);
+      for (let ms = 0; ms < 150; ms++) world.serve(2);
     }
-    t.same([...world.outcomes], [['done', rounds * burst]]);
-  },
-);
+    while (world.tookMs.length < round * burst && world.outcomes.size <= 1) world.serve(2);
+  }
+  t.same([...world.outcomes], [['done', rounds * burst]]);
+});
 
-t.test('writes to one key that are not awaited need no round trip each', async (t) => {
+t.test('concurrent writes to one key do not each need a round trip', async (t) => {
   const world = new World();
   for (let i = 0; i < 20_000; i++) world.write(1_000, 'one');
   for (let ms = 0; ms < 200; ms++) world.serve(1);
   t.same([...world.outcomes], [['done', 20_000]]);
 });
 
-t.test('past the bytes that may wait a client refuses, and says which limit it is', async (t) => {
+t.test('above the queue byte limit, a client rejects operations and names the limit', async (t) => {
   const world = new World();
   const places = Math.floor(waitingBytesMax / (waitingOpBytes + 10));
   for (let i = 0; i < places + 10_000; i++) world.write(10_000);
@@ -219,18 +216,21 @@ t.test('past the bytes that may wait a client refuses, and says which limit it i
   t.match(world.lastError?.details, { limit: 'waitingBytesMax' });
 });
 
-t.test('a store that refuses is asked a bounded number of times, and operations wait within their time', async (t) => {
-  const world = new World();
-  for (let ms = 0; ms < 10_000; ms++) {
-    for (let i = 0; i < 3; i++) world.write(10_000);
-    world.refuse('write_delay', 50);
-    if (ms === 9_900) t.equal(world.outcomes.size, 0, 'nobody is refused while there is time');
-  }
-  const triesMax = overloadTriesMax + 10 * overloadTriesPerSecond + inFlightOpsFirst;
-  t.ok(world.sent <= triesMax, `${world.sent} were sent for 30,000 operations`);
-});
+t.test(
+  'an overloaded store gets a bounded number of attempts, and operations wait within their timeouts',
+  async (t) => {
+    const world = new World();
+    for (let ms = 0; ms < 10_000; ms++) {
+      for (let i = 0; i < 3; i++) world.write(10_000);
+      world.refuse('write_delay', 50);
+      if (ms === 9_900) t.equal(world.outcomes.size, 0, 'nobody is refused while there is time');
+    }
+    const triesMax = overloadTriesMax + 10 * overloadTriesPerSecond + inFlightOpsFirst;
+    t.ok(world.sent <= triesMax, `${world.sent} were sent for 30,000 operations`);
+  },
+);
 
-t.test("a refusal that lasts longer than the operation's timeout is returned at once, with its hint", async (t) => {
+t.test('a rejection whose retry delay exceeds the timeout is returned immediately, with that delay', async (t) => {
   const world = new World();
   world.write(400);
   world.refuse('write_delay', 500);
@@ -238,7 +238,7 @@ t.test("a refusal that lasts longer than the operation's timeout is returned at 
   t.match(world.lastError, { retryable: true, details: { limit: 'write_delay', retryAfterMs: 500 } });
 });
 
-t.test('what a store refuses for a while is done once it serves again', async (t) => {
+t.test('temporarily rejected operations succeed once the store recovers', async (t) => {
   const world = new World();
   for (let i = 0; i < 4_000; i++) world.write(10_000);
   for (let ms = 0; ms < 3_000; ms++) world.refuse('write_delay', 500);
@@ -246,7 +246,7 @@ t.test('what a store refuses for a while is done once it serves again', async (t
   t.same([...world.outcomes], [['done', 4_000]]);
 });
 
-t.test('what may have taken effect is sent to a store that refuses, too: only its answer tells', async (t) => {
+t.test('a possibly applied write is sent even without retry budget, to learn its outcome', async (t) => {
   const load = new LoadControl(10);
   const write = (): WriteOperation => {
     const init = { key: Buffer.from('k'), consistency: 0, deadlineMs: 1_000, bytes: 1, reject: () => undefined };
@@ -257,13 +257,13 @@ t.test('what may have taken effect is sent to a store that refuses, too: only it
   load.refused(write(), { limit: 'write_delay', retryAfterMs: 1 }, 0);
   for (let i = 0; i < overloadTriesMax; i++) load.refusedBy(1, write(), 0);
   const [fresh, part] = [write(), write()];
-  // As a part of a divided batch whose first attempt has no answer.
+  // This simulates a part of a split batch whose first attempt got no response.
   part.maybeApplied = true;
   t.match(load.refusedBy(1, fresh, 0), { limit: 'write_delay' });
   t.equal(load.refusedBy(1, part, 0), null);
 });
 
-t.test('a state of a store that passes by itself is waited for', async (t) => {
+t.test('the client waits out a transient state of a store', async (t) => {
   const world = new World();
   for (let i = 0; i < 2_000; i++) world.write(10_000);
   for (let ms = 0; ms < 3_000; ms++) world.refuse('shard_merging', 50);
@@ -272,13 +272,13 @@ t.test('a state of a store that passes by itself is waited for', async (t) => {
   t.same([...world.outcomes], [['done', 2_000]]);
 });
 
-t.test('writes that end without an answer hold up no other shard, however long an older one is tried', async (t) => {
+t.test('abandoned writes do not block other shards, however long an older write is retried', async (t) => {
   const world = new World();
   world.write(3_600_000);
   const [oldest] = world.flush();
   for (let ms = 0; ms < 1_000; ms++) {
     for (let i = 0; i < 10; i++) world.write(100);
-    // The store is silent.
+    // The store does not respond.
     world.flush();
     world.pass();
   }
@@ -293,7 +293,7 @@ t.test('writes that end without an answer hold up no other shard, however long a
   t.equal(world.count('done'), 3, 'without the oldest write this one does, too');
 });
 
-t.test('refusals, of which there may be very many, carry no stack; the next error has one again', async (t) => {
+t.test('overload errors have no stack trace, and later errors have one again', async (t) => {
   const world = new World();
   for (let ms = 0; ms < 1_000; ms++) {
     for (let i = 0; i < 6; i++) world.write(2_000);
@@ -304,11 +304,11 @@ t.test('refusals, of which there may be very many, carry no stack; the next erro
   t.match(new Error('another').stack, /\n +at /);
 });
 
-t.test('an operation with less time than answers take is not sent', async (t) => {
+t.test('an operation with less time left than the minimum latency is not sent', async (t) => {
   const world = new World();
   for (let ms = 0; ms < 3_000; ms++) {
     world.write(2_000);
-    // Each is answered when it is some 300 ms old.
+    // Each operation gets its response after about 300 ms.
     world.serve(ms < 300 ? 0 : 1);
   }
   const { sent } = world;

@@ -4,19 +4,19 @@ import { OverloadBudget, OverloadBudgets } from '../../src/client/load/overload_
 
 const refusal = { limit: 'write_delay', retryAfterMs: 500 };
 
-/** A budget after so many attempts at time 0. */
+/** Returns a budget after `count` attempts at time 0. */
 function triedTimes(count: number): OverloadBudget {
   const budget = new OverloadBudget(refusal, 0);
   for (let i = 0; i < count; i++) budget.tried();
   return budget;
 }
 
-t.test('past all of its tries a store is not asked', async (t) => {
+t.test('a store with an exhausted budget gets no attempts', async (t) => {
   t.equal(triedTimes(overloadTriesMax - 1).mayTry(0), true);
   t.equal(triedTimes(overloadTriesMax).mayTry(0), false);
 });
 
-t.test('an answer earns back a refused attempt, up to the bound', async (t) => {
+t.test('a success earns back a rejected attempt, up to the limit', async (t) => {
   const budget = triedTimes(overloadTriesMax + 500);
   budget.served();
   t.equal(budget.mayTry(0), true);
@@ -25,7 +25,7 @@ t.test('an answer earns back a refused attempt, up to the bound', async (t) => {
   t.equal(budget.mayTry(0), false, 'no more was saved up than the bound');
 });
 
-t.test('a few tries come with time, so that a store that answers nothing is asked again', async (t) => {
+t.test('the budget refills over time, so that a store that serves nothing is tried again', async (t) => {
   const budget = triedTimes(overloadTriesMax);
   t.equal(budget.mayTry(500 / overloadTriesPerSecond), false);
   t.equal(budget.mayTry(1_000 / overloadTriesPerSecond), true);
@@ -33,30 +33,27 @@ t.test('a few tries come with time, so that a store that answers nothing is aske
   t.equal(budget.mayTry(1_000 / overloadTriesPerSecond), false);
 });
 
-t.test(
-  'a store at three times its rate is asked for about twice what it serves, whatever is tried again',
-  async (t) => {
-    // One in three of what comes would be served; what is refused comes again.
-    const budget = new OverloadBudget(refusal, 0);
-    let asked = 0;
-    let served = 0;
-    for (let second = 0; second < 60; second++) {
-      let again = 0;
-      for (let i = 0; i < 3_000 + again; i++) {
-        if (!budget.mayTry(second * 1_000)) break;
-        asked++;
-        budget.tried();
-        if (i % 3 === 0) {
-          served++;
-          budget.served();
-        } else again++;
-      }
+t.test('a store at three times its capacity gets about twice what it serves, regardless of retries', async (t) => {
+  // The store can serve a third of the offered load, and rejected operations are retried.
+  const budget = new OverloadBudget(refusal, 0);
+  let asked = 0;
+  let served = 0;
+  for (let second = 0; second < 60; second++) {
+    let again = 0;
+    for (let i = 0; i < 3_000 + again; i++) {
+      if (!budget.mayTry(second * 1_000)) break;
+      asked++;
+      budget.tried();
+      if (i % 3 === 0) {
+        served++;
+        budget.served();
+      } else again++;
     }
-    t.ok(asked <= 2 * served + overloadTriesMax + 60 * overloadTriesPerSecond, `${asked} asked, ${served} served`);
-  },
-);
+  }
+  t.ok(asked <= 2 * served + overloadTriesMax + 60 * overloadTriesPerSecond, `${asked} asked, ${served} served`);
+});
 
-t.test('each store has a budget of its own, its reads and writes apart, while it refuses', async (t) => {
+t.test('each overloaded store has separate budgets for reads and writes', async (t) => {
   const budgets = new OverloadBudgets();
   budgets.refused(1, true, refusal, 0);
   for (let i = 0; i < overloadTriesMax; i++) budgets.find(1, true, 0)?.tried();

@@ -25,7 +25,7 @@ const unavailable = failure('no leader here', { $case: 'placementUnavailable', v
 
 type Answer = (calls: number) => AllocateIdsResponse | 'silence';
 
-/** A member that answers AllocateIds as it is told to. */
+/** Starts a member with a scripted response to AllocateIds. */
 async function member(test: Test, answer: Answer): Promise<{ address: string; calls: () => number }> {
   const server = new Server();
   let calls = 0;
@@ -58,7 +58,7 @@ const answering =
   () => ({ error: undefined, firstId, count: 1, session: false });
 const within = (ms: number): number => runtime.nowMs() + ms;
 
-t.test('a member that is gone or knows no leader is passed over, and the one that answers is kept', async (t) => {
+t.test('a member that is down or knows no leader is skipped, and the one that responds is reused', async (t) => {
   const [clueless, good] = [
     await member(t, () => ({ error: unavailable, firstId: 0, count: 0 })),
     await member(t, answering(7)),
@@ -70,7 +70,7 @@ t.test('a member that is gone or knows no leader is passed over, and the one tha
   t.same([clueless.calls(), good.calls()], [1, 3]);
 });
 
-t.test('calls that fail together at one member go on to the next one, not past it', async (t) => {
+t.test('calls that fail together at one member all move to the next member', async (t) => {
   const clueless = await member(t, () => ({ error: unavailable, firstId: 0, count: 0 }));
   const good = await member(t, answering(7));
   const members = membersOf(t, [clueless.address, good.address]);
@@ -79,7 +79,7 @@ t.test('calls that fail together at one member go on to the next one, not past i
   t.same([clueless.calls(), good.calls()], [2, 2]);
 });
 
-t.test('a member to which packets vanish holds a call up for less than a second', async (t) => {
+t.test('a member that drops packets delays a call by less than a second', async (t) => {
   const clock = new VirtualClock();
   const virtual = new VirtualRuntime(clock, 1);
   const vanished = 'a:1';
@@ -100,9 +100,9 @@ t.test('a member to which packets vanish holds a call up for less than a second'
   t.ok(virtual.nowMs() - beganMs < 1_000);
 });
 
-t.test('when nobody answers in time, the error says what each member said', async (t) => {
+t.test('if no member responds in time, the error lists the failure of each', async (t) => {
   const clueless = await member(t, () => ({ error: unavailable, firstId: 0, count: 0 }));
-  // The time is over when both have been asked.
+  // The deadline passes once both members have been tried.
   const clock = { ...runtime, nowMs: () => runtime.nowMs() + (clueless.calls() > 0 ? 60_000 : 0) };
   const members = membersOf(t, ['127.0.0.1:1', clueless.address], clock);
   const error = await errorOf(members.call(method, request, { deadlineMs: within(30_000), repeatable: true }));
@@ -111,7 +111,7 @@ t.test('when nobody answers in time, the error says what each member said', asyn
   t.match(error.message, /no leader here/);
 });
 
-t.test('an attempt that the end of the time cuts short does not hide what is wrong', async (t) => {
+t.test('an attempt that the deadline cuts short does not hide the earlier failure', async (t) => {
   const clock = new VirtualClock();
   const virtual = new VirtualRuntime(clock, 1);
   const handshakeMs = 100;
@@ -131,7 +131,7 @@ t.test('an attempt that the end of the time cuts short does not hide what is wro
   }
 });
 
-t.test('a call that must not be repeated is not, once it may have taken effect', async (t) => {
+t.test('a non-repeatable call is not retried once it may have been applied', async (t) => {
   const silent = await member(t, () => 'silence');
   const good = await member(t, answering(7));
   const members = membersOf(t, [silent.address, good.address]);
@@ -144,7 +144,7 @@ t.test('a call that must not be repeated is not, once it may have taken effect',
   t.equal(reply.firstId, 7, 'but where nothing was sent another member may be asked');
 });
 
-t.test('a typed error that no other member would answer differently is final', async (t) => {
+t.test('an error that any member would return is final', async (t) => {
   const refusing = await member(t, () => ({
     error: failure('not you', { $case: 'clusterMismatch', value: { requestedClusterId: 1, actualClusterId: 2 } }),
     firstId: 0,
@@ -157,7 +157,7 @@ t.test('a typed error that no other member would answer differently is final', a
   t.same([refusing.calls(), good.calls()], [1, 0]);
 });
 
-t.test('members are learned up to a bound, and none twice', async (t) => {
+t.test('discovered members are limited in number and deduplicated', async (t) => {
   const members = membersOf(t, ['a:1', 'a:1', 'b:1']);
   t.same(members.addresses, ['a:1', 'b:1']);
   members.learn(listOf(1, ['b:1', '', 'c:1', ...Array.from({ length: 100 }, (_, i) => `d:${i + 1}`)]));
@@ -165,21 +165,18 @@ t.test('members are learned up to a bound, and none twice', async (t) => {
   t.same(members.addresses.slice(0, 3), ['b:1', 'c:1', 'd:1']);
 });
 
-t.test(
-  'members that left are forgotten, those named by the caller come last, and a late list changes nothing',
-  async (t) => {
-    const members = membersOf(t, ['a:1', 'b:1']);
-    members.learn(listOf(3, ['c:1', 'b:1']));
-    t.same(members.addresses, ['c:1', 'b:1', 'a:1']);
-    members.learn(listOf(2, ['z:1']));
-    members.learn(undefined);
-    t.same(members.addresses, ['c:1', 'b:1', 'a:1']);
-    members.learn(listOf(4, ['d:1']));
-    t.same(members.addresses, ['d:1', 'a:1', 'b:1']);
-  },
-);
+t.test('removed members are forgotten, seed addresses come last, and a stale list is ignored', async (t) => {
+  const members = membersOf(t, ['a:1', 'b:1']);
+  members.learn(listOf(3, ['c:1', 'b:1']));
+  t.same(members.addresses, ['c:1', 'b:1', 'a:1']);
+  members.learn(listOf(2, ['z:1']));
+  members.learn(undefined);
+  t.same(members.addresses, ['c:1', 'b:1', 'a:1']);
+  members.learn(listOf(4, ['d:1']));
+  t.same(members.addresses, ['d:1', 'a:1', 'b:1']);
+});
 
-t.test('a client goes on with the member that answers when it hears of others', async (t) => {
+t.test('a client stays with the responding member when it discovers others', async (t) => {
   const [one, two] = [await member(t, answering(1)), await member(t, answering(2))];
   const members = membersOf(t, [one.address]);
   await members.call(method, request, { deadlineMs: within(30_000), repeatable: true });
@@ -196,7 +193,7 @@ function listOf(version: number, addresses: readonly string[]): MemberList {
   return { ...MemberList.create(), version, members: addresses.map((address, i) => ({ memberId: i + 1, address })) };
 }
 
-t.test('a cluster that is not bootstrapped is waited for, and named when it does not come', async (t) => {
+t.test('the client waits for bootstrap, and reports it if that times out', async (t) => {
   const cluster = await FakeCluster.start();
   t.teardown(() => cluster.stop());
   cluster.bootstrapped = false;
@@ -211,14 +208,14 @@ t.test('a cluster that is not bootstrapped is waited for, and named when it does
   (await connecting).close();
 });
 
-t.test('the names of consistencies are the numbers of the protocol', async (t) => {
+t.test('the consistency constants match the protocol', async (t) => {
   t.same(
     [consistencyLinearizable, consistencyFollower, consistencyStale],
     [Consistency.LINEARIZABLE, Consistency.FOLLOWER, Consistency.STALE],
   );
 });
 
-t.test('a client that knows its cluster passes over members of another', async (t) => {
+t.test('a client with a cluster id skips members of other clusters', async (t) => {
   const nobody = (): never => t.fail('no stream was asked for') as never;
   const dial: Dial = (address) => ({
     connected: () => Promise.resolve(null),

@@ -27,7 +27,7 @@ t.test('an error from a newer server is unknown, uncertain and final', async (t)
   t.same(retryTable.unknown, { action: 'fail', certain: false, code: 'INTERNAL' });
 });
 
-t.test('only failures that may hide an effect are uncertain', async (t) => {
+t.test('only failures that may hide an applied write are uncertain', async (t) => {
   const uncertain = Object.entries(retryTable).flatMap(([kind, rule]) => (rule.certain ? [] : [kind]));
   t.same(uncertain.sort(), ['connectionLost', 'sessionExpired', 'undetermined', 'unknown']);
 });
@@ -38,7 +38,7 @@ t.test('an uncertain failure never ends in a code that claims there was no effec
   }
 });
 
-t.test('a typed error keeps its facts for programs', async (t) => {
+t.test('an error reply keeps its machine-readable details', async (t) => {
   const error = toSkerryError({
     message: 'key too large',
     detail: { $case: 'invalidArgument', value: { field: 'key', reason: 'KEY_TOO_LARGE' } },

@@ -6,7 +6,7 @@ import type { FakeCluster } from './support/fake_cluster.js';
 import { failure } from './support/fake_cluster.js';
 import { errorOf, keyIn, setUp } from './support/set_up.js';
 
-/** Sequences of the writes that stores saw, by the first key. */
+/** Returns the sequence numbers of the writes that stores received, by first key. */
 function sequencesOf(cluster: FakeCluster): Map<string, Set<number>> {
   const found = new Map<string, Set<number>>();
   for (const { op } of cluster.operations) {
@@ -32,7 +32,7 @@ t.test('a moved leader is found by the redirect, and remembered', async (t) => {
   t.equal(cluster.calls.get('listRoutes') ?? 0, 0, 'the placement service was not asked');
 });
 
-t.test('a shard without a leader is tried until it has one', async (t) => {
+t.test('a shard without a leader is retried until it has one', async (t) => {
   const { cluster, client } = await setUp(t);
   const key = keyIn(cluster, 100);
   cluster.setLeader(100, 0);
@@ -46,14 +46,14 @@ t.test('a shard without a leader is tried until it has one', async (t) => {
   t.equal(cluster.values.size, 1);
 });
 
-t.test('operations on a shard without a leader take no room from operations on sound shards', async (t) => {
+t.test('operations on a leaderless shard do not block operations on healthy shards', async (t) => {
   const { cluster, client } = await setUp(t, { shards: 2 });
   const lost = keyIn(cluster, 100);
   const sound = keyIn(cluster, 101);
   await Promise.all([client.set(lost, 'a'), client.set(sound, 'a')]);
   cluster.setLeader(100, 0);
   const stuck = Array.from({ length: 2 * inFlightOpsFirst }, () => client.get(lost));
-  // It is submitted behind more of them than the window has room for.
+  // This read is submitted behind more stuck operations than the window can hold.
   t.equal((await client.get(sound))?.toString(), 'a');
   cluster.setLeader(100, 2);
   for (const value of await Promise.all(stuck))
@@ -73,14 +73,14 @@ t.test('a split is learned from the store, without the placement service', async
   t.equal(cluster.calls.get('listRoutes') ?? 0, 0);
 });
 
-t.test('a pushed route is used without an error on the way', async (t) => {
+t.test('a pushed route is used without a failed attempt', async (t) => {
   const { cluster, client } = await setUp(t);
   const key = keyIn(cluster, 100);
   await client.set(key, 'a');
   cluster.setLeader(100, 2);
   cluster.publish();
   const before = client.stats().retries;
-  // The push travels on a connection of its own; once it is there no redirect is needed any more.
+  // The push uses a separate connection. Once it has arrived, no redirect is needed.
   for (let i = 0; i < 50 && cluster.operations.at(-1)?.storeId !== 2; i++) await client.get(key);
   cluster.operations.length = 0;
   await client.get(key);
@@ -91,13 +91,13 @@ t.test('a pushed route is used without an error on the way', async (t) => {
   t.ok(client.stats().retries <= before + 1);
 });
 
-t.test('a write begins when a split ends its wait, though nothing else happens in the client', async (t) => {
+t.test('a write that a split unblocks starts, even if the client is otherwise idle', async (t) => {
   const { cluster, client } = await setUp(t, { partitioning: Partitioning.RANGE });
   await client.set('a', '1');
   cluster.trick = () => 'ignore';
   const unanswered = errorOf(client.set('z', '2'));
   t.equal((await errorOf(client.set('a', '2', { timeoutMs: 200 }))).code, 'UNDETERMINED');
-  // The abandoned write may still arrive, until the floor passes it. The unanswered one holds the floor.
+  // The abandoned write may arrive until the low watermark passes it, which the unanswered write holds back.
   const next = client.set('a', '3', { timeoutMs: 4_000 });
   cluster.trick = () => null;
   cluster.split(100, Buffer.from('m'), 200);
@@ -108,7 +108,7 @@ t.test('a write begins when a split ends its wait, though nothing else happens i
   t.equal((await unanswered).code, 'CLIENT_CLOSED');
 });
 
-t.test('a busy store is given the time that it asks for', async (t) => {
+t.test('the client respects the retry delay of a busy store', async (t) => {
   const { cluster, client } = await setUp(t);
   const key = keyIn(cluster, 100);
   await client.set(key, 'a');
@@ -124,27 +124,27 @@ t.test('a busy store is given the time that it asks for', async (t) => {
   t.equal(client.stats().failures.serverIsBusy, 2);
 });
 
-t.test('a shard that moved away is looked up again, once for all who miss it', async (t) => {
+t.test('a shard that has moved is looked up once for all affected operations', async (t) => {
   const { cluster, client } = await setUp(t, { stores: 4, shards: 1 });
   await client.set('first', 'x');
   const held = cluster.shards.get(100);
   t.ok(held);
   if (held === undefined) return;
-  // Store 1 led and is no longer a member; its peers moved on without it.
+  // Store 1 was the leader and has been removed from the shard without learning of it.
   held.shard = {
     ...held.shard,
     epoch: { confVer: 5, version: 1 },
     replicas: held.shard.replicas.filter((r) => r.storeId !== 1),
   };
   cluster.setLeader(100, 4);
-  // The placement service knows, but its push has not come: only a look-up tells.
+  // The placement service knows the new route but has not pushed it, so a lookup is needed.
   cluster.publishQuietly();
   await Promise.all(Array.from({ length: 200 }, (_, i) => client.set(`k${i}`, `${i}`)));
   t.equal(cluster.values.size, 201);
   t.ok((cluster.calls.get('listRoutes') ?? 0) <= 2, `${cluster.calls.get('listRoutes') ?? 0} look-ups`);
 });
 
-t.test('operations that come before any route share look-ups', async (t) => {
+t.test('operations without a cached route share lookups', async (t) => {
   const { cluster, client } = await setUp(t);
   cluster.withholdWatch = true;
   const late = await SkerryClient.connect({ placement: cluster.placement });
@@ -154,7 +154,7 @@ t.test('operations that come before any route share look-ups', async (t) => {
   t.equal(client.stats().lookUps, 0);
 });
 
-t.test('a stream that breaks after the write took effect does not make it take effect twice', async (t) => {
+t.test('a write is not applied twice if the stream breaks after it was applied', async (t) => {
   const { cluster, client } = await setUp(t);
   const key = keyIn(cluster, 100);
   await client.set(key, 'a');
@@ -176,7 +176,7 @@ t.test('a stream that breaks after the write took effect does not make it take e
   t.ok([...cluster.applied.values()].every((times) => times === 1));
 });
 
-t.test('an undetermined write is repeated with its session and sequence', async (t) => {
+t.test('an undetermined write is retried with the same session and sequence number', async (t) => {
   const { cluster, client } = await setUp(t);
   const key = keyIn(cluster, 100);
   await client.set(key, 'a');
@@ -188,7 +188,7 @@ t.test('an undetermined write is repeated with its session and sequence', async 
   t.equal(cluster.writes.at(-1)?.command.retry, true);
 });
 
-t.test('a write keeps one sequence over every kind of failure', async (t) => {
+t.test('a write keeps its sequence number across every kind of failure', async (t) => {
   const { cluster, client } = await setUp(t);
   const key = keyIn(cluster, 100);
   const failures = [
@@ -233,7 +233,7 @@ t.test('a store that comes back is used again', async (t) => {
 });
 
 t.test(
-  'a placement service that is gone does not stop known routes, and is followed again when it is back',
+  'cached routes work while the placement service is down, and the client resubscribes when it returns',
   async (t) => {
     const { cluster, client } = await setUp(t);
     const key = keyIn(cluster, 100);
@@ -268,7 +268,7 @@ t.test('a batch whose outcome is not known survives a split between its keys', a
   t.same(new Set(retried.map((w) => w.shardId)), new Set([100, 200]), 'each side was asked for its part');
 });
 
-t.test('reads of a follower are spread over voters, stale reads over all replicas', async (t) => {
+t.test('follower reads are spread over voters, and stale reads over all replicas', async (t) => {
   const { cluster, client } = await setUp(t);
   const key = keyIn(cluster, 100);
   await client.set(key, 'a');
@@ -279,7 +279,7 @@ t.test('reads of a follower are spread over voters, stale reads over all replica
   }
 });
 
-t.test('another cluster is a final error, told at once', async (t) => {
+t.test('a cluster mismatch is a final error, reported immediately', async (t) => {
   const { cluster, client } = await setUp(t);
   cluster.trick = () =>
     failure('wrong cluster', { $case: 'clusterMismatch', value: { requestedClusterId: 77, actualClusterId: 78 } });
@@ -288,14 +288,14 @@ t.test('another cluster is a final error, told at once', async (t) => {
   t.equal(client.stats().retries, 0);
 });
 
-t.test('a leader that is not among the known replicas means that the route is old', async (t) => {
+t.test('a leader that is not a known replica means that the route is stale', async (t) => {
   const { cluster, client } = await setUp(t, { stores: 4, shards: 1 });
   const held = cluster.shards.get(100);
   if (held === undefined) return;
   held.shard = { ...held.shard, replicas: held.shard.replicas.filter((r) => r.storeId !== 4) };
   cluster.publish();
   await client.set('k', 'a');
-  // Store 4 came in and leads, store 1 went; the placement service knows, its push has not come.
+  // Store 4 has replaced store 1 and is the leader. The placement service has not pushed the change yet.
   const replicas = [2, 3, 4].map((storeId) => ({ replicaId: 1_000 + storeId, storeId, role: ReplicaRole.VOTER }));
   held.shard = { ...held.shard, epoch: { confVer: 3, version: 1 }, replicas };
   cluster.setLeader(100, 4);

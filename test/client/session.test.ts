@@ -13,7 +13,7 @@ function write(session: Session): SequencedWrite {
   return made;
 }
 
-t.test('sequences grow by one and are given once', async (t) => {
+t.test('sequence numbers are consecutive and unique', async (t) => {
   const session = new Session(noneGivenUp);
   const first = write(session);
   t.equal(first.sequence, 1);
@@ -21,24 +21,21 @@ t.test('sequences grow by one and are given once', async (t) => {
   t.throws(() => session.number(first), { name: 'AssertionError' });
 });
 
-t.test(
-  'the floor of a shard is its smallest outstanding sequence, and the next sequence when it has none',
-  async (t) => {
-    const session = new Session(noneGivenUp);
-    const [a, b, c] = [write(session), write(session), write(session)];
-    session.placeIn(a, 10);
-    session.placeIn(b, 20);
-    session.placeIn(c, 10);
-    t.equal(session.ackedBelow(10), 1);
-    t.equal(session.ackedBelow(20), 2);
-    t.equal(session.ackedBelow(30), 4);
-    session.remove(a);
-    session.remove(a);
-    t.equal(session.ackedBelow(10), 3, 'a write of another shard does not hold it back');
-  },
-);
+t.test('the low watermark of a shard is its smallest outstanding sequence number, or else the next one', async (t) => {
+  const session = new Session(noneGivenUp);
+  const [a, b, c] = [write(session), write(session), write(session)];
+  session.placeIn(a, 10);
+  session.placeIn(b, 20);
+  session.placeIn(c, 10);
+  t.equal(session.ackedBelow(10), 1);
+  t.equal(session.ackedBelow(20), 2);
+  t.equal(session.ackedBelow(30), 4);
+  session.remove(a);
+  session.remove(a);
+  t.equal(session.ackedBelow(10), 3, 'a write of another shard does not hold it back');
+});
 
-t.test('a write that waits for a retry keeps the floor from rising', async (t) => {
+t.test('a write that is waiting for a retry holds back the watermark', async (t) => {
   const session = new Session(noneGivenUp);
   const waiting = write(session);
   session.placeIn(waiting, 10);
@@ -50,7 +47,7 @@ t.test('a write that waits for a retry keeps the floor from rising', async (t) =
   t.equal(session.ackedBelow(10), waiting.sequence);
 });
 
-t.test('after a split the floors follow the keys', async (t) => {
+t.test('after a split the watermarks follow the keys', async (t) => {
   const session = new Session(noneGivenUp);
   const [left, right] = [write(session), write(session)];
   session.placeIn(left, 10);
@@ -66,7 +63,7 @@ t.test('after a split the floors follow the keys', async (t) => {
   t.equal(session.ackedBelow(11), 2);
 });
 
-t.test('a write whose shard is not known is placed again at every change of ranges', async (t) => {
+t.test('a write with an unknown shard is reassigned on every range change', async (t) => {
   const session = new Session(noneGivenUp);
   const homeless = write(session);
   session.placeAmong(homeless, [null]);
@@ -88,7 +85,7 @@ t.test('a write with keys in several shards holds each of them back', async (t) 
   t.same(session.displace([]), []);
 });
 
-t.test('a write that was given up is over once its floor has passed it, wherever its key lies by then', async (t) => {
+t.test('an abandoned write finishes once the watermark of its current shard has passed it', async (t) => {
   const over: number[] = [];
   const session = new Session(({ sequence }) => over.push(sequence));
   const [first, second, third, other] = [write(session), write(session), write(session), write(session)];
@@ -99,14 +96,15 @@ t.test('a write that was given up is over once its floor has passed it, wherever
   session.giveUp(second);
   session.giveUp(third);
   t.same([over, session.ackedBelow(10)], [[4], 1]);
-  // The shard is split: the first two lie on the left, the third on the right, where nothing holds it back.
+  // The shard splits. The first two writes are on the left, and the third is on the right, where nothing
+  // blocks it.
   for (const one of session.displace([10])) session.placeAmong(one, [one === third ? 11 : 10]);
   t.same(over, [4, 3]);
   session.remove(first);
   t.same([over, session.ackedBelow(10)], [[4, 3, 2], 5]);
 });
 
-t.test('a part keeps the floor below the sequence of the whole, until it is given up', async (t) => {
+t.test('a part holds the watermark at the sequence number of its original, until it is abandoned', async (t) => {
   const over: number[] = [];
   const session = new Session(({ sequence }) => over.push(sequence));
   const [whole, between, part] = [write(session), write(session), write(session)];
@@ -122,7 +120,7 @@ t.test('a part keeps the floor below the sequence of the whole, until it is give
   t.same([over, session.ackedBelow(10)], [[3], 4]);
 });
 
-t.test('a write that is placed again always keeps the floor from rising', async (t) => {
+t.test('a write holds back the watermark throughout its reassignment', async (t) => {
   const over: number[] = [];
   const session = new Session(({ sequence }) => over.push(sequence));
   const [first, second] = [write(session), write(session)];
@@ -137,7 +135,7 @@ t.test('a write that is placed again always keeps the floor from rising', async 
 
 type Step = { kind: 'begin' | 'move' | 'end'; pick: number; shard: number };
 
-t.test('floors are those of a plain model, whatever is begun, moved and ended', async () => {
+t.test('watermarks match a reference model for any sequence of operations', async () => {
   const step: fc.Arbitrary<Step> = fc.record({
     kind: fc.constantFrom('begin', 'begin', 'move', 'end'),
     pick: fc.nat(),

@@ -25,7 +25,7 @@ function idsOf(shards: readonly CachedShard[] | null): number[] | null {
   return shards === null ? null : shards.map((s) => s.shardId);
 }
 
-t.test('a key is found in the shard whose range holds it, bounds included and excluded', async (t) => {
+t.test('a key maps to its shard, with an inclusive start and an exclusive end', async (t) => {
   const cache = new ShardCache(keyspaceId);
   for (const s of [shard(2, 'd', 'm', 1), shard(1, '', 'd', 1), shard(3, 'm', '', 1)]) cache.applyShard(s);
   cache.checkInvariants();
@@ -86,7 +86,7 @@ t.test('the halves of a split replace the whole, in either order', async (t) => 
   }
 });
 
-t.test('a shard that was split off is first looked for where its parent was led', async (t) => {
+t.test('a shard that was split off initially inherits the leader store of its parent', async (t) => {
   const cache = new ShardCache(keyspaceId);
   cache.applyShard(shard(1, '', '', 1));
   cache.applyLeader(1, 2, 6);
@@ -96,7 +96,7 @@ t.test('a shard that was split off is first looked for where its parent was led'
   t.equal(cache.byId(2)?.leaderStoreId, 3);
 });
 
-t.test('news of a leader counts from a newer term only', async (t) => {
+t.test('only a newer term replaces a known leader', async (t) => {
   const cache = new ShardCache(keyspaceId);
   cache.applyShard(shard(1, '', '', 1));
   t.equal(cache.applyLeader(1, 2, 6), true);
@@ -112,7 +112,7 @@ t.test('news of a leader counts from a newer term only', async (t) => {
   t.equal(cache.applyLeader(1, 1, 7), true, 'nor does its term count');
 });
 
-t.test('a forgotten shard is a hole again', async (t) => {
+t.test('an evicted shard leaves a gap', async (t) => {
   const cache = new ShardCache(keyspaceId);
   cache.applyShard(shard(1, '', 'd', 1));
   cache.applyShard(shard(2, 'd', '', 1));
@@ -123,7 +123,7 @@ t.test('a forgotten shard is a hole again', async (t) => {
   t.same(idsOf(cache.applyShard(shard(2, 'd', '', 1))), [], 'and may come back at the same epoch');
 });
 
-/** A history of splits of one keyspace: every shard that ever was, as the news of it would say. */
+/** Returns every shard descriptor that exists at some point during a series of splits. */
 function historyOf(cuts: readonly number[]): Shard[] {
   let present = [shard(1, '', '', 1)];
   const all = [...present];
@@ -140,7 +140,7 @@ function historyOf(cuts: readonly number[]): Shard[] {
   return all;
 }
 
-t.test('news of splits in any order, any number of times, leads to the same end', async () => {
+t.test('split updates converge in any order and with duplicates', async () => {
   fc.assert(
     fc.property(
       fc.array(fc.integer({ min: 1, max: 255 }), { maxLength: 8 }),
@@ -153,7 +153,7 @@ t.test('news of splits in any order, any number of times, leads to the same end'
           if (news !== undefined) cache.applyShard(news);
           cache.checkInvariants();
         }
-        // Everything once more, oldest news last: the end must not depend on it.
+        // Apply all updates again, oldest last. The result must not change.
         for (const news of [...history].reverse()) cache.applyShard(news);
         cache.checkInvariants();
         for (let key = 0; key < 256; key++) {

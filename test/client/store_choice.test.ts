@@ -26,7 +26,7 @@ function choice(): { stores: StoreChoice; dialled: number[]; ask: (consistency: 
   return { stores, dialled, ask };
 }
 
-t.test('a lost store gets no read before it is connected again, however long that takes', (t) => {
+t.test('an unreachable store gets no reads until it has reconnected', (t) => {
   const { stores, dialled, ask } = choice();
   for (const storeId of [1, 2, 3]) stores.connected(storeId);
   stores.lost(2, 0);
@@ -40,7 +40,7 @@ t.test('a lost store gets no read before it is connected again, however long tha
   t.end();
 });
 
-t.test('a lost leader gets no write before it is connected again: others are asked who leads now', (t) => {
+t.test('an unreachable leader gets no writes until it has reconnected, and other voters are tried', (t) => {
   const { stores, dialled, ask } = choice();
   stores.lost(1, 0);
   t.not(ask(consistencyLinearizable, longMs), 1);
@@ -50,7 +50,7 @@ t.test('a lost leader gets no write before it is connected again: others are ask
   t.end();
 });
 
-t.test('reads that any replica may serve go to stores that are connected; the others are dialled', (t) => {
+t.test('follower and stale reads go to connected stores, while the others are dialed', (t) => {
   const { stores, dialled, ask } = choice();
   t.not(ask(consistencyFollower, 0), 0, 'the first has no choice');
   t.same(dialled.sort(), [1, 2, 3]);
@@ -62,7 +62,7 @@ t.test('reads that any replica may serve go to stores that are connected; the ot
   t.end();
 });
 
-t.test('when all are lost the leader is asked all the same', (t) => {
+t.test('if all stores are unreachable, the leader is tried anyway', (t) => {
   const { stores, ask } = choice();
   for (const storeId of [1, 2, 3, 4]) stores.lost(storeId, 0);
   for (const consistency of [consistencyLinearizable, consistencyFollower, consistencyStale]) {
@@ -71,7 +71,7 @@ t.test('when all are lost the leader is asked all the same', (t) => {
   t.end();
 });
 
-t.test('a store is dialled at once when its connection broke, then less and less often until it answers', (t) => {
+t.test('a lost store is redialed immediately, and then with backoff until it responds', (t) => {
   const { stores, dialled, ask } = choice();
   const dialsWithin = (fromMs: number, ms: number): number => {
     dialled.length = 0;

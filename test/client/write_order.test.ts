@@ -22,12 +22,12 @@ function isOpen({ code, details }: SkerryError): boolean {
   return code === 'UNDETERMINED' || details['maybeApplied'] === true;
 }
 
-/** What was sent once; it may arrive long after its client has given it up. */
+/** One attempt in the network. It may arrive long after its client has abandoned it. */
 interface Attempt {
   readonly operation: Operation;
   readonly shardId: number;
   readonly version: number;
-  /** More than one: a write run. */
+  /** A write run has more than one command. */
   readonly commands: readonly WriteCommand[];
 }
 
@@ -38,25 +38,24 @@ interface HeldShard {
 }
 
 /**
- * One client's router and the shards that it writes to, which remember sessions as stores do. Errors, delays,
- * lost connections, splits and merges are drawn from a seed. Every write has the number of its call as its
- * value.
+ * Simulates one client's router and its shards, which deduplicate writes as stores do. Errors, delays, lost
+ * connections, splits and merges are generated from a seed. The value of each write is its call number.
  */
 class World {
   nowMs = 0;
   settled = 0;
   calls = 0;
-  /** Writes that took effect behind another one in a run. */
+  /** The number of writes that were applied as followers in a run. */
   followers = 0;
   readonly wrong: string[] = [];
   private readonly prng: Prng;
   private readonly router: Router;
   private readonly shards = new Map<number, HeldShard>();
   private readonly latest = new Map<string, number>();
-  /** The revision of each effect, by key and number, as in 'k1=7'. */
+  /** The revision of each applied write, keyed by key and call number, as in 'k1=7'. */
   private readonly effects = new Map<string, number>();
   private revision = 0;
-  /** Of which the client said that they had no effect. */
+  /** The writes that the client reported as not applied. */
   private readonly refused = new Set<string>();
   private readonly live: Operation[] = [];
   private gathered: { readonly storeId: number; readonly operation: Operation }[] = [];
@@ -100,7 +99,7 @@ class World {
     this.router.sessionOpened(1);
   }
 
-  /** Any step that a client, its network or its cluster can take. */
+  /** Takes a random step of the client, the network or the cluster. */
   step(): void {
     const { prng } = this;
     const dice = prng.int(0, 99);
@@ -115,7 +114,7 @@ class World {
     else this.merge();
   }
 
-  /** Errors end; what is outstanding must end, too, and every key can be written. */
+  /** Stops injecting errors. All outstanding writes must then finish, and every key must be writable. */
   settle(): void {
     this.hasWeather = false;
     for (let i = 0; i < keyCount; i++) this.call(60_000);
@@ -127,7 +126,7 @@ class World {
     }
   }
 
-  /** What the client says of a write, or of a part of one, must be so. */
+  /** Checks that the outcome that the client reports for a write or a part is true. */
   private check(keys: readonly Buffer[], number: number, error: SkerryError | null, revision: number): void {
     for (const key of keys.map((one) => one.toString())) {
       const effect = `${key}=${number}`;
@@ -183,14 +182,14 @@ class World {
     for (const { storeId, operation } of this.gathered.splice(0)) {
       if (operation.storeId !== storeId || !this.router.prepare(operation, 1, this.nowMs)) continue;
       const { shardId, version, body } = operation;
-      // One of the stores is of a release that ignores the writes that follow.
+      // One of the stores simulates an older release, which ignores the followers of a run.
       const following = operation instanceof WriteOperation && storeId !== 3 ? operation.followingWrites : [];
       const commands = [body, ...(following ?? [])].map((one) => decodeWriteCommand(Buffer.from(one)));
       this.network.push({ operation, shardId, version, commands });
     }
   }
 
-  /** One attempt, in no order, meets its fate. */
+  /** Picks a random attempt, and delivers or fails it. */
   private deliver(): void {
     const { prng, router } = this;
     const [attempt] = this.network.splice(prng.int(0, Math.max(0, this.network.length - 1)), 1);
@@ -208,7 +207,7 @@ class World {
       const refusal = notLeader(shardId, { replicaId: storeId, storeId }, prng.int(1, 20));
       router.answered(operation, ResultKind.error, encodeErrorResult(refusal));
     } else {
-      // Its answer is lost, or the attempt itself arrives later, or never.
+      // The response is lost, or the attempt is delayed or dropped.
       const fate = prng.int(0, 2);
       if (fate === 0) this.apply(attempt);
       if (fate === 1) this.network.push(attempt);
@@ -217,7 +216,7 @@ class World {
     }
   }
 
-  /** As a shard's state machine does. */
+  /** Applies an attempt as a shard's state machine does. */
   private apply({ shardId, version, commands }: Attempt): TypedError | Buffer {
     const held = this.shards.get(shardId);
     if (version !== held?.shard.epoch?.version) return epochNotMatch([...this.shards.values()].map((h) => h.shard));
@@ -261,7 +260,7 @@ class World {
     this.router.advance(this.nowMs);
   }
 
-  /** Placement tells where the shards are, whether or not it was asked. */
+  /** Delivers the current routes, whether or not a lookup is pending. */
   private publish(): void {
     const routes = [...this.shards.values()].map(({ shard }) => {
       const storeId = this.prng.int(1, 3);
@@ -288,7 +287,7 @@ class World {
     }
   }
 
-  /** A shard takes in the one above it, or the one below. */
+  /** Merges a shard with its left or right neighbor. */
   private merge(): void {
     const ordered = [...this.shards.values()].sort((a, b) => Buffer.compare(a.shard.startKey, b.shard.startKey));
     const at = this.prng.int(1, Math.max(1, ordered.length - 1));
@@ -304,7 +303,7 @@ class World {
   }
 }
 
-t.test('writes to a key take effect in the order of the calls, whatever errors and delays come', async (t) => {
+t.test('writes to a key are applied in call order, despite errors and delays', async (t) => {
   let followers = 0;
   fc.assert(
     fc.property(fc.integer(), (seed) => {

@@ -41,7 +41,7 @@ await t.test('two clients never get the same revision', async (t) => {
   other.close();
 });
 
-await t.test('deletes, swaps and large values keep their places among sets', async (t) => {
+await t.test('deletes, swaps and large values keep their order among sets', async (t) => {
   const { world, client } = await start(t);
   const large = Buffer.alloc(400_000);
   const before = [...Array.from({ length: 6 }, () => client.set('key', large)), client.set('key', 'a')];

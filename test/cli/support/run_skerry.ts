@@ -11,7 +11,7 @@ export interface Ended {
 export interface RunOptions {
   readonly input?: string | Buffer;
   readonly env?: Readonly<Record<string, string>>;
-  /** Its standard input stays open. */
+  /** If true, standard input is kept open. */
   readonly keepInput?: boolean;
 }
 
@@ -30,7 +30,7 @@ export function startSkerry(args: readonly string[], options: RunOptions = {}): 
   return child;
 }
 
-/** Runs bin/skerry.js to its end. */
+/** Runs bin/skerry.js until it exits. */
 export function runSkerry(args: readonly string[], options: RunOptions = {}): Promise<Ended> {
   return ended(startSkerry(args, options));
 }
@@ -48,19 +48,19 @@ export function ended(child: ChildProcess): Promise<Ended> {
   });
 }
 
-/** `skerry` as a shell can run it. */
+/** Returns a shell command that runs `skerry`. */
 export function skerryInShell(): string {
   return `"${process.execPath}" "${packageRoot}/bin/skerry.js"`;
 }
 
 const scriptVersion = spawnSync('script', ['--version'], { encoding: 'utf8' });
-/** Why there is no onTerminal() here; false: there is. */
+/** The reason why onTerminal() is unavailable on this system, or false if it is available. */
 export const noTerminal =
   scriptVersion.error === undefined && scriptVersion.stdout.includes('util-linux')
     ? false
     : 'COMMANDS ARE NOT TRIED ON A TERMINAL: there is no script(1) of util-linux, which makes one';
 
-/** Runs a command of the shell on a terminal, with this typed; what the terminal shows. */
+/** Runs a shell command on a pseudo-terminal with `typed` as input, and returns the terminal's output. */
 export async function onTerminal(
   command: string,
   typed: string,

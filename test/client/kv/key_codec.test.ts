@@ -17,7 +17,7 @@ const key: fc.Arbitrary<Key> = fc.oneof(
   tuple,
 );
 
-/** The order that the types have in the documentation. */
+/** The documented sort order of the types. */
 const ranks: readonly unknown[] = ['object', 'string', 'number', 'bigint', 'boolean'];
 
 function compareParts(a: KeyPart, b: KeyPart): number {
@@ -39,7 +39,7 @@ function compareTuples(a: readonly KeyPart[], b: readonly KeyPart[]): number {
 
 const { whole } = KeyCodec;
 
-t.test('a prefix reaches its entries, the locks that are named so, and who waits for them', async (t) => {
+t.test('a prefix covers its entries, its locks and their wait queues', async (t) => {
   const reaches = (prefix: string | readonly KeyPart[], encoded: Buffer): boolean =>
     KeyCodec.reachOf(prefix).some((one) => encoded.subarray(0, one.length).equals(one));
   const web = whole.at(['web']);
@@ -64,7 +64,7 @@ t.test('a prefix reaches its entries, the locks that are named so, and who waits
     [['web', 7], null, null, null],
   );
 });
-/** Zero has one sign in keys. */
+/** Keys do not distinguish -0 from 0. */
 const plain = (key: Key): Key =>
   typeof key === 'string' || key instanceof Uint8Array ? key : key.map((it) => (it === 0 ? 0 : it));
 
@@ -78,7 +78,7 @@ function reasonOf(run: () => unknown): unknown {
   return null;
 }
 
-t.test('a key comes back as it was put in, from a subspace, too', async () => {
+t.test('keys round-trip, also in a subspace', async () => {
   fc.assert(
     fc.property(key, fc.array(part, { maxLength: 2 }), tuple, (key, prefix, below) => {
       deepStrictEqual(whole.decode(whole.encode(key)), plain(key));
@@ -90,7 +90,7 @@ t.test('a key comes back as it was put in, from a subspace, too', async () => {
   );
 });
 
-t.test('tuples sort as their parts do, strings and bytes come before them', async (t) => {
+t.test('tuples sort by their parts, after strings and bytes', async (t) => {
   fc.assert(
     fc.property(tuple, tuple, fc.nat(3), text, bytes, (a, b, common, text, bytes) => {
       const other = [...a.slice(0, common), ...b];
@@ -123,7 +123,7 @@ t.test('tuples sort as their parts do, strings and bytes come before them', asyn
   );
 });
 
-t.test('the prefix of a tuple holds the longer tuples that begin with its parts, and nothing else', async (t) => {
+t.test('a tuple prefix matches exactly the longer tuples that begin with its parts', async (t) => {
   const has = (codec: KeyCodec, prefix: Key, key: Key): boolean => {
     const bytes = codec.encodeRange({ prefix }).prefix;
     return codec.encode(key).subarray(0, bytes.length).equals(bytes);
@@ -145,7 +145,7 @@ t.test('the prefix of a tuple holds the longer tuples that begin with its parts,
   t.equal(has(whole.at(['x']), ['us'], ['user', 1]), false);
 });
 
-t.test('keys of the three kinds are different, and strings are as other clients write them', async (t) => {
+t.test('the three kinds of key are distinct, and strings are stored as plain UTF-8', async (t) => {
   t.strictSame(whole.encode('greeting'), Buffer.from('greeting'));
   const kinds = ['a', Buffer.from('a'), ['a'], [Buffer.from('a')]].map((key) => whole.encode(key).toString('hex'));
   t.strictSame(kinds, ['61', 'f861', 'f9026100', 'f9016100']);
@@ -154,7 +154,7 @@ t.test('keys of the three kinds are different, and strings are as other clients 
   t.strictSame(users.encode('ada'), users.encode(['ada']), 'in a subspace every key is a tuple');
 });
 
-t.test('what cannot be a key is refused with its reason', async (t) => {
+t.test('an invalid key is rejected with a reason', async (t) => {
   const refusals: readonly (readonly [unknown, string])[] = [
     [[], 'KEY_EMPTY'],
     [[NaN], 'OUT_OF_RANGE'],
@@ -184,7 +184,7 @@ t.test('what cannot be a key is refused with its reason', async (t) => {
   t.equal(whole.encode(longest).length, keyBytesMax);
 });
 
-t.test('a key of another program is refused, whatever its bytes are', async (t) => {
+t.test('a key in a foreign encoding is rejected, whatever its bytes', async (t) => {
   fc.assert(
     fc.property(fc.uint8Array({ minLength: 1 }), fc.boolean(), (bytes, asTuple) => {
       const key = Buffer.from(asTuple ? [0xf9, ...bytes] : bytes);

@@ -21,7 +21,7 @@ async function keysOf(kv: Kv, range: KeyRange, options?: ListOptions): Promise<K
   return keys;
 }
 
-await world.test(t, 'a user is read, changed and checked as the page about the client says', async (t, kv) => {
+await world.test(t, 'a user is read, changed and checked as in the client documentation', async (t, kv) => {
   const key = ['user', 7];
   await kv.set(key, { name: 'Ada' });
   const { value, revision } = await kv.get<User>(key);
@@ -37,7 +37,7 @@ await world.test(t, 'a user is read, changed and checked as the page about the c
   t.strictSame((await kv.get(key)).value, next);
 });
 
-await world.test(t, 'revisions of a key sort, and a commit gives all its entries the same', async (t, kv) => {
+await world.test(t, 'revisions of a key increase, and all entries of a commit share one', async (t, kv) => {
   const first = await kv.set('r', 1);
   const second = await kv.set('r', 2);
   t.match(first, /^[0-9a-f]{20}$/);
@@ -53,7 +53,7 @@ await world.test(t, 'revisions of a key sort, and a commit gives all its entries
   t.equal(String(await kv.raw.get('r')), 'null');
 });
 
-await world.test(t, 'create sets only what is not there, delete says whether it was', async (t, kv) => {
+await world.test(t, 'create writes only a missing key, and delete reports whether the key existed', async (t, kv) => {
   const revision = await kv.create('c', 'first');
   t.equal((await kv.get('c')).revision, revision);
   t.equal(await kv.create('c', 'second'), null);
@@ -65,7 +65,7 @@ await world.test(t, 'create sets only what is not there, delete says whether it 
 
 await world.test(
   t,
-  'writes of one client to a key take effect in the order of the calls, awaited or not',
+  'writes of one client to a key are applied in call order, whether or not they are awaited',
   async (t, kv) => {
     const calls = [
       kv.set('o', 1),
@@ -84,7 +84,7 @@ await world.test(
   },
 );
 
-await world.test(t, 'updates of several clients lose nothing', async (t, kv) => {
+await world.test(t, 'concurrent updates from several clients are not lost', async (t, kv) => {
   await using other = await connect(world.options());
   const add = (kv: Kv): Promise<MaybeEntry<number>> => kv.update<number>('sum', (old) => (old ?? 0) + 1);
   await Promise.all(Array.from({ length: 20 }, (_, i) => add(i % 2 === 0 ? kv : other)));
@@ -96,7 +96,7 @@ await world.test(t, 'updates of several clients lose nothing', async (t, kv) => 
   t.match(await kv.update('sum', () => null), { value: null, revision: null });
 });
 
-await world.test(t, 'an update that always finds another write gives up when its time is over', async (t, kv) => {
+await world.test(t, 'an update that always conflicts times out', async (t, kv) => {
   let calls = 0;
   const contended = kv.update(
     'contended',
@@ -113,7 +113,7 @@ await world.test(t, 'an update that always finds another write gives up when its
   t.equal((await kv.get('contended')).value, 'theirs');
 });
 
-await world.test(t, 'counters add up, and atomic writes lower and raise them', async (t, kv) => {
+await world.test(t, 'counters support sum, min and max', async (t, kv) => {
   t.equal(await kv.increment('hits'), 1n);
   t.equal(await kv.increment('hits', 2), 3n);
   t.equal(await kv.increment('hits', -(2n ** 60n)), 3n - 2n ** 60n);
@@ -133,7 +133,7 @@ await world.test(t, 'counters add up, and atomic writes lower and raise them', a
   t.equal((await errorOf(kv.increment('text'))).code, 'FAILED_PRECONDITION');
 });
 
-await world.test(t, 'an entry expires, and touch moves that and keeps the revision', async (t, kv) => {
+await world.test(t, 'an entry expires, and touch changes the expiry without changing the revision', async (t, kv) => {
   const revision = await kv.set('e', 'short', { expireIn: 1_000 });
   const { expiresAt } = await kv.get('e');
   t.equal(expiresAt, Math.floor(Number.parseInt(revision, 16) / 1000) + 1_000);
@@ -154,7 +154,7 @@ await world.test(t, 'an entry expires, and touch moves that and keeps the revisi
   }
 });
 
-await world.test(t, 'a list is sorted and gives what its range holds', async (t, kv) => {
+await world.test(t, 'a list returns the entries of its range in order', async (t, kv) => {
   const numbers = [-1, 1, 2, 2.5, 5, 10];
   for (const n of [...numbers].reverse()) await kv.set(['item', n], n * 2);
   await kv.set(['item'], 'above');
@@ -180,7 +180,7 @@ await world.test(t, 'a list is sorted and gives what its range holds', async (t,
   t.equal((await kv.get(['items', 3])).value, 'beside');
 });
 
-await world.test(t, 'a page that fails while the caller uses the one before is told by next()', async (t, kv) => {
+await world.test(t, 'the failure of a prefetched page is reported by next()', async (t, kv) => {
   for (const n of [1, 9]) await kv.set(['item', n], n);
   const end = new AbortController();
   const entries = kv.list({ prefix: ['item'] }, { signal: end.signal })[Symbol.asyncIterator]();
@@ -192,7 +192,7 @@ await world.test(t, 'a page that fails while the caller uses the one before is t
   await kv.deleteRange({ prefix: ['item'] });
 });
 
-await world.test(t, 'a list goes on behind the cursor of an earlier one, either way', async (t, kv) => {
+await world.test(t, 'a list continues after a cursor, in both directions', async (t, kv) => {
   const all = Array.from({ length: 10 }, (_, i) => ['page', i]);
   for (const key of all) await kv.set(key, key);
   const prefix = ['page'];
@@ -219,7 +219,7 @@ await world.test(t, 'a list goes on behind the cursor of an earlier one, either 
   t.strictSame(await keysOf(kv, { prefix }, { after: stranger(['z']) }), []);
 });
 
-await world.test(t, 'a typed subspace has its own keys and checked values', async (t, kv) => {
+await world.test(t, 'a typed subspace has its own keys and validated values', async (t, kv) => {
   const users = kv.at('users').typed(z.object({ name: z.string(), since: z.coerce.date() }));
   await users.set([7], { name: 'Ada', since: new Date(0) });
   const { value } = await users.get([7]);
@@ -236,7 +236,7 @@ await world.test(t, 'a typed subspace has its own keys and checked values', asyn
   t.equal(text, 'text');
 });
 
-await world.test(t, 'every call ends with its signal and takes a timeout', async (t, kv) => {
+await world.test(t, 'every call accepts a signal and a timeout', async (t, kv) => {
   type Options = { readonly signal: AbortSignal } | { readonly timeoutMs: number };
   const calls: Record<string, (options: Options) => Promise<unknown>> = {
     get: (options) => kv.get('k', options),
@@ -257,7 +257,7 @@ await world.test(t, 'every call ends with its signal and takes a timeout', async
   }
 });
 
-await world.test(t, 'what types would have told is refused in words, and never half obeyed', async (t, kv) => {
+await world.test(t, 'mistyped arguments are rejected with a clear message', async (t, kv) => {
   const none = undefined as never;
   const any = (value: unknown): never => value as never;
   await kv.set('k', 1);
@@ -292,7 +292,7 @@ await world.test(t, 'what types would have told is refused in words, and never h
   t.equal((await kv.get('k')).value, 1);
 });
 
-await world.test(t, 'nothing goes on after close, in a subspace neither', async (t, kv) => {
+await world.test(t, 'all calls fail after close, also in a subspace', async (t, kv) => {
   const users = kv.at('users');
   await kv.close();
   t.equal((await errorOf(users.get([1]))).code, 'CLIENT_CLOSED');

@@ -16,7 +16,7 @@ function errorOf(run: () => unknown): SkerryError {
   throw new Error('it was expected to fail');
 }
 
-t.test('each codec has the tag that the row format names, and gives back what it took', async (t) => {
+t.test('each codec has the tag from the row format, and round-trips its values', async (t) => {
   const now = new Date();
   const cases: readonly (readonly [Codec<unknown>, number, unknown])[] = [
     [codecs.bytes, 0, Buffer.from([0, 255])],
@@ -35,7 +35,7 @@ t.test('each codec has the tag that the row format names, and gives back what it
   t.strictSame(codecs.counter.encode(258n), Buffer.from([0, 0, 0, 0, 0, 0, 1, 2]));
 });
 
-t.test('a codec of your own has a tag of its own, and is missed by its tag', async (t) => {
+t.test('a custom codec has its own tag, which is reported if the codec is missing', async (t) => {
   const hex: Codec<string> = {
     tag: 16,
     encode: (value) => Buffer.from(value, 'hex'),
@@ -55,7 +55,7 @@ t.test('a codec of your own has a tag of its own, and is missed by its tag', asy
   }
 });
 
-t.test('what cannot be stored is refused before it is sent', async (t) => {
+t.test('a value that cannot be stored is rejected before it is sent', async (t) => {
   for (const value of [null, undefined])
     t.equal(errorOf(() => byJson.encode(value)).details['reason'], 'VALUE_MISSING');
   const refused: readonly (readonly [Codec<unknown>, unknown])[] = [
@@ -88,7 +88,7 @@ t.test('what cannot be stored is refused before it is sent', async (t) => {
   t.same(byJson.decode(byJson.encode({ own })), { own: { a: 1 } }, 'what says itself how it is kept');
 });
 
-t.test('a schema sees each value on its way in and on its way out', async (t) => {
+t.test('a schema validates each value on write and on read', async (t) => {
   const users = byJson.typed(z.object({ name: z.string(), since: z.coerce.date() }));
   const ada = { name: 'Ada', since: new Date(0) };
   const stored = users.encode({ ...ada, unknown: 'dropped' });

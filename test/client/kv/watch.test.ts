@@ -14,7 +14,7 @@ async function take<T>(changes: Changes<T>): Promise<readonly Change<T>[]> {
   return must(value ?? null, 'the watch goes on');
 }
 
-await world.test(t, 'a key is watched from what get() returned on', async (t, kv) => {
+await world.test(t, 'a watch can start from the revision that get() returned', async (t, kv) => {
   const key = ['job', 1];
   const revision = await kv.set(key, { state: 'new' });
   const changes = kv.watch<{ state: string }>(key, { since: revision });
@@ -28,7 +28,7 @@ await world.test(t, 'a key is watched from what get() returned on', async (t, kv
   await changes.return?.();
 });
 
-await world.test(t, 'a range gives typed entries with their keys, in a subspace, too', async (t, kv) => {
+await world.test(t, 'a range watch delivers typed entries with their keys, also in a subspace', async (t, kv) => {
   const flags = kv.at('flag').typed(codecs.text);
   await flags.set('a', 'on');
   await flags.set('z', 'off');
@@ -47,7 +47,7 @@ await world.test(t, 'a range gives typed entries with their keys, in a subspace,
   await changes.return?.();
 });
 
-await world.test(t, 'a write over two shards is told with its one revision', async (t, kv) => {
+await world.test(t, 'a write across two shards is delivered with a single revision', async (t, kv) => {
   await kv.set(['flag', 'b'], 'old');
   const changes = kv.watch({ prefix: ['flag'] });
   while ((await take(changes)).length > 0);
@@ -92,7 +92,7 @@ await world.test(t, 'a value that cannot be read ends the watch', async (t, kv) 
   t.strictSame(await changes.next(), { done: true, value: undefined });
 });
 
-await world.test(t, 'several keys are a list of their own, since an array is one key', async (t, kv) => {
+await world.test(t, 'several keys are passed as { keys }, because an array is one key', async (t, kv) => {
   await kv.set(['l', 1], 'tuple');
   const changes = kv.watch({ keys: [['l', 1], 'l'] });
   const first: Change<unknown>[] = [];

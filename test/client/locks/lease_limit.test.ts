@@ -7,7 +7,7 @@ import { SimWorld } from '../support/sim_world.js';
 const world = await SimWorld.start({});
 const ttl = 3_600_000;
 
-/** Takes up all but `free` places of a lease with writes that never end. */
+/** Fills all but `free` slots of a lease with writes that never finish. */
 function fill(lease: Lease, free: number): (revision: null) => void {
   return lease.begin(Array.from({ length: leaseEntriesMax - free }, (_, i) => Buffer.from(`filler ${i}`)));
 }

@@ -14,7 +14,7 @@ async function keysOf(kv: Kv): Promise<Key[]> {
   return keys;
 }
 
-await world.test(t, 'one has a lock, and the next one gets it when it is released', async (t, kv) => {
+await world.test(t, 'a lock has one holder, and the next caller gets it on release', async (t, kv) => {
   await using other = await connect(world.options());
   const first = await kv.lock('migrate');
   t.match(first.token, /^[0-9a-f]{20}$/);
@@ -29,7 +29,7 @@ await world.test(t, 'one has a lock, and the next one gets it when it is release
   await second.release();
 });
 
-await world.test(t, 'a write holding a lock has no effect once it is lost', async (t, kv) => {
+await world.test(t, 'a write that is conditional on a lock fails once the lock is lost', async (t, kv) => {
   const lock = await kv.lock(['job', 7]);
   t.match(await kv.atomic().holding(lock).set(['schema'], 7).commit(), { ok: true });
   t.equal(await kv.locks.delete(['job', 7]), true, 'an administrator takes it away');
@@ -39,7 +39,7 @@ await world.test(t, 'a write holding a lock has no effect once it is lost', asyn
   t.equal(lock.signal.aborted, true);
 });
 
-await world.test(t, 'who waits longest gets a lock first', async (t, kv) => {
+await world.test(t, 'waiters acquire a lock in FIFO order', async (t, kv) => {
   const order: number[] = [];
   const first = await kv.lock('line');
   const clients = await Promise.all([0, 1, 2, 3].map(() => connect(world.options())));
@@ -61,7 +61,7 @@ await world.test(t, 'who waits longest gets a lock first', async (t, kv) => {
   await Promise.all(clients.map((client) => client.close()));
 });
 
-await world.test(t, 'who lost its place and takes it again is behind the others', async (t, kv) => {
+await world.test(t, 'a waiter that loses its queue entry rejoins at the end', async (t, kv) => {
   const lock = await kv.lock('places');
   const place = KeyCodec.whole.placesFor('places').encode('another');
   await kv.raw.set(place, '');
@@ -76,7 +76,7 @@ await world.test(t, 'who lost its place and takes it again is behind the others'
   await next.release();
 });
 
-await world.test(t, 'locks are not among the keys of users', async (t, kv) => {
+await world.test(t, 'locks are separate from user keys', async (t, kv) => {
   await kv.deleteRange({ start: '0' });
   await using lock = await kv.lock('hidden', { value: 'web-1' });
   await kv.set(['hidden'], 'a key');
@@ -90,7 +90,7 @@ await world.test(t, 'locks are not among the keys of users', async (t, kv) => {
   await below.release();
 });
 
-await world.test(t, 'a call that gives up leaves nothing behind', async (t, kv) => {
+await world.test(t, 'an abandoned call leaves no entries behind', async (t, kv) => {
   await using other = await connect(world.options());
   const lock = await kv.lock('given up');
   t.equal((await errorOf(other.lock('given up', { timeoutMs: 1_000 }))).code, 'DEADLINE_EXCEEDED');
@@ -128,7 +128,7 @@ await world.test(t, 'entries of a lease live as long as it does', async (t, kv) 
   t.equal((await errorOf(kv.set('both', 1, { lease, expireIn: 5 }))).details['reason'], 'WITH_LEASE');
 });
 
-await world.test(t, 'a lease with many entries is renewed as a whole', async (t, kv) => {
+await world.test(t, 'all entries of a large lease are renewed', async (t, kv) => {
   const lease = await kv.lease({ ttl });
   for (let part = 0; part < 10; part++) {
     const write = kv.atomic();
@@ -140,7 +140,7 @@ await world.test(t, 'a lease with many entries is renewed as a whole', async (t,
   await lease.release();
 });
 
-await world.test(t, 'what waits for a lock and what a lease has is bounded', async (t, kv) => {
+await world.test(t, 'the waiters of a lock and the entries of a lease are limited', async (t, kv) => {
   const lease = await kv.lease({ ttl });
   const keys = Array.from({ length: leaseEntriesMax }, (_, i) => Buffer.from(`${i}`));
   lease.begin(keys);
@@ -155,7 +155,7 @@ await world.test(t, 'what waits for a lock and what a lease has is bounded', asy
   t.match(await errorOf(kv.lock('crowded')), { code: 'CLIENT_OVERLOADED', retryable: true });
 });
 
-/** Leads until a client is closed. Resolves with the code of what ended the loop. */
+/** Campaigns until the client is closed. Resolves with the error code that ended the loop. */
 async function leadOn(client: Kv, name: string, elected: () => void): Promise<string> {
   const lead = async (): Promise<void> => {
     for await (const term of client.lead(name)) {
@@ -170,7 +170,7 @@ for (const [title, waiters] of [
   ['alone', 0],
   ['while another one waits', 1],
 ] as const) {
-  await world.test(t, `a leader that closes ${title} does not stand in the way`, async (t, kv) => {
+  await world.test(t, `a leader that closes ${title} does not block others`, async (t, kv) => {
     const clients = await Promise.all(Array.from({ length: 1 + waiters }, () => connect(world.options())));
     const ends: Promise<string>[] = [];
     for (const client of clients) {
@@ -191,7 +191,7 @@ for (const [title, waiters] of [
   });
 }
 
-await world.test(t, 'what is written while its lease is released does not outlive it', async (t, kv) => {
+await world.test(t, 'an entry written during the release of its lease is deleted too', async (t, kv) => {
   const client = await connect(world.options());
   const lease = await client.lease({ ttl });
   const late = client.set('late', 1, { lease });
@@ -202,7 +202,7 @@ await world.test(t, 'what is written while its lease is released does not outliv
   t.equal((await errorOf(client.at('x').lease({ ttl }))).code, 'CLIENT_CLOSED');
 });
 
-await world.test(t, 'terms of office come one after the other', async (t, kv) => {
+await world.test(t, 'leadership terms do not overlap', async (t, kv) => {
   await using other = await connect(world.options());
   const leaders: string[] = [];
   const run = async (name: string, client: Kv): Promise<void> => {

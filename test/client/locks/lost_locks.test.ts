@@ -4,7 +4,7 @@ import type { Lock } from '../../../src/client/locks/lock.js';
 import { SimWorld } from '../support/sim_world.js';
 import { errorOf } from '../support/set_up.js';
 
-/** What becomes of a lock when its holder, or the way to it, fails. */
+/** Tests what happens to a lock when its holder or the holder's network fails. */
 const world = await SimWorld.start({ splitKeys: ['m'] });
 const ttl = 4_000;
 
@@ -18,7 +18,7 @@ for (const how of ['pause', 'sleep'] as const) {
     let heard = false;
     signal.addEventListener('abort', () => (heard = true));
     process[how]();
-    // The first thing that it will do.
+    // This is the first code that the holder runs when it resumes.
     const seen = new Promise((resolve) => {
       process.run(() => {
         t.equal(heard, false, 'no timer has run yet');
@@ -41,7 +41,7 @@ for (const how of ['pause', 'sleep'] as const) {
 for (const rate of [0.95, 1.05]) {
   await world.test(
     t,
-    `who is cut off hears of it before another has the lock, with a clock of rate ${rate}`,
+    `a partitioned holder is notified before another client acquires the lock, at clock rate ${rate}`,
     async (t, other) => {
       const kv = await connect(world.options(world.newProcess(rate), 'cut off'));
       const lock = await kv.lock(['cut', rate], { ttl });
@@ -63,12 +63,12 @@ for (const rate of [0.95, 1.05]) {
   );
 }
 
-/** A client whose answers will stay away: see cutAtNextWrite. */
+/** Connects a client whose responses can be dropped with cutAtNextWrite(). */
 function connectAs(name: string): Promise<Kv> {
   return connect({ ...world.options(world.newProcess(), name), timeoutMs: 1_500 });
 }
 
-/** The answer to the next write never comes. */
+/** Drops the response to the next write. */
 function cutAtNextWrite(kv: Kv, name: string): void {
   const write = kv.raw.write.bind(kv.raw);
   kv.raw.write = (...call) => {
@@ -78,14 +78,14 @@ function cutAtNextWrite(kv: Kv, name: string): void {
   };
 }
 
-/** Takes a lock; the answer to the write that does it never comes. */
+/** Acquires a lock, but drops the response to the acquiring write. */
 async function takeWithoutAnswer(name: string, timeoutMs: number | undefined): Promise<Lock> {
   const kv = await connectAs(name);
   cutAtNextWrite(kv, name);
   return kv.lock([name], { ttl: 30_000, timeoutMs });
 }
 
-await world.test(t, 'a lock that was taken without an answer is found again', async (t, other) => {
+await world.test(t, 'a caller recovers after the response to its acquiring write is lost', async (t, other) => {
   const taking = takeWithoutAnswer('unanswered', undefined);
   await world.pass(1_000);
   t.match(await other.locks.get(['unanswered']), { value: { owner: /^[0-9a-f]{24}$/ } });
@@ -98,29 +98,25 @@ await world.test(t, 'a lock that was taken without an answer is found again', as
   await lock.release();
 });
 
-await world.test(
-  t,
-  'who waited for a lock and took it without an answer does not wait for itself',
-  async (t, other) => {
-    const held = await other.lock(['waited']);
-    const kv = await connectAs('waited');
-    const waiting = kv.lock(['waited'], { ttl: 30_000 });
-    await world.pass(1_000);
-    cutAtNextWrite(kv, 'waited');
-    await held.release();
-    await world.pass(1_000);
-    t.ok((await other.locks.get(['waited'])).revision, 'it was taken');
-    await world.pass(1_000);
-    world.cluster.net.healAll();
-    const healedMs = world.clock.nowMs;
-    const lock = await waiting;
-    t.ok(world.clock.nowMs - healedMs < 10_000);
-    await lock.release();
-    await kv.close();
-  },
-);
+await world.test(t, 'a waiter whose acquiring write got no response does not wait for itself', async (t, other) => {
+  const held = await other.lock(['waited']);
+  const kv = await connectAs('waited');
+  const waiting = kv.lock(['waited'], { ttl: 30_000 });
+  await world.pass(1_000);
+  cutAtNextWrite(kv, 'waited');
+  await held.release();
+  await world.pass(1_000);
+  t.ok((await other.locks.get(['waited'])).revision, 'it was taken');
+  await world.pass(1_000);
+  world.cluster.net.healAll();
+  const healedMs = world.clock.nowMs;
+  const lock = await waiting;
+  t.ok(world.clock.nowMs - healedMs < 10_000);
+  await lock.release();
+  await kv.close();
+});
 
-await world.test(t, 'who gives up its place in the line while taking it does not hold up others', async (t, other) => {
+await world.test(t, 'a caller that aborts while joining the wait queue does not block others', async (t, other) => {
   const held = await other.lock(['given up']);
   const kv = await connectAs('given up');
   const write = kv.raw.write.bind(kv.raw);
@@ -128,7 +124,7 @@ await world.test(t, 'who gives up its place in the line while taking it does not
   let writes = 0;
   kv.raw.write = (...call) => {
     const answer = write(...call);
-    // The first one tries to take the lock.
+    // The first write tries to acquire the lock.
     if (++writes === 2) void world.pass(1).then(() => end.abort());
     return answer;
   };
@@ -141,7 +137,7 @@ await world.test(t, 'who gives up its place in the line while taking it does not
   await kv.close();
 });
 
-await world.test(t, 'who gives up a lock without knowing that it was taken does not keep it', async (t, other) => {
+await world.test(t, 'a caller that aborts after unknowingly acquiring a lock releases it', async (t, other) => {
   t.equal((await errorOf(takeWithoutAnswer('unknown', 1_000))).code, 'DEADLINE_EXCEEDED');
   world.cluster.net.healAll();
   const healedMs = world.clock.nowMs;

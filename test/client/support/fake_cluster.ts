@@ -12,15 +12,15 @@ import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import { FakePort, type FakeStream } from './fake_port.js';
 
 /**
- * A cluster for the client's tests: real servers in this process with fake stores and a fake placement
- * member. The stores answer from the true state (leaders, epochs, rows), placement from a map of routes. A
- * test changes the state but not the map, or makes single operations fail, and checks that the client
+ * A cluster for client tests: in-process servers with fake stores and a fake placement member. The stores
+ * respond from the true state (leaders, epochs, rows), and placement responds from a route map. A test
+ * changes the state without updating the map, or makes individual operations fail, and checks that the client
  * recovers.
  */
 export const clusterId = 77;
 export const keyspaceId = 3;
 
-/** What a trick does with an operation instead of serving it. null: serve it. */
+/** A fault injector. It returns what to do instead of serving an operation, or null to serve it. */
 export type Trick = (op: BatchOp, storeId: number) => ErrorReply | 'ignore' | 'breakBefore' | 'breakAfter' | null;
 
 type Result = BatchResult['result'];
@@ -35,27 +35,27 @@ export interface FakeOptions {
   readonly stores?: number;
   readonly shards?: number;
   readonly partitioning?: Partitioning;
-  /** Bounds of a range keyspace. */
+  /** The split keys of an ordered keyspace. */
   readonly splitKeys?: readonly string[];
-  /** Rows of a page of a scan, and keys that one batched read answers. */
+  /** The maximum rows in a scan page or a batch read response. */
   readonly pageRows?: number;
 }
 
 export class FakeCluster {
   readonly shards = new Map<number, FakeShard>();
   readonly partitioning: Partitioning;
-  /** By encoded key, as latin1. */
+  /** The values, keyed by the encoded key as latin1. */
   readonly values = new Map<string, Buffer>();
-  /** How often each session and sequence took effect, for keys of each shard at that time. */
+  /** How often each session and sequence number was applied, per shard. */
   readonly applied = new Map<string, number>();
   readonly writes: { command: WriteCommand; storeId: number; shardId: number; tookEffect: boolean }[] = [];
-  /** False once a write came below a floor that its session had told the shard. */
+  /** False once a write has arrived below a low watermark that its session had sent to the shard. */
   floorsHeld = true;
   readonly #floors = new Map<number, number>();
   readonly operations: { op: BatchOp; storeId: number }[] = [];
   trick: Trick = () => null;
   bootstrapped = true;
-  /** True: a watch is accepted and stays silent. */
+  /** If true, a route watch is accepted but sends nothing. */
   withholdWatch = false;
   placementTrick: (method: string) => ErrorReply | null = () => null;
   readonly calls = new Map<string, number>();
@@ -118,7 +118,7 @@ export class FakeCluster {
     return must(found, `a shard for ${key}`);
   }
 
-  /** The truth moves on; the placement service does not know until publish(). */
+  /** Changes the leader. The placement service does not know until publish(). */
   setLeader(shardId: number, storeId: number): void {
     const shard = must(this.shards.get(shardId), 'the shard');
     shard.leaderStoreId = storeId;
@@ -134,25 +134,25 @@ export class FakeCluster {
       shard: { ...left.shard, shardId: newShardId, startKey: at, epoch },
     });
     left.shard = { ...left.shard, endKey: at, epoch };
-    // The session table goes with the keys.
+    // The new shard inherits the session table.
     this.#floors.set(newShardId, this.#floors.get(shardId) ?? 0);
     for (const [name, count] of [...this.applied]) {
       if (name.startsWith(`${shardId}/`)) this.applied.set(`${newShardId}/${name.slice(name.indexOf('/') + 1)}`, count);
     }
   }
 
-  /** Splits at the end of this turn: after the operation that is being served. */
+  /** Splits in a microtask, after the operation that is being served. */
   splitAfterwards(shardId: number, at: Buffer, newShardId: number): void {
     queueMicrotask(() => this.split(shardId, at, newShardId));
   }
 
-  /** The placement service learns the truth and tells everyone who watches. */
+  /** Updates the placement service's routes and pushes them to all watchers. */
   publish(): void {
     this.publishQuietly();
     for (const watcher of this.#watchers) watcher.write(this.#listing());
   }
 
-  /** The placement service learns the truth, and tells it only when asked. */
+  /** Updates the placement service's routes without pushing them. */
   publishQuietly(): void {
     this.#routes = new Map(
       [...this.shards].map(([id, { shard, leaderStoreId, term }]) => [
@@ -196,7 +196,7 @@ export class FakeCluster {
     this.#stores.set(storeId, port);
   }
 
-  /** As a kill: every connection breaks, the port refuses. */
+  /** Simulates a crash: all connections break, and new ones are refused. */
   killStore(storeId: number): void {
     void this.#stores.get(storeId)?.kill();
   }
@@ -311,7 +311,7 @@ export class FakeCluster {
     else if (results.length > 0) stream.answer(results);
   }
 
-  /** As a store does: shard, leader, epoch, range, then the operation. */
+  /** Checks the shard, leader, epoch and range as a store does, and then serves the operation. */
   #answer(op: BatchOp, storeId: number): Result {
     const held = this.shards.get(op.shardId);
     if (held === undefined || !held.shard.replicas.some((r) => r.storeId === storeId)) {

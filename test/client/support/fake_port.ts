@@ -7,10 +7,10 @@ import { startGrpcServer, type GrpcServer } from '../../../src/transport/port/gr
 import { TcpStream } from '../../../src/transport/frames/tcp_stream.js';
 import { clientPace } from '../../../src/transport/limits.js';
 
-/** A client's batch stream, whichever way it came. */
+/** A client's batch stream, over either TCP or gRPC. */
 export interface FakeStream {
   answer(results: BatchResult[]): void;
-  /** Ends it as a failure of the network does, with everything on it unanswered. */
+  /** Breaks the stream like a network failure, leaving its operations without a response. */
   break(): void;
 }
 
@@ -48,7 +48,7 @@ export class FakePort {
     for (const stream of this.streams) stream.break();
   }
 
-  /** As a kill: every connection breaks, the port refuses. Resolves once another may have the port. */
+  /** Simulates a crash: all connections break, and new ones are refused. Resolves once the port is free. */
   kill(): Promise<void> {
     this.breakStreams();
     this.server.server.forceShutdown();

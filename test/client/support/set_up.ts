@@ -4,7 +4,7 @@ import { SkerryClient, SkerryError } from '../../../src/client/index.js';
 import type { FakeOptions } from './fake_cluster.js';
 import { FakeCluster } from './fake_cluster.js';
 
-/** A fake cluster and a client of it, both ended with the test. */
+/** Starts a fake cluster and a client, which are both closed when the test ends. */
 export async function setUp(
   test: Test,
   options: FakeOptions = {},
@@ -30,7 +30,7 @@ export async function errorOf(promise: Promise<unknown>): Promise<SkerryError> {
   throw new Error('it was expected to fail');
 }
 
-/** A key that lies in a shard, numbered. */
+/** Returns the `number`-th test key that lies in a shard. */
 export function keyIn(cluster: FakeCluster, shardId: number, number = 0): string {
   for (let i = 0, found = 0; ; i++) {
     const key = `key-${i}`;

@@ -38,7 +38,7 @@ export class SimWorld {
     return new VirtualRuntime(this.clock, ++this.clients, { rate, offsetMs: 0 });
   }
 
-  /** What a client that runs in a process needs. `name`: on the network. */
+  /** Returns the options for a client in a simulated process. `name` is its name on the network. */
   options(runtime = this.newProcess(), name = `client-${this.clients}`): ConnectOptions & { keyspace: string } {
     const { net, placementAddresses: placement } = this.cluster.around;
     return { placement, keyspace: keyspaceName, runtime, dial: net.rpc.dial(name, runtime) };
@@ -52,12 +52,12 @@ export class SimWorld {
     return this.clock.resolve(promise);
   }
 
-  /** Waits within a test(). */
+  /** Sleeps in virtual time, inside test(). */
   pass(ms: number): Promise<void> {
     return new Promise((resolve) => this.clock.addTimer(ms, resolve));
   }
 
-  /** A test whose promises settle, because time passes for them. */
+  /** Runs a test while advancing virtual time, so that its promises settle. */
   test(t: Test, name: string, body: (t: Test, kv: Kv) => Promise<void>): Promise<unknown> {
     const run = async (t: Test): Promise<void> => {
       await using kv = await connect(this.options());
@@ -72,7 +72,7 @@ export class SimWorld {
     admin.close();
   }
 
-  /** No store's answer comes to this client any more, until the network is healed. */
+  /** Drops all responses from stores to this client, until the network is healed. */
   cutAnswers(name: string): void {
     for (const store of this.cluster.stores) this.cluster.net.cut(store.name, name);
   }
@@ -88,7 +88,7 @@ export class SimWorld {
     return must(leads, 'a leader').machine;
   }
 
-  /** Watches that all stores have open. */
+  /** The number of open watches over all stores. */
   get watches(): number {
     return this.cluster.running().reduce((sum, { store }) => sum + store.kv.watches.count, 0);
   }

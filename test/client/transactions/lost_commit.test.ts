@@ -11,7 +11,7 @@ import { decodeWriteCommand, encodeWriteResult, type Mutation, ResultKind } from
 
 const set = (key: string): Mutation => ({ kind: 'set', key: Buffer.from(key), value: Buffer.from('1') });
 
-t.test('a commit without an answer whose record others have ended is not tried again', async (t) => {
+t.test('a commit with a lost response is not retried after a lock resolver has removed its record', async (t) => {
   const session = new Session(() => undefined);
   session.open(7);
   const written = { current: null, failedChecks: [], findings: [], applied: true };
@@ -22,7 +22,7 @@ t.test('a commit without an answer whose record others have ended is not tried a
     }
     step.encode(session);
     const content = TransactionStep.decode(decodeWriteCommand(step.body).transaction ?? Buffer.alloc(0)).step;
-    // The store has committed, somebody who met a lock has settled everything, and then the client asks.
+    // The store commits, a lock resolver cleans up everything, and only then the client checks the status.
     if (content?.$case === 'commit') step.reject(new SkerryError('UNDETERMINED', 'no answer'));
     else step.accept(ResultKind.write, encodeWriteResult({ ...written, revision: content?.$case === 'ask' ? 0 : 5 }));
   };

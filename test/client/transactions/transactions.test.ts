@@ -17,7 +17,7 @@ async function textsOf(client: SkerryClient, ...keys: string[]): Promise<(string
   return (await client.batchGet(keys)).map((value) => value?.toString() ?? null);
 }
 
-/** The values of several shards at one moment. */
+/** Reads a consistent snapshot of keys in several shards. */
 async function textsAtOnce(client: SkerryClient, ...keys: string[]): Promise<(string | null)[]> {
   for (;;) {
     const entries = await client.getEntries(keys);
@@ -31,7 +31,7 @@ function revisionOf(answer: WriteAnswer): number {
   return answer.revision;
 }
 
-/** Locks and records in all shards, on the stores that lead them. */
+/** Counts the locks and transaction records on the leaders of all shards. */
 function leftIn(world: SimWorld): number {
   return world.shardIds().reduce((sum, shardId) => {
     const { store } = world.leaderOf(shardId);
@@ -39,7 +39,7 @@ function leftIn(world: SimWorld): number {
   }, 0);
 }
 
-t.test('a write over several shards takes effect in all of them, with one revision', async (t) => {
+t.test('a write across shards is applied in all of them, with one revision', async (t) => {
   const world = await SimWorld.start({ splitKeys });
   const client = await world.connect();
   const answer = await world.resolve(
@@ -55,7 +55,7 @@ t.test('a write over several shards takes effect in all of them, with one revisi
   client.close();
 });
 
-t.test('shards whose clocks are far apart write together all the same', async (t) => {
+t.test('a write across shards succeeds even if their clocks are far apart', async (t) => {
   const world = await SimWorld.start({ splitKeys });
   const client = await world.connect();
   const before = await world.resolve(client.set('z', '0'));
@@ -70,14 +70,14 @@ t.test('shards whose clocks are far apart write together all the same', async (t
   const bytes = encodeWriteCommand({ ...command, transaction });
   const group = must(world.leaderOf(last).store?.multi.group(last), 'the group');
   await world.resolve(new Promise((resolve) => group.propose({ kind: 'write', bytes }, resolve)));
-  // The shard that is ahead decides.
+  // The shard whose clock is ahead is the primary.
   const answer = await world.resolve(client.write({ mutations: [set('a', '1'), set('y', '1'), set('z', '1')] }));
   t.ok(revisionOf(answer) > before + aheadUs);
   t.same(await world.resolve(textsOf(client, 'a', 'y', 'z')), ['1', '1', '1']);
   client.close();
 });
 
-t.test('a client that is closed in order leaves nothing behind', async (t) => {
+t.test('a client that closes gracefully leaves no locks or records', async (t) => {
   const world = await SimWorld.start({ splitKeys });
   const both = { mutations: [set('a', '1'), set('b', '1')] };
   const leftAfter = async (write: WriteRequest): Promise<number> => {
@@ -107,7 +107,7 @@ t.test('a client that is closed in order leaves nothing behind', async (t) => {
   t.ok((await begun).ok);
 });
 
-t.test('a server that ends leaves nothing behind in the keyspace of its clients', async (t) => {
+t.test('a server that shuts down leaves no locks or records in the keyspace that it serves', async (t) => {
   const world = await SimWorld.start({ splitKeys });
   const runtime = world.newProcess();
   const keyspace = new KeyspaceOpener({ ...world.options(runtime), runtime }, {}, silentLogger);
@@ -120,7 +120,7 @@ t.test('a server that ends leaves nothing behind in the keyspace of its clients'
   t.equal(leftIn(world), 0);
 });
 
-t.test('if a check fails in any shard nothing takes effect, and the answer names the keys', async (t) => {
+t.test('if a check fails in any shard, nothing is applied and the result names the keys', async (t) => {
   const world = await SimWorld.start({ splitKeys });
   const client = await world.connect();
   const revision = await world.resolve(client.set('a', 'old'));
@@ -145,7 +145,7 @@ t.test('if a check fails in any shard nothing takes effect, and the answer names
   client.close();
 });
 
-t.test('what each mutation found comes in the order of the mutations', async (t) => {
+t.test('mutation results are returned in the order of the mutations', async (t) => {
   const world = await SimWorld.start({ splitKeys });
   const client = await world.connect();
   await world.resolve(client.write({ mutations: [add('a', 10n), add('z', 20n)] }));
@@ -158,7 +158,7 @@ t.test('what each mutation found comes in the order of the mutations', async (t)
   client.close();
 });
 
-t.test('transactions that want the same keys in opposite orders all come through', async (t) => {
+t.test('transactions that lock the same keys in opposite orders all commit', async (t) => {
   const world = await SimWorld.start({ splitKeys });
   const clients = [await world.connect(), await world.connect(), await world.connect()];
   const keys = ['a', 'h', 'n', 'z'];
@@ -179,7 +179,7 @@ t.test('transactions that want the same keys in opposite orders all come through
   for (const one of clients) one.close();
 });
 
-t.test('a client that ends at any moment leaves all of its write or nothing, and no lock for long', async (t) => {
+t.test('a client that crashes at any point leaves its write atomic, and its locks are soon resolved', async (t) => {
   const world = await SimWorld.start({ splitKeys });
   const reader = await world.connect();
   const seen = new Set<string>();
@@ -202,13 +202,13 @@ t.test('a client that ends at any moment leaves all of its write or nothing, and
   reader.close();
 });
 
-t.test('a commit without an answer holds up later writes to its keys until its deadline, and no longer', async (t) => {
+t.test('a commit without a response blocks later writes to its keys only until its deadline', async (t) => {
   const world = await SimWorld.start({ splitKeys });
   const client = await world.connect();
   const keys = ['a', 'h', 'n', 'z'];
   for (const key of keys) await world.resolve(client.set(key, '0'));
   const leaders = world.shardIds().map((shardId) => world.leaderOf(shardId).name);
-  // The shard with most of the write decides. It is led by another store than the other one.
+  // The shard with the most mutations is the primary. The two shards have leaders on different stores.
   const primary = 0;
   const other = leaders.findIndex((name) => name !== leaders[primary]);
   const [key = '', otherKey = ''] = [keys[primary], keys[other]];
@@ -223,7 +223,7 @@ t.test('a commit without an answer holds up later writes to its keys until its d
 });
 
 t.test(
-  'the locks of a client that is gone stay for seconds only, though clocks went back and placement is down',
+  'the locks of a crashed client are resolved in seconds, even if clocks went back and placement is down',
   async (t) => {
     const world = await SimWorld.start({ splitKeys });
     const reader = await world.connect();

@@ -3,9 +3,9 @@ import { batchOpsMax } from '../../../src/client/limits.js';
 import { OpenWatches } from '../../../src/client/connections/open_watches.js';
 import { ResultKind } from '../../../src/wire/kv_codec.js';
 
-t.test('what is to be said of very many watches goes into several frames', async (t) => {
+t.test('control messages for many watches are split across frames', async (t) => {
   const watches = new OpenWatches(() => undefined);
-  // Nobody knows these watches any more, so each of them is to be ended.
+  // These watch ids are unknown, so each one must be canceled.
   for (let id = 1; id <= batchOpsMax + 1; id++) watches.told(id, ResultKind.watch, Buffer.alloc(0));
   t.equal(watches.takeWords().length, batchOpsMax);
   t.ok(watches.hasWords);

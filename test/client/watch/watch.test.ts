@@ -12,7 +12,7 @@ function described(change: KeyChange): string {
   return change.type === 'set' ? `${key}=${change.value.toString()}` : `${key} ${change.type}`;
 }
 
-/** Consumes a watch and keeps all that it told; also an empty list, as `-`. */
+/** Consumes a watch and records all its events. An empty list is recorded as `-`. */
 class Consumer {
   readonly told: string[] = [];
   readonly last = new Map<string, string>();
@@ -45,7 +45,7 @@ class Consumer {
   }
 }
 
-t.test('a key is told as it is, then as it changes; also that there is none', async (t) => {
+t.test('a key watch delivers the current state, even of a missing key, and then the changes', async (t) => {
   const world = await SimWorld.start({ shards: 2 });
   const client = await world.connect();
   await world.resolve(client.set('a', '1'));
@@ -63,7 +63,7 @@ t.test('a key is told as it is, then as it changes; also that there is none', as
   t.equal(all.problem, 'CLIENT_CLOSED');
 });
 
-t.test('since a revision only what is newer is told, and nothing in between is missed', async (t) => {
+t.test('a watch from a revision delivers only newer changes, and misses none', async (t) => {
   const world = await SimWorld.start({ shards: 1 });
   const client = await world.connect();
   const sinceRevision = await world.resolve(client.set('a', '1'));
@@ -84,7 +84,7 @@ t.test('since a revision only what is newer is told, and nothing in between is m
   client.close();
 });
 
-t.test('who watches is told of what expires, once', async (t) => {
+t.test('a watch reports an expiry exactly once', async (t) => {
   const world = await SimWorld.start({ splitKeys: ['m'] });
   const client = await world.connect();
   const all = new Consumer(client.watch({}));
@@ -100,7 +100,7 @@ t.test('who watches is told of what expires, once', async (t) => {
   client.close();
 });
 
-t.test('who watches is told of an entry that had expired when it was written', async (t) => {
+t.test('a watch reports an entry that had already expired when it was written', async (t) => {
   const world = await SimWorld.start({ shards: 1 });
   const client = await world.connect();
   await world.resolve(client.set('a', '1'));
@@ -115,7 +115,7 @@ t.test('who watches is told of an entry that had expired when it was written', a
   client.close();
 });
 
-t.test('a range over several shards is told whole, then an empty list, then the changes', async (t) => {
+t.test('a range watch across shards delivers the full state, then an empty list, then the changes', async (t) => {
   const world = await SimWorld.start({ splitKeys: ['g', 'm', 't'] });
   const client = await world.connect();
   const keys = Array.from('bfgkmsvz').flatMap((letter) => [`${letter}1`, `${letter}2`]);
@@ -144,7 +144,7 @@ t.test('a range over several shards is told whole, then an empty list, then the 
   client.close();
 });
 
-t.test('splits, merges, other leaders and lost stores change nothing', async (t) => {
+t.test('a watch survives splits, merges, leader changes and store failures', async (t) => {
   const world = await SimWorld.start({ splitKeys: ['m'] });
   const client = await world.connect();
   const writer = await world.connect();
@@ -180,7 +180,7 @@ t.test('splits, merges, other leaders and lost stores change nothing', async (t)
   await world.admin((admin) => admin.transferLeader({ shardId: left, storeId, wait: true }));
   await check('after another leader was chosen');
   const victim = world.leaderOf(left);
-  // While nobody tells the client of it, some keys go for good.
+  // A key is deleted while the client is not receiving events.
   const gone = world.resolve(writer.delete('b'));
   victim.kill();
   await gone;
@@ -193,7 +193,7 @@ t.test('splits, merges, other leaders and lost stores change nothing', async (t)
   writer.close();
 });
 
-/** What was told as gone although it was not there. Keys are one letter. */
+/** Returns the deletions that were reported for keys that did not exist. Keys are single letters. */
 function goneTwice(told: readonly string[]): string[] {
   const there = new Set<string>();
   return told.filter((change) => {
@@ -248,7 +248,7 @@ t.test('after merges a watch has no more parts than there are shards', async (t)
   writer.close();
 });
 
-t.test('a consumer that stands still gets the last states, and costs bounded memory', async (t) => {
+t.test('a stalled consumer gets the latest states, with bounded memory', async (t) => {
   const world = await SimWorld.start({ shards: 1 });
   const client = await world.connect();
   const writer = await world.connect();
@@ -265,7 +265,7 @@ t.test('a consumer that stands still gets the last states, and costs bounded mem
   writer.close();
 });
 
-t.test('what ends a watch frees it everywhere', async (t) => {
+t.test('ending a watch frees it on the client and on the stores', async (t) => {
   const world = await SimWorld.start({ shards: 2 });
   const client = await world.connect();
   const aborted = new AbortController();
@@ -295,7 +295,7 @@ t.test('what ends a watch frees it everywhere', async (t) => {
   client.close();
 });
 
-t.test('a watch whose range is out of reach fails once its time is over', async (t) => {
+t.test('a watch whose range is unreachable fails after its timeout', async (t) => {
   const world = await SimWorld.start({ shards: 1 });
   const client = await world.connect();
   const patient = new Consumer(client.watch('a'));
@@ -314,7 +314,7 @@ t.test('a watch whose range is out of reach fails once its time is over', async 
   writer.close();
 });
 
-t.test('a watch ends with its keyspace', async (t) => {
+t.test('a watch ends when its keyspace is dropped', async (t) => {
   const world = await SimWorld.start({ splitKeys: ['m'] });
   const client = await world.connect();
   const all = new Consumer(client.watch({}));
