@@ -160,7 +160,7 @@ export const scanVisitedRowsMax = 20_000;
  * Bytes per snapshot chunk: small enough to interleave with other work, and large enough for its own frame.
  */
 export const snapshotChunkBytesMax = 256 * 1024;
-/** Snapshot bytes in flight to the engine. Requests of other shards queue behind half of them on average. */
+/** Snapshot bytes in flight to the engine. Requests of other shards can wait behind half of them. */
 export const snapshotLoadBytesMax = 2 * 1024 * 1024;
 /** Snapshots that are loaded into the engine at a time. Others wait, with their files staged. */
 export const snapshotsLoadingMax: number = 8;

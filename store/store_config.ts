@@ -118,7 +118,7 @@ export const storeConfigSchema = z.object({
 
 export type StoreConfig = z.output<typeof storeConfigSchema>;
 
-/** Relations between keys that the schema cannot express. Empty: all hold. */
+/** Checks the constraints between keys that the schema cannot express, and returns the violations. */
 export function storeConfigProblems(config: StoreConfig): string[] {
   const { address, advertiseAddress, metricsAddress, redisAddress, denoKvAddress } = config;
   const unsafe = securityProblems(config, {

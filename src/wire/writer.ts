@@ -46,8 +46,8 @@ function varintsSize(values: readonly number[]): number {
 }
 
 /**
- * Fills a buffer whose size was computed first: one allocation per frame, whatever is in it. Tags
- * are single bytes, because no field number of the protocol's hot messages passes 15.
+ * Fills a buffer whose size was computed in advance, so each frame needs one allocation. The field methods
+ * write one-byte tags, which cover field numbers up to 15. Write a larger tag with varint().
  */
 export class Writer {
   private readonly buffer: Buffer;

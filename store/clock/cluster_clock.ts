@@ -50,11 +50,11 @@ export class ClusterClock implements ClockExchange {
   highestRevision = 0;
   private readonly otherStoreIds: () => readonly number[] | null;
   private readonly startedMs: number;
-  /** By store id. null: the store is of cluster version 1 and sends no samples. */
+  /** By store id. The value is null for a store of cluster version 1, which sends no samples. */
   private readonly peers = new Map<number, PeerClock | null>();
   /** The last sample from each store, to be echoed. */
   private readonly lastReceived = new Map<number, { sentMs: number; generation: number; atMs: number }>();
-  /** The cluster time minus elapsedMs(); null: it has not been verified. */
+  /** The cluster time minus elapsedMs(), or null until it has been verified. */
   private offsetMs: number | null = null;
   /** True if the offset goes back to a majority of three or more stores. */
   private isConfirmed = false;

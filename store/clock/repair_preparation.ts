@@ -19,7 +19,7 @@ interface RepairPreparationOptions extends Pick<StoreParts, 'engine' | 'runtime'
 interface Preparation {
   /** The applied index for which it holds. */
   readonly index: number;
-  /** null: the scan is still running. */
+  /** Null while the scan is still running. */
   rows: readonly Row[] | null;
 }
 

@@ -101,8 +101,8 @@ export interface KvServiceOptions extends Pick<StoreParts, 'clusterId' | 'storeI
  * Executes key-value operations from batch streams, unary calls and other stores.
  *
  *   op ─▶ cluster, store ─▶ shard ─▶ epoch ─▶ leader ─▶ key range ─▶ sizes ─▶ admission
- *                                               │                              ├─ write ─▶ propose ─▶ outcome
- *                                     forward or NotLeader                     └─ read ─▶ read index ─▶ engine
+ *                                               │                              ├─ write ─▶ propose ─▶ apply
+ *                                     forward or NotLeader                     └─ read ─▶ read index ─▶ rows
  *
  * A read that can be served from memory takes a fast path before admission (KvReads.answerNow()).
  *

@@ -25,7 +25,7 @@ export class LockSweeper {
   private readonly runtime: Runtime;
   private readonly replicas: Pick<Replicas, 'machine' | 'group'>;
   private readonly resolver: Pick<LockResolver, 'resolve'>;
-  /** By shard id. null: the next sweep takes the first checkpoint. */
+  /** The checkpoint of each shard by id. It is null until the next sweep takes the first one. */
   private readonly tracked = new Map<number, Checkpoint | null>();
   /** Shards whose orphaned locks are being resolved. */
   private readonly resolving = new Set<number>();
