@@ -124,7 +124,7 @@ export class LockResolver {
 
   /** Executes a step in the shard of the keyspace that holds the key. */
   private async take(shard: Shard, key: Buffer, step: Step, unavailable: Set<number>): Promise<WriteResult> {
-    const { shardId, leaderStoreId } = await this.buildRoute(shard.keyspaceId, encodeKey(shard.partitioning, key));
+    const { shardId, leaderStoreId } = await this.findLeader(shard.keyspaceId, encodeKey(shard.partitioning, key));
     if (unavailable.has(shardId)) throw new Error(`shard ${shardId} is unavailable`);
     try {
       return await this.send(shardId, leaderStoreId, step);
@@ -160,7 +160,7 @@ export class LockResolver {
   /**
    * Finds the shard and leader for a key. It prefers a local replica, which works while placement is down.
    */
-  private async buildRoute(keyspaceId: number, key: Buffer): Promise<{ shardId: number; leaderStoreId: number }> {
+  private async findLeader(keyspaceId: number, key: Buffer): Promise<{ shardId: number; leaderStoreId: number }> {
     const { clusterId, replicas, members, connector } = this.options;
     const { shardId = 0 } = replicas.ranges.find(keyspaceId, key) ?? {};
     const leaderStoreId = replicas.machine(shardId)?.hostOf(replicas.group(shardId)?.leaderId() ?? 0) ?? 0;

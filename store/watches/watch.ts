@@ -144,12 +144,12 @@ export class ShardWatches implements RowWatcher {
   private readonly byKey: Index = new Map();
   /** By the length of the prefix, then by the prefix. */
   private readonly byPrefix = new Map<number, Index>();
-  private readonly hasPendingUpdates: (watch: StoreWatch) => void;
+  private readonly markPending: (watch: StoreWatch) => void;
 
-  constructor(machine: ShardStateMachine, version: number, hasPendingUpdates: (watch: StoreWatch) => void) {
+  constructor(machine: ShardStateMachine, version: number, markPending: (watch: StoreWatch) => void) {
     this.machine = machine;
     this.version = version;
-    this.hasPendingUpdates = hasPendingUpdates;
+    this.markPending = markPending;
   }
 
   get isEmpty(): boolean {
@@ -194,7 +194,7 @@ export class ShardWatches implements RowWatcher {
     for (const watch of this.all()) {
       if (watch.target.start.compare(end) >= 0 || watch.target.end.compare(start) <= 0) continue;
       watch.readAgain();
-      this.hasPendingUpdates(watch);
+      this.markPending(watch);
     }
   }
 
@@ -205,7 +205,7 @@ export class ShardWatches implements RowWatcher {
     const tellOne = (watch: StoreWatch): void => {
       change ??= { key: shardKeys.userKey(key), row: rowOf(), alone: null };
       watch.note(name, change);
-      this.hasPendingUpdates(watch);
+      this.markPending(watch);
     };
     this.byKey.get(name)?.forEach(tellOne);
     for (const [length, index] of this.byPrefix) {

@@ -74,7 +74,7 @@ export class Watches {
     caller.watches.set(watch.id, {
       allow: (results) => {
         watch.allowed += results;
-        this.hasPendingUpdates(watch);
+        this.markPending(watch);
       },
       end: () => this.end(watch),
     });
@@ -130,7 +130,7 @@ export class Watches {
     if (known?.machine === machine) return known;
     // Close the watches of a replica that has been replaced.
     this.shardChanged(shardId);
-    const watches = new ShardWatches(machine, version, (watch) => this.hasPendingUpdates(watch));
+    const watches = new ShardWatches(machine, version, (watch) => this.markPending(watch));
     this.shards.set(shardId, watches);
     machine.watcher = watches;
     return watches;
@@ -151,7 +151,7 @@ export class Watches {
     watches.machine.watcher = null;
   }
 
-  private hasPendingUpdates(watch: StoreWatch): void {
+  private markPending(watch: StoreWatch): void {
     if (watch.isDue) return;
     watch.isDue = true;
     // Flush after the current apply batch, so that events share frames with its responses.

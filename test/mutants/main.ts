@@ -16,7 +16,7 @@ import { coreTests, Workspace } from './workspace.js';
 /** The number of mutants that run concurrently. */
 const jobs = 2;
 
-type TransactionStatus =
+type MutantResult =
   | { readonly kind: 'killed'; readonly by: string }
   | { readonly kind: 'survived' }
   | { readonly kind: 'error'; readonly problem: string };
@@ -38,7 +38,7 @@ async function onEach<T>(
   await Promise.all(workspaces.map(worker));
 }
 
-async function findMergeOutcome(workspace: Workspace, mutant: Mutant): Promise<TransactionStatus> {
+async function runMutant(workspace: Workspace, mutant: Mutant): Promise<MutantResult> {
   let undo;
   try {
     undo = workspace.apply(mutant.edits);
@@ -78,7 +78,7 @@ async function checkUnmutated(workspaces: readonly Workspace[], chosen: readonly
   return failures.length === 0;
 }
 
-function report(mutant: Mutant, fate: TransactionStatus): void {
+function report(mutant: Mutant, fate: MutantResult): void {
   switch (fate.kind) {
     case 'killed':
       print(`killed    ${mutant.name} [${mutant.breaks}] by ${fate.by}`);
@@ -98,7 +98,7 @@ async function runMutants(workspaces: readonly Workspace[], chosen: readonly Mut
   const counts = { killed: 0, survived: 0, error: 0 };
   let unexplained = 0;
   await onEach(workspaces, chosen, async (workspace, mutant) => {
-    const fate = await findMergeOutcome(workspace, mutant);
+    const fate = await runMutant(workspace, mutant);
     counts[fate.kind]++;
     if (fate.kind === 'survived' && mutant.equivalent === undefined) unexplained++;
     report(mutant, fate);

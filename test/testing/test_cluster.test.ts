@@ -67,7 +67,7 @@ t.test('time advances by itself and can be skipped', async (t) => {
     const before = Date.now();
     await own.set('x', 1, { expireIn: 600_000 });
     const { expiresAt } = await own.get('x');
-    t.ok(Math.abs((expiresAt ?? 0) - before - 600_000) < 60_000, `${expiresAt ?? 'never'} after ${before}`);
+    t.ok(Math.abs((expiresAt ?? 0) - before - 600_000) < 15_000, `${expiresAt ?? 'never'} after ${before}`);
   });
 });
 
