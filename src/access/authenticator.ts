@@ -3,18 +3,21 @@ import { type TypedError, unauthenticated } from '../base/wire_errors.js';
 import { AccessRules, type Token } from '../gen/skerry/v1/access.js';
 import { Rights } from './rights.js';
 
-/** The role that may do everything. It is always there and cannot be changed. */
+/** The built-in role that has all permissions. It always exists and cannot be changed. */
 export const adminRole = 'admin';
 
-/** How a caller says who it is. */
+/** The credentials that a caller presents. */
 export interface Credentials {
-  /** Of the connection. */
+  /** The identity from the connection's client certificate. */
   readonly identity: Identity;
-  /** SHA-256 of the token; null: none was given. A token counts more than the connection. */
+  /** The SHA-256 hash of the token, or null without a token. A token takes precedence over `identity`. */
   readonly tokenHash: Buffer | null;
 }
 
-/** rights null: the caller may do everything, because nobody is asked, or because it is a server. */
+/**
+ * The result of authentication. `rights` is null if the caller is unrestricted, either because authentication
+ * is disabled or because the caller is a server.
+ */
 export type Admission =
   { readonly rights: Rights | null; readonly error?: never } | { readonly rights?: never; readonly error: TypedError };
 
@@ -22,12 +25,15 @@ export const everybody: Admission = Object.freeze({ rights: null });
 
 interface KnownUser {
   readonly asOf: AccessRules;
-  /** What its rights were made from. */
+  /** The serialized inputs of `rights`, used to detect whether a rule change affects this user. */
   readonly text: string;
   readonly rights: Rights;
 }
 
-/** Finds out what a caller may do. Each placement member and store has one, and judges by itself. */
+/**
+ * Authenticates callers and resolves their permissions. Each placement member and each store has an instance,
+ * which decides from its local copy of the access rules.
+ */
 export class Authenticator {
   private present = AccessRules.create();
   private tokens = new Map<string, Token>();
@@ -65,13 +71,13 @@ export class Authenticator {
     return this.tokens.get(nameOf(hash));
   }
 
-  /** When the next token expires, milliseconds since the Unix epoch; Infinity: none will. */
+  /** Returns the Unix time in milliseconds at which the next token expires, or Infinity if none will. */
   nextExpiryMs(wallMs: number): number {
     const times = this.present.tokens.filter((token) => token.expiresAtMs > 0 && !hasExpired(token, wallMs));
     return times.reduce((first, { expiresAtMs }) => Math.min(first, expiresAtMs), Infinity);
   }
 
-  /** The same object for as long as the user may do the same. */
+  /** Returns a user's permissions. The object stays identical until those permissions change. */
   private rightsOf(name: string): Rights {
     const known = this.users.get(name);
     if (known?.asOf === this.present) return known.rights;

@@ -3,16 +3,17 @@ import { Permission } from '../gen/skerry/v1/access.js';
 import type { Admission } from './authenticator.js';
 
 /**
- * What a caller needs for each call, by its path. A call without a row is refused, and a test finds it.
+ * The authorization that a gRPC method requires. A method that is missing from the table below is denied, and
+ * a test checks that none is missing.
  *
  *   server           another server of the cluster
- *   serverOrUser     a server, or any user
+ *   serverOrUser     a server or any user
  *   user             any user
- *   keys             judged by the keys that it touches (store/access/key_authorization.ts)
- *   keyspace         a grant for anything in the keyspace that the request names
- *   keyspaceAdmin    admin for the whole keyspace that it names; for a new one, for all
- *   admin            the role admin
- *   others           the grant of that name
+ *   keys             authorized per key (store/access/key_authorization.ts)
+ *   keyspace         any grant in the keyspace that the request names
+ *   keyspaceAdmin    the admin grant on that whole keyspace, or on all keyspaces to create one
+ *   admin            the admin role
+ *   others           the grant with that name
  */
 export type Need =
   | 'server'
@@ -28,7 +29,7 @@ export type Need =
   | 'metadata'
   | 'metadata-read';
 
-/** The calls of each service, by what they need. */
+/** The methods of each service, grouped by the authorization that they require. */
 const services: Readonly<Record<string, Readonly<Partial<Record<Need, string>>>>> = {
   Access: { admin: 'Get Change' },
   Admin: {
@@ -45,7 +46,7 @@ const services: Readonly<Record<string, Readonly<Partial<Record<Need, string>>>>
   Members: { 'cluster-read': 'List', cluster: 'Add Remove', server: 'Tell Meet' },
   Metadata: { 'metadata-read': 'Get Exists List', metadata: 'Set Delete' },
   Placement: {
-    // A server asks this before it knows the cluster.
+    // A server calls this before it knows which cluster it belongs to.
     serverOrUser: 'GetClusterInfo',
     server: 'Bootstrap RegisterStore StoreSession GetShardById',
     user: 'AllocateIds',
@@ -56,7 +57,7 @@ const services: Readonly<Record<string, Readonly<Partial<Record<Need, string>>>>
   Recover: { recover: 'Plan Apply Status' },
 };
 
-/** By path, as `/skerry.v1.Admin/SplitShard`. */
+/** The requirement of each method by gRPC path, such as `/skerry.v1.Admin/SplitShard`. */
 export const callNeeds: ReadonlyMap<string, Need> = new Map(
   Object.entries(services).flatMap(([service, needs]) =>
     (Object.keys(needs) as Need[]).flatMap((need) =>
@@ -65,7 +66,7 @@ export const callNeeds: ReadonlyMap<string, Need> = new Map(
   ),
 );
 
-/** Those of administrators: the audit log has them. */
+/** Calls with these requirements are administrative and are written to the audit log. */
 export const auditedNeeds: ReadonlySet<Need> = new Set<Need>(['keyspaceAdmin', 'admin', 'cluster', 'recover']);
 
 const permissions = {
@@ -77,9 +78,11 @@ const permissions = {
 } as const;
 
 /**
- * Why a call is refused; null: it is allowed. keyspaceId: what the request is about; 0: all keyspaces, or one
- * that there is not. serversAreKnown false: without TLS servers cannot say who they are, so what is theirs is
- * open.
+ * Returns the error with which to deny a call, or null if the call is allowed.
+ *
+ * `keyspaceId` is the keyspace that the request names. It is 0 if the request applies to all keyspaces or
+ * names one that does not exist. `serversAreKnown` is false without TLS: servers cannot authenticate then, so
+ * server-only methods are open to every caller.
  */
 export function authorizeCall(
   need: Need | undefined,

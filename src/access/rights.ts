@@ -4,15 +4,15 @@ import { firstIndex } from '../base/first_index.js';
 import { Permission, type Grant, type User } from '../gen/skerry/v1/access.js';
 
 /**
- * What one user may do, made from the grants of its roles once and asked for each operation. A user whose
- * grant is for a whole keyspace costs one look into a map and one comparison.
+ * The permissions of one user. They are compiled once from the grants of the user's roles and checked on
+ * every operation. With a grant on a whole keyspace, a check costs one map lookup and one comparison.
  */
 export class Rights {
-  /** For errors and the audit log. */
+  /** The user name, for errors and the audit log. */
   readonly user: string;
-  /** Its sessions have it. */
+  /** The number from which the owner tag in the user's session ids is derived (session_owner.ts). */
   readonly userNumber: number;
-  /** May do everything: the role `admin`. */
+  /** True if the user has the `admin` role, which allows everything. */
   readonly isAdmin: boolean;
   private readonly general = new Set<Permission>();
   private readonly inAll: KeyspaceRights;
@@ -36,7 +36,7 @@ export class Rights {
     }
   }
 
-  /** For permissions that are not about keyspaces. */
+  /** Checks a permission that is not tied to a keyspace. */
   has(permission: Permission): boolean {
     return this.isAdmin || this.general.has(permission);
   }
@@ -52,11 +52,11 @@ const implied: ReadonlyMap<Permission, Permission> = new Map<Permission, Permiss
 ]);
 const everything: Grant = { permission: Permission.ADMIN, keyspaceId: 0, prefix: Buffer.alloc(0) };
 
-/** What a user may do in one keyspace. */
+/** The permissions of a user in one keyspace. */
 export class KeyspaceRights {
   readonly read: Reach;
   readonly write: Reach;
-  /** May change and drop the keyspace. */
+  /** True if the user may reconfigure and drop the keyspace. */
   readonly admin: boolean;
 
   constructor(grants: readonly Grant[]) {
@@ -69,16 +69,16 @@ export class KeyspaceRights {
     this.admin = grants.some(({ permission, prefix }) => permission === Permission.ADMIN && prefix.length === 0);
   }
 
-  /** Has anything to do here at all. */
+  /** True if the user may read or write at least one key in the keyspace. */
   get any(): boolean {
     return !this.read.isEmpty || !this.write.isEmpty;
   }
 }
 
-/** The user keys that a permission is for: all, or those with some prefixes. */
+/** The set of user keys that a permission covers: either all keys, or the keys with certain prefixes. */
 export class Reach {
   readonly isAll: boolean;
-  /** In order, none within another. */
+  /** The prefixes in sorted order. None is a prefix of another. */
   private readonly prefixes: readonly Buffer[];
 
   constructor(prefixes: readonly Buffer[]) {
@@ -95,12 +95,12 @@ export class Reach {
     return !this.isAll && this.prefixes.length === 0;
   }
 
-  /** Whether a key belongs to it, and with it all keys that begin with this one. */
+  /** Returns whether the key is covered. If it is, so are all keys that start with it. */
   has(userKey: Buffer): boolean {
     return this.isAll || this.prefixOf(userKey) !== null;
   }
 
-  /** Whether all of [start, end) belongs to it; an empty end is open. One prefix must have all of it. */
+  /** Returns whether a single prefix covers all of [start, end). An empty `end` means unbounded. */
   hasRange(start: Buffer, end: Buffer): boolean {
     if (this.isAll) return true;
     const prefix = this.prefixOf(start);
@@ -109,7 +109,7 @@ export class Reach {
     return past.length === 0 || (end.length > 0 && end.compare(past) <= 0);
   }
 
-  /** The prefix that a key begins with: it can only be the last one that does not come after the key. */
+  /** Returns the prefix that covers a key. The only candidate is the greatest prefix at or before the key. */
   private prefixOf(key: Buffer): Buffer | null {
     const after = firstIndex(this.prefixes.length, (at) => must(this.prefixes[at], 'a prefix').compare(key) > 0);
     const candidate = this.prefixes[after - 1];

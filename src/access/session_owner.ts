@@ -1,19 +1,20 @@
 import { assert } from '../base/assert.js';
 
 /**
- * Whose a client's session is stands in the session's id. Stores remember by it which writes took effect, and
- * transactions are named by it. So whoever could use the id of another user could make that user's writes
- * count as done, or commit its transactions.
+ * The number of distinct owner tags. A session id contains a tag that identifies the user who owns the
+ * session. Stores deduplicate writes by session id, and transaction ids include it. A user who could use
+ * another user's session id could therefore have that user's writes dropped as duplicates, or commit that
+ * user's transactions.
  *
- * Past this many users some share a mark, and could do it to each other. More marks would make ids so large
- * that they cost more.
+ * With more users than tags, some users share a tag and are not protected from each other. More tags would
+ * make the ids larger and therefore more expensive.
  */
 const marks = 1_024;
-/** Of sessions that nobody in particular has begun. Everybody may use these. */
+/** The tag of sessions without an owner. Any caller may use these sessions. */
 const nobody = 0;
-/** Of the sessions of servers, in which Redis and Deno KV clients write. No user has it. */
+/** The tag of server sessions, which carry the writes of Redis and Deno KV clients. No user has this tag. */
 const servers = marks - 1;
-/** A server has it in place of a user's number. */
+/** The user number that represents a server. */
 export const serverNumber = -1;
 
 export function sessionIdFor(id: number, userNumber: number): number {
@@ -26,17 +27,19 @@ export function mayUseSession(sessionId: number, userNumber: number): boolean {
   return ownerOf(sessionId) === nobody || isSessionOf(sessionId, userNumber);
 }
 
-/** False for a session of nobody in particular: also for a user that is not known (any more). */
+/**
+ * Returns whether the user owns the session. It is false for unowned sessions and unknown or deleted users.
+ */
 export function isSessionOf(sessionId: number, userNumber: number): boolean {
   return userNumber !== 0 && ownerOf(sessionId) === markOf(userNumber);
 }
 
-/** The mark of the user whose session it is: the same for all sessions of one user. */
+/** Returns the owner tag of a session. All sessions of one user have the same tag. */
 export function ownerOf(sessionId: number): number {
   return sessionId % marks;
 }
 
-/** Numbers of users begin with 1; 0 is nobody. */
+/** Maps a user number to its tag. User numbers start at 1, and 0 means no user. */
 function markOf(userNumber: number): number {
   if (userNumber === serverNumber) return servers;
   return userNumber === 0 ? nobody : 1 + (userNumber % (servers - 1));

@@ -1,10 +1,10 @@
 import { createHash, randomBytes } from 'node:crypto';
 
-/** Says what it is to people and to programs that look for secrets in files. */
+/** The prefix that makes a token recognizable to people and to secret scanners. */
 const mark = 'skerry_';
 const tokenRandomBytes = 32;
 
-/** A new token. With 256 random bits it cannot be guessed, so a plain hash of it is enough. */
+/** Generates a token. Its 256 random bits cannot be guessed, so storing an unsalted hash is sufficient. */
 export function newToken(): string {
   return mark + randomBytes(tokenRandomBytes).toString('base64url');
 }
@@ -13,7 +13,7 @@ export function hashOfToken(token: string): Buffer {
   return createHash('sha256').update(token, 'utf8').digest();
 }
 
-/** The metadata of a gRPC call with a token. */
+/** The gRPC metadata key that carries the token. */
 export const authorizationKey = 'authorization';
 const scheme = 'Bearer ';
 
@@ -21,7 +21,7 @@ export function formatAuthorization(token: string): string {
   return scheme + token;
 }
 
-/** null: it is no bearer token. */
+/** Extracts the token from an authorization header. Returns null if the scheme is not Bearer. */
 export function parseBearerToken(authorization: string): string | null {
   const isBearer = authorization.slice(0, scheme.length).toLowerCase() === scheme.toLowerCase();
   return isBearer ? authorization.slice(scheme.length).trim() : null;

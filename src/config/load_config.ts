@@ -30,10 +30,10 @@ export function addConfigFlags(command: Command, schema: ConfigObject): void {
 
 export interface LoadConfigOptions<S extends ConfigObject> {
   readonly schema: S;
-  /** With the last underscore: `SKERRY_STORE_`. */
+  /** The prefix including its trailing underscore, such as `SKERRY_STORE_`. */
   readonly environmentPrefix: string;
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** command.opts() after addConfigFlags(). Keys that are not in the schema are ignored. */
+  /** The result of command.opts() after addConfigFlags(). Keys that are not in the schema are ignored. */
   readonly flags: Readonly<Record<string, unknown>>;
 }
 
@@ -66,7 +66,7 @@ function readYaml(fileName: string): unknown {
   try {
     return parse(readFileSync(fileName, 'utf8')) as unknown;
   } catch (error) {
-    // The further lines show the place in the text.
+    // The remaining lines only show an excerpt of the file.
     const [what = ''] = (error as Error).message.split('\n');
     throw new ConfigError([`cannot read the configuration file ${fileName}: ${what.replace(/:$/, '')}`]);
   }

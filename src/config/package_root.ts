@@ -12,10 +12,10 @@ function findRoot(): string {
   return directory;
 }
 
-/** The folder of the package: it has package.json, bin/ and proto/. */
+/** The root directory of the package, which contains package.json, bin/ and proto/. */
 export const packageRoot = findRoot();
 
-/** Of this package, as `--version` prints it and stores report it. */
+/** The version of this package, which `--version` prints and stores report. */
 export const packageVersion = (
   JSON.parse(readFileSync(join(packageRoot, 'package.json'), 'utf8')) as { readonly version: string }
 ).version;

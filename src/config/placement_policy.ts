@@ -4,10 +4,10 @@ import { messageOf } from '../base/thrown.js';
 import type { LabelRule, PlacementPolicy } from '../gen/skerry/v1/admin.js';
 
 /**
- * The policy language: how many replicas a keyspace has, and where.
+ * The placement policy language, which defines the number and location of a keyspace's replicas.
  *
  *     voters: 3
- *     on: { disk: ssd }              # every voter's store has these labels; for a list: one of the values
+ *     on: { disk: ssd }              # labels required of every voter's store; a list matches any value
  *     spread: { over: zone, at_least: 3 }
  *     leader: { zone: a }
  *     learners:
@@ -22,7 +22,7 @@ const schema = z.strictObject({
   learners: z.array(z.strictObject({ count: z.int().min(1).default(1), on: labels.default({}) })).default([]),
 });
 
-/** An invalid policy; one line per problem, with its position. */
+/** Reports an invalid policy. The message has one line per problem, with its position. */
 export class PolicyError extends Error {
   override readonly name = 'PolicyError';
 }
@@ -52,7 +52,7 @@ export function parsePolicy(text: string): PlacementPolicy {
   };
 }
 
-/** @throws PolicyError for an alias without its anchor, or far too many aliases */
+/** @throws PolicyError if an alias has no anchor, or if there are too many aliases */
 function contentOf(document: Document): unknown {
   try {
     return document.toJS();
@@ -61,7 +61,7 @@ function contentOf(document: Document): unknown {
   }
 }
 
-/** The line of a value, or of the nearest enclosing value in the file. */
+/** Returns the line number of a value, or of the nearest enclosing value that is present in the file. */
 function lineOf(document: Document, lines: LineCounter, path: readonly PropertyKey[]): number {
   for (let length = path.length; length >= 0; length--) {
     const node = length === 0 ? document.contents : document.getIn(path.slice(0, length), true);
@@ -77,7 +77,7 @@ function labelRules(given: z.output<typeof labels>): LabelRule[] {
   }));
 }
 
-/** The policy in the format of parsePolicy(), without default values. */
+/** Converts a policy to the format that parsePolicy() reads, omitting empty settings. */
 export function policyView(policy: PlacementPolicy): Record<string, unknown> {
   const labelsOf = (name: string, rules: readonly LabelRule[]): Record<string, unknown> =>
     rules.length === 0

@@ -2,8 +2,8 @@ import { writeFileSync } from 'node:fs';
 import type { Logger } from '../base/logger.js';
 
 /**
- * Copies the ready line to the file that SKERRY_READY_FILE names, if any. A health check finds the server's
- * ports there, however the server was configured (deploy/health_check.js).
+ * Copies the ready line to the file that SKERRY_READY_FILE names, if it is set. The health check
+ * (deploy/health_check.js) reads the server's ports from this file, regardless of how they were configured.
  */
 export function writeReadyFile(line: string, logger: Logger): void {
   const path = process.env['SKERRY_READY_FILE'] ?? '';
@@ -11,7 +11,8 @@ export function writeReadyFile(line: string, logger: Logger): void {
   try {
     writeFileSync(path, line);
   } catch (error) {
-    // The image always sets the variable, so this must not stop a server whose health nobody checks this way.
+    // The container image always sets the variable, so a failure must not stop a server that does not use
+    // this health check.
     logger.warn({ err: error, path }, 'cannot write SKERRY_READY_FILE; the health check will fail');
   }
 }

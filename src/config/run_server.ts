@@ -13,10 +13,10 @@ import { addConfigFlags, loadConfig } from './load_config.js';
 import { packageVersion } from './package_root.js';
 import { writeReadyFile } from './ready_file.js';
 
-/** The process ends after this time, even if closing is not finished. */
+/** The process exits after this time even if graceful shutdown has not finished. */
 const closeMsMax = 15_000;
 
-/** Levels by name and times as ISO 8601: people read them, and so do all collectors of logs. */
+/** Logs use level names and ISO 8601 timestamps, which both people and log collectors can read. */
 const logFormat = {
   timestamp: pino.stdTimeFunctions.isoTime,
   formatters: { level: (level: string) => ({ level }) },
@@ -27,39 +27,43 @@ export interface Server {
   close(): Promise<void>;
 }
 
-/** What a server gets from its process. */
+/** The facilities that the process provides to a server. */
 export interface OwnProcess<C> {
   readonly config: C;
   readonly logger: Logger;
-  /** Disk or engine failed, or an invariant is broken: nothing is acknowledged any more, the process ends. */
+  /**
+   * Exits the process without acknowledging anything more, after a disk or engine failure or a violated
+   * invariant.
+   */
   readonly fatal: (error: Error) => void;
-  /** Closes in order and ends the process. */
+  /** Shuts the server down gracefully and exits the process. */
   readonly stop: (why: string) => void;
 }
 
-/** Every server has a log. */
+/** The configuration of every server includes a log level. */
 type ServerConfig = z.ZodObject<{ readonly logLevel: z.ZodType<string> }>;
 
 export interface ServerProgram<C extends ServerConfig, S extends Server> {
-  /** The command, for example `skerry-store`. Its variables in the environment begin with SKERRY_STORE_. */
+  /** The command name. For `skerry-store`, the environment variables start with SKERRY_STORE_. */
   readonly name: string;
   readonly description: string;
   readonly schema: C;
   /** Throws ConfigError. */
   readonly create: (given: OwnProcess<z.output<C>>) => S;
-  /** What the server reports when it is ready. */
+  /** Returns the fields of the server's ready line. */
   readonly ready: (server: S) => object;
-  /** The exit codes of errors that only this server has; null: another error. */
+  /** Returns the exit code for an error that is specific to this server, or null for any other error. */
   readonly chooseExitCode: (error: unknown) => number | null;
 }
 
 /**
- * A server as a command. One line of JSON on standard output says that it serves:
+ * Runs a server as a command. When the server is ready, it prints one line of JSON to standard output:
  *
  *     {"event":"ready","storeId":1,"clusterId":7,"address":"127.0.0.1:4711","metrics":"127.0.0.1:4712"}
  *
- * Logs go to standard error, as does one plain line if it cannot start. SIGTERM, SIGINT and SIGHUP close it
- * in order; a second signal ends it at once. Exit codes: src/base/exit_codes.ts.
+ * Logs go to standard error, and so does a plain-text message if the server cannot start. SIGTERM, SIGINT and
+ * SIGHUP start a graceful shutdown, and a second signal exits immediately. The exit codes are defined in
+ * src/base/exit_codes.ts.
  */
 export async function runServer<C extends ServerConfig, S extends Server>(
   program: ServerProgram<C, S>,
@@ -70,7 +74,7 @@ export async function runServer<C extends ServerConfig, S extends Server>(
   let serving = false;
   const fatal = (error: unknown): never => {
     const code = program.chooseExitCode(error) ?? chooseExitCode(error);
-    // Most errors at the start are the user's to fix, and need no stack.
+    // Most startup errors are for the user to fix and need no stack trace.
     const isOurFault = code === exitCodes.failure && (serving || error instanceof AssertionError);
     if (isOurFault && logger !== null) logger.fatal({ err: error }, 'the server failed and is exiting');
     else {
@@ -81,12 +85,12 @@ export async function runServer<C extends ServerConfig, S extends Server>(
   };
   process.on('uncaughtException', fatal);
   process.on('unhandledRejection', fatal);
-  // Whoever read the log has ended. The server serves on without one.
+  // If the process that reads the log exits, the server keeps running without a log.
   for (const output of [process.stdout, process.stderr]) output.on('error', () => undefined);
   try {
     const environmentPrefix = `${program.name.toUpperCase().replaceAll('-', '_')}_`;
     const config = loadConfig({ schema: program.schema, environmentPrefix, environment: process.env, flags });
-    // Not pino's own way to write: its last line would be tried for ever when nobody reads the log any more.
+    // pino's default destination would retry its last line forever once the log has no reader.
     logger = pino({ ...logFormat, level: config.logLevel, base: { name: program.name } }, process.stderr);
     const log = logger;
     const stop = (why: string): void => closeAndExit(server, why, log);
@@ -118,7 +122,7 @@ function flagsOf(
   return command.parse([...argv], { from: 'user' }).opts();
 }
 
-/** Every problem of a configuration is a line of its own; anything else is one line. */
+/** Formats an error as one line per configuration problem, or as a single line for any other error. */
 function linesOf(error: unknown): readonly string[] {
   if (error instanceof ConfigError) return error.problems;
   return [messageOf(error).replace(/\s*\n\s*/g, '; ')];

@@ -10,7 +10,7 @@ import { TlsFiles, TlsFilesError, type TlsSources, tlsVersions } from '../tls/tl
 import { parseHostPort } from '../transport/port/host_port.js';
 import type { ServerTls } from '../transport/port/tls_acceptor.js';
 
-/** What every server's configuration has: who may reach it, and what it logs. */
+/** The security and logging settings that all servers share. */
 export const serverSettings = {
   tls: z
     .object({
@@ -48,7 +48,10 @@ export const serverSettings = {
 
 export type SecuritySettings = Pick<z.output<z.ZodObject<typeof serverSettings>>, 'tls' | 'insecure'>;
 
-/** Why a server may not listen there; empty: it may. Without TLS only this machine may reach it. */
+/**
+ * Returns the problems that prevent a server from listening on these addresses. Without TLS, only loopback
+ * addresses are allowed unless `insecure` is set.
+ */
 export function securityProblems({ tls, insecure }: SecuritySettings, addresses: Record<string, string>): string[] {
   const parts = { cert: tls.cert, key: tls.key, ca: tls.ca };
   const missing = Object.entries(parts).filter(([, file]) => file === undefined);
@@ -66,20 +69,20 @@ export function securityProblems({ tls, insecure }: SecuritySettings, addresses:
     );
 }
 
-/** Whether only this machine can reach the address. */
+/** Returns whether the address is a loopback address. */
 export function isLoopback(address: string): boolean {
   const host = parseHostPort(address)?.host ?? address;
   return host === 'localhost' || host === '::1' || /^127(\.\d+){3}$/.test(host);
 }
 
-/** Both sides of a server's TLS. */
+/** The TLS configuration of a server for incoming and outgoing connections. */
 export interface TlsOfServer {
   readonly accepting: ServerTls;
-  /** For connections to servers with this role. */
+  /** Returns a dialler for connections to servers that have the given role. */
   readonly dialling: (role: ServerRole) => TlsDialler;
 }
 
-/** Null: the server has no certificate. @throws ConfigError */
+/** Loads the TLS configuration, or returns null if the server has no certificate. @throws ConfigError */
 export function tlsOfServer(
   { tls, insecure }: SecuritySettings,
   role: ServerRole,
@@ -108,7 +111,7 @@ export function tlsOfServer(
   }
 }
 
-/** A server is believed only if its certificate names the address that others dial. @throws ConfigError */
+/** Checks that the certificate is valid for the address that clients and peers dial. @throws ConfigError */
 export function requireName(tls: TlsOfServer | null, address: string): void {
   const cert = tls?.accepting.files.current().options.cert;
   const host = parseHostPort(address)?.host;

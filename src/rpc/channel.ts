@@ -1,28 +1,28 @@
 import { sharedClass } from '../base/shared_class.js';
 
 /**
- * Calls from one process to another.
+ * The client-side interface for remote procedure calls.
  *
  *   src/client, store (to placement), placement (to its other members)
  *        │  Dial: address ─▶ RpcChannel (connected, unary, serverStream, duplex)
  *        ▼
- *   grpc_channel.ts          a network in this process (src/testing/simulated/memory_rpc.ts)
+ *   grpc_channel.ts          in-process network (src/testing/simulated/memory_rpc.ts)
  *
- * Clients' operations need only one stream of frames to each store (StreamDial), over TCP
- * (src/transport/frames/frame_channel.ts) or gRPC. A client in a store's own process needs no connection to
- * it (own_store.ts).
+ * Key-value operations need only one stream of frames to each store (StreamDial), which runs over TCP
+ * (src/transport/frames/frame_channel.ts) or gRPC. A client inside a store's process needs no connection to
+ * that store (own_store.ts).
  *
- * While `connected` has not resolved to null, nothing was sent. An attempt to connect fails after 2 s, and
- * with it all calls that wait for it.
+ * Nothing is sent until `connected` has resolved to null. A connection attempt times out after 2 s, which
+ * fails all calls that are waiting for it.
  *
- * Which placement member is asked, by clients and by stores alike: member_rotation.ts. The Raft traffic
- * between stores does not go this way: src/transport.
+ * Clients and stores choose a placement member with member_rotation.ts. Raft traffic does not use this
+ * module, but src/transport.
  */
 
-/** How a process calls another one. A parameter, so that the simulator can have its own network. */
+/** Creates a channel to an address. It is injected so that the simulator can substitute its own network. */
 export type Dial = (address: string) => RpcChannel;
 
-/** The part of a Dial that operations of clients need: one stream of frames to each store. */
+/** The subset of Dial that key-value operations need: one stream of frames to each store. */
 export type StreamDial = (address: string) => StreamChannel;
 
 /** A method as ts-proto describes it. */
@@ -33,11 +33,11 @@ export interface RpcMethod<Request, Reply> {
 }
 
 export type RpcFailure =
-  /** No answer in time: the call may have been carried out. */
+  /** No response arrived in time. The server may have executed the call. */
   | 'deadline'
   /** The server at that address has no such method. */
   | 'unimplemented'
-  /** The connection broke or could not be made, or the other side failed: it may have been carried out. */
+  /** The connection failed or the server returned an error. The server may have executed the call. */
   | 'failed';
 
 export class RpcError extends Error {
@@ -61,33 +61,39 @@ export interface UnaryOptions {
 
 export interface StreamHandlers<Reply> {
   frame(reply: Reply): void;
-  /** There is room again, after write() returned false. */
+  /** Called when the stream can accept more data after write() returned false. */
   drained?(): void;
-  /** The stream has ended, and not by cancel(). At most once, never from within a call on the stream. */
+  /**
+   * Called at most once when the stream closes, except by cancel(). It is never called synchronously from a
+   * method of the stream.
+   */
   closed(reason: string): void;
 }
 
 export interface RpcStream<Request> {
-  /** False: the frame is accepted, but wait for drained() before the next one. */
+  /** Always accepts the frame. If it returns false, wait for drained() before writing the next one. */
   write(request: Request): boolean;
-  /** Ends the stream now. Its handlers are not called any more. Idempotent. */
+  /** Closes the stream immediately and stops calling its handlers. The call is idempotent. */
   cancel(): void;
 }
 
-/** A channel to one address, for streams. It connects when it is used, and again when that was lost. */
+/** A channel for streams to one address. It connects and reconnects on demand. */
 export interface StreamChannel {
-  /** Resolves to null once connected, or to why not: then nothing was sent, and another may be tried. */
+  /**
+   * Resolves to null once connected, or to the reason for the failure. After a failure nothing has been sent,
+   * so the caller can safely try another server.
+   */
   connected(timeoutMs: number): Promise<string | null>;
   duplex<Request, Reply>(method: RpcMethod<Request, Reply>, handlers: StreamHandlers<Reply>): RpcStream<Request>;
   /** Releases the connection in every state. Calls that do not finish within a short grace period fail. */
   close(): void;
 }
 
-/** A channel to one address, for all kinds of calls. */
+/** A channel for all kinds of calls to one address. */
 export interface RpcChannel extends StreamChannel {
   /** Rejects with RpcError. */
   unary<Request, Reply>(method: RpcMethod<Request, Reply>, request: Request, options: UnaryOptions): Promise<Reply>;
-  /** One request, a stream of replies. */
+  /** Sends one request and receives a stream of replies. */
   serverStream<Request, Reply>(
     method: RpcMethod<Request, Reply>,
     request: Request,

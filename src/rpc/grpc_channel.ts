@@ -18,12 +18,12 @@ import {
 
 type ChannelRuntime = Pick<Runtime, 'nextTurn' | 'after'>;
 
-/** Channels over gRPC. tls null: they are not encrypted. */
+/** Returns a Dial for gRPC channels. They are unencrypted if `tls` is null. */
 export function dialGrpc(runtime: ChannelRuntime, tls: TlsDialler | null = null): Dial {
   return (address) => new GrpcChannel(address, runtime, tls);
 }
 
-/** The client's side of gRPC, on the HTTP/2 of Node.js. */
+/** A gRPC client built directly on node:http2. */
 class GrpcChannel implements RpcChannel {
   private readonly address: string;
   private readonly runtime: ChannelRuntime;
@@ -107,7 +107,7 @@ class GrpcChannel implements RpcChannel {
     });
   }
 
-  /** The connection to use now. */
+  /** Returns the current connection, replacing it first if it no longer accepts calls. */
   private present(): Line {
     if (this.line !== null && (this.closed || !this.line.isSpent)) return this.line;
     this.line?.close();
@@ -128,18 +128,18 @@ interface CallHandlers<Reply> {
 }
 
 interface Call {
-  /** False: wait for drained(). */
+  /** If it returns false, wait for drained() before the next write. */
   write(message: Buffer): boolean;
   end(message: Buffer): void;
   cancel(): void;
 }
 
 /**
- * One HTTP/2 connection, from the first attempt on.
+ * One HTTP/2 connection, including the attempt to establish it.
  *
- * Every path ends in destroy(), which destroys the socket itself. Node.js only ends the socket of a session
- * and then waits: for a pending connect, for unsent bytes, or for the server to close its side. A faulty
- * network can delay each of these indefinitely, and the session emits no 'close' event until then.
+ * Every path ends in destroy(), which destroys the socket itself. Node.js only half-closes the socket of a
+ * session and then waits for a pending connect, for unsent bytes, or for the server to close its side. A
+ * faulty network can delay each of these indefinitely, and the session emits no 'close' event until then.
  */
 class Line {
   /** Resolves to null once the connection works, or to the reason why it failed. */
@@ -164,7 +164,8 @@ class Line {
     this.ready = new Promise((resolve) => (this.settleReady = resolve));
     const isAddress = URL.canParse(`http://${address}`);
     if (!isAddress) this.reason = 'its address is not host:port';
-    // Nobody listens at port 0: a malformed address, perhaps from a list of members, fails like a refusal.
+    // Nothing listens on port 0, so a malformed address (from a member list, for example) fails like a
+    // refused connection.
     const url = new URL(isAddress ? `http://${address}` : 'http://127.0.0.1:0');
     const host = url.hostname.replace(/^\[|\]$/g, '');
     const port = Number(url.port === '' ? 80 : url.port);
@@ -187,12 +188,12 @@ class Line {
     this.session.once('close', () => this.destroy('the connection was closed'));
   }
 
-  /** New calls need another connection. */
+  /** True if new calls need a new connection. */
   get isSpent(): boolean {
     return this.state === 'draining' || this.session.closed || this.session.destroyed;
   }
 
-  /** Calls that were sent may still finish, within closeGraceMs. */
+  /** Closes the connection. Calls in flight have closeGraceMs to finish. */
   close(): void {
     this.drain('the channel was closed');
   }
@@ -241,7 +242,7 @@ class Line {
       try {
         replies = parser.push(chunk).map(responseDeserialize);
       } catch (error) {
-        // The other side does not speak this protocol.
+        // The peer does not use this protocol.
         status = { code: unavailable, message: messageOf(error) };
         stream.close(constants.NGHTTP2_CANCEL);
         end();
@@ -249,7 +250,7 @@ class Line {
       replies.forEach(deliver);
     });
     stream.once('end', () => {
-      // The server has said all. It does not wait for what this side may still say.
+      // The server has finished the call and ignores anything more that the client sends.
       if (!stream.closed) stream.close();
       end();
     });

@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders } from 'node:http2';
 
-/** Each message has a byte for its compression, which is never used here, and four for its length. */
+/** The header of a message is a one-byte compression flag, always 0 here, and a four-byte length. */
 const headBytes = 5;
 
 export function framed(message: Buffer): Buffer {
@@ -11,19 +11,19 @@ export function framed(message: Buffer): Buffer {
   return bytes;
 }
 
-/** Cuts a stream of bytes into messages. */
+/** Splits a byte stream into gRPC messages. */
 export class MessageParser {
   private readonly bytesMax: number;
   private chunks: Buffer[] = [];
   private length = 0;
-  /** Bytes that the next message needs, with its head if that has not come yet. */
+  /** The size of the next message including its header, or only the header size until that has arrived. */
   private wanted = headBytes;
 
   constructor(bytesMax: number) {
     this.bytesMax = bytesMax;
   }
 
-  /** The messages that are complete now. @throws Error: one is compressed or longer than allowed */
+  /** Returns the messages that the chunk completes. @throws Error if one is compressed or too long */
   push(chunk: Buffer): Buffer[] {
     this.chunks.push(chunk);
     this.length += chunk.length;
@@ -48,19 +48,19 @@ export class MessageParser {
 }
 
 export interface GrpcStatus {
-  /** 0: it went well. */
+  /** The gRPC status code, which is 0 on success. */
   readonly code: number;
   readonly message: string;
 }
 
-/** Of the status codes, by number (grpc/grpc, doc/statuscodes.md). */
+/** The names of the status codes, indexed by code (grpc/grpc, doc/statuscodes.md). */
 const names = (
   'OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED ' +
   'RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS ' +
   'UNAUTHENTICATED'
 ).split(' ');
 
-/** What the headers or trailers of an answer say; null: nothing yet. */
+/** Returns the status in a response's headers or trailers, or null if they contain none. */
 export function statusOf(headers: IncomingHttpHeaders): GrpcStatus | null {
   const code = headers['grpc-status'];
   const status = headers[':status'];

@@ -1,16 +1,16 @@
 import { placementMembersMax } from '../base/limits.js';
 import type { MemberList } from '../gen/skerry/v1/members.js';
 
-/** The members of the placement service: where they are, and which one to ask next. */
+/** Tracks the addresses of the placement members and chooses the member for the next call. */
 export class MemberRotation {
   readonly #named: readonly string[];
   #addresses: readonly string[];
   #version = 0;
   #at = 0;
-  /** The leader that a member named. It is asked before the others. */
+  /** The leader from the latest redirect. It is tried before the other members. */
   #leader = '';
 
-  /** @param addresses those that the configuration names */
+  /** @param addresses the configured addresses */
   constructor(addresses: readonly string[]) {
     this.#named = [...new Set(addresses)];
     this.#addresses = this.#named;
@@ -20,25 +20,25 @@ export class MemberRotation {
     return this.#addresses;
   }
 
-  /** Whether the configuration names this member. */
+  /** Returns whether the address is one of the configured addresses. */
   isNamed(address: string): boolean {
     return this.#named.includes(address);
   }
 
-  /** The version of the newest member list; 0: none has come yet. */
+  /** The version of the newest member list, or 0 if none has been received. */
   get version(): number {
     return this.#version;
   }
 
-  /** The member that the next call goes to. */
+  /** The address of the member that receives the next call. */
   get present(): string {
     return this.#leader !== '' ? this.#leader : (this.#addresses[this.#at % this.#addresses.length] ?? '');
   }
 
   /**
-   * Takes a new list of the members. A list older than the present one changes nothing. The configured
-   * addresses stay at the end of the rotation: after a long disconnection they may be the only ones that
-   * still work.
+   * Updates the member list, ignoring a list that is older than the current one. The configured addresses
+   * stay at the end of the rotation, because after a long disconnection they may be the only ones that still
+   * work.
    */
   learn(list: MemberList): void {
     if (list.version < this.#version) return;
@@ -46,16 +46,16 @@ export class MemberRotation {
     const { present } = this;
     const listed = list.members.map((m) => m.address).filter((address) => address !== '');
     this.#addresses = [...new Set([...listed, ...this.#named])].slice(0, placementMembersMax);
-    // The member that answered last stays the present one, if it is still a member.
+    // Keep using the current member if it is still in the list.
     this.#at = Math.max(0, this.#addresses.indexOf(present));
   }
 
-  /** A member named its leader, which is asked next. */
+  /** Records the leader that a member redirected to. The next call goes there. */
   redirect(address: string): void {
     this.#leader = address;
   }
 
-  /** Moves on from a member that does not help. When several calls fail at one, only the first moves on. */
+  /** Advances past a member whose call failed. If several calls fail on it, only the first one advances. */
   leave(address: string): void {
     if (address !== this.present) return;
     if (this.#leader !== '') this.#leader = '';

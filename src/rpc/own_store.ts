@@ -1,8 +1,9 @@
-/** The store in whose process a client runs. It trusts that client. */
+/** The store whose process hosts an embedded client. The store trusts that client. */
 export interface OwnStore {
   /**
-   * The row of a key (row_codec.ts), as a linearizable read finds it: a view that lasts until something else
-   * happens. null: no value. undefined: the store cannot tell at once.
+   * Performs a synchronous linearizable read and returns the key's encoded row (row_codec.ts). The buffer is
+   * a view that the caller must consume immediately. Returns null if the key has no value, and undefined if
+   * the store cannot serve the read synchronously.
    */
   getNow(keyspaceId: number, userKey: Buffer): Buffer | null | undefined;
 }

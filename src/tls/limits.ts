@@ -1,4 +1,6 @@
-/** Limits of TLS. */
+/** TLS limits. */
 
-/** Different warnings about TLS options that a process emits. They are remembered to avoid repetition. */
+/**
+ * The maximum number of distinct TLS option warnings per process. Each is remembered to avoid repeating it.
+ */
 export const tlsWarningsMax = 64;

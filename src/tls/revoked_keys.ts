@@ -2,18 +2,19 @@ import { createHash, X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import type { Runtime } from '../base/runtime.js';
 
-/** The certificates in a PEM text. @throws Error on one that cannot be read */
+/** Parses all certificates in a PEM text. @throws Error if one is malformed */
 export function certificatesIn(pem: string): X509Certificate[] {
   const texts = pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
   return texts.map((text) => new X509Certificate(text));
 }
 
-/** Connections that are looked at per turn when keys are revoked: each takes a fraction of a millisecond. */
+/** The connections checked per event loop iteration after a revocation. Each takes under a millisecond. */
 const lookedAtPerTurn = 16;
 
 /**
- * Keys that somebody else has got hold of. No certificate with such a key counts, whoever signed it and
- * whenever: a thief can use a renewed one, too. Connections that are open end.
+ * The set of revoked keys. Revocation applies to a key instead of a certificate, because a stolen key also
+ * works with a renewed certificate. Every certificate with a revoked key is rejected, regardless of its
+ * issuer and date, and open connections that use one are closed.
  */
 export class RevokedKeys {
   private readonly runtime: Pick<Runtime, 'nextTurn'>;
@@ -24,13 +25,13 @@ export class RevokedKeys {
     this.runtime = runtime;
   }
 
-  /** Takes all revoked certificates, as PEM. @throws Error on one that cannot be read */
+  /** Replaces the set with the keys of the certificates in `pem`. @throws Error if one is malformed */
   revoke(pem: string): void {
     this.keys = new Set(certificatesIn(pem).map(keyOf));
     if (this.keys.size > 0) this.endRevoked([...this.open]);
   }
 
-  /** @param certificate of the other side; its bytes will do */
+  /** @param certificate the peer's certificate, either parsed or as raw bytes */
   has(certificate: X509Certificate | Buffer | undefined): boolean {
     if (certificate === undefined || this.keys.size === 0) return false;
     return this.keys.has(
@@ -38,7 +39,7 @@ export class RevokedKeys {
     );
   }
 
-  /** Ends a connection as soon as its certificate's key is revoked. */
+  /** Tracks a connection so that it is closed when the peer's key is revoked. */
   watch(socket: TLSSocket): void {
     this.open.add(socket);
     socket.once('close', () => this.open.delete(socket));

@@ -3,7 +3,9 @@ import { checkServerIdentity, connect, type PeerCertificate, type TLSSocket } fr
 import { identityOfNames, type ServerRole } from '../base/identity.js';
 import type { TlsFiles } from './tls_files.js';
 
-/** Who must answer: a server with this role, or, for a client, whoever has a certificate for the name. */
+/**
+ * The role that the server must have. Clients use 'any', which accepts any server certificate for the host.
+ */
 export type Expected = ServerRole | 'any';
 
 export class TlsDialler {
@@ -19,7 +21,7 @@ export class TlsDialler {
   }
 
   /**
-   * Connects with TLS. The socket ends with an error unless the certificate names the expected host.
+   * Connects with TLS. The socket fails with an error unless the certificate is valid for the expected host.
    *
    * The TLS socket must make the TCP connection itself. If it wraps a socket that is still connecting, and
    * that socket moves on to the next address of a name, Node.js crashes with a segmentation fault.
@@ -29,10 +31,10 @@ export class TlsDialler {
     const secured = connect({
       host: dialled,
       port,
-      // The protocol has no server names for addresses.
+      // SNI does not allow IP addresses.
       ...(isIP(host) === 0 ? { servername: host } : {}),
       secureContext: this.files.current().context,
-      // What gRPC uses. Frames do not mind.
+      // gRPC requires this, and the frame protocol ignores it.
       ALPNProtocols: ['h2'],
       checkServerIdentity: (_name, certificate) => this.problemOf(host, certificate),
     });
@@ -43,7 +45,7 @@ export class TlsDialler {
   private problemOf(host: string, certificate: PeerCertificate): Error | undefined {
     if (this.files.revoked.has(certificate.raw)) return new Error('its key was revoked');
     const identity = identityOfNames(certificate.subjectaltname);
-    // Without this, users could pass for a server whose name is like theirs.
+    // Otherwise a user whose name matches a host name could impersonate that server.
     if (identity.kind === 'user') return new Error('it presented a user certificate instead of a server certificate');
     const role = identity.kind === 'server' ? identity.role : null;
     if (this.expected !== 'any' && role !== this.expected) {
@@ -58,7 +60,7 @@ export class TlsDialler {
 
 const strangeAuthority = 'its certificate was issued by a CA that is not in `ca`';
 
-/** What to tell people about errors of TLS, by their code. */
+/** Readable explanations of TLS errors, by error code. */
 const causes: Readonly<Record<string, string>> = {
   ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION: 'it requires a different TLS version: see `min_version`',
   ERR_SSL_UNSUPPORTED_PROTOCOL: 'it offers only older versions of TLS: see `min_version`',
@@ -72,11 +74,11 @@ const causes: Readonly<Record<string, string>> = {
   CERT_NOT_YET_VALID: 'its certificate is not valid yet: compare the clocks',
 };
 
-/** Why a connection could not be made or broke, for people. */
+/** Returns a readable explanation of a connection error. */
 export function reasonOfError(error: Error): string {
   // When several addresses of one name fail, the error has no message of its own.
   if (error instanceof AggregateError) return error.errors.map(String).join('; ');
-  // It comes as an error of reading or of writing, with different codes.
+  // This is reported as a read or a write error with different codes, so match the message.
   if (error.message.includes('wrong version number')) {
     return 'it does not use TLS: connect without `tls`, or give that server a certificate';
   }

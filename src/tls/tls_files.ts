@@ -8,56 +8,58 @@ import { RevokedKeys } from './revoked_keys.js';
 
 export { TlsFilesError };
 
-/** Where certificates come from. Each is the path of a PEM file, or the PEM text itself. */
+/** The TLS credentials. Each certificate or key is the path of a PEM file, or the PEM text itself. */
 export interface TlsSources {
-  /** Authorities that vouch for the other side. Default: those that Node trusts. */
+  /** The CA certificates that verify the peer. Defaults to the CAs that Node.js trusts. */
   readonly ca?: PemSource | readonly PemSource[] | undefined;
-  /** This side's certificate, followed by those of intermediate authorities. */
+  /** The certificate to present to the peer, followed by any intermediate CA certificates. */
   readonly cert?: PemSource | undefined;
   /** The certificate's private key. */
   readonly key?: PemSource | undefined;
   /** The passphrase of `key`, if it is encrypted. */
   readonly passphrase?: string | undefined;
-  /** Certificates whose keys others have. Nobody with these keys is believed. */
+  /** Revoked certificates. A peer whose certificate has the same key as one of these is rejected. */
   readonly revoked?: PemSource | readonly PemSource[] | undefined;
-  /** Default 1.3. */
+  /** The minimum TLS version. Defaults to 1.3. */
   readonly minVersion?: TlsVersion | undefined;
 }
 
 export const tlsVersions = ['1.2', '1.3'] as const;
 export type TlsVersion = (typeof tlsVersions)[number];
 
-/** The files as they were read at one time. */
+/** The contents of the TLS files at one point in time. */
 export interface TlsMaterial {
   readonly options: SecureContextOptions;
   readonly context: SecureContext;
-  /** Of this side's certificate; null: it has none. */
+  /** The validity period of the local certificate, or null if there is no certificate. */
   readonly life: CertificateLife | null;
 }
 
-/** Milliseconds since 1970. */
+/** A validity period in milliseconds since the Unix epoch. */
 export interface CertificateLife {
   readonly fromMs: number;
   readonly untilMs: number;
 }
 
-/** Less than this share of its life is left to a certificate that should have been renewed. */
+/** A certificate is overdue for renewal when less than this fraction of its validity period remains. */
 const overdueShare = 0.1;
 
-/** The fastest first: left to itself OpenSSL may take P-384, which holds up each event loop 2 ms longer. */
+/**
+ * The fastest curve is first. OpenSSL might otherwise choose P-384, which blocks each event loop 2 ms longer.
+ */
 const curves = 'X25519:P-256:P-384';
 
-/** 128-bit AES first: half as fast again as the 256-bit one that Node prefers, and nobody breaks either. */
+/** AES-128 is preferred. It is 1.5 times as fast as the AES-256 default of Node.js, and both are secure. */
 const fastestCipher = 'TLS_AES_128_GCM_SHA256';
 const ciphers = [fastestCipher, ...DEFAULT_CIPHERS.split(':').filter((name) => name !== fastestCipher)].join(':');
 
-/** Files are looked at again at most this often, and only when a connection is made. */
+/** The minimum interval between checks for changed files. Files are checked on demand, by current(). */
 const lookAgainMs = 1_000;
 
 /**
- * Certificates, read again when their files have changed. New connections use the new ones; existing
- * connections stay. Files that do not fit each other, perhaps because only one of them was replaced yet,
- * change nothing.
+ * Holds certificates and reloads them when their files change. New connections use the new certificates, and
+ * existing connections stay open. If the files do not match, for example because only one has been replaced
+ * so far, the previous certificates remain in use.
  */
 export class TlsFiles {
   readonly revoked: RevokedKeys;
@@ -69,7 +71,7 @@ export class TlsFiles {
   private lookedMs: number;
   private problem = '';
 
-  /** `unusable` hears once of each problem with changed files. @throws TlsFilesError */
+  /** `unusable` is called once for each problem that prevents a reload. @throws TlsFilesError */
   constructor(
     sources: TlsSources,
     runtime: Pick<Runtime, 'nowMs' | 'wallMs' | 'nextTurn'>,
@@ -84,7 +86,7 @@ export class TlsFiles {
     this.lookedMs = runtime.nowMs();
   }
 
-  /** The same object as long as no file has changed. */
+  /** Returns the current credentials. The object stays identical until a file changes. */
   current(): TlsMaterial {
     const nowMs = this.runtime.nowMs();
     if (nowMs - this.lookedMs < lookAgainMs) return this.material;
@@ -103,7 +105,7 @@ export class TlsFiles {
     return this.material;
   }
 
-  /** When this side's certificate expires, milliseconds since 1970, if it is overdue for renewal; else 0. */
+  /** Returns the certificate's expiry as Unix time in milliseconds if renewal is overdue, and 0 otherwise. */
   overdueMs(): number {
     return this.isOverdue(this.material) && this.isOverdue(this.current()) ? (this.material.life?.untilMs ?? 0) : 0;
   }

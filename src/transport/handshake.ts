@@ -1,22 +1,22 @@
 import { type RaftTiming, timingConflict } from '../base/raft_timing.js';
 import type { Hello } from '../wire/raft_codec.js';
 
-/** Grows when frames change in a way that an older version would misread. */
+/** Incremented when frames change in a way that an older version would misread. */
 export const protocolVersion = 1;
 
 export interface HostIdentity {
   readonly hostId: number;
   readonly clusterId: number;
-  /** Grows with every start of the process. */
+  /** Increases each time the process starts. */
   readonly incarnation: number;
-  /** Absent: the host runs no Raft groups, and accepts any timing of others. */
+  /** Absent if the host runs no Raft groups. Such a host accepts peers with any timing. */
   readonly raftTiming?: RaftTiming;
 }
 
 export interface HandshakeRefusal {
-  /** In a word, to search logs for. */
+  /** A short code to search for in logs. */
   readonly reason: string;
-  /** For people: what was expected, and what came. */
+  /** A readable description of what was expected and what was received. */
   readonly message: string;
 }
 
@@ -29,7 +29,7 @@ function refuse(reason: string, message: string): HandshakeRefusal {
   return { reason, message };
 }
 
-/** Checks the hello that a dialled host answered with. */
+/** Validates the hello that a dialled host sent in reply. */
 export function checkAnswer(self: HostIdentity, peerId: number, hello: Hello | null): HandshakeRefusal | null {
   if (hello !== null && hello.clusterId === self.clusterId && hello.fromId !== peerId) {
     return refuse('hostMismatch', `dialled host ${peerId}, host ${hello.fromId} answered`);
@@ -37,7 +37,7 @@ export function checkAnswer(self: HostIdentity, peerId: number, hello: Hello | n
   return checkHello(self, hello);
 }
 
-/** Checks the hello of a host that dialled here to exchange envelopes. */
+/** Validates the hello of a host that opened an exchange stream to this host. */
 export function checkDialler(self: HostIdentity, hello: Hello | null): HandshakeRefusal | null {
   const refusal = checkHello(self, hello);
   if (refusal !== null || hello === null || hello.fromId < self.hostId) return refusal;

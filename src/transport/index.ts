@@ -1,51 +1,53 @@
 /**
- * The transport: how hosts (stores, placement members) reach each other.
+ * The transport carries Raft messages and snapshots between hosts (stores and placement members).
  *
- * A host has thousands of groups and talks to a handful of other hosts. So everything that its groups send to
- * one host in one turn travels as one frame, over one connection per pair of hosts. Raft repeats what was
- * lost. So the transport promises little: delivery at most once, in order while a connection lasts, and a
- * call (peerUp, peerDown) when that changes. It never waits to fill a frame.
+ * A host runs thousands of Raft groups but communicates with only a few other hosts. All messages for one
+ * host in one turn of the host loop are therefore batched into a single envelope, which is sent as one frame
+ * over one connection per pair of hosts. The transport never delays a frame to fill it. Because Raft
+ * retransmits lost messages, the guarantees are weak: delivery is at most once and in order within a
+ * connection, and peerUp and peerDown report when the connection changes.
  *
- *     MultiRaft ── sendMessage, sendBeat, ... ──▶ Outbox ── flush() ──▶ Envelope ──▶ FrameStream ──▶ host
- *     MultiRaft ◀── TransportHandlers ◀── dispatch ◀── decode ◀───────────────────── FrameStream ◀── host
+ *     MultiRaft ── sendMessage, sendBeat, ... ──▶ FrameQueue ── flush() ──▶ Envelope ──▶ FrameStream ──▶ host
+ *     MultiRaft ◀── TransportHandlers ◀── dispatch ◀── decode ◀───────────────────────── FrameStream ◀── host
  *
- * ## Folders
+ * ## Directories
  *
- * - At the top: what hosts send and hear (transport.ts), the life of the connection with one host
- *   (remote_host.ts), who may talk to whom (handshake.ts), and the whole over any kind of stream
- *   (stream_transport.ts). Real and simulated transports differ only in the streams.
- * - frames/: streams of frames over TCP, for hosts (tcp_transport.ts) and clients (frame_channel.ts), and
- *   what waits for one host (outbox.ts). Not here: who the other side is, and what its frames mean.
- * - port/: the one port of a server. Hosts, clients and gRPC connect to the same address, and their first
- *   bytes tell them apart (port_listener.ts). Who they are: tls_acceptor.ts. Metrics have a port of their
- *   own. Not here: frames, and the services themselves.
- * - snapshots/: whole shards from host to host, also after a broken stream. Not here: the disk, and what a
- *   snapshot contains. Sources and sinks come from the caller, who also limits how many run at a time.
+ * - The top level contains the handler interfaces (transport.ts), the connection state for one host
+ *   (remote_host.ts), the handshake (handshake.ts) and the transport itself (stream_transport.ts). The real
+ *   and the simulated transport differ only in their streams.
+ * - frames/ implements frame streams over TCP for hosts (tcp_transport.ts) and clients (frame_channel.ts),
+ *   and the send queue for one host (outbox.ts). It neither authenticates peers nor interprets frames.
+ * - port/ implements a server's port. Hosts, clients and gRPC callers connect to the same address and are
+ *   distinguished by their first bytes (port_listener.ts). tls_acceptor.ts authenticates them. Metrics use a
+ *   separate port. The services themselves are implemented elsewhere.
+ * - snapshots/ transfers whole shards between hosts and resumes interrupted transfers. It neither accesses
+ *   the disk nor interprets the data. The caller provides sources and sinks, and limits concurrent transfers.
  *
- * ## Who dials
+ * ## Handshake
  *
- * The host with the lower id dials, again and again. Each side's first frame is a hello: cluster, both ids,
- * incarnation, protocol version. A hello that does not fit is refused with the reason. Both sides log it,
- * and the dialler tries again only after five seconds. A second stream of the same host replaces the first,
- * unless its incarnation is older.
+ * The host with the lower id dials, and retries until it connects. The first frame from each side is a hello
+ * with the cluster id, both host ids, the incarnation and the protocol version. A mismatching hello is
+ * rejected with a reason. Both sides log it, and the dialler waits at least five seconds before it retries. A
+ * second stream from the same host replaces the first, unless its incarnation is older.
  *
  *     dialler                                   acceptor
  *       ── exchange: hello ─────────────────────▶  checks; up
  *       ◀───────────────────────────── hello ──   up
- *       ── envelope ──▶        ◀── envelope ──    at will, both ways
+ *       ── envelope ──▶        ◀── envelope ──    any time, in both directions
  *
- * Frames are not those of gRPC: HTTP/2 took at least twice the CPU (docs/design.md, "Wire"). What it did is
- * done here: separating frames, noticing a silent host (tcp_stream.ts), giving reasons for refusals.
+ * The transport does not use gRPC, because HTTP/2 costs at least twice the CPU time (docs/design.md). It
+ * therefore implements framing, keepalives (tcp_stream.ts) and rejection reasons itself.
  *
  * ## Invariants
  *
- * - There is at most one connection per pair of hosts, one more for each snapshot while it lasts, and one per
+ * - There is at most one connection per pair of hosts, one for each snapshot in progress, and one per pair of
  *   client and store.
- * - Nothing is delivered from a stream before its hello was accepted.
- * - peerUp and peerDown alternate for a host, and messages come only between them.
- * - Past streamBytesInFlightMax nothing is written to a socket: messages gather, and leave in one frame once
- *   its queue is empty. Past the outbox's bounds new messages are dropped, and the sender is told.
- * - Bytes that cannot be decoded end the stream on which they came, and nothing else.
+ * - Nothing is delivered from a stream before its hello has been accepted.
+ * - peerUp and peerDown alternate for each host, and messages are delivered only between them.
+ * - Once a socket has more than streamBytesInFlightMax pending, messages accumulate in the outbox and are
+ *   sent together when the socket has drained. If the outbox is full, new messages are dropped and the send
+ *   method returns false.
+ * - Undecodable bytes close only the stream on which they arrived.
  *
- * Missing: a way for urgent envelopes to pass a large one.
+ * Missing: priorities. An urgent envelope cannot overtake a large one.
  */

@@ -10,123 +10,149 @@ import {
 } from '../base/limits.js';
 import { frameItemsMax } from '../wire/limits.js';
 
-/** Bytes that wait for one host: several frames. More messages are dropped, and Raft repeats them. */
+/**
+ * The bytes queued for one host, enough for several frames. Excess messages are dropped, and Raft resends
+ * them.
+ */
 export const outboxBytesMax = 64 * 1024 * 1024;
-/** Messages that wait for one host: every shard of a large store may have one or two. */
+/** The messages queued for one host. It allows one or two for every shard of a large store. */
 export const outboxMessagesMax = 131_072;
-/** Bytes of one envelope. More go into the next one. Leaves room for framing below frameBytesMax. */
+/** The size at which a new envelope is started. It leaves space for framing below frameBytesMax. */
 export const envelopeBytesMax = 32 * 1024 * 1024;
-/** Bytes written but not accepted by the kernel. Past it messages gather, and leave as one frame. */
+/** The bytes written but not yet accepted by the kernel. Above this limit, messages wait in the outbox. */
 export const streamBytesInFlightMax = 1024 * 1024;
-/** Hosts that may be connected at a time: a cluster's stores, with room. */
+/** The hosts that may be connected concurrently. It exceeds the number of stores in a cluster. */
 export const peersMax = 1024;
 
-/** HTTP/2's window for a client's streams and connections: a busy turn's frame need not wait for credit. */
+/**
+ * The HTTP/2 window for client streams and connections. It lets a large frame pass without waiting for
+ * credit.
+ */
 export const flowControlWindowBytes = 4 * 1024 * 1024;
 /** Streams that one client connection may have open at a time. */
 export const concurrentStreamsMax = 10_000;
 /**
- * Numbers in a gRPC request, tags and lengths included. It is decoded before anybody asks who sent it, and an
- * element of two bytes takes a hundred. The largest batch has some twenty numbers for each operation.
+ * The maximum number of varints in a gRPC request, including tags and lengths. A request is decoded before it
+ * is authenticated, and a two-byte element can expand to a hundred bytes. The largest batch has about twenty
+ * varints per operation.
  */
 export const requestNumbersMax = 32 * commandOpsMax;
-/** The same in a message of a stream, as when a store names all of its replicas. */
+/** The same limit for a streamed message, such as a store's report of all its replicas. */
 export const streamedNumbersMax = 2 * frameItemsMax;
-/** Memory for the requests of open calls, and for their answers, bytes: dozens of the largest. No streams. */
+/**
+ * The memory budget for the requests of open gRPC calls, and separately for their responses. It holds dozens
+ * of the largest messages. Streamed messages are not counted.
+ */
 export const openRequestsBytesMax: number = 512 * 1024 * 1024;
 
-/** How a gRPC server notices lost clients, whose event loops may stall for longer than a store's. */
+/** The gRPC server's keepalive settings. They allow for clients that stall longer than a store does. */
 export const serverKeepaliveTimeMs = 1_000;
 export const serverKeepaliveTimeoutMs = 3_000;
 /** After this many keepalive intervals without a byte, the server destroys the socket of a gRPC client. */
 export const serverSilentIntervalsMax = 6;
 
-/** First and longest wait between two attempts to connect. It doubles each time, with jitter. */
+/** The initial and maximum backoff between connection attempts. The delay doubles each time, with jitter. */
 export const reconnectDelays: DelayBounds = { firstMs: 50, maxMs: 500 };
-/** Wait after a refused hello: a wrong cluster or version does not heal by itself within seconds. */
+/**
+ * The backoff after a rejected hello. A wrong cluster id or version is unlikely to be fixed within seconds.
+ */
 export const refusedRetryMs = 5_000;
-/** From the first byte to the other side's hello. */
+/** The time allowed from the start of a connection until the peer's hello arrives. */
 export const handshakeTimeoutMs = 2_000;
-/** How long a connection may wait for its TLS handshake to begin, when very many come at once. */
+/** How long a connection may be queued for its TLS handshake during a burst of connections. */
 export const handshakeWaitMsMax = 1_000;
-/** How often a server looks whether keys were revoked. */
+/** The interval at which a server checks for newly revoked keys. */
 export const revocationCheckMs = 1_000;
-/** Connections that have not told yet what they are. Past it the oldest is closed. */
+/** The connections whose protocol is not yet known. Above this limit, the oldest one is closed. */
 export const unknownConnectionsMax = 1_024;
-/** Certificates from a server's own to an authority that vouches for it. */
+/** The maximum length of the chain from a server's certificate to a trusted CA. */
 export const certificateChainMax = 5;
-/** File descriptors that clients may not use: this share of the process's, and at least this many. */
+/**
+ * The file descriptors that clients may not use, as a fraction of the process limit and as a minimum count.
+ */
 export const descriptorsKeptShare = 0.25;
 export const descriptorsKeptMin = 64;
-/** Wait between two log lines that say that connections are refused because descriptors are scarce. */
+/** The minimum interval between warnings that connections are rejected for lack of file descriptors. */
 export const refusalLogMs = 60_000;
-/** The first frame on a connection, whose sender is not known yet: a hello, or the head of a snapshot. */
+/** The size limit for the first frame from an unidentified host, which is a hello or a snapshot header. */
 export const firstFrameBytesMax = 1024 * 1024;
-/** A frame of a client without certificate or accepted token, of which a store may have thousands. */
+/**
+ * The frame size limit for a client without a certificate or valid token. A store may have thousands of them.
+ */
 export const unauthenticatedFrameBytesMax = 4 * 1024;
 
-/** How one end of a connection notices that the other is lost, and how large the first frame may be. */
+/** The keepalive settings and the initial frame size limit for one end of a connection. */
 export interface Pace {
   /** Each end sends something at least every two intervals. */
   readonly intervalMs: number;
-  /** After so many intervals without a byte the other end is lost. */
+  /** The peer is considered disconnected after this many intervals without a byte. */
   readonly silentIntervalsMax: number;
   readonly firstFrameBytesMax: number;
 }
 
-/** Between hosts: 0.7 s, below any election timeout. */
+/** Hosts time out after 0.7 s, which is shorter than any election timeout. */
 export const hostPace: Pace = { intervalMs: 100, silentIntervalsMax: 7, firstFrameBytesMax };
-/** The longest time until a silence between hosts is noticed. */
+/** The maximum time that a host needs to detect a silent peer. */
 export const silenceNoticedMs = hostPace.intervalMs * (hostPace.silentIntervalsMax + 1);
-/** What a store allows its clients: 4 s. There are thousands, and their event loops may stall for longer. */
+/** A store times out its clients after 4 s. It has thousands, and their event loops may stall for longer. */
 export const clientPace: Pace = { intervalMs: 500, silentIntervalsMax: 8, firstFrameBytesMax: frameBytesMax };
-/** The same for a client that has yet to show a token. */
+/** The settings for a client that has not presented a token yet. */
 export const unauthenticatedPace: Pace = { ...clientPace, firstFrameBytesMax: unauthenticatedFrameBytesMax };
-/** What a client allows a store: 1.5 to 2 s, when other replicas lead. */
+/** A client times out a store after 1.5 to 2 s, by which time other replicas have become leaders. */
 export const storePace: Pace = { ...clientPace, silentIntervalsMax: 3 };
 
-/** Bytes of clients' unfinished frames, over all connections: two of the largest, or thousands. */
+/**
+ * The memory budget for incomplete client frames across all connections. It holds at least two of the
+ * largest.
+ */
 export const unfinishedBytesMax: number = 256 * 1024 * 1024;
-/** Connections to the metrics port, where a few programs ask from time to time. */
+/** The connections to the metrics port, which only a few scrapers use. */
 export const metricsConnectionsMax = 256;
-/** How long a handshake, a request's head or a whole request may take to arrive over HTTP. */
+/** The timeout for a TLS handshake, the request headers or a complete request on an HTTP port. */
 export const httpRequestMsMax = 5_000;
-/** Requests that a connection of HTTP/2 may have open. Its client makes further ones wait. */
+/** The concurrent requests on one HTTP/2 connection. The client queues any further ones. */
 export const httpStreamsMax = 256;
 /** The interval at which an HTTP/2 connection of the Deno KV port is checked. */
 export const httpCheckIntervalMs = 1_000;
-/** After this many checks without a byte its client is pinged, and after the second number it is dropped. */
+/**
+ * The consecutive checks without a byte after which a client is pinged, and after which it is disconnected.
+ */
 export const httpSilentChecksBeforePing = 15;
 export const httpSilentChecksMax = 45;
-/** After such a silence the system asks whether a client is still there. Some seconds later it is gone. */
+/** The idle time after which TCP keepalive probes start. A dead client is detected some seconds later. */
 export const clientKeepaliveMs = 60_000;
-/** An ended connection is kept this long, so that its last bytes arrive, as the reason of a refusal. */
+/**
+ * How long a closing connection is kept so that its last bytes, such as a rejection reason, are delivered.
+ */
 export const lingerMs = 1_000;
 
-/** A chunk larger than this is refused. Holds the largest row with its framing. */
+/** Larger chunks are rejected. The limit fits the largest row with its framing. */
 export const snapshotChunkBytesMax = 9 * 1024 * 1024;
 /** Bytes of chunks that were sent and not yet acknowledged as staged. A single chunk may always be sent. */
 export const snapshotWindowBytes = 4 * 1024 * 1024;
-/** Default of the rate at which a host sends snapshots, all receivers together. */
+/** The default rate limit for all outgoing snapshots of a host combined. */
 export const snapshotBytesPerSecondDefault = 64 * 1024 * 1024;
-/** How much may leave at once after a pause, in milliseconds of the rate. */
+/** The burst allowed after an idle period, expressed as milliseconds at the configured rate. */
 export const snapshotBurstMs = 20;
-/** A snapshot stream without progress for this long is broken. */
+/** A snapshot stream fails if it makes no progress for this long. */
 export const snapshotIdleTimeoutMs = 30_000;
-/** How long a sender with a broken stream waits for the receiver, its view of the shard open. */
+/** How long a sender keeps its view of the shard open while it waits for the receiver to reconnect. */
 export const snapshotResumeWaitMs = 20_000;
-/** How often it checks whether the receiver is connected. */
+/** The interval at which the waiting sender checks whether the receiver is connected. */
 export const snapshotResumePauseMs = 200;
-/** After this many streams in a row without any progress the sender gives up. */
+/** The sender aborts after this many consecutive streams without progress. */
 export const snapshotResumesFruitlessMax = 4;
-/** How long the receiver keeps its part of a snapshot whose stream broke, so that it can go on. */
+/** How long the receiver keeps a partial snapshot so that the transfer can resume. */
 export const snapshotParkedMs = 30_000;
-/** So many are kept; then the oldest goes. Fewer than are received at a time, so that others can come. */
+/**
+ * The partial snapshots that are kept before the oldest is dropped. It is below the limit on concurrent
+ * incoming snapshots, so that new transfers can still start.
+ */
 export const snapshotsParkedMax = 2;
-/** Characters of a failure's text that is sent to the other side. */
+/** The maximum length of an error message that is sent to the peer. */
 export const failureTextMax = 500;
 
-/** A stopping server waits this long for calls in progress, then cuts them. */
+/** A stopping server waits this long for calls in progress, then aborts them. */
 export const serverCloseGraceMs = 1_000;
 
 assert(commandBytesMax + valueBytesMax <= envelopeBytesMax, 'an envelope fits the largest command plus one value');

@@ -14,7 +14,9 @@ export interface RemoteHostContext {
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly open: OpenStream;
-  /** Calls the handlers. `isLocal`: this host broke the connection, perhaps from within a call of theirs. */
+  /**
+   * Calls the handlers. `isLocal` means that this host closed the connection, possibly from within a handler.
+   */
   deliver(event: (handlers: TransportHandlers) => void, isLocal?: boolean): void;
 }
 
@@ -30,41 +32,41 @@ const noTraffic = {
 export interface PeerStats extends Readonly<typeof noTraffic> {
   readonly hostId: number;
   readonly connected: boolean;
-  /** Why the last hello was refused, while the host is not connected; null: it was not. */
+  /** Why the handshake was last rejected, or null if it has not been rejected since it last succeeded. */
   readonly refusal: string | null;
 }
 
 /**
- * The stream of envelopes to and from one host, across reconnections:
+ * Manages the envelope stream to one remote host across reconnections:
  *
  *     idle ──setAddress──▶ dialling ──hello ok──▶ up        this host has the lower id
  *       ▲                   │  ▲                   │
- *       │        failed or  ▼  │ wait is over      │ ended, failed, address changed
- *       │          refused waiting ◀───────────────┘
+ *       │        failed or  ▼  │ backoff elapsed   │ closed, failed, address changed
+ *       │         rejected waiting ◀───────────────┘
  *       │
- *       └──────────────────────── up ◀──adopt── idle        the other host has it
+ *       └──────────────────────── up ◀──adopt── idle        the remote host has the lower id
  *
- * The outbox accepts messages only while the state is `up`. When that ends, waiting messages are dropped:
- * Raft sends them again.
+ * The outbox accepts messages only in the `up` state. On a disconnection, queued messages are dropped, and
+ * Raft retransmits them.
  */
 export class RemoteHost {
   readonly hostId: number;
   private readonly context: RemoteHostContext;
   private readonly logger: Logger;
   private readonly dials: boolean;
-  /** Attempts to connect that failed since the last success. */
+  /** The number of failed connection attempts since the last success. */
   private failures = 0;
   private outbox = new FrameQueue();
   private address: string | null = null;
   private state: 'idle' | 'dialling' | 'waiting' | 'up' = 'idle';
   private stream: FrameStream | null = null;
   private timer: TimerHandle | null = null;
-  /** Of the connected process; 0 when there is none. */
+  /** The incarnation of the connected process, or 0 while disconnected. */
   incarnation = 0;
   /** True from a write() that returned false until drained(). */
   private blocked = false;
   private refusal: string | null = null;
-  /** That a host cannot be reached is logged once per outage. */
+  /** Ensures that an unreachable host is logged only once per outage. */
   private outageLogged = false;
   private readonly counts = { ...noTraffic };
 
@@ -79,13 +81,13 @@ export class RemoteHost {
     return this.state === 'up';
   }
 
-  /** Opens a stream for a snapshot. Null: the host is not connected, or its address is not known. */
+  /** Opens a snapshot stream. Returns null if the host is disconnected or its address is unknown. */
   openSnapshot(): FrameStream | null {
     if (this.state !== 'up' || this.address === null) return null;
     return this.context.open(this.hostId, this.address, 'snapshot');
   }
 
-  /** Sets the address to dial. The side that waits for the other host dials it only for snapshots. */
+  /** Sets the address to dial. The host with the higher id uses it only for snapshots. */
   setAddress(address: string): void {
     if (this.address === address) return;
     this.address = address;
@@ -95,7 +97,7 @@ export class RemoteHost {
     this.dial();
   }
 
-  /** Takes over a stream that the other host opened, with its first envelope, whose hello was checked. */
+  /** Takes ownership of an incoming stream and its first envelope, whose hello has already been validated. */
   adopt(stream: FrameStream, envelope: Envelope): void {
     this.drop();
     this.stream = stream;
@@ -104,20 +106,24 @@ export class RemoteHost {
     this.dispatch(envelope);
   }
 
-  /** Breaks the connection, if there is one, and does not dial again. */
+  /** Closes the connection, if there is one, and stops reconnecting. */
   close(): void {
     this.address = null;
     this.drop();
   }
 
-  /** Adds to the outbox while connected. False: dropped. */
+  /**
+   * Adds an item to the outbox. Returns false if it was dropped because of a disconnection or a full outbox.
+   */
   queue<T>(add: (outbox: FrameQueue, item: T) => boolean, item: T): boolean {
     if (this.state === 'up' && add(this.outbox, item)) return true;
     this.counts.messagesDropped++;
     return false;
   }
 
-  /** Sends what waits. While the stream pushes back it gathers, and leaves as one frame afterwards. */
+  /**
+   * Sends the queued messages. Under backpressure they accumulate and are sent when the stream has drained.
+   */
   flush(): void {
     while (this.state === 'up' && !this.blocked) {
       const waiting = this.outbox.length;
@@ -132,7 +138,7 @@ export class RemoteHost {
     return { hostId: this.hostId, connected: this.state === 'up', refusal: this.refusal, ...this.counts };
   }
 
-  /** Also for frames that the transport read before adopt(). */
+  /** Handles a received frame. For an adopted stream, the transport's listener calls this. */
   handleFrame(stream: FrameStream, frame: Buffer): void {
     if (stream !== this.stream) return;
     this.counts.framesReceived++;
@@ -223,7 +229,7 @@ export class RemoteHost {
     this.context.deliver((handlers) => handlers.peerUp(this.hostId, incarnation));
   }
 
-  /** The connection is lost or useless: gives it up and, on the dialling side, tries again later. */
+  /** Drops a failed connection and, on the dialling side, schedules a reconnection with backoff. */
   private fail(local: boolean): void {
     this.drop(local);
     if (this.address === null || !this.dials) return;
@@ -241,7 +247,7 @@ export class RemoteHost {
     this.timer = this.context.runtime.after(delayMs, () => this.dial());
   }
 
-  /** From any state to idle. The only place that gives up a connection. */
+  /** Moves from any state to idle. This is the only place that releases a connection. */
   private drop(local = true): void {
     const wasUp = this.state === 'up';
     this.timer?.cancel();
@@ -257,7 +263,7 @@ export class RemoteHost {
     this.context.deliver((handlers) => handlers.peerDown(this.hostId), local);
   }
 
-  /** Opens the stream of envelopes. */
+  /** Sends the first envelope of the stream, which contains the hello. */
   private writeHello(): void {
     this.write(encodeEnvelope({ ...newEnvelope(), hello: helloTo(this.context.self, this.hostId) }));
   }

@@ -15,13 +15,13 @@ import type { Beat, GoneNotice, SnapshotSource, TransportHandlers } from './tran
 export interface StreamTransportOptions extends HostIdentity {
   readonly runtime: Runtime;
   readonly logger: Logger;
-  /** Rate of all outgoing snapshots together. */
+  /** The rate limit for all outgoing snapshots combined. */
   readonly snapshotBytesPerSecond?: number;
 }
 
 /**
- * How hosts reach each other, over any kind of frame streams (index.ts). A host id is a store id or a
- * placement member id.
+ * Implements the transport (see index.ts) on top of any FrameStream implementation. A host id is a store id
+ * or a placement member id.
  */
 export class StreamTransport {
   protected readonly runtime: Runtime;
@@ -49,7 +49,7 @@ export class StreamTransport {
     this.snapshots = new Snapshots(this.context, options.snapshotBytesPerSecond ?? snapshotBytesPerSecondDefault);
   }
 
-  /** Begins to accept and to dial. Handlers are called from then on. */
+  /** Starts accepting connections and dialling peers. Handlers may be called from then on. */
   start(handlers: TransportHandlers): void {
     assert(this.handlers === null && !this.closed, 'a transport starts once');
     this.handlers = handlers;
@@ -58,8 +58,8 @@ export class StreamTransport {
   }
 
   /**
-   * Sets the address of a host. If it changes, a connection that was dialled to the old one is dropped. Hosts
-   * without an address are not dialled, but may dial.
+   * Sets the address of a host. If the address changes, an outgoing connection to the old one is closed. A
+   * host without a known address is not dialled, but can still connect to this host.
    */
   setPeer(hostId: number, address: string): void {
     assert(hostId !== this.context.self.hostId, 'a host is not its own peer');
@@ -82,8 +82,8 @@ export class StreamTransport {
   }
 
   /**
-   * Queues a message for the host's next frame. It leaves at flush(), or as soon as the connection has room.
-   * False: dropped, since the queue is full or the host not connected.
+   * Queues a message for the next frame to the host. It is sent by flush(), or later under backpressure.
+   * Returns false if the message was dropped because the queue is full or the host is disconnected.
    */
   sendMessage(hostId: number, groupId: number, message: Message): boolean {
     return this.queue(hostId, (outbox, item) => outbox.addMessage(item), { groupId, message });
@@ -105,16 +105,16 @@ export class StreamTransport {
     return this.queue(hostId, (outbox, item) => outbox.addGone(item), gone);
   }
 
-  /** Ends the turn: at most one frame per host with all that was queued. */
+  /** Sends the messages queued during this turn, normally as one frame per host. */
   flush(): void {
     for (const peer of this.dirty) peer.flush();
     this.dirty.clear();
   }
 
   /**
-   * Sends a snapshot to a host. Settles once, with the receiver's answer, and always closes the source. If
-   * the stream breaks, another one continues, provided that the receiver comes back in time.
-   * @throws SnapshotError with a code: unreachable, refused, broken, timeout, source, lost, closed
+   * Sends a snapshot to a host and settles with the receiver's result. The source is always closed. An
+   * interrupted transfer resumes on a new stream if the receiver reconnects in time.
+   * @throws SnapshotError with the code unreachable, refused, broken, timeout, source, lost or closed
    */
   sendSnapshot(hostId: number, source: SnapshotSource): Promise<void> {
     return this.snapshots.send(this.peers.get(hostId) ?? null, source);
@@ -139,7 +139,7 @@ export class StreamTransport {
     await this.snapshots.close();
   }
 
-  /** Another host opened a stream of envelopes. Nothing counts before its hello. */
+  /** Handles an incoming envelope stream. Nothing is delivered until its hello has been accepted. */
   protected acceptExchange(stream: FrameStream): void {
     if (this.handlers === null || this.closed || this.greeting.size >= peersMax) {
       stream.destroy();
@@ -170,7 +170,9 @@ export class StreamTransport {
     else this.snapshots.accept(stream, this.handlers);
   }
 
-  /** Reads the first frame of an incoming stream; null: refused. */
+  /**
+   * Validates the first frame of an incoming stream. Returns the peer, or null if the stream was rejected.
+   */
   private greet(stream: FrameStream, bytes: Buffer, timer: TimerHandle): RemoteHost | null {
     timer.cancel();
     this.greeting.delete(stream);
@@ -220,8 +222,8 @@ export class StreamTransport {
   }
 
   /**
-   * Calls the handlers, after events that still wait. `isLocal`: in the next turn, because this one may be
-   * inside a call of theirs.
+   * Calls the handlers after any events that are already queued. With `isLocal`, the call is deferred to the
+   * next event loop iteration, because the caller may itself be running inside a handler.
    */
   private deliver(event: (handlers: TransportHandlers) => void, isLocal = false): void {
     if (this.closed) return;
@@ -234,7 +236,7 @@ export class StreamTransport {
     deferred.push(() => event(handlers));
     if (deferred.length > 1) return;
     this.runtime.nextTurn(() => {
-      // Events that come meanwhile queue behind, so the list is emptied only at the end.
+      // Events that arrive during the loop must queue behind these, so the list is cleared only at the end.
       for (let i = 0; i < deferred.length; i++) deferred[i]?.();
       deferred.length = 0;
     });

@@ -5,9 +5,9 @@ import type { SnapshotHeadInfo } from '../wire/snapshot_codec.js';
 
 export type { Beat, GoneNotice, SnapshotHeadInfo };
 
-/** Every handler runs on the event loop, never from within a call to the transport. */
+/** Handlers are called from the event loop, never synchronously from a method of the transport. */
 export interface TransportHandlers {
-  /** `incarnation` grows when the other host's process restarts. */
+  /** `incarnation` increases each time the remote process restarts. */
   peerUp(hostId: number, incarnation: number): void;
   peerDown(hostId: number): void;
   messages(fromHost: number, messages: readonly GroupMessage[]): void;
@@ -16,23 +16,23 @@ export interface TransportHandlers {
   forwardResponse(fromHost: number, id: number, payload: Buffer): void;
   gone(fromHost: number, gone: GoneNotice): void;
   /**
-   * An incoming snapshot. The handler returns a sink, or throws to refuse it. finish() resolves once it is
-   * staged and passed on. abort() is called once if anything else ends it: write() or finish() rejected, the
-   * sender gave up or sent something wrong, or the stream broke and no other continued it in time. Each
-   * write() waits for the last one.
+   * Handles an incoming snapshot by returning a sink, or throws to reject it. The sink's finish() resolves
+   * once the snapshot has been staged and handed over. abort() is called once for any other outcome: write()
+   * or finish() rejected, the sender aborted or violated the protocol, or an interrupted transfer did not
+   * resume in time. Calls to write() never overlap.
    */
   snapshot(fromHost: number, head: SnapshotHeadInfo): Promise<SnapshotSink>;
 }
 
 export interface SnapshotSource {
   readonly head: SnapshotHeadInfo;
-  /** The next run of rows, at most snapshotChunkBytesMax; null at the end. */
+  /** Returns the next chunk of rows, of at most snapshotChunkBytesMax, or null at the end. */
   next(): Promise<Buffer | null>;
   close(): Promise<void>;
 }
 
 export interface SnapshotSink {
-  /** `crc32` is the checksum that came with the chunk. It was checked. */
+  /** `crc32` is the checksum that was sent with the chunk. It has already been verified. */
   write(chunk: Buffer, crc32: number): Promise<void>;
   finish(): Promise<void>;
   abort(): Promise<void>;

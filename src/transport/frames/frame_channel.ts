@@ -7,9 +7,9 @@ import { dial } from '../port/host_port.js';
 import { TcpStream } from './tcp_stream.js';
 
 /**
- * A client's lines to stores: the frames of Kv.Batch over TCP, at the port at which a store also serves it
- * over gRPC. HTTP/2 took a tenth of the CPU of a put and a sixth of that of a get. A channel has at most one
- * stream at a time, which has the connection for itself.
+ * Connects a client to stores by sending the Kv.Batch messages as frames directly over TCP, on the port that
+ * also serves gRPC. HTTP/2 would account for a tenth of the CPU time of a put and a sixth of that of a get. A
+ * channel has at most one stream at a time, which uses the connection exclusively.
  */
 export function dialFrames(runtime: Runtime, tls: TlsDialler | null = null): StreamDial {
   return (address) => {
@@ -22,7 +22,7 @@ export function dialFrames(runtime: Runtime, tls: TlsDialler | null = null): Str
         line = new Line(address, runtime, tls);
         return line.opened(timeoutMs);
       },
-      // Follows a connected() that resolved to null. There is one method that is carried so.
+      // Must be called after connected() has resolved to null. Kv.Batch is the only supported method.
       duplex: (method, handlers) => {
         const used = line;
         assert(used !== null && !closed, 'a stream needs a connection');
@@ -41,13 +41,13 @@ export function dialFrames(runtime: Runtime, tls: TlsDialler | null = null): Str
   };
 }
 
-/** One connection: connecting, open, or ended. */
+/** One connection, which is connecting, open or closed. */
 class Line {
   private readonly address: string;
   private readonly runtime: Runtime;
   readonly stream: TcpStream;
   private handlers: StreamHandlers<Buffer> | null = null;
-  /** Why it has ended; null: it has not. */
+  /** The reason why the connection closed, or null if it has not closed. */
   private over: string | null = null;
   private answer: ((failure: string | null) => void) | null = null;
   private timer: TimerHandle | null = null;
@@ -64,7 +64,10 @@ class Line {
     });
   }
 
-  /** The kernel also accepts connections for a process that stands still. So only bytes are an answer. */
+  /**
+   * Waits for the store's preamble. A TCP connection alone proves nothing, because the kernel also accepts
+   * connections for a paused process.
+   */
   opened(timeoutMs: number): Promise<string | null> {
     return new Promise((resolve) => {
       this.answer = resolve;

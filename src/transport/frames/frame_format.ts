@@ -1,35 +1,35 @@
 /**
- * The bytes around frames on a TCP connection between two hosts, or between a client and a store. Each end
- * begins with a preamble of eight bytes, without waiting for the other. Then come frames:
+ * The framing of a TCP connection between two hosts, or between a client and a store. Each side sends an
+ * eight-byte preamble without waiting for the other, followed by frames:
  *
  *     preamble:  'SKERRY'   version: u8   stream: u8 (1 exchange, 2 snapshot, 3 client)
  *     frame:     kind: u8   length: u32, big-endian   payload
  *
- * A frame has no checksum. TCP has one, and so have the chunks of a snapshot and the batches of the Raft log.
+ * Frames have no checksum of their own. TCP, snapshot chunks and Raft log batches each have one.
  */
 
-/** Never the beginning of HTTP/2, which shares the port and begins with 'PRI'. */
+/** Distinguishes frames from HTTP/2, which shares the port and starts with 'PRI'. */
 const magic: Buffer = Buffer.from('SKERRY', 'latin1');
 export const preambleBytes = magic.length + 2;
 export const frameHeadBytes = 5;
-/** Grows when the bytes around frames change. */
+/** Incremented when the framing changes. */
 export const framingVersion = 1;
 
 export type StreamKind = 'exchange' | 'snapshot' | 'client';
-/** By number; there is no 0. */
+/** The stream kinds, indexed by their number in the preamble. 0 is unused. */
 const streamKinds: readonly (StreamKind | null)[] = Object.freeze([null, 'exchange', 'snapshot', 'client']);
 
 /**
- * The payload of `data` is an Envelope, SnapshotFrame, BatchRequest or BatchResponse. `alive` has none.
- * `refusal` has a reason as UTF-8 text; its sender reads nothing more.
+ * The payload of `data` is an Envelope, SnapshotFrame, BatchRequest or BatchResponse. `alive` is a keepalive
+ * without a payload. `refusal` carries a reason as UTF-8 text, and its sender processes no further frames.
  */
 export type FrameKind = 'data' | 'alive' | 'refusal';
 const frameKinds: readonly FrameKind[] = Object.freeze(['data', 'alive', 'refusal']);
 
-/** No host sends such bytes. The connection on which they came is closed. */
+/** Reports a violation of the framing protocol or its limits. The connection is closed. */
 export class FramingError extends Error {
   override readonly name = 'FramingError';
-  /** The other side speaks another version: asking again soon is useless. */
+  /** True if the peer uses another framing version, in which case an early retry is pointless. */
   readonly otherVersion: boolean;
 
   constructor(message: string, otherVersion = false) {
@@ -42,19 +42,19 @@ export function encodePreamble(stream: StreamKind): Buffer {
   return Buffer.concat([magic, Buffer.of(framingVersion, streamKinds.indexOf(stream))]);
 }
 
-/** Whether a connection that begins with these bytes carries frames. Null: more bytes are needed. */
+/** Identifies the protocol from the first bytes of a connection. Returns null if it needs more bytes. */
 export function recognize(bytes: Buffer): 'frames' | 'other' | null {
   const length = Math.min(bytes.length, magic.length);
   if (bytes.compare(magic, 0, length, 0, length) !== 0) return 'other';
   return bytes.length < preambleBytes ? null : 'frames';
 }
 
-/** True if a connection that begins like this is from a host, and not from a client. */
+/** Returns whether the first bytes of a connection are the preamble of a host rather than a client. */
 export function isOfHost(bytes: Buffer): boolean {
   return recognize(bytes) === 'frames' && streamKinds[bytes[magic.length + 1] ?? 0] !== 'client';
 }
 
-/** What a preamble announces; null for a version or kind that this host does not know. */
+/** Returns the stream kind in a preamble, or null if the version or the kind is unknown. */
 export function streamKindOf(preamble: Buffer): StreamKind | null {
   const [version, kind = 0] = preamble.subarray(magic.length);
   return version === framingVersion ? (streamKinds[kind] ?? null) : null;
@@ -86,19 +86,20 @@ export interface FrameTaker {
 }
 
 /**
- * Cuts the bytes of a socket into preamble and frames, wherever the reads begin and end. A frame within one
- * read is a view of it: who keeps parts beyond the turn copies them. One that spans reads is put together
- * once, when its last byte has come. Nothing is allocated for bytes that were only announced.
+ * Splits the bytes from a socket into the preamble and frames, regardless of read boundaries. A frame within
+ * a single read is a view of that buffer, so a consumer must copy any part that it keeps beyond the current
+ * turn. A frame that spans reads is concatenated once, when its last byte arrives. No memory is allocated on
+ * the basis of the announced length alone.
  */
 export class FrameParser {
   private readonly taker: FrameTaker;
   private expected: 'preamble' | 'head' | FrameKind = 'preamble';
-  /** Bytes of the part that is expected next. */
+  /** The size of the next expected unit: the preamble, a frame header or a payload. */
   private neededBytes = preambleBytes;
-  /** The beginning of that part, as it was read. */
+  /** The chunks of that unit that have arrived so far. */
   private held: Buffer[] = [];
   private heldBytes = 0;
-  /** Bytes of the largest frame that is accepted. Small until it is known who is speaking. */
+  /** The maximum accepted frame size in bytes. It is small until the peer has been identified. */
   lengthBytesMax: number;
   private readonly unfinished: UnfinishedBytes | null;
 
@@ -113,7 +114,7 @@ export class FrameParser {
     return this.heldBytes === 0 && this.expected === 'head';
   }
 
-  /** @throws FramingError, after which the parser is of no use. */
+  /** @throws FramingError, after which the parser must not be used again. */
   push(chunk: Buffer): void {
     let position = 0;
     for (;;) {
@@ -129,7 +130,7 @@ export class FrameParser {
     this.unfinished?.add(chunk.length - position, this.heldBytes);
   }
 
-  /** Forgets a frame that has begun: the rest will not come. */
+  /** Discards an incomplete frame and releases its share of the memory budget. */
   drop(): void {
     this.unfinished?.add(-this.heldBytes, 0);
     this.held = [];
@@ -169,9 +170,9 @@ export class FrameParser {
 }
 
 /**
- * The bytes of frames that have begun on some connections and not ended, counted together. A connection may
- * have as many as are free: alone half of the limit, the next one half of the rest. So whoever begins frames
- * and never ends them takes a bounded part of memory, and those who send small frames go on.
+ * A memory budget for incomplete frames, shared by several connections. A connection may hold at most as many
+ * bytes as remain free: the first can take half of the limit, the next half of the rest, and so on. Clients
+ * that never complete their frames therefore use bounded memory, and small frames still get through.
  */
 export class UnfinishedBytes {
   private readonly max: number;
@@ -182,8 +183,8 @@ export class UnfinishedBytes {
   }
 
   /**
-   * Counts more bytes of a connection, which then has `ofConnection`. Below zero: its frame is complete.
-   * @throws FramingError
+   * Adds `bytes` for a connection, which then holds `ofConnection` in total. A negative value releases bytes.
+   * @throws FramingError if the connection exceeds its share
    */
   add(bytes: number, ofConnection: number): void {
     this.total += bytes;

@@ -1,39 +1,45 @@
 /**
- * What the transport needs of a network: two-way streams of frames between two hosts. TCP and the simulator
- * provide them, and everything above is the same code on both.
+ * The network interface of the transport: bidirectional streams of frames between two hosts. TCP and the
+ * simulator both implement it, so all code above this interface is the same for both.
  */
 
-/** Why a stream has ended. `refused`: the other side rejected this host, and to ask again soon is useless. */
+/** Why a stream closed. `refused` means that the peer rejected this host, so an early retry is pointless. */
 export interface StreamClose {
   readonly kind: 'ended' | 'refused' | 'failed';
   readonly reason: string;
 }
 
-/** Each frame is delivered whole and in order, or not at all once the stream broke. */
+/** A stream delivers complete frames in order. After it fails, it delivers no more. */
 export interface FrameStream {
-  /** Called once, before the first turn of the event loop after the stream was made. */
+  /** Must be called once, in the same event loop iteration in which the stream was created. */
   listen(listener: FrameListener): void;
-  /** Accepts the frame in any case. False: write no more until drained(). */
+  /** Always accepts the frame. If it returns false, wait for drained() before writing more. */
   write(frame: Buffer): boolean;
-  /** Nothing more will be written. Earlier frames still arrive. */
+  /** Closes the sending side. Frames that were already written are still delivered. */
   end(): void;
-  /** Breaks the stream, without a call to its listener. The other side learns the reason in `refusal`. */
+  /**
+   * Aborts the stream without calling its listener. If `refusal` is given, the peer receives it as the
+   * reason.
+   */
   destroy(refusal?: string): void;
 }
 
-/** Never called from within a call to the stream. */
+/** A listener is never called synchronously from a method of the stream. */
 export interface FrameListener {
-  /** The other side has answered, and speaks the same version. */
+  /** Called when the peer's preamble has arrived and has the same version. */
   opened?(): void;
   frame(bytes: Buffer): void;
-  /** After write() returned false: the stream takes more. */
+  /** Called when the stream can accept more data after write() returned false. */
   drained(): void;
-  /** The last call, at most once: the other side ended the stream, or it broke. This side need not end it. */
+  /**
+   * Called last and at most once, when the peer closes the stream or it fails. There is no need to call
+   * end().
+   */
   closed(close: StreamClose): void;
 }
 
-/** The two kinds of streams between hosts: that of their envelopes, and one for each snapshot. */
+/** Hosts use one `exchange` stream for their envelopes and one `snapshot` stream for each snapshot. */
 export type HostStreamKind = 'exchange' | 'snapshot';
 
-/** Opens a stream to a host. Never fails by itself: a stream that cannot be made closes. */
+/** Opens a stream to a host. It never throws: a failure to connect is reported by closing the stream. */
 export type OpenStream = (hostId: number, address: string, kind: HostStreamKind) => FrameStream;

@@ -5,11 +5,11 @@ import { raftMessageSize, type GroupMessage } from '../../wire/raft_message_code
 import { envelopeBytesMax, outboxBytesMax, outboxMessagesMax } from '../limits.js';
 import type { Beat, GoneNotice } from '../transport.js';
 
-/** The most bytes that tag and length of an item take, rounded up. */
+/** An upper bound for the encoded tag and length of an item. */
 const itemOverheadBytes = 16;
-/** Of a replica that is gone: its ids and an epoch. */
+/** An upper bound for a notice about a removed replica, which contains its ids and an epoch. */
 const noticeBytesMax = 64;
-/** The most bytes of one item: alone in its envelope, it fits a frame. */
+/** The largest item that fits in a frame when it is alone in its envelope. */
 const itemBytesMax = frameBytesMax - 1024;
 
 interface OpenEnvelope {
@@ -28,8 +28,8 @@ export function newEnvelope(): OpenEnvelope {
 }
 
 /**
- * The messages that wait for one host. They gather in the newest envelope, and leave in as few frames as the
- * limit on frames allows. Past its limits nothing is accepted: the methods that add return whether it was.
+ * The outgoing messages for one host. They accumulate in the newest envelope and are sent in as few frames as
+ * the size limit allows. The queue is bounded, and the add methods return false if they reject an item.
  */
 export class FrameQueue {
   private readonly full: OpenEnvelope[] = [];
@@ -43,7 +43,10 @@ export class FrameQueue {
     return true;
   }
 
-  /** Adds a beat. It is merged with one that waits: all rows, and everything else of the newer one. */
+  /**
+   * Adds a coalesced heartbeat. If one is already queued, their rows are concatenated and the other fields
+   * are taken from the newer one.
+   */
   addBeat(beat: Beat): boolean {
     const rows = beat.heartbeats.length + beat.responses.length;
     if (!this.reserve(1 + rows, beatBytesMax(beat))) return false;
@@ -71,7 +74,7 @@ export class FrameQueue {
     return true;
   }
 
-  /** The oldest envelope as a frame; null when nothing waits. */
+  /** Removes the oldest envelope and returns it as a frame, or returns null if the queue is empty. */
   takeFrame(): Buffer | null {
     if (this.length === 0) return null;
     let envelope = this.full.shift();
@@ -84,7 +87,7 @@ export class FrameQueue {
     return encodeEnvelope({ hello: null, ...envelope });
   }
 
-  /** Makes room for items of `size` bytes in the open envelope. False: there is none. */
+  /** Reserves `size` bytes for `count` items in the open envelope. Returns false if that exceeds a limit. */
   private reserve(count: number, size: number): boolean {
     const bytes = size + itemOverheadBytes;
     if (bytes > itemBytesMax) return false;

@@ -25,16 +25,16 @@ import {
 const aliveFrame = encodeFrameHead('alive', 0);
 
 /**
- * Either end of a stream of frames that has a TCP connection for itself.
+ * One end of a frame stream on a dedicated TCP connection.
  *
- * Writing: bytes that the kernel has not accepted wait in the socket's queue, which has no bound of its own.
- * Past streamBytesInFlightMax write() returns false, until the queue is empty.
+ * Backpressure: bytes that the kernel has not accepted wait in the socket's unbounded queue. Once that
+ * exceeds streamBytesInFlightMax, write() returns false, and drained() is called when the queue is empty.
  *
- * Silence: each end sends something at least every two intervals, if necessary an empty frame. An end that
- * receives nothing for silentIntervalsMax intervals takes the other one for lost. Intervals are counted by
- * the calls of this host's timer, so that its own stalls do not look like the other side's. Bytes count, not
- * frames, so a long frame is not silence. While this end is paused and does not read, the other end is alive
- * as long as it reads.
+ * Failure detection: each end sends data at least every two intervals, using an empty frame if necessary. An
+ * end that receives nothing for silentIntervalsMax intervals closes the connection. It counts timer ticks
+ * instead of elapsed time, so that a local stall is not mistaken for a failure of the peer. Any received byte
+ * counts, so a long frame does not cause a timeout. While this end has paused reading, it considers the peer
+ * alive as long as the peer keeps reading.
  */
 export class TcpStream implements FrameStream {
   private readonly socket: Socket;
@@ -47,7 +47,7 @@ export class TcpStream implements FrameStream {
   private over = false;
   private ended = false;
   private blocked = false;
-  /** Since the last tick. */
+  /** `wrote` and `heard` record whether data was sent and received since the last tick. */
   private wrote = true;
   private heard = false;
   private silentIntervals = 0;
@@ -55,7 +55,7 @@ export class TcpStream implements FrameStream {
   /** How many of the written bytes the kernel had accepted at the last tick. */
   private takenBytes = 0;
 
-  /** Takes over a connected or connecting socket. Nothing was read from it yet, or it was put back. */
+  /** Takes ownership of a connected or connecting socket. Any bytes already read must have been put back. */
   constructor(
     socket: Socket,
     kind: StreamKind,
@@ -88,7 +88,7 @@ export class TcpStream implements FrameStream {
     if (!this.over) this.listener = listener;
   }
 
-  /** `tail`: the end of the frame, in pieces. */
+  /** `tail` contains further buffers that are appended to the frame. */
   write(frame: Buffer, tail: readonly Buffer[] = []): boolean {
     if (this.over || this.ended) return true;
     this.send('data', frame, tail);
@@ -96,12 +96,15 @@ export class TcpStream implements FrameStream {
     return !this.blocked;
   }
 
-  /** From now on frames may have any size. Only for strangers: others' first frames tell enough. */
+  /**
+   * Raises the frame size limit to frameBytesMax. The owner must call this when an anonymous client has
+   * authenticated. For all other peers it happens on the first data frame.
+   */
   trust(): void {
     this.parser.lengthBytesMax = frameBytesMax;
   }
 
-  /** Delivers nothing more until resume(), except for what was read already. */
+  /** Stops reading until resume(). Frames that were already read are still delivered. */
   pause(): void {
     this.socket.pause();
   }
@@ -127,12 +130,12 @@ export class TcpStream implements FrameStream {
     }
   }
 
-  /** Breaks the stream and tells its listener. */
+  /** Aborts the stream and notifies its listener. */
   cut(reason: string): void {
     this.socket.destroy(new Error(reason));
   }
 
-  /** One write to the kernel for all parts, without copying the frame. */
+  /** Sends all parts in one system call, without copying the frame. */
   private send(kind: FrameKind, payload: Buffer, tail: readonly Buffer[] = []): void {
     const { socket } = this;
     const bytes = tail.reduce((sum, piece) => sum + piece.length, payload.length);
@@ -146,13 +149,13 @@ export class TcpStream implements FrameStream {
 
   private handleData(chunk: Buffer): void {
     this.heard = true;
-    // A stream that has ended still reads, so that its last bytes are not lost in a reset.
+    // A closed stream keeps reading, so that a TCP reset does not discard the last bytes that it sent.
     if (this.over) return;
     try {
       this.parser.push(chunk);
     } catch (error) {
       if (!(error instanceof FramingError)) throw error;
-      // It may be a client whose token counts no more, and whose user wonders what is wrong.
+      // The client's token may have expired or been revoked, so explain why the frame limit is so low.
       if (this.pace === unauthenticatedPace)
         this.send('refusal', Buffer.from(`${error.message}: the client has not presented a valid token`));
       this.handleClose({ kind: error.otherVersion ? 'refused' : 'failed', reason: error.message });
@@ -197,7 +200,7 @@ export class TcpStream implements FrameStream {
     this.handleClose({ kind: 'failed', reason: 'the connection was closed' });
   }
 
-  /** Leaves written bytes some time to be sent, then destroys the socket. */
+  /** Gives pending bytes time to be sent, then destroys the socket. */
   private finish(): void {
     this.socket.end();
     this.linger ??= this.runtime.after(lingerMs, () => this.socket.destroy());
@@ -215,7 +218,8 @@ export class TcpStream implements FrameStream {
     this.silentIntervals = isAlive ? 0 : this.silentIntervals + 1;
     this.heard = false;
     const { silentIntervalsMax, intervalMs } = this.pace;
-    // Until the other end has answered, the owner's timeout applies. An owner that has called end() has none.
+    // Until the peer first responds, the owner's timeout applies instead. After end(), the owner has no
+    // timeout.
     if ((this.wasHeard || this.ended) && this.silentIntervals >= silentIntervalsMax) {
       this.cut(`received no data for ${silentIntervalsMax * intervalMs} ms`);
     }

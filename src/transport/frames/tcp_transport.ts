@@ -9,23 +9,23 @@ import { streamKindOf, UnfinishedBytes } from './frame_format.js';
 import { TcpStream } from './tcp_stream.js';
 
 /**
- * The transport of real processes: frames over TCP, at the port that also serves gRPC. Each stream has a
- * connection of its own, so that a snapshot never holds up an envelope.
+ * The production transport, which sends frames over TCP on the port that also serves gRPC. Each stream has
+ * its own connection, so that a snapshot never blocks Raft messages.
  */
 export class TcpTransport extends StreamTransport {
   private readonly unfinished = new UnfinishedBytes(unfinishedBytesMax);
 
-  /** @param tls null: connections to other hosts are not encrypted */
+  /** @param tls the dialler for connections to other hosts, or null for unencrypted connections */
   constructor(options: StreamTransportOptions, tls: TlsDialler | null = null) {
     super(options, (_hostId, address, kind) => new TcpStream(dial(address, tls), kind, options.runtime));
   }
 
-  /** For the server at this host's port. Without `acceptClient` clients are refused. */
+  /** Returns the connection handler for this host's port. Without `acceptClient`, it rejects clients. */
   acceptor(acceptClient?: (stream: TcpStream, identity: Identity) => void): FramesAcceptor {
     return (socket, preamble, identity) => {
       const kind = streamKindOf(preamble);
-      // The stream itself refuses a preamble that it cannot read, and answers with its own version.
-      // Without TLS nobody can show who it is.
+      // The stream itself rejects an unknown preamble and replies with its own version. Clients are treated
+      // as unauthenticated only with TLS, because a plain connection carries no identity.
       const isStranger = socket instanceof TLSSocket && identity.kind === 'anonymous';
       const stream =
         kind === 'client'

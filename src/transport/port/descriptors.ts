@@ -3,14 +3,14 @@ import type { Socket } from 'node:net';
 import { descriptorsKeptMin, descriptorsKeptShare } from '../limits.js';
 
 /**
- * Keeps file descriptors back for the disk. A process that cannot open its next file must end; a client that
- * is refused goes elsewhere.
+ * Reserves file descriptors for storage. A process that cannot open a file must exit, whereas a rejected
+ * client can retry on another server.
  *
  *     0 ─────────────── clients ─────────── hosts ─────── openFilesMax
- *       whoever is first       other hosts         the disk
+ *       any use                hosts, files        files only
  *
- * A new descriptor gets the lowest free number. So a high number says that all lower ones are in use. And
- * while no connection has a number above its bound, the numbers above it are left for the others.
+ * The kernel assigns the lowest free descriptor, so a high number implies that all lower ones are in use.
+ * Rejecting connections whose descriptor exceeds their bound therefore keeps the higher numbers available.
  */
 export function descriptorBounds(openFilesMax: number): { readonly clients: number; readonly hosts: number } {
   if (openFilesMax === Infinity) return { clients: Infinity, hosts: Infinity };
@@ -18,20 +18,22 @@ export function descriptorBounds(openFilesMax: number): { readonly clients: numb
   return { clients: openFilesMax - kept, hosts: openFilesMax - Math.floor(kept / 2) };
 }
 
-/** How many files and connections this process may have open. Node raises the soft limit at its start. */
+/** Returns the process limit on open files and sockets. Node.js raises the soft limit at startup. */
 export function openFilesMax(): number {
   let soft: unknown;
   if (process.platform === 'linux') {
     soft = /^Max open files +(\S+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1];
   } else {
-    // Not on Linux: the report also looks up the names of all connected addresses.
+    // Linux avoids the report, because it also performs a reverse DNS lookup for every connected address.
     const { userLimits } = process.report.getReport() as { userLimits?: { open_files?: { soft?: unknown } } };
     soft = userLimits?.open_files?.soft;
   }
   return Number.isInteger(Number(soft)) ? Number(soft) : Infinity;
 }
 
-/** The number of a connection's descriptor, which Node shows only on the handle; -1: there is none. */
+/**
+ * Returns the socket's file descriptor, or -1 if it has none. Node.js exposes it only on the internal handle.
+ */
 export function descriptorOf(socket: Socket): number {
   const handle: unknown = Reflect.get(socket, '_handle');
   const fd: unknown = typeof handle === 'object' && handle !== null ? Reflect.get(handle, 'fd') : undefined;

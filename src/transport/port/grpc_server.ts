@@ -38,25 +38,27 @@ export interface GrpcService {
   readonly implementation: UntypedServiceImplementation;
 }
 
-/** Default of `runtime`: the process's own clock. `tls` is for an address. */
+/** `runtime` defaults to the real clock. The listener applies `tls` only if `address` is a string. */
 export interface GrpcServerOptions extends Partial<PortListenerOptions> {
-  /** host:port, where port 0 means any free one; or a port that listens already. */
+  /** Either host:port, where port 0 selects a free port, or a listener that is already bound. */
   readonly address: string | PortListener;
   readonly services: readonly GrpcService[];
-  /** Paths of the calls that only servers may make. Without TLS all may: nobody can tell who is one. */
+  /**
+   * The paths of server-only methods. Without TLS, servers cannot be identified, so any caller may use them.
+   */
   readonly callsOfServers?: readonly string[];
-  /** Accepts connections of other hosts at the same port. Default: they are closed. */
+  /** Handles frame protocol connections on the same port. By default they are closed. */
   readonly acceptFrames?: FramesAcceptor;
-  /** Milliseconds that close() leaves to calls in progress. */
+  /** The time in milliseconds that close() allows for calls in progress. */
   readonly closeGraceMs?: number;
 }
 
 export interface GrpcServer {
   readonly port: number;
   readonly server: Server;
-  /** Sets what the health service says of the server ('') and of each of its services. At first: serving. */
+  /** Sets the health status of the server ('') and of each of its services. The initial status is SERVING. */
   setServing(serving: boolean): void;
-  /** Idempotent. Refuses new calls at once. Cuts those in progress when the grace period is over. */
+  /** Rejects new calls immediately and aborts the remaining ones after the grace period. It is idempotent. */
   close(): Promise<void>;
 }
 
@@ -70,14 +72,14 @@ const serverOptions: ChannelOptions = {
 };
 
 /**
- * Starts a gRPC server with the services given, health and reflection. The transport between hosts may use
- * the same port: the first bytes of a connection tell which it is.
+ * Starts a gRPC server with the given services plus health and reflection. The transport can share the port,
+ * because the first bytes of a connection identify its protocol.
  * @throws AddressInUseError, BindError
  */
 export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcServer> {
   const { address, services, callsOfServers = [], tls = null } = options;
   const { runtime = nodeRuntime(), logger = silentLogger, closeGraceMs = serverCloseGraceMs } = options;
-  // In full, as health and reflection have them: `skerry.v1.Kv`.
+  // Health and reflection use fully qualified names, such as `skerry.v1.Kv`.
   const serviceNames = services.flatMap(({ definition }) => Object.values(definition)[0]?.path.split('/')[1] ?? []);
   const healthNames = ['', ...serviceNames];
   const interceptors = [boundOpenCalls(), boundLibraries(healthNames)];
@@ -128,7 +130,7 @@ function destroyWhenSilent(socket: Socket, runtime: Runtime): void {
   socket.once('close', () => timer.cancel());
 }
 
-/** Refuses those calls to everyone whose certificate is not that of a server. */
+/** Denies server-only methods to callers that do not have a server certificate. */
 function refuseOthers(callsOfServers: ReadonlySet<string>): ServerInterceptor {
   return ({ path }, call) => {
     if (!callsOfServers.has(path) || identityOfCall(call).kind === 'server') return new ServerInterceptingCall(call);
@@ -138,7 +140,7 @@ function refuseOthers(callsOfServers: ReadonlySet<string>): ServerInterceptor {
   };
 }
 
-/** What reflection needs. The generated code has none, so they are read from the .proto files. */
+/** The descriptors for reflection. The generated code has none, so they are loaded from the .proto files. */
 let descriptors: PackageDefinition | null = null;
 
 function loadDescriptors(): PackageDefinition {
@@ -147,13 +149,16 @@ function loadDescriptors(): PackageDefinition {
   const types = loadSync([...files.map((name) => `skerry/v1/${name}`), healthProtoPath], {
     includeDirs: [protoFolder],
   });
-  // Every message type carries the descriptors of all files, and reflection decodes those of each type that
-  // it is given: one says it all.
+  // Every message type carries the descriptors of all files, and reflection decodes them again for each type
+  // that it receives, so one type is sufficient.
   const message = Object.entries(types).find(([, type]) => 'fileDescriptorProtos' in type);
   return Object.fromEntries(message === undefined ? [] : [message]);
 }
 
-/** Clients may finish their calls; the transport closes those of hosts. After the grace period all is cut. */
+/**
+ * Lets clients finish their calls, and destroys all remaining connections after the grace period. The
+ * transport closes the connections of hosts.
+ */
 async function shutDown(server: Server, listener: PortListener, runtime: Runtime, graceMs: number): Promise<void> {
   const timer = runtime.after(graceMs, () => {
     server.forceShutdown();

@@ -3,7 +3,7 @@ import type { Logger } from '../../base/logger.js';
 import { hasCode } from '../../base/thrown.js';
 import type { TlsDialler } from '../../tls/tls_dialler.js';
 
-/** `host:port` or `[ipv6]:port`; null for anything else. */
+/** Parses `host:port` or `[ipv6]:port`. Returns null for anything else. */
 export function parseHostPort(address: string): { readonly host: string; readonly port: number } | null {
   const match = /^(?:\[([0-9a-fA-F:.%a-z]+)\]|([^\s:[\]]+)):(\d{1,5})$/.exec(address);
   const host = match?.[1] ?? match?.[2];
@@ -11,7 +11,7 @@ export function parseHostPort(address: string): { readonly host: string; readonl
   return host === undefined || port > 65_535 ? null : { host, port };
 }
 
-/** `0.0.0.0:4100` and `[::]:4100`: a server can listen there, at all addresses, but nobody can dial it. */
+/** Detects addresses such as `0.0.0.0:4100` and `[::]:4100`, which can be bound but not dialled. */
 export function isWildcard(address: string): boolean {
   const host = parseHostPort(address)?.host ?? '';
   return /^[0:.]+$/.test(host);
@@ -21,12 +21,12 @@ export function wildcardProblem(address: string): string {
   return `${address} is a wildcard address and cannot be dialled: specify an address at which others can reach this server`;
 }
 
-/** Port 0 stands for the port that a server has got. */
+/** Replaces port 0 in an address with the port that the server actually bound. */
 export function withPort(address: string, port: number): string {
   return address.endsWith(':0') ? address.slice(0, -1) + String(port) : address;
 }
 
-/** A connecting socket. If the address is malformed, it fails at once. */
+/** Returns a connecting socket. If the address is malformed, the socket fails immediately. */
 export function dial(address: string, tls: TlsDialler | null): Socket {
   const target = parseHostPort(address);
   if (target === null) return new Socket().destroy(new Error(`${address} is not host:port`));
@@ -37,14 +37,14 @@ export class BindError extends Error {
   override readonly name: string = 'BindError';
 }
 
-/** Another process listens at the address. */
+/** Another process is already listening on the address. */
 export class AddressInUseError extends BindError {
   override readonly name = 'AddressInUseError';
 }
 
 /**
- * Makes a server listen at host:port. Port 0: any free one. Connections that the system cannot accept are
- * logged: without a listener, one of them would end the process.
+ * Binds a server to host:port, where port 0 selects a free port. Later accept errors are logged, because an
+ * unhandled 'error' event would crash the process.
  * @throws AddressInUseError, BindError
  */
 export async function listenAt(server: Server, address: string, logger: Logger): Promise<void> {

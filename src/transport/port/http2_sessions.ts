@@ -7,11 +7,13 @@ import { flowControlWindowBytes, unfinishedBytesMax } from '../limits.js';
 import { markVersion1Call } from './version1_client.js';
 
 /**
- * Widens the receive windows of a gRPC server, bounds the calls that never end, and refuses compressed
- * messages. grpc-js has no option for that (`grpc-node.flow_control_window` is for the dialling side), and
- * with HTTP/2's 64 KiB a large frame would wait for credit halfway. Its HTTP/2 servers are hidden, so this
- * searches with care. False: nothing was found, and the server works, but slower. Call it once there is a
- * connection injector.
+ * Enlarges the receive windows of a gRPC server, limits the memory of incomplete messages, and rejects
+ * compressed messages. grpc-js has no options for this (`grpc-node.flow_control_window` applies to clients),
+ * and with the HTTP/2 default of 64 KiB a large frame would stall waiting for credit.
+ *
+ * The HTTP/2 servers are private to grpc-js, so they are accessed defensively. Returns false if they are not
+ * found, in which case the server runs without these settings. Call this after creating a connection
+ * injector.
  */
 export function tuneSessions(server: Server): boolean {
   const unfinished = new UnfinishedBytes(unfinishedBytesMax);
@@ -19,7 +21,7 @@ export function tuneSessions(server: Server): boolean {
   if (!(inner instanceof Map) || inner.size === 0) return false;
   for (const http2Server of inner.keys() as Iterable<unknown>) {
     if (!(http2Server instanceof EventEmitter)) return false;
-    // grpc-js refuses a compression that it does not know. Else a few bytes could become megabytes.
+    // grpc-js rejects unknown encodings. With compression, a few bytes could expand to megabytes.
     http2Server.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
       if (headers['grpc-encoding'] !== undefined) headers['grpc-encoding'] = 'any';
       markVersion1Call(headers, stream.session?.remoteSettings);
@@ -33,12 +35,12 @@ export function tuneSessions(server: Server): boolean {
   return true;
 }
 
-/** A gRPC message begins with a byte of flags and the length of its content. */
+/** A gRPC message starts with a flags byte and the length of its content. */
 const headBytes = 5;
 
 /**
- * Counts what one connection has sent of gRPC messages that are not complete, in all of its calls. grpc-js
- * keeps these bytes until the last one has come. Past the limit a call ends as RESOURCE_EXHAUSTED.
+ * Counts the bytes of incomplete gRPC messages across all calls of a connection, because grpc-js buffers a
+ * message until it is complete. A call that exceeds the limit fails with RESOURCE_EXHAUSTED.
  */
 export function boundCalls(session: ServerHttp2Session, unfinished: UnfinishedBytes): void {
   let ofConnection = 0;
@@ -53,7 +55,7 @@ export function boundCalls(session: ServerHttp2Session, unfinished: UnfinishedBy
         count(message.push(chunk));
       } catch (error) {
         if (!(error instanceof FramingError)) throw error;
-        // Not at once: Node 20 may never return from it while it reads (nodejs/node#52952).
+        // Deferred, because Node 20 may hang if a stream is closed during a read (nodejs/node#52952).
         realTimers.immediate(() => stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM));
       }
     });
@@ -61,13 +63,13 @@ export function boundCalls(session: ServerHttp2Session, unfinished: UnfinishedBy
   });
 }
 
-/** The present message of a call. */
+/** Tracks the message that a call is currently receiving. */
 class MessageBytes {
-  /** Bytes of it that have come. */
+  /** The bytes of the message that have arrived so far. */
   held = 0;
   private readonly head = Buffer.alloc(headBytes);
 
-  /** By how much `held` has changed. */
+  /** Consumes a chunk and returns the change in `held`. */
   push(chunk: Buffer): number {
     const before = this.held;
     for (let at = 0; at < chunk.length;) {

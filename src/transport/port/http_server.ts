@@ -18,11 +18,14 @@ import { refusalOn } from './tls_acceptor.js';
 
 export interface HttpServerOptions extends Omit<SocketServerOptions, 'accept' | 'protocols'> {
   readonly answer: RequestListener;
-  /** True: `answer` judges certificates, with refusalOn(). False: without a good one nobody gets in. */
+  /**
+   * If true, `answer` must check certificates itself with refusalOn(). Otherwise, TLS connections without a
+   * valid certificate are closed.
+   */
   readonly judgesCertificates?: boolean;
 }
 
-/** Serves HTTP; with `tls` HTTPS. @throws AddressInUseError, BindError */
+/** Serves HTTP, or HTTPS if `tls` is set. @throws AddressInUseError, BindError */
 export function startHttpServer(options: HttpServerOptions): Promise<SocketServer> {
   const { tls, answer, judgesCertificates = false } = options;
   const http = httpOverSockets(answer);
@@ -37,7 +40,7 @@ export function startHttpServer(options: HttpServerOptions): Promise<SocketServe
   });
 }
 
-/** Serves HTTP/1.1 on connections that somebody else accepts: emit 'connection' for each. */
+/** Creates an HTTP/1.1 server for sockets that are accepted elsewhere. Emit 'connection' for each socket. */
 export function httpOverSockets(answer: RequestListener): Server {
   const server = createServer(
     {
@@ -47,29 +50,29 @@ export function httpOverSockets(answer: RequestListener): Server {
     },
     answer,
   );
-  // Only from then on does Node look for requests that never end. This server itself never listens.
+  // Node.js enforces the request timeouts only after this event, and this server never calls listen().
   server.emit('listening');
   return server;
 }
 
-/** A request with its answer, the same for each version of HTTP. */
+/** A request and its response, independent of the HTTP version. */
 export interface HttpExchange {
   readonly method: string;
-  /** With the query. */
+  /** The path including the query string. */
   readonly url: string;
   readonly headers: IncomingHttpHeaders;
   readonly socket: Socket;
   readonly body: Readable;
   readonly hasAnswer: () => boolean;
-  /** Resolves once the client has the answer, or is gone. */
+  /** Resolves when the response has been sent or the client has disconnected. */
   readonly closed: Promise<void>;
   answer(status: number, type: string): Writable;
-  /** Breaks the answer off, so that the client notices. */
+  /** Aborts the response in a way that the client can detect. */
   readonly cut: () => void;
 }
 
 /**
- * Serves HTTP/1.1 and HTTP/2 at one port. Without TLS the client's first bytes tell which it is.
+ * Serves HTTP/1.1 and HTTP/2 on one port. The client's first bytes identify the version.
  * @throws AddressInUseError, BindError
  */
 export function startHttpExchanges(
@@ -90,7 +93,7 @@ export function startHttpExchanges(
     settings: { maxConcurrentStreams: httpStreamsMax, initialWindowSize: flowControlWindowBytes },
   });
   http2.on('session', (session) => session.setLocalWindowSize(flowControlWindowBytes));
-  // The 'close' event of the connection, which follows, does all the work.
+  // The connection's 'close' event follows and does the cleanup.
   http2.on('sessionError', () => undefined);
   http2.on('stream', (stream, headers) => {
     const { ':method': method = '', ':path': url = '' } = headers;
@@ -150,7 +153,7 @@ function closeOf(answer: Writable): Promise<void> {
   return new Promise((resolve) => answer.once('close', resolve));
 }
 
-/** How a client of HTTP/2 begins (RFC 9113 §3.4). No method of HTTP/1.1 begins so. */
+/** The start of the HTTP/2 connection preface (RFC 9113 §3.4). No HTTP/1.1 request starts this way. */
 const preface = 'PRI * HTTP/2.0';
 
 function versionOf(begun: Buffer): 1 | 2 | null {

@@ -15,12 +15,12 @@ import { startHttpServer } from './http_server.js';
 import type { SocketServer } from './socket_server.js';
 import type { ServerTls } from './tls_acceptor.js';
 
-/** How many values are up to each bound, at the end the number of all values, and their sum. */
+/** The bucket bounds, the cumulative counts (whose last element is the total), and the sum of all values. */
 export type HistogramCounts = Pick<BucketCounts, 'bounds' | 'cumulative' | 'sum'>;
 
 export type LabelledValues = readonly (readonly [labels: Readonly<Record<string, string>>, value: number])[];
 
-/** Adds a metric that is read at each scrape. With labels it has several values. */
+/** Registers a metric that is read on each scrape. With labels, `read` returns one value per label set. */
 export type AddMetric = (
   name: string,
   help: string,
@@ -30,7 +30,7 @@ export type AddMetric = (
 
 export type Meter = ReturnType<typeof createMeter>;
 
-/** Adds metrics to a registry, whose names begin with the prefix. */
+/** Returns functions that register metrics whose names start with the prefix. */
 export function createMeter(registry: Registry, prefix = 'skerry') {
   type Config = CounterConfiguration<string> & GaugeConfiguration<string>;
   const adder = (make: (config: Config) => Pick<Gauge, 'inc' | 'reset'>): AddMetric => {
@@ -54,7 +54,7 @@ export function createMeter(registry: Registry, prefix = 'skerry') {
 
 /** Adds a histogram whose counts are kept elsewhere. */
 function addHistogram(registry: Registry, name: string, help: string, read: () => HistogramCounts): void {
-  /** It gives everything except the values. */
+  /** An unregistered histogram that supplies the metadata, without any values. */
   const empty = new Histogram({ name, help, registers: [] });
   const get: Histogram['get'] = async () => {
     const { bounds, cumulative, sum } = read();
@@ -65,13 +65,14 @@ function addHistogram(registry: Registry, name: string, help: string, read: () =
     ];
     return { ...(await empty.get()), values };
   };
-  // The registry prefers the second one, which would read the histogram's own counts.
+  // The registry prefers getForPromString(), which would otherwise return the histogram's own empty counts.
   Object.assign(new Histogram({ name, help, registers: [registry] }), { get, getForPromString: get });
 }
 
 /**
- * Serves a registry at /metrics, for Prometheus, with what all servers have: process, version, certificate.
- * With `tls` it wants a certificate, as all ports do. @throws AddressInUseError, BindError
+ * Serves a registry at /metrics for Prometheus, and adds the process, version and certificate metrics that
+ * all servers share. With `tls`, it requires a client certificate.
+ * @throws AddressInUseError, BindError
  */
 export function startMetricsServer(
   address: string,

@@ -12,40 +12,42 @@ import { listenAt } from './host_port.js';
 import { readBeginning } from './socket_server.js';
 import { identityOfSocket, refusalOn, TlsAcceptor, type ServerTls } from './tls_acceptor.js';
 
-/** Takes over a connection with frames, whose first bytes (`preamble`) are still to be read, too. */
+/** Takes ownership of a frame protocol connection. The preamble is still unread in the socket. */
 export type FramesAcceptor = (socket: Socket, preamble: Buffer, identity: Identity) => void;
 
 export interface PortListenerOptions {
   readonly runtime: Runtime;
   readonly logger: Logger;
-  /** Absent: connections are not encrypted, and nobody has to say who it is. */
+  /** If absent, connections are unencrypted and carry no identity. */
   readonly tls?: ServerTls | null | undefined;
 }
 
 export interface Acceptors {
   readonly acceptFrames: FramesAcceptor;
-  /** Takes over all other connections. Their first bytes are still to be read, too. */
+  /** Takes ownership of all other connections. Their first bytes are still unread in the socket. */
   readonly acceptOther: (socket: Socket) => void;
 }
 
 /**
- * One port for frames, from hosts and clients, and for gRPC. The dialling side always speaks first, and its
- * first bytes tell which it is. These connections are closed: one that sends too little within
- * handshakeTimeoutMs; the oldest undecided one, past unknownConnectionsMax of them; and one for which no file
- * descriptor can be spared (descriptors.ts).
+ * Multiplexes the frame protocol (for hosts and clients) and gRPC on one port. The dialling side always sends
+ * first, and its first bytes identify the protocol. The listener closes a connection if:
  *
- * With a certificate the port takes only TLS, and looks at the first bytes inside of it. Whom it turns away
- * it tells why, also without TLS: in a frame, or as the status of each gRPC call.
+ * - its protocol is still unknown after handshakeTimeoutMs,
+ * - it is the oldest of more than unknownConnectionsMax unidentified connections, or
+ * - it would use a reserved file descriptor (descriptors.ts).
  *
- * The port can be reserved before there is a server for it. Connections that come until then are closed, and
- * their clients try again.
+ * With a certificate, the port accepts only TLS and inspects the first decrypted bytes. A peer that fails
+ * authentication, including one without TLS, receives the reason in a frame or as the status of each gRPC
+ * call.
+ *
+ * The port can be bound before its server is ready. Connections are closed until then, and clients retry.
  */
 export class PortListener {
   private readonly options: PortListenerOptions;
   private acceptors: Acceptors | null = null;
   private readonly server: Server;
   private readonly sockets = new Set<Socket>();
-  /** Connections that have not sent enough yet, the oldest first. */
+  /** The connections whose protocol is not yet known, oldest first. */
   private readonly unknown = new Set<Socket>();
   private readonly bounds = descriptorBounds(openFilesMax());
   private refusalLoggedMs = -Infinity;
@@ -72,7 +74,7 @@ export class PortListener {
     return this;
   }
 
-  /** Accepts no more, and closes what nobody has taken over. Resolves once all connections are closed. */
+  /** Stops accepting and closes unidentified connections. Resolves once all connections have closed. */
   async close(): Promise<void> {
     this.tls?.close();
     const closed = new Promise<void>((resolve) => this.server.close(() => resolve()));
@@ -80,7 +82,7 @@ export class PortListener {
     await closed;
   }
 
-  /** Destroys all connections, also those that were taken over. */
+  /** Destroys all connections, including those that were handed to an acceptor. */
   destroySockets(): void {
     for (const socket of this.sockets) socket.destroy();
   }
@@ -135,7 +137,9 @@ export class PortListener {
     }
   }
 
-  /** Finds out what a connection is for, calls `known`, and hands it over unless there is a `refusal`. */
+  /**
+   * Detects the protocol, calls `known`, and hands the connection to an acceptor unless it must be rejected.
+   */
   private readKind(socket: Socket, descriptor: number, known: () => void, refusal: () => string | null): void {
     readBeginning(socket, recognize, (who, begun) => {
       known();
@@ -159,7 +163,7 @@ export class PortListener {
     });
   }
 
-  /** Without TLS whoever reaches the port may pass for a server. */
+  /** Returns why a peer may not connect as a host, or null if it may. Without TLS, any peer is accepted. */
   private refusalOfHost(identity: Identity): string | null {
     if (this.tls === null) return null;
     const { role } = this.tls.settings;
@@ -172,8 +176,8 @@ export class PortListener {
 const tlsHandshake = 0x16;
 
 /**
- * Answers every call on a gRPC connection with the reason why it is refused, so that clients in any language
- * can show it. Closes the connection soon.
+ * Fails every call on a gRPC connection with the rejection reason, so that clients in any language can
+ * display it. The connection is closed after lingerMs.
  */
 function refuseCalls(socket: Socket, reason: string, runtime: Runtime): void {
   const server = createHttp2Server();

@@ -2,13 +2,14 @@ import { ServerInterceptingCall, type ServerInterceptor, type ServiceDefinition,
 import { BinaryReader } from '@bufbuild/protobuf/wire';
 import { openRequestsBytesMax, requestNumbersMax, streamedNumbersMax } from '../limits.js';
 
-/** Refuses requests with more elements than any needs. The generated decoders take as many as fit. */
+/** Rejects requests that have too many elements. The generated decoders impose no limit of their own. */
 export function boundRequests(definition: ServiceDefinition): ServiceDefinition {
   const methods = Object.entries(definition).map(([name, method]) => {
     const numbersMax = method.requestStream ? streamedNumbersMax : requestNumbersMax;
     const requestDeserialize = (bytes: Buffer): object => {
       const reader = new BoundedReader(bytes, numbersMax);
-      // Generated code also reads from a reader. What comes back as it went in is decoded elsewhere.
+      // Generated decoders also accept a reader. A pass-through decoder returns the reader unchanged, and its
+      // bytes are decoded elsewhere.
       const request = Reflect.apply(method.requestDeserialize, method, [reader]) as object;
       if (request === reader) return bytes;
       memoryOf.set(request, bytes.length + (numbersMax - reader.left) * bytesPerNumber);
@@ -24,7 +25,7 @@ export function boundRequests(definition: ServiceDefinition): ServiceDefinition 
   return Object.fromEntries(methods);
 }
 
-/** About what a decoded request takes, or an answer that is sent, bytes. */
+/** The approximate memory in bytes of each decoded request and each encoded response. */
 const memoryOf = new WeakMap<object, number>();
 const bytesPerNumber = 128;
 
@@ -52,8 +53,8 @@ class BoundedReader extends BinaryReader {
 }
 
 /**
- * Refuses requests while those of open calls take too much memory, and answers while too many wait: a client
- * may never end its call, or read nothing.
+ * Rejects new requests while the requests of open calls use too much memory, and drops responses while too
+ * many are unsent. This protects against clients that never finish their calls or never read.
  */
 export function boundOpenCalls(bytesMax = openRequestsBytesMax): ServerInterceptor {
   let openBytes = 0;
@@ -73,7 +74,7 @@ export function boundOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
         return;
       }
       if (answerBytes > bytesMax) {
-        // Not the code of a call that was refused: this one may have taken effect.
+        // UNKNOWN instead of RESOURCE_EXHAUSTED, because the request may already have been applied.
         this.sendStatus({
           code: status.UNKNOWN,
           details: 'response dropped under load; the request may have been applied',
@@ -95,7 +96,8 @@ export function boundOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
 
     override start(listener: Parameters<ServerInterceptingCall['start']>[0]): void {
       let own = 0;
-      // It keeps the request. A client may leave its stream open although the call is over.
+      // The listener retains the request, so it is released on cancellation. A client may leave its stream
+      // open after the call has finished.
       let handler: typeof listener | null = listener;
       super.start({
         onReceiveMetadata: (metadata) => handler?.onReceiveMetadata(metadata),
@@ -103,7 +105,8 @@ export function boundOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
           const bytes = memoryOf.get(request) ?? 0;
           own += bytes;
           openBytes += bytes;
-          // As much again has to be left, so that large requests are refused before small ones.
+          // A request must leave as much memory free as it uses, so large requests are rejected before small
+          // ones.
           if (bytes <= bytesMax - openBytes) handler?.onReceiveMessage(request);
           else this.sendStatus({ code: status.RESOURCE_EXHAUSTED, details: 'too many large requests: try again' });
         },
@@ -122,19 +125,23 @@ export function boundOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
     requestStream ? new ServerInterceptingCall(call) : new CountedCall(call, !responseStream);
 }
 
-/** Bounds what the health and reflection services keep. `services`: the names that health knows. */
+/**
+ * Limits the memory of the health and reflection services. `services` lists the known health service names.
+ */
 export function boundLibraries(services: readonly string[]): ServerInterceptor {
   return ({ path }, call) => {
     if (path.startsWith('/grpc.reflection.')) return new PacedCall(call);
     if (path !== '/grpc.health.v1.Health/Watch') return new ServerInterceptingCall(call);
-    // Health remembers each name for ever, so all that it does not know become one.
+    // The health service stores each watched name forever, so all unknown names are mapped to one.
     const onReceiveMessage = (request: { service: string }, next: (request: { service: string }) => void): void =>
       next(services.includes(request.service) ? request : { service: 'unknown' });
     return new ServerInterceptingCall(call, { start: (next) => next({ onReceiveMessage }) });
   };
 }
 
-/** Reads on once its last answer was taken. Reflection itself would let answers wait without bound. */
+/**
+ * Reads the next request only after the previous response was sent. Reflection has no backpressure itself.
+ */
 class PacedCall extends ServerInterceptingCall {
   private taken = Promise.resolve();
 

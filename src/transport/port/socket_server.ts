@@ -6,19 +6,19 @@ import { listenAt, withPort } from './host_port.js';
 import { newTlsServer, type ServerTls } from './tls_acceptor.js';
 
 export interface SocketServerOptions {
-  /** host:port; port 0: a free one. */
+  /** The host:port to bind. Port 0 selects a free port. */
   readonly address: string;
   readonly tls: ServerTls | null;
   readonly logger: Logger;
-  /** What a TLS client may choose from, as ALPN names it. */
+  /** The ALPN protocols that a TLS client may choose from. */
   readonly protocols?: readonly string[];
-  /** Past it connections are refused. Default: what there are file descriptors for. */
+  /** Connections above this limit are rejected. By default, only the file descriptor limit applies. */
   readonly connectionsMax?: number | undefined;
-  /** Takes a connection over. It judges the certificate, with refusalOn(). */
+  /** Takes ownership of a connection. It must check the client certificate with refusalOn(). */
   readonly accept: (socket: Socket) => void;
 }
 
-/** A port for clients that speak a protocol of their own. */
+/** A TCP or TLS listener for protocols that have their own port, such as Redis and HTTP. */
 export class SocketServer {
   private readonly server: Server;
   private readonly sockets = new Set<Socket>();
@@ -34,7 +34,7 @@ export class SocketServer {
         socket.destroy();
         return;
       }
-      // The 'close' event, which follows, does all the work.
+      // The 'close' event follows and does the cleanup.
       socket.on('error', () => undefined);
       accept(socket);
     };
@@ -63,7 +63,7 @@ export class SocketServer {
     return one;
   }
 
-  /** Accepts no more. Resolves once all connections are closed, by whoever has them. */
+  /** Stops accepting connections. Resolves once the owners of all open connections have closed them. */
   refuse(): Promise<void> {
     return new Promise((resolve) => void this.server.close(() => resolve()));
   }
@@ -75,7 +75,7 @@ export class SocketServer {
   }
 }
 
-/** Reads until `judge` has an answer, and puts back what was read. */
+/** Reads from the socket until `judge` returns a result, then puts the bytes back for the next reader. */
 export function readBeginning<T>(
   socket: Socket,
   judge: (begun: Buffer) => T | null,

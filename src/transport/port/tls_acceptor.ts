@@ -9,19 +9,19 @@ import { certificatesIn } from '../../tls/revoked_keys.js';
 import type { TlsFiles, TlsMaterial } from '../../tls/tls_files.js';
 import { certificateChainMax, handshakeWaitMsMax, revocationCheckMs } from '../limits.js';
 
-/** How a server proves who it is, and whom it believes. */
+/** The TLS settings of a server for incoming connections. */
 export interface ServerTls {
-  /** Its certificate, and the authorities that vouch for other servers. */
+  /** The server's certificate and the CAs that verify other servers. */
   readonly files: TlsFiles;
-  /** The authorities that vouch for clients; null: the same. */
+  /** The CAs that verify clients, or null to use the CAs in `files`. */
   readonly clients: TlsFiles | null;
-  /** Its role. Only servers of the same role may speak Raft with it. */
+  /** The server's role. Only servers with the same role may exchange Raft messages with it. */
   readonly role: ServerRole;
-  /** False: clients may come without a certificate. */
+  /** If false, clients may connect without a certificate. */
   readonly certificateRequired: boolean;
 }
 
-/** Options for a server of node:tls or node:https that follows the files. */
+/** Builds the options for a node:tls or node:https server from the current contents of the files. */
 function tlsOptions({ files, clients }: ServerTls): TlsOptions {
   const { options } = files.current();
   const authorities = clients === null ? options.ca : [options.ca, clients.current().options.ca];
@@ -29,30 +29,30 @@ function tlsOptions({ files, clients }: ServerTls): TlsOptions {
     ...options,
     ca: authorities as TlsOptions['ca'],
     requestCert: true,
-    // No session is resumed. So it counts at once when an authority is replaced.
+    // Session resumption is disabled, so that replacing a CA applies to every new connection.
     secureOptions: constants.SSL_OP_NO_TICKET,
   };
 }
 
-/** Who opened a connection. Only a certificate that an authority of this server vouches for counts. */
+/** Returns the peer's identity, which is anonymous unless a trusted CA issued its certificate. */
 export function identityOfSocket(socket: Socket): Identity {
   if (!(socket instanceof TLSSocket) || !socket.authorized) return anonymous;
   return identityOfNames(socket.getPeerX509Certificate()?.subjectAltName);
 }
 
-/** Who makes a gRPC call of any kind. */
+/** Returns the identity of the caller of a unary or streaming gRPC call. */
 export function identityOfCall(call: Pick<ServerUnaryCall<unknown, unknown>, 'getAuthContext'>): Identity {
   return identityOfNames(call.getAuthContext().sslPeerCertificate?.subjectaltname);
 }
 
-/** SHA-256 of the token that came with a gRPC call; null: none did. */
+/** Returns the SHA-256 hash of a gRPC call's bearer token, or null if the call has none. */
 export function tokenHashOf(metadata: Metadata): Buffer | null {
   const [authorization] = metadata.get(authorizationKey);
   const token = authorization === undefined ? null : parseBearerToken(authorization.toString());
   return token === null ? null : hashOfToken(token);
 }
 
-/** Why the other end of a connection is not believed; null: it is. Without TLS it need not be. */
+/** Returns why the peer fails certificate authentication, or null if it passes or TLS is not in use. */
 export function refusalOn(socket: Socket, tls: ServerTls | null): string | null {
   if (tls === null || !(socket instanceof TLSSocket)) return null;
   const { files, clients, certificateRequired } = tls;
@@ -70,8 +70,8 @@ export function refusalOn(socket: Socket, tls: ServerTls | null): string | null 
 }
 
 /**
- * Whether one of the authorities vouches for a certificate. What Node says of the chain is only who claims to
- * have issued it, so each signature is checked.
+ * Returns whether a certificate chains to one of the CAs. The chain that Node.js reports only reflects the
+ * claimed issuers, so each signature is verified.
  */
 function isIssuedBy(certificate: X509Certificate, { options }: TlsMaterial): boolean {
   const authorities = certificatesIn(String(options.ca));
@@ -85,12 +85,15 @@ function isIssuedBy(certificate: X509Certificate, { options }: TlsMaterial): boo
   return false;
 }
 
-/** A server that follows the files. It refuses nobody: who takes a connection judges it, and can say why. */
+/**
+ * Creates a TLS server that reloads its certificates. It does not reject unauthorized peers, so that the
+ * owner of the connection can check the certificate and send the reason for a rejection.
+ */
 export function newTlsServer(tls: ServerTls, options: TlsOptions): Server {
   const server = createServer({ ...tlsOptions(tls), rejectUnauthorized: false, ...options });
   const present = (): (TlsMaterial | undefined)[] => [tls.files.current(), tls.clients?.current()];
   let known = present();
-  // Existing connections stay.
+  // A reload does not affect existing connections.
   server.prependListener('connection', () => {
     const now = present();
     if (now.every((material, i) => material === known[i])) return;
@@ -98,30 +101,31 @@ export function newTlsServer(tls: ServerTls, options: TlsOptions): Server {
     server.setSecureContext(tlsOptions(tls));
   });
   server.on('secureConnection', (socket) => tls.files.revoked.watch(socket));
-  // The other side gets an alert, which says more than we know.
+  // The peer receives a TLS alert, which is more informative than the local error.
   server.on('tlsClientError', (_error, socket) => socket.destroy());
   return server;
 }
 
 /**
- * Does the handshakes of a port, over sockets that others have accepted. One takes some milliseconds of the
- * event loop. So one begins per turn: when very many clients come at once, they wait, and not those that are
- * there already. Who has waited so long that the rest of its time may not suffice is closed, and comes again.
+ * Performs the TLS handshakes for sockets that a port has accepted. A handshake blocks the event loop for
+ * several milliseconds, so only one starts per iteration. A burst of new clients then delays only those
+ * clients and not the established ones. A connection that has waited too long to finish in time is closed,
+ * and its client retries.
  */
 export class TlsAcceptor {
   readonly settings: ServerTls;
   private readonly server: Server;
   private readonly runtime: Runtime;
-  /** Those whose handshake has not begun, since when, the oldest first. */
+  /** The connections whose handshake has not started, with their arrival times, oldest first. */
   private readonly queue = new Map<Socket, number>();
-  /** What is to be done once a handshake is over, by the connection. */
+  /** The callback to run after each handshake, keyed by nameOf(). */
   private readonly waiting = new Map<string, (socket: TLSSocket) => void>();
   private readonly looking: TimerHandle;
 
   constructor(tls: ServerTls, runtime: Runtime) {
     this.settings = tls;
     this.runtime = runtime;
-    // Connections are ended when their keys are revoked, also while no new ones are made.
+    // Poll the files so that a revocation closes connections even when no new ones arrive.
     this.looking = runtime.every(revocationCheckMs, () => tls.files.current());
     this.server = newTlsServer(tls, { ALPNProtocols: ['h2'] });
     this.server.on('secureConnection', (socket) => {
@@ -140,7 +144,7 @@ export class TlsAcceptor {
   accept(socket: Socket, secured: (socket: TLSSocket) => void): void {
     const name = nameOf(socket);
     this.waiting.set(name, secured);
-    // What is wrong with the connection is told to the socket on top of it.
+    // The TLS socket that wraps this one reports connection errors.
     socket.on('error', () => undefined);
     socket.once('close', () => {
       if (this.waiting.get(name) === secured) this.waiting.delete(name);
@@ -164,7 +168,7 @@ export class TlsAcceptor {
   }
 }
 
-/** At one port no two connections have this in common. */
+/** Returns a key that is unique among the connections to one port. */
 function nameOf({ remoteAddress, remotePort, localAddress }: Socket): string {
   return [remoteAddress, remotePort, localAddress].join(' ');
 }

@@ -2,13 +2,13 @@ import type { Runtime } from '../../base/runtime.js';
 import { snapshotBurstMs } from '../limits.js';
 
 /**
- * A token bucket that many senders share. Bytes are paid for afterwards: the first sender may send at once,
- * the next one waits until the debt is paid. So chunks larger than the bucket pass, too.
+ * A token bucket that many senders share. The bucket can go into debt: the first sender proceeds immediately,
+ * and the next one waits until the debt is repaid. This lets chunks larger than the bucket pass.
  */
 export class RateLimiter {
   private readonly runtime: Runtime;
   private readonly bytesPerMs: number;
-  /** When the bytes that were taken so far are paid for. */
+  /** The time at which the debt for all bytes taken so far is repaid. */
   private paidAtMs = -Infinity;
 
   constructor(runtime: Runtime, bytesPerSecond: number) {
@@ -22,7 +22,7 @@ export class RateLimiter {
     const start = Math.max(this.paidAtMs, now - snapshotBurstMs);
     this.paidAtMs = start + bytes / this.bytesPerMs;
     const waitMs = start - now;
-    // No timer is that exact, and the debt is not forgotten.
+    // Timers have no sub-millisecond resolution. The debt carries over to the next call.
     return waitMs < 1 ? 0 : waitMs;
   }
 }

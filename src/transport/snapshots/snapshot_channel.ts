@@ -5,10 +5,15 @@ import type { FrameStream } from '../frames/frame_stream.js';
 import { failureTextMax, snapshotChunkBytesMax, snapshotIdleTimeoutMs, snapshotWindowBytes } from '../limits.js';
 
 /**
- * Why a snapshot did not get through. `unreachable`: not connected. `refused`: the receiver said no or
- * failed; its words are in the message. `broken`: the stream ended early, or broke its rules. `timeout`: no
- * progress. `source`: the sender could not read it. `lost`: the stream broke and the receiver does not have
- * what it had taken any more; a new snapshot is needed. `closed`: the transport was closed.
+ * The reason why a snapshot transfer failed:
+ *
+ * - `unreachable`: the receiver is not connected.
+ * - `refused`: the receiver rejected the snapshot or failed. The message contains its reason.
+ * - `broken`: the stream closed early or violated the protocol.
+ * - `timeout`: the transfer made no progress.
+ * - `source`: the sender could not read the snapshot.
+ * - `lost`: after an interruption the receiver no longer has its chunks, so a new snapshot is needed.
+ * - `closed`: the transport was closed.
  */
 type SnapshotErrorCode = 'unreachable' | 'refused' | 'broken' | 'timeout' | 'source' | 'lost' | 'closed';
 
@@ -22,20 +27,22 @@ export class SnapshotError extends Error {
   }
 }
 
-/** The stream ended early, through no fault of either side: the rest may go over another one. */
+/** The stream was interrupted although neither side failed, so the transfer can resume on another stream. */
 export class SnapshotInterruptedError extends SnapshotError {
   constructor(message: string) {
     super('broken', message);
   }
 }
 
-/** Bytes received and not yet read. A sender that keeps to the window stays below it. */
+/** The limit on received but unread bytes. A sender that respects the window stays below it. */
 const receivedBytesMax = snapshotWindowBytes + snapshotChunkBytesMax + 64 * 1024;
 
-/** What somebody waits for: a frame, room to write, or the end of a pause. */
+/** What a caller is waiting for: a frame, capacity to write, or the end of a delay. */
 type Awaited = 'frame' | 'room' | 'time';
 
-/** A snapshot stream to await. All waiting ends when it breaks or stands still. */
+/**
+ * A promise-based wrapper for a snapshot stream. All pending waits reject when the stream fails or times out.
+ */
 export class SnapshotChannel {
   private readonly stream: FrameStream;
   private readonly runtime: Runtime;
@@ -57,14 +64,15 @@ export class SnapshotChannel {
       },
       closed: (close) => {
         const message = `the snapshot stream ${close.kind}: ${close.reason}`;
-        // A broken stream may look like one that the other side ended. A side that gives up says so before.
+        // A network failure can look like a normal close, so both count as an interruption. A peer that
+        // aborts deliberately sends its reason first.
         if (close.kind === 'refused') this.fail(new SnapshotError('refused', message));
         else this.fail(new SnapshotInterruptedError(message));
       },
     });
   }
 
-  /** @throws SnapshotError when the stream has ended, even if frames of it still wait to be read. */
+  /** @throws SnapshotError if the stream has closed, even if it still has unread frames. */
   check(): void {
     if (this.failure !== null) throw this.failure;
   }
@@ -74,7 +82,9 @@ export class SnapshotChannel {
     return this.received.length > 0;
   }
 
-  /** The next frame. @throws SnapshotError when the stream is over or nothing came for `limitMs` */
+  /**
+   * Returns the next frame. @throws SnapshotError if the stream closes or no frame arrives within `limitMs`
+   */
   async next(limitMs = snapshotIdleTimeoutMs): Promise<SnapshotFrame> {
     if (this.received.length === 0) await this.waitAtMost('frame', limitMs, 'the other side sent nothing');
     const item = this.received.shift();
@@ -83,26 +93,26 @@ export class SnapshotChannel {
     return item.frame;
   }
 
-  /** Sends a frame, then waits while the stream pushes back. @throws SnapshotError */
+  /** Sends a frame, then waits while the stream applies backpressure. @throws SnapshotError */
   async write(frame: SnapshotFrame): Promise<void> {
     this.check();
     if (!this.stream.write(encodeSnapshotFrame(frame))) this.blocked = true;
     if (this.blocked) await this.waitAtMost('room', snapshotIdleTimeoutMs, 'the other side read nothing');
   }
 
-  /** Waits; ends early, with an error, when the stream breaks. */
+  /** Waits for the delay, or rejects earlier if the stream fails. */
   async pause(delayMs: number): Promise<void> {
     if (delayMs > 0) await this.wait('time', delayMs, () => this.waiting.get('time')?.resolve());
   }
 
-  /** Ends the stream after the last frame, which still arrives. */
+  /** Closes the stream gracefully. Frames that were already written are still delivered. */
   end(): void {
     if (this.failure !== null) return;
     this.ended = true;
     this.stream.end();
   }
 
-  /** Says why this side gives up, without waiting for room, and ends the stream. */
+  /** Aborts the transfer by sending the reason, ignoring backpressure, and then closing the stream. */
   leave(chunks: number, reason: string): void {
     if (this.failure !== null) return;
     const failure = reason.slice(0, failureTextMax);
@@ -110,13 +120,13 @@ export class SnapshotChannel {
     this.end();
   }
 
-  /** Refuses the stream, and tells the other side the reason. */
+  /** Rejects the stream and sends the reason to the peer. */
   refuse(reason: string): void {
     this.stream.destroy(reason);
     this.fail(new SnapshotError('refused', reason));
   }
 
-  /** Breaks the stream unless it was ended; everything that waits fails with `error`. */
+  /** Destroys the stream unless end() was called, and rejects all pending waits with `error`. */
   destroy(error: SnapshotError): void {
     if (!this.ended) this.stream.destroy();
     this.fail(error);
@@ -152,7 +162,7 @@ export class SnapshotChannel {
     return this.wait(awaited, limitMs, () => this.destroy(new SnapshotError('timeout', `${what} for ${limitMs} ms`)));
   }
 
-  /** Waits until it is there, or for a failure. `over` is called after `limitMs`. */
+  /** Waits for the event or for a failure. Calls `over` if neither occurs within `limitMs`. */
   private async wait(awaited: Awaited, limitMs: number, over: () => void): Promise<void> {
     this.check();
     const timer = this.runtime.after(limitMs, over);

@@ -8,32 +8,32 @@ import { type SnapshotChannel, SnapshotError } from './snapshot_channel.js';
 import type { SnapshotSource } from '../transport.js';
 
 /**
- * The sending half of a snapshot:
+ * The sending side of a snapshot transfer:
  *
  *     sender    head ──────▶        chunk 0, 1, ... ──────▶      end ──▶
  *     receiver        ◀── ack(0)          ◀── ack(1), ack(2) ...        ◀── ack(n, done)
  *
- * At most snapshotWindowBytes are sent and unacknowledged. An ack with a failure ends the transfer at any
- * point; the sender, too, sends one when it gives up.
+ * At most snapshotWindowBytes are in flight. Either side can abort the transfer at any point by sending an
+ * ack that contains a failure.
  *
- * When a stream breaks, sendOver() may be called again with another one. The head is the same, snapshot id
- * included; the receiver, which kept what it had, answers with ack(k), and chunks go on from k. Chunks are
- * kept until they are acknowledged, so k may be anything from the last ack that arrived to the last chunk
- * that was sent.
+ * After an interruption, sendOver() can be called again with a new stream. It sends the same header,
+ * including the snapshot id. The receiver has kept its chunks and replies with ack(k), and the transfer
+ * resumes at chunk k. The sender retains chunks until they are acknowledged, so k can be anywhere between the
+ * last ack received and the last chunk sent.
  */
 export class OutgoingSnapshot {
   readonly snapshotId: number;
   private readonly source: SnapshotSource;
   private readonly limiter: RateLimiter;
-  /** Chunks that the source gave and the receiver has not acknowledged; the first one is number `acked`. */
+  /** The chunks that were read from the source but not yet acknowledged. The first has the number `acked`. */
   private readonly unacked: Buffer[] = [];
-  /** Chunks that the receiver has. */
+  /** The number of chunks that the receiver has acknowledged. */
   acked = 0;
   private bytes = 0;
   private exhausted = false;
   wasAccepted = false;
   private done = false;
-  /** Of the present stream: the number of the next chunk, and the bytes that are sent and unacknowledged. */
+  /** The state of the current stream: the number of the next chunk, and the bytes in flight. */
   private next = 0;
   private onTheirWayBytes = 0;
 
@@ -43,11 +43,11 @@ export class OutgoingSnapshot {
     this.limiter = limiter;
   }
 
-  /** Sends what the receiver lacks; resolves once it has everything. @throws SnapshotError */
+  /** Sends the missing chunks and resolves once the receiver has the whole snapshot. @throws SnapshotError */
   async sendOver(channel: SnapshotChannel, hello: Hello): Promise<void> {
     try {
       await channel.write({ kind: 'head', hello, snapshotId: this.snapshotId, head: this.source.head });
-      // The first ack tells from which chunk to go on.
+      // The first ack gives the chunk at which to resume.
       this.next = this.acked + this.unacked.length;
       const ack = await nextAck(channel);
       if (ack.chunks < this.acked) {
@@ -59,7 +59,7 @@ export class OutgoingSnapshot {
       this.onTheirWayBytes = 0;
       await this.sendChunks(channel);
     } catch (error) {
-      // If the receiver gave a reason before the stream broke, that one is better.
+      // Prefer the receiver's reason if it sent one before the stream failed.
       while (channel.hasFrame()) await this.readAck(channel);
       if (error instanceof SnapshotError && error.code === 'source') channel.leave(this.acked, error.message);
       throw error;
@@ -78,7 +78,7 @@ export class OutgoingSnapshot {
     while (!this.done) await this.readAck(channel);
   }
 
-  /** The chunk numbered `next`, a kept one or a new one; null after the last. */
+  /** Returns chunk number `next` from the retained chunks or the source, or null after the last chunk. */
   private async nextChunk(): Promise<Buffer | null> {
     const kept = this.unacked[this.next - this.acked];
     if (kept !== undefined) return kept;
@@ -90,7 +90,7 @@ export class OutgoingSnapshot {
     return data;
   }
 
-  /** Waits until a chunk of this length may leave. A lone chunk always may. */
+  /** Waits until the window has space for a chunk of this length, or until no chunk is in flight. */
   private async reserve(channel: SnapshotChannel, length: number): Promise<void> {
     while (channel.hasFrame()) await this.readAck(channel);
     while (this.next > this.acked && this.onTheirWayBytes + length > snapshotWindowBytes) await this.readAck(channel);

@@ -19,9 +19,10 @@ import { OutgoingSnapshot } from './snapshot_send.js';
 import type { SnapshotSink, SnapshotSource, TransportHandlers } from '../transport.js';
 
 /**
- * All snapshots of one host, in both directions. The sender opens a stream for each (snapshot_send.ts). One
- * that breaks is followed by another with the same snapshot id, and the transfer goes on where it was. The
- * sender keeps its source open for that, the receiver its sink.
+ * Manages the incoming and outgoing snapshots of one host. The sender opens a stream for each snapshot
+ * (snapshot_send.ts). If that stream is interrupted, the sender opens another with the same snapshot id and
+ * resumes the transfer. In the meantime, the sender keeps its source open and the receiver keeps its sink
+ * open.
  */
 export class Snapshots {
   private readonly context: RemoteHostContext;
@@ -31,21 +32,21 @@ export class Snapshots {
   /** Incoming snapshots that have a stream, by key. */
   private readonly receiving = new Map<string, { readonly channel: SnapshotChannel; readonly over: Promise<void> }>();
   /**
-   * Partly received snapshots whose stream broke, by group, the oldest first. They are kept for a while, so
-   * that their senders need not begin again.
+   * The partial snapshots of interrupted transfers by group id, oldest first. They are kept for
+   * snapshotParkedMs so that their senders can resume instead of restarting.
    */
   private readonly parked = new Map<number, { readonly incoming: IncomingSnapshot; readonly timer: TimerHandle }>();
   private readonly aborting = new Set<Promise<void>>();
   private lastSnapshotId = 0;
   private closed = false;
 
-  /** @param bytesPerSecond the rate of all that are sent, together */
+  /** @param bytesPerSecond the rate limit for all outgoing snapshots combined */
   constructor(context: RemoteHostContext, bytesPerSecond: number) {
     this.context = context;
     this.limiter = new RateLimiter(context.runtime, bytesPerSecond);
   }
 
-  /** Sends a snapshot to the peer; null: no such peer. @throws SnapshotError */
+  /** Sends a snapshot to `peer`, which is null if the host is unknown. @throws SnapshotError */
   send(peer: RemoteHost | null, source: SnapshotSource): Promise<void> {
     const sent = this.sendResuming(peer, new OutgoingSnapshot(++this.lastSnapshotId, source, this.limiter));
     const close = (): Promise<void> =>
@@ -55,7 +56,7 @@ export class Snapshots {
     return this.track(sent.finally(close));
   }
 
-  /** Goes on over another stream whenever one breaks, as long as there is progress. */
+  /** Resumes on a new stream after each interruption, as long as the transfer makes progress. */
   private async sendResuming(peer: RemoteHost | null, outgoing: OutgoingSnapshot): Promise<void> {
     if (peer === null) throw new SnapshotError('unreachable', 'the receiver is not known');
     let fruitless = 0;
@@ -79,7 +80,7 @@ export class Snapshots {
     }
   }
 
-  /** @throws the interruption when the peer does not come back in time */
+  /** Waits for the peer to reconnect. @throws `interruption` if it does not reconnect in time */
   private async untilUp(peer: RemoteHost, interruption: SnapshotInterruptedError): Promise<void> {
     const { runtime } = this.context;
     const deadlineMs = runtime.nowMs() + snapshotResumeWaitMs;
@@ -91,7 +92,7 @@ export class Snapshots {
     throw interruption;
   }
 
-  /** Another host opened a stream to send a snapshot. */
+  /** Handles a snapshot stream that another host has opened. */
   accept(stream: FrameStream, handlers: TransportHandlers): void {
     const served = this.run(stream, (channel) => this.serve(channel, handlers)).catch((error: unknown) => {
       this.context.logger.warn({ error: messageOf(error) }, 'incoming snapshot failed');
@@ -99,7 +100,7 @@ export class Snapshots {
     void this.track(served);
   }
 
-  /** Breaks all streams, and waits until all sinks and sources are closed. */
+  /** Aborts all streams and waits until all sinks and sources are closed. */
   async close(): Promise<void> {
     this.closed = true;
     for (const channel of this.channels) channel.destroy(new SnapshotError('closed', 'the transport is closed'));
@@ -108,7 +109,7 @@ export class Snapshots {
     await Promise.all(this.aborting);
   }
 
-  /** Runs one side of a stream to its end, and breaks the stream if that failed. */
+  /** Runs one side of a transfer to completion, and aborts the stream if it fails. */
   private async run(stream: FrameStream, work: (channel: SnapshotChannel) => Promise<void>): Promise<void> {
     const channel = new SnapshotChannel(stream, this.context.runtime);
     this.channels.add(channel);
@@ -134,7 +135,7 @@ export class Snapshots {
     }
     const { snapshotId, head } = frame;
     const key = `${hello.fromId}/${hello.incarnation}/${snapshotId}`;
-    // A sender may come back before this side has noticed that the old stream is broken.
+    // A sender may reconnect before this side has detected the failure of the old stream.
     for (let earlier = this.receiving.get(key); earlier !== undefined; earlier = this.receiving.get(key)) {
       earlier.channel.destroy(new SnapshotInterruptedError('the sender reconnected on another stream'));
       await earlier.over;
@@ -145,8 +146,8 @@ export class Snapshots {
   }
 
   /**
-   * Goes on with what an earlier stream brought, or asks for a sink. Calls finish() on it once everything has
-   * come, or abort() when the rest will not come. Until then it may be parked.
+   * Resumes a partial snapshot or opens a new sink. Calls finish() on the sink when all chunks have arrived,
+   * or abort() if the transfer cannot complete. After an interruption, the snapshot is parked instead.
    */
   private async receive(
     channel: SnapshotChannel,
@@ -177,7 +178,9 @@ export class Snapshots {
     await channel.write({ kind: 'ack', chunks: incoming.chunks, done: true, failure: '' });
   }
 
-  /** Keeps what was received. One part per group: another replaces it. Past the limit the oldest goes. */
+  /**
+   * Keeps a partial snapshot, replacing any earlier one of the group. Above the limit, the oldest is dropped.
+   */
   private park(incoming: IncomingSnapshot): void {
     const { groupId, chunks } = incoming;
     this.drop(groupId, 'replaced');
@@ -189,7 +192,10 @@ export class Snapshots {
     if (this.parked.size > snapshotsParkedMax && oldest !== undefined) this.drop(oldest, 'too many partial snapshots');
   }
 
-  /** Takes out the received part of this snapshot, or null. A part of the group's other one is dropped. */
+  /**
+   * Removes and returns the parked part of this snapshot, or returns null. A different parked snapshot of the
+   * same group is dropped.
+   */
   private async unpark(key: string, groupId: number): Promise<IncomingSnapshot | null> {
     const parked = this.parked.get(groupId);
     if (parked?.incoming.key === key) {
@@ -217,7 +223,7 @@ export class Snapshots {
     void aborted.then(() => this.aborting.delete(aborted));
   }
 
-  /** Keeps hold of work so that close() can wait for it. */
+  /** Tracks a task so that close() can wait for it. */
   private track(work: Promise<void>): Promise<void> {
     const done = (): void => void this.tasks.delete(work);
     this.tasks.add(work);
@@ -226,9 +232,9 @@ export class Snapshots {
   }
 }
 
-/** A snapshot that is being received, over as many streams as it takes. */
+/** The state of an incoming snapshot, which can span several streams. */
 interface IncomingSnapshot {
-  /** Of the sender and the snapshot: the same for every stream that carries it, and for no other. */
+  /** Identifies the sender and the snapshot across all streams that carry it. */
   readonly key: string;
   readonly groupId: number;
   readonly sink: SnapshotSink;
@@ -238,9 +244,9 @@ interface IncomingSnapshot {
 }
 
 /**
- * The receiving half of a snapshot stream, after its head. It first tells how many chunks are here already.
- * Resolves once all have come.
- * @throws SnapshotInterruptedError if another stream may bring the rest; with any other error it is over
+ * Receives the rest of a snapshot stream after its header. It first reports how many chunks it already has,
+ * and resolves once all chunks have arrived.
+ * @throws SnapshotInterruptedError if the transfer can resume on another stream. Any other error is final.
  */
 async function receiveChunks(channel: SnapshotChannel, incoming: IncomingSnapshot): Promise<void> {
   const { sink } = incoming;
@@ -248,7 +254,7 @@ async function receiveChunks(channel: SnapshotChannel, incoming: IncomingSnapsho
     const { chunks, bytes } = incoming;
     await channel.write({ kind: 'ack', chunks, done: false, failure: '' });
     const frame = await channel.next();
-    // Do not read on when the stream is broken, even if more frames of it have come.
+    // Stop as soon as the stream has failed, even if more frames are buffered.
     channel.check();
     if (frame.kind === 'end') {
       if (frame.chunks === chunks && frame.bytes === bytes) return;
