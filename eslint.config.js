@@ -1,8 +1,8 @@
-// The lint walls of the design: which folders are pure, and which way imports may point.
+// The lint rules that enforce the architecture: which directories are pure, and which imports are allowed.
 import tseslint from 'typescript-eslint';
 
 const pureFolders = ['src/base', 'src/raft', 'src/wire', 'placement/state', 'placement/planning'];
-/** Files in pure folders that are the boundary itself. */
+/** Files in pure directories that are exempt, because they are the boundary to the environment. */
 const boundaryFiles = ['src/base/node_runtime.ts', 'src/base/real_time.ts', 'src/dashboard/vendor/*.d.ts'];
 
 const noIo = [
@@ -29,7 +29,7 @@ const noGlobals = [
   message: 'Pure folders have no I/O, clock or scheduler of their own.',
 }));
 
-/** What Jest, Vitest and node:test replace when a user's test turns on fake timers. */
+/** Guards the globals that Jest, Vitest and node:test replace when a user's test enables fake timers. */
 const message = 'Fake timers replace this: use a Runtime, src/base/real_time.ts or src/base/microtask.ts.';
 const timerNames = ['Timeout', 'Interval', 'Immediate'].flatMap((kind) => [`set${kind}`, `clear${kind}`]);
 const fakedNames = [...timerNames, 'queueMicrotask', 'performance'];
@@ -57,8 +57,9 @@ const native = ['^@nxtedition/rocksdb', '^rocksdb$'];
 const io = ['^node:', '^@grpc/', '^pino', '^prom-client', ...native];
 
 /**
- * What a folder must not import. ESLint applies only the last wall that matches a file: the options of a rule
- * replace earlier ones. So the wall of a folder within another one names everything again.
+ * Forbids imports in a directory. ESLint applies only the last configuration that matches a file, because a
+ * rule's options replace earlier ones. A nested directory must therefore repeat the restrictions of its
+ * parent.
  */
 function wall(folder, forbidden, files = [`${folder}/**/*.ts`]) {
   const patterns = [...(pureFolders.includes(folder) ? io : []), ...forbidden];
@@ -207,7 +208,7 @@ export default tseslint.config(
     wall(folder, up('client', 'cli', 'store', 'clock', 'group', 'leader', 'members', 'services')),
   ),
   wall('src/testing', native),
-  // Browsers load it as it is: it has only itself and vendor/.
+  // Browsers load the dashboard without bundling, so it may import only its own files and vendor/.
   wall('src/dashboard', ['^[^.]', '^\\.\\.'], ['src/dashboard/**/*.{ts,tsx}']),
   {
     files: ['src/dashboard/**/*.{ts,tsx}'],
@@ -225,8 +226,8 @@ export default tseslint.config(
   {
     files: ['test/**/*.ts', 'bench/**/*.ts', 'src/cli/**/*.ts'],
     rules: {
-      // A tap test is async for its promise of an end, whether or not it waits; tap itself awaits what t.test
-      // returns, which the type does not tell.
+      // A tap test is async so that it ends with its promise, even if it awaits nothing. Tap itself awaits
+      // the result of t.test, which the types do not express.
       '@typescript-eslint/require-await': 'off',
       '@typescript-eslint/no-floating-promises': 'off',
       'no-restricted-globals': 'off',

@@ -19,9 +19,8 @@ const oneShard = 'two keys of one shard';
 const twoShards = 'two keys of two shards';
 
 /**
- * `npm run bench -- atomic`: writes of two keys that take effect together, with both keys in one shard, and
- * in two. Beside them single puts. The three are loaded in turns, so that the machine's speed is out of the
- * ratios.
+ * `npm run bench -- atomic` compares atomic writes of two keys in one shard, atomic writes across two shards,
+ * and single puts. The three loads alternate, so that variations in machine speed cancel out of the ratios.
  */
 export const run = workload('atomic', specs, async (options, report) => {
   await using cluster = await BenchCluster.start();

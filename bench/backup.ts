@@ -15,8 +15,9 @@ const specs = {
 } as const;
 
 /**
- * `npm run bench -- backup --mib 512`: how fast `skerry backup create` saves a cluster that has nothing else
- * to do, and what puts at a steady rate notice of it, also if it gives way to others (`nice`).
+ * `npm run bench -- backup --mib 512` measures the throughput of `skerry backup create` on an idle cluster,
+ * and its effect on the latency of puts at a steady rate. It also measures a throttled, low-priority (`nice`)
+ * backup.
  */
 export const run = workload('backup', specs, async (options, report) => {
   await using cluster = await BenchCluster.start();

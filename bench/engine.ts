@@ -27,10 +27,10 @@ const gets = getKeys * 1_000;
 const syncedBatches = 200;
 
 /**
- * The engine as a store uses it: batches of 256 puts of 256 bytes, two of them under way, not synced one by
- * one; multi-gets of 100, one under way and eight; the same batches with a sync after each. "loop" is the CPU
- * time of the event loop's thread. Beside it, in every run, RocksDB alone: the same batches and multi-gets
- * through its binding, on the calling thread, which stands still meanwhile.
+ * Measures the engine with a store's access pattern: unsynced batches of 256 puts of 256 bytes, two in
+ * flight; multi-gets of 100 keys, with one and with eight in flight; and the same batches with a sync after
+ * each. "loop" is the CPU time of the event loop thread. As a baseline, every run sends the same batches and
+ * multi-gets directly to the RocksDB binding, using calls that block the calling thread.
  */
 export const run = workload('engine', specs, async ({ runs }, report) => {
   const path = mkdtempSync(join(tmpdir(), 'engine-'));
@@ -40,7 +40,7 @@ export const run = workload('engine', specs, async ({ runs }, report) => {
   const engine = await openRocksdbEngine({ path: join(path, 'store'), onFatal });
   const raw = await openRaw(join(path, 'raw'));
   const prng = new Prng(1);
-  // The first run warms up and fills.
+  // The first run warms up and populates the database.
   for (let run = 0; run <= runs; run++) {
     const figures = {
       ...(await benchPuts(engine, prng)),
@@ -61,7 +61,7 @@ export const run = workload('engine', specs, async ({ runs }, report) => {
   await raw.close();
 });
 
-/** Runs `work` and returns its seconds, and the event loop's CPU time in microseconds. */
+/** Runs `work` and returns the elapsed seconds and the event loop's CPU time in microseconds. */
 async function timed(work: () => Promise<void>): Promise<{ seconds: number; loopUs: number }> {
   const startLoopMs = loopCpuMs();
   const startMs = performance.now();
@@ -105,7 +105,7 @@ async function benchGets(engine: Engine, prng: Prng, width: number): Promise<Fig
   return { [`gets/s${suffix}`]: gets / seconds, [`loop us/get${suffix}`]: loopUs / gets };
 }
 
-/** Gets of keys whose values are in the event loop's memory, one at a time as a store asks for them. */
+/** Measures gets that hit the value cache, one key at a time as a store issues them. */
 async function benchAtHand(engine: Engine, prng: Prng): Promise<Figures> {
   const cached = new CachedEngine(engine, cacheBytesDefault);
   const wanted = Array.from({ length: atHandKeys }, () => randomKey(prng));

@@ -14,10 +14,13 @@ const specs = {
 } as const;
 
 const settled = 'skerry_expired_entries_total';
-/** Entries written at a time. */
+/** The number of entries in each batch write. */
 const batchEntries = 500;
 
-/** `npm run bench -- expiry`: puts at a steady rate while entries expire at a steady pace, and afterwards. */
+/**
+ * `npm run bench -- expiry` measures puts at a steady rate during and after the steady expiry of many
+ * entries.
+ */
 export const run = workload('expiry', specs, async (options, report) => {
   await using cluster = await BenchCluster.start();
   await cluster.createKeyspace({ shards: options.shards });

@@ -15,18 +15,18 @@ const specs = {
   'held-disk': { kind: 'number', about: 'seconds of a held disk in place of a kill', default: 0, min: 0, max: 600 },
 } as const;
 
-/** What happens to a store, and how it ends. */
+/** A fault that is injected into a store and later removed. */
 interface Fault {
-  /** Of the stores that it is to happen to. */
+  /** The Node.js options that the stores need for this fault. */
   readonly nodeOptions: string;
   begin(store: ServerProcess): Promise<void>;
-  /** `begunMs`: by performance.now(). */
+  /** `begunMs` is the value of performance.now() when the fault began. */
   end(store: ServerProcess, begunMs: number): Promise<void>;
 }
 
 const killed: Fault = { nodeOptions: '', begin: (store) => store.kill(), end: (store) => store.start() };
 
-/** For a time, from a signal to another. */
+/** Returns a fault that starts with one signal and ends with another after `seconds`. */
 function lasting(seconds: number, begin: NodeJS.Signals, end: NodeJS.Signals, nodeOptions = ''): Fault {
   return {
     nodeOptions,
@@ -51,10 +51,10 @@ function faultOf(options: OptionsOf<typeof specs>): Fault {
 }
 
 /**
- * `npm run bench -- failover --shards 10000`: kill -9 of a store that leads a third of the shards, all of
- * them idle, and then one write to every shard at once. How long until 99% and all of them have been written,
- * counted from the kill. In place of the kill `--stall 10` stops the store (SIGSTOP) for so many seconds, and
- * `--held-disk 10` has its disk write and sync nothing for as long.
+ * `npm run bench -- failover --shards 10000` kills (SIGKILL) a store that leads a third of the shards, all of
+ * them idle, and then writes to every shard concurrently. It reports the time from the kill until 99% and
+ * 100% of the writes have succeeded. Instead of killing the store, `--stall 10` pauses it (SIGSTOP) for 10
+ * seconds, and `--held-disk 10` stalls its disk writes and syncs for 10 seconds.
  */
 export const run = workload('failover', specs, async (options, report) => {
   const { shards, runs } = options;
@@ -75,7 +75,7 @@ async function once(
   victim: number,
   fault: Fault,
 ): Promise<Record<string, number>> {
-  // Every route is known and every shard has been used, then all rest.
+  // Fill the route cache and use every shard once, then wait until all shards hibernate.
   await writeAll(client, keys, performance.now());
   await cluster.untilIdle();
   const leaders = await leaderStores(cluster);
@@ -111,13 +111,15 @@ async function once(
   };
 }
 
-/** Seconds after which that share of the times, in milliseconds, was over. */
+/** Returns the `share` quantile of `times`, converted from milliseconds to seconds. */
 function secondsAt(times: readonly number[], share: number): number {
   const sorted = [...times].sort((a, b) => a - b);
   return (sorted[Math.ceil(sorted.length * share) - 1] ?? NaN) / 1_000;
 }
 
-/** One write per key, all at once. When each was acknowledged, milliseconds since `sinceMs`. */
+/**
+ * Writes all keys concurrently. Returns when each write was acknowledged, in milliseconds since `sinceMs`.
+ */
 function writeAll(client: SkerryClient, keys: readonly string[], sinceMs: number): Promise<number[]> {
   return Promise.all(
     keys.map(async (key) => {
@@ -127,7 +129,7 @@ function writeAll(client: SkerryClient, keys: readonly string[], sinceMs: number
   );
 }
 
-/** As a caller that is told to come back later: the time until then counts. */
+/** Writes a key and retries on retryable errors. The backoff counts towards the measured time. */
 async function setPatiently(client: SkerryClient, key: string): Promise<void> {
   for (;;) {
     try {
@@ -141,7 +143,7 @@ async function setPatiently(client: SkerryClient, key: string): Promise<void> {
   }
 }
 
-/** The leader's store of each shard, in the order of their keys. */
+/** Returns the store id of each shard's leader, in key order. */
 function leaderStores(cluster: BenchCluster): Promise<number[]> {
   return cluster.local.withAdmin(async (admin) => {
     const routes: ShardRoute[] = [];

@@ -1,4 +1,4 @@
 import { comparison } from './support/peers/key_value.js';
 
-/** `npm run bench -- get`: linearizable gets of keys that are written first. Otherwise as `put`. */
+/** `npm run bench -- get` measures linearizable gets of preloaded keys. It has the options of `put`. */
 export const run = comparison('get', (target, key) => target.get(key));

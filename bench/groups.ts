@@ -18,7 +18,7 @@ const specs = {
 
 type Options = OptionsOf<typeof specs>;
 
-/** Written by an active load, whatever the number of shards. */
+/** The number of keys that an active load writes, regardless of the number of shards. */
 const keys = 16_384;
 
 const heapFigure = 'heap of store 1 MiB';
@@ -26,9 +26,10 @@ const frames = 'skerry_transport_frames_sent_total';
 const bytes = 'skerry_transport_sent_bytes_total';
 
 /**
- * What shards cost: `npm run bench -- groups --active 16,256,4096 --idle 16,10000`. For each number of shards
- * a fresh cluster of three stores. Active: puts in all shards in turn, as many outstanding as ever. Idle:
- * after all replicas hibernate, CPU of each store, frames per peer, and heap per hibernating replica.
+ * `npm run bench -- groups --active 16,256,4096 --idle 16,10000` measures the overhead of shards, with a new
+ * three-store cluster for each shard count. The active load sends puts round-robin to all shards at a fixed
+ * concurrency. The idle case waits until all replicas hibernate, then measures CPU per store, frames per peer
+ * and heap per hibernating replica.
  */
 export const run = workload('groups', specs, async (options, report) => {
   for (const shards of options.active) await active(shards, options, report);
@@ -43,12 +44,12 @@ async function active(shards: number, options: Options, report: Report): Promise
   const tags = keyPerShard(shards);
   const value = randomBytes(options.value);
   let next = 0;
-  // Many keys: writes that wait for the same key go together, and would count as one.
+  // Use many keys, because queued writes to the same key are coalesced and would count as one.
   const put = (): Promise<unknown> => {
     const tag = tags[next % tags.length] ?? '';
     return client.set(`{${tag}}${Math.floor(next++ / tags.length) % Math.ceil(keys / tags.length)}`, value);
   };
-  // Every shard awake, every route known.
+  // Wake every shard and fill the route cache.
   await keepOutstanding(options.clients, options.warmup, put);
   for (let run = 0; run < options.runs; run++) {
     const load = () => keepOutstanding(options.clients, options.seconds, put);
@@ -59,13 +60,13 @@ async function active(shards: number, options: Options, report: Report): Promise
 }
 
 async function idle(shards: number, options: Options, report: Report): Promise<void> {
-  // Stores can be told to collect garbage: a heap snapshot does.
+  // A heap snapshot is a way to force a garbage collection in a store.
   const nodeOptions = `--heapsnapshot-signal=SIGUSR2 --diagnostic-dir=${tmpdir()}`;
   await using cluster = await BenchCluster.start({ nodeOptions });
   await cluster.createKeyspace({ shards });
   const settledMs = await cluster.untilIdle();
   console.log(`${shards} shards: all hibernate after ${(settledMs / 1000).toFixed(1)} s`);
-  // Reports to placement of what was created, and compactions, follow it.
+  // Wait for the compactions and the reports to placement that follow the creation of the shards.
   await pause(options.warmup * 1000);
   for (let run = 0; run < options.runs; run++) {
     const before = await cluster.counters(frames, bytes);
@@ -84,13 +85,16 @@ async function idle(shards: number, options: Options, report: Report): Promise<v
   report.add(`${shards} idle shards, memory`, await memory(cluster, shards));
 }
 
-/** Heap after the collection that a snapshot begins with. Of one store: writing it stops that for seconds. */
+/**
+ * Measures the heap after the garbage collection that precedes a heap snapshot. Only one store is measured,
+ * because writing the snapshot blocks it for seconds.
+ */
 async function memory(cluster: BenchCluster, shards: number): Promise<Record<string, number>> {
   const resident = cluster.memory();
   const [store] = cluster.local.stores;
   if (store === undefined) throw new Error('there are three stores');
   process.kill(store.pid, 'SIGUSR2');
-  // The page is answered once the snapshot is written.
+  // The metrics endpoint responds only after the snapshot has been written.
   await pause(1_000);
   const heap = (await cluster.storeMetrics())[0]?.get('nodejs_heap_size_used_bytes') ?? NaN;
   return {
@@ -100,7 +104,7 @@ async function memory(cluster: BenchCluster, shards: number): Promise<Record<str
   };
 }
 
-/** What more shards cost, beside the fewest. */
+/** Reports the cost of additional shards relative to the baseline shard count. */
 function conclude(report: Report, options: Options): void {
   const [fewest, most] = [Math.min(...options.idle), Math.max(...options.idle)];
   if (most > fewest) {

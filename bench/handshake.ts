@@ -20,7 +20,7 @@ const specs = {
   runs: { kind: 'integer', about: 'runs', default: 5, min: 1, max: 1_000 },
 } as const;
 
-/** `npm run bench -- handshake --outstanding 1,100`: how long TLS handshakes hold up an event loop. */
+/** `npm run bench -- handshake --outstanding 1,100` measures how long TLS handshakes block the event loop. */
 export const run = workload('handshake', specs, async ({ connections, outstanding, runs }, report) => {
   const directory = await mkdtemp(join(tmpdir(), 'certificates-'));
   await writeCertificates({ directory, hosts: loopbackNames, users: ['ada'], days: 1 });
@@ -52,7 +52,7 @@ export const run = workload('handshake', specs, async ({ connections, outstandin
   child.disconnect();
 });
 
-/** Resolves once the port has answered. It closes connections when too many come, and these come again. */
+/** Resolves once the server has responded. Reconnects if the server closes the connection under overload. */
 async function connect(address: string, dialler: TlsDialler): Promise<void> {
   let isAnswered = false;
   while (!isAnswered) {

@@ -10,7 +10,10 @@ const specs = {
   runs: { kind: 'integer', about: 'starts of a cluster', default: 9, min: 1, max: 1_000 },
 } as const;
 
-/** `npm run bench -- install`: packages on disk with all that they need; the start of a cluster in a test. */
+/**
+ * `npm run bench -- install` measures the installed size of the packages, including their dependencies, and
+ * the startup time of a test cluster.
+ */
 export const run = workload('install', specs, ({ runs }, report) => {
   const part = join(packageRoot, 'dist/bench/support/parts/test_cluster_process.js');
   for (let run = 0; run < runs; run++) {

@@ -1,4 +1,7 @@
 import { comparison } from './support/peers/key_value.js';
 
-/** `npm run bench -- lease`: puts that expire; in etcd each takes a lease of its own. Otherwise as `put`. */
+/**
+ * `npm run bench -- lease` measures puts with a TTL. In etcd, each put is granted its own lease. It has the
+ * options of `put`.
+ */
 export const run = comparison('lease', (target, key, value) => target.putBriefly(key, value));

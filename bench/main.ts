@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { UsageError, type Workload } from './support/workload.js';
 
 /**
- * Benchmarks: `npm run bench -- WORKLOAD [options]`. Every workload prints the machine's shape, medians with
- * their spread over runs, and a ratio against something measured beside it in the same run.
- * Speed is measured here and never asserted in tests. TMPDIR chooses the disk.
+ * The entry point of the benchmarks: `npm run bench -- WORKLOAD [options]`. A workload prints a description
+ * of the machine, the median and range of each figure, and ratios to a baseline measured in the same run.
+ * Performance is measured here and never asserted in tests. Set TMPDIR to choose the disk.
  */
 const workloads: Readonly<Record<string, string>> = {
   put: 'durable puts through a local cluster',
@@ -45,20 +45,20 @@ if (!Object.hasOwn(workloads, name)) {
   process.exit(2);
 }
 
-/** All that is temporary lies below one directory, so that nothing is left, whatever is interrupted. */
+/** All temporary files go into one directory, so that an interrupted run can remove them all. */
 const temporary = mkdtempSync(join(tmpdir(), 'skerry-bench-'));
 process.env['TMPDIR'] = temporary;
 const remove = (): void => rmSync(temporary, { recursive: true, force: true, maxRetries: 20, retryDelay: 50 });
 for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   process.once(signal, () => {
-    // Last of all that is done at the exit: the servers are killed before.
+    // Registered last, so that it runs after the exit handlers that kill the servers.
     process.once('exit', remove);
     process.exit(signal === 'SIGINT' ? 130 : 143);
   });
 }
 
 try {
-  // Each has a file of its name.
+  // Each workload is in the file of the same name.
   const { run } = (await import(`./${name.replace('-', '_')}.js`)) as { readonly run: Workload };
   await run(args);
 } catch (error) {

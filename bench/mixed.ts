@@ -17,9 +17,9 @@ const specs = {
 } as const;
 
 /**
- * YCSB's core workloads: `npm run bench -- mixed --workloads ABCDEF`. A record is one value of --value bytes
- * (YCSB's ten fields of 100 bytes by default); the keyspace is partitioned by range, which scans need. Reads
- * and scans are linearizable.
+ * `npm run bench -- mixed --workloads ABCDEF` runs the YCSB core workloads. A record is one value of --value
+ * bytes; the default corresponds to YCSB's ten fields of 100 bytes. The keyspace is ordered, because scans
+ * require it. Reads and scans are linearizable.
  */
 export const run = workload('mixed', specs, async (options, report) => {
   const { clients, seconds, runs, value: valueBytes } = options;

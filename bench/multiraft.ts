@@ -15,17 +15,19 @@ const specs = {
   runs: { kind: 'integer', about: 'runs of each', default: 7, min: 1, max: 1_000 },
 } as const;
 
-/** Ticks of one run over idle groups. */
+/** The number of ticks in one run with idle groups. */
 const ticks = 20;
 
 /**
- * The multi-group host without disks and sockets: `npm run bench -- multiraft`.
+ * `npm run bench -- multiraft` measures the Multi-Raft host without disk or network I/O.
  *
- * Three hosts share this process: real turns, transports, logs and codecs over links, disks and engines in
- * memory. `clients` proposals are outstanding over `groups` groups, a new one for each that is answered. CPU
- * is that of all three hosts. Then the same hosts with `idle` groups that have nothing to do: the ticker's
- * walk alone, a whole tick with all that follows from it, and, under node --expose-gc with --seconds 0, the
- * heap that a replica takes.
+ * Three hosts run in this process. Their turns, transports, logs and codecs are real, but the network, disks
+ * and engines are in memory. A closed loop keeps `clients` proposals in flight across `groups` groups. The
+ * CPU time is the total of all three hosts.
+ *
+ * A second phase starts hosts with `idle` idle groups. It measures the ticker's pass over the groups, a
+ * complete tick including the work it triggers, and the heap per replica. The heap figure needs `node
+ * --expose-gc` and `--seconds 0`.
  */
 export const run = workload('multiraft', specs, async (options, report) => {
   const { clients, groups, idle, runs, seconds } = options;
@@ -78,7 +80,7 @@ async function proposals(
     };
     for (let i = 0; i < clients; i++) propose(must(leaders[i % leaders.length], 'leader'));
   });
-  // The hosts' clocks go on under load, as they do on a store.
+  // Keep ticking under load, as a store does.
   const ticker = setInterval(() => trio.tickOnly(), 100);
   await ended;
   clearInterval(ticker);
@@ -101,7 +103,7 @@ async function idleTicks(trio: HostTrio): Promise<Figures> {
   return { 'the walk, CPU ms': walkMs / ticks, 'with heartbeats, CPU ms': wholeMs / ticks };
 }
 
-/** NaN: run with --expose-gc to see it. */
+/** Returns the heap in use after garbage collection, or NaN without --expose-gc. */
 function heapBytes(): number {
   if (globalThis.gc === undefined) return NaN;
   globalThis.gc();

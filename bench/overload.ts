@@ -22,10 +22,10 @@ const expired = 'skerry_deadlines_expired_total';
 const keyCount = 100_000;
 
 /**
- * `npm run bench -- overload`: what puts a cluster sustains in a closed loop, then an open loop at --factor
- * times that, from several clients, as callers behave that do not wait for each other. Throughput must not
- * collapse, the latency of what is answered must stay bounded, and the rest must be refused instead of
- * queued. Latency counts from when an operation was due.
+ * `npm run bench -- overload` first measures the sustainable put rate in a closed loop. Several clients then
+ * offer --factor times that rate in an open loop, like independent callers. Throughput must not collapse, the
+ * latency of successful requests must stay bounded, and the excess must be rejected instead of queued.
+ * Latency is measured from each operation's scheduled start.
  */
 export const run = workload('overload', specs, async (options, report) => {
   await using cluster = await BenchCluster.start();

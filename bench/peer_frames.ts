@@ -12,8 +12,8 @@ const specs = {
 } as const;
 
 /**
- * Frames between two hosts in two processes on loopback, one frame per turn and direction: what a frame costs
- * apart from what is in it. `npm run bench -- peer-frames --bytes 4096 --outstanding 8`
+ * `npm run bench -- peer-frames --bytes 4096 --outstanding 8` measures the transport's overhead per frame.
+ * Two hosts in separate processes exchange frames over loopback, one frame per turn in each direction.
  */
 export const run = workload('peer-frames', specs, async ({ outstanding, bytes, seconds, runs }, report) => {
   const child = fork(new URL('./support/parts/peer_frames_answerer.js', import.meta.url));

@@ -19,21 +19,21 @@ const specs = {
 const stores = 10;
 
 /**
- * Placement alone, on virtual time and without I/O: `npm run bench -- placement`.
+ * `npm run bench -- placement` measures the placement service in isolation, on virtual time and without I/O.
  *
- * Decisions: CPU time of one tick and one round of the schedulers, together, in a cluster on ten stores while
- * it is at rest and while an eleventh store is filled. Heartbeats: shard reports, decoded from bytes as they
- * come, and what holding them and their descriptors takes. What the decisions lead to: `npm run sim --
- * placement`.
+ * "Decisions" is the CPU time of one tick plus one scheduler round in a cluster of ten stores, both when it
+ * is balanced and while an eleventh store is being filled. "Heartbeats" is the CPU time to decode and process
+ * shard reports, and the memory needed for them and the shard descriptors. To evaluate the quality of the
+ * decisions, use `npm run sim -- placement`.
  */
 export const run = workload('placement', specs, ({ shards, rounds, heartbeats }, report) => {
   const costsMs: number[] = [];
-  // CPU time, not time by the clock: on a shared machine the clock also counts what others do.
+  // Use CPU time, because on a shared machine wall-clock time includes other processes.
   const timed = (what: 'tick' | 'round', decide: () => void): void => {
     const startMs = ownCpuMs();
     decide();
     const ms = ownCpuMs() - startMs;
-    // A round follows the tick of the same moment.
+    // A scheduler round is added to the tick that directly precedes it.
     if (what === 'round') costsMs[costsMs.length - 1] = (costsMs.at(-1) ?? 0) + ms;
     else costsMs.push(ms);
   };
@@ -41,7 +41,7 @@ export const run = workload('placement', specs, ({ shards, rounds, heartbeats },
   const decide = (): Figures => {
     costsMs.length = 0;
     cluster.run(rounds * 2);
-    // Every other tick has a round of the schedulers: those are the long ones.
+    // Only every second tick includes a scheduler round, and those are the expensive ticks.
     const decisions = costsMs.filter((_, i) => i % 2 === 1).sort((a, b) => a - b);
     const at = (share: number): number => must(decisions[Math.floor(decisions.length * share)], 'a decision');
     return { 'CPU p50 ms': at(0.5), 'CPU p99 ms': at(0.99) };

@@ -18,16 +18,16 @@ const populations = ['leaders', 'followers', 'a third leaders'] as const;
 type Population = (typeof populations)[number];
 
 /**
- * The Raft core alone: `npm run bench -- raft-core`.
+ * `npm run bench -- raft-core` measures the Raft core in isolation.
  *
- * Entries: three RawNodes in this process with logs in memory, the settings and the send policy of a store,
- * async storage writes that are done at once. A round is N proposals on the leader and then Readys and
- * messages until none is left. Beside it, in the same run, the same entries are made and appended to three
- * plain arrays and nothing else.
+ * The entry benchmark runs three RawNodes in this process, with in-memory logs, a store's settings and send
+ * policy, and asynchronous storage writes that complete immediately. A round makes N proposals on the leader,
+ * then processes Readys and messages until none remain. As a baseline, the same run creates the same entries
+ * and only appends them to three plain arrays.
  *
- * Ticks: groups of three replicas that have nothing to do and do not hibernate; one tick of N replicas as the
- * host's ticker does it. `due` are the ticks in which leaders make their heartbeats, the others are not. CPU
- * time, because on a shared machine the clock also counts what others do.
+ * The tick benchmark uses idle groups of three replicas that do not hibernate, and ticks N replicas as the
+ * host's ticker does. Ticks in which leaders send heartbeats (`due`) are reported separately. It measures CPU
+ * time, because on a shared machine wall-clock time includes other processes.
  */
 export const run = workload('raft-core', specs, ({ value, groups, seconds, runs }, report) => {
   const payloads = Array.from({ length: 1024 }, (_, i) => Buffer.alloc(value, i));
@@ -64,7 +64,7 @@ function entryRun(group: RaftGroup, payloads: readonly Buffer[], batch: number, 
   };
 }
 
-/** Rounds for some seconds; their entries are applied on all replicas by the end of the time counted. */
+/** Runs rounds for `seconds`. The elapsed time includes applying all entries on all replicas. */
 function roundsFor(
   group: RaftGroup,
   payloads: readonly Buffer[],
@@ -85,7 +85,7 @@ function roundsFor(
   return { rounds, elapsedSeconds };
 }
 
-/** What no replication can beat: entries are appended to three arrays, which are cut back as logs are. */
+/** An upper bound for replication: appends entries to three arrays, which are truncated like logs. */
 function plainEntriesPerSecond(payloads: readonly Buffer[], batch: number, seconds: number): number {
   const logs: Entry[][] = [[], [], []];
   const roundsPerLook = Math.ceil(4096 / batch);
@@ -105,7 +105,7 @@ function plainEntriesPerSecond(payloads: readonly Buffer[], batch: number, secon
   return index / ((performance.now() - start) / 1000);
 }
 
-/** Groups that stay idle, in step with each other. */
+/** Idle groups whose heartbeats all fall on the same tick. */
 class IdleGroups {
   private readonly groups: readonly RaftGroup[];
   private readonly every: readonly RawNode[];
@@ -113,8 +113,8 @@ class IdleGroups {
   constructor(count: number) {
     this.groups = Array.from({ length: count }, (_, i) => new RaftGroup(i));
     this.every = this.groups.flatMap((group) => group.nodes);
-    // Spreads the leaders' quorum checks over ticks, as they are on a store, and keeps heartbeats in one
-    // tick.
+    // Spread the leaders' quorum checks over different ticks, as on a store, but keep all heartbeats on the
+    // same tick.
     this.groups.forEach((group, i) => {
       for (let n = i % (electionTicks / heartbeatTicks); n > 0; n--) {
         for (let t = 0; t < heartbeatTicks; t++) for (const node of group.nodes) node.tick();
@@ -123,7 +123,7 @@ class IdleGroups {
     });
   }
 
-  /** One replica of each group. */
+  /** Returns one replica of each group. */
   replicas(population: Population): RawNode[] {
     return this.groups.map((group, i) => {
       const leads = population === 'leaders' || (population === 'a third leaders' && i % 3 === 0);
@@ -131,7 +131,9 @@ class IdleGroups {
     });
   }
 
-  /** Ticks everything, these replicas first and timed. Heartbeats are sent and answered untimed. */
+  /**
+   * Ticks all replicas, but times only those in `timed`. Delivering heartbeats and responses is not timed.
+   */
   run(timed: readonly RawNode[], ticks: number): Figures {
     const chosen = new Set(timed);
     const rest = this.every.filter((node) => !chosen.has(node));
@@ -151,7 +153,7 @@ class IdleGroups {
   }
 }
 
-/** As src/multiraft/multiraft.ts does it. Returns how many replicas have something to do. */
+/** Ticks the nodes as src/multiraft/multiraft.ts does. Returns the number of replicas with pending work. */
 function tickAsHost(nodes: readonly RawNode[]): number {
   let dirty = 0;
   for (const node of nodes) if (node.tick() && node.hasReady()) dirty++;

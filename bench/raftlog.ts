@@ -24,13 +24,14 @@ const specs = {
 } as const;
 type Options = OptionsOf<typeof specs>;
 
-/** Written before anything is measured: then the log goes round over recycled segments, as a store's does. */
+/** The bytes written before measuring, so that the log reuses recycled segments as it does on a store. */
 const warmUpBytes = 256 * 2 ** 20;
 const openGroups = 10_000;
 
 /**
- * The Raft log alone: `npm run bench -- raftlog`. In each run the log and its peers have their turns, so that
- * a noisy machine disturbs all of them. `--open-mib 0` leaves the opening out, 64 is a quick one.
+ * `npm run bench -- raftlog` measures the Raft log in isolation. Each run measures the log and its baselines
+ * in sequence, so that machine noise affects all of them. `--open-mib 0` skips the measurement of opening a
+ * log, and `--open-mib 64` makes it quick.
  */
 export const run = workload('raftlog', specs, async (options, report) => {
   const directory = await mkdtemp(join(tmpdir(), 'raftlog-'));
@@ -51,7 +52,7 @@ export const run = workload('raftlog', specs, async (options, report) => {
   if (bytes > 0) await measureOpening(options, bytes, (figures) => report.add('opening', figures));
 });
 
-/** Positions of the groups that the load runs over. */
+/** Generates log records and tracks the last index of each group. */
 class Load {
   private readonly last = new Map<number, number>();
   private readonly data: Buffer;
@@ -72,7 +73,7 @@ class Load {
     return records;
   }
 
-  /** One turn's records: `count` entries spread over groups, the way a busy store makes them. */
+  /** Returns the records of one turn: `count` entries spread over the groups, as on a busy store. */
   turn(count: number): LogRecord[] {
     const records: LogRecord[] = [];
     const perGroup = Math.ceil(count / this.groups);
@@ -89,7 +90,7 @@ class Load {
     return records;
   }
 
-  /** Compactions that keep about `keep` entries of each group. */
+  /** Returns compaction records that keep about `keep` entries of each group. */
   compactions(keep: number): LogRecord[] {
     const records: LogRecord[] = [];
     for (const [groupId, index] of this.last) {
@@ -99,7 +100,10 @@ class Load {
   }
 }
 
-/** The log, a file that is written and synced, and RocksDB. CPU is that of the log without making records. */
+/**
+ * Compares the log with raw synced file writes and with RocksDB. The CPU figures are those of the log and
+ * exclude generating the records.
+ */
 async function beside(
   log: RaftLog,
   load: Load,
@@ -142,7 +146,7 @@ async function beside(
   };
 }
 
-/** CPU that making an entry's record takes, microseconds. */
+/** Returns the CPU time needed to generate the record of one entry, in microseconds. */
 function makingUsPerEntry(options: Options, count: number): number {
   const load = new Load(options);
   load.create();
@@ -164,7 +168,7 @@ function open(directory: string): Promise<RaftLog> {
   });
 }
 
-/** The pages may be in the page cache: it measures the work. */
+/** Measures opening a log. The files may be in the page cache, so this reflects CPU work, not disk speed. */
 async function measureOpening(options: Options, bytes: number, tell: (figures: Figures) => void): Promise<void> {
   const directory = await mkdtemp(join(tmpdir(), 'raftlog-'));
   const log = await open(directory);

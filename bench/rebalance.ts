@@ -15,10 +15,10 @@ const specs = {
 } as const;
 
 /**
- * `npm run bench -- rebalance --shards 3000`: three stores and their shards take writes at a low rate; a
- * fourth store comes, and when nothing moves any more the first is drained. How long each takes, how even
- * replicas and leaders are then, how many replicas were made beside the fewest that lead to the same end, and
- * what the writers saw.
+ * `npm run bench -- rebalance --shards 3000` adds a fourth store to a cluster under a light write load, waits
+ * for rebalancing to finish, and then drains the first store. For each step it reports the duration, the
+ * resulting balance of replicas and leaders, the number of replica moves compared with the minimum needed,
+ * and the latency and errors of the writes.
  */
 export const run = workload('rebalance', specs, async (options, report) => {
   await using cluster = await BenchCluster.start();
@@ -32,7 +32,7 @@ export const run = workload('rebalance', specs, async (options, report) => {
   });
 });
 
-/** Puts go on from before the change until nothing moves any more. */
+/** Changes the cluster, with puts running from before the change until rebalancing has finished. */
 async function change(
   cluster: BenchCluster,
   admin: AdminClient,
@@ -65,16 +65,16 @@ async function change(
 }
 
 /**
- * Waits until no operator has run for a while: longer than a shard rests after a transfer and a scheduler
- * between two looks. Resolves to when the last one was seen to run, as performance.now() tells the time.
- * @throws Error when there is no end to it
+ * Waits until no operator has run for longer than both a shard's cooldown after a transfer and the scheduler
+ * interval. Returns the value of performance.now() when an operator was last seen running.
+ * @throws Error if rebalancing does not finish in time
  */
 async function untilPlacementRests(cluster: LocalCluster): Promise<number> {
   const startMs = performance.now();
   let busyMs = startMs;
   for (;;) {
     const nowMs = performance.now();
-    // Only the leader has any.
+    // Only the placement leader runs operators.
     const pages = await Promise.all(cluster.placements.map((member) => scrape(member.ready.metrics ?? '')));
     const running = pages.reduce((sum, page) => sum + (page.get('skerry_placement_operators_running') ?? 0), 0);
     if (running > 0) busyMs = nowMs;
@@ -87,17 +87,17 @@ async function untilPlacementRests(cluster: LocalCluster): Promise<number> {
 interface Held {
   readonly stores: readonly number[];
   readonly leader: number;
-  /** Grows by one with each change of the shard's configuration. */
+  /** Increases by one with each configuration change of the shard. */
   readonly confVer: number;
 }
 
-/** Changes of configuration of a move: a learner comes, a joint change begins, and ends. */
+/** A move takes three configuration changes: add a learner, enter the joint configuration, and leave it. */
 const changesPerMove = 3;
 
-/** Where the replicas and leaders of the keyspace are at one moment. */
+/** A snapshot of the locations of the keyspace's replicas and leaders. */
 class ReplicaMap {
   private readonly shards: ReadonlyMap<number, Held>;
-  /** Stores that should have a share. */
+  /** The stores that should hold a share of the replicas. */
   private readonly stores: readonly number[];
 
   private constructor(shards: ReadonlyMap<number, Held>, stores: readonly number[]) {
@@ -105,7 +105,7 @@ class ReplicaMap {
     this.stores = stores;
   }
 
-  /** @throws Error while a shard is on its way: what is counted here is counted at rest */
+  /** @throws Error if a shard is being moved, because the counts are valid only in a stable cluster */
   static async read(admin: AdminClient): Promise<ReplicaMap> {
     const shards = new Map<number, Held>();
     for await (const { route } of admin.listShards(keyspace)) {
@@ -121,7 +121,7 @@ class ReplicaMap {
     );
   }
 
-  /** What happened between two moments, and how even the later one is. */
+  /** Reports the moves since `before` and the balance of this snapshot. */
   changesSince(before: ReplicaMap): Record<string, number> {
     let moves = 0;
     let twice = 0;

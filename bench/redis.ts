@@ -17,7 +17,7 @@ const shapes = [
   { clients: 50, pipeline: 16 },
 ] as const;
 
-/** Servers that take the same load. */
+/** One of the systems under comparison. */
 interface Side {
   readonly name: string;
   readonly port: number;
@@ -26,8 +26,8 @@ interface Side {
 }
 
 /**
- * `npm run bench -- redis`: what redis-benchmark measures at three stores, and at one Redis that syncs each
- * write before it answers, in turns. The servers and redis-benchmark share the machine.
+ * `npm run bench -- redis` runs redis-benchmark alternately against three stores and against a single Redis
+ * server that syncs each write before replying. The servers and redis-benchmark share the machine.
  */
 export const run = workload('redis', specs, async ({ requests, value: valueBytes, keys, runs }, report) => {
   await using redis = await RedisServerProcess.start();
@@ -43,7 +43,7 @@ export const run = workload('redis', specs, async ({ requests, value: valueBytes
     for (const { clients, pipeline } of shapes) {
       const load = { command, clients, pipeline, requests, valueBytes, keys };
       const what = `${command}, ${clients} clients${pipeline > 1 ? `, pipelines of ${pipeline}` : ''}`;
-      // The first turn warms up.
+      // The first round warms up.
       for (let turn = 0; turn <= runs; turn++) {
         for (const side of sides) {
           const figures = await measure(side, load);

@@ -10,11 +10,11 @@ import { fillPage, result, type Result } from './support/page.js';
 import { etcdOnPath } from './support/peers/etcd_target.js';
 
 /**
- * `npm run bench -- report`: makes docs/benchmarks.md anew. It runs the workloads below, one after the other,
- * and fills the template beside this file (report.md), which has the words that people write.
+ * `npm run bench -- report` regenerates docs/benchmarks.md. It runs the workloads below in sequence and
+ * inserts their results into the template bench/report.md, which holds the page's text.
  *
- * `--measure put,get` runs only these again and takes the others' results of last time; `--measure none` only
- * fills the template.
+ * `--measure put,get` reruns only those workloads and reuses the previous results of the others. `--measure
+ * none` only fills in the template.
  */
 const workloads: Readonly<Record<string, string>> = {
   put: 'put --clients 1,64,256,1024 --runs 6',
@@ -29,7 +29,7 @@ const workloads: Readonly<Record<string, string>> = {
   atomic: 'atomic --runs 6',
   atomicAlone: 'atomic --clients 1 --runs 6',
   backup: 'backup --runs 4',
-  // etcd takes fewer changes a second.
+  // Use a lower rate, which etcd can sustain.
   watchBeside: 'watch --runs 3 --rate 1000 --idle 1',
 };
 
@@ -69,7 +69,7 @@ function namesOf(measure: string): string[] {
   return names;
 }
 
-/** In a process of its own, as by hand. One that fails is missing on the page, and the others go on. */
+/** Runs a workload in its own process. If it fails, the page omits its results and the others still run. */
 async function measure(name: string, workload: string): Promise<void> {
   const file = resultFile(name);
   rmSync(file, { force: true });

@@ -9,8 +9,8 @@ const specs = {
 } as const;
 
 /**
- * `npm run bench -- restart --shards 10000`: kill -9 of a store with so many shards, and its start. How long
- * until it says that it serves, and until its replicas have caught up and hibernate.
+ * `npm run bench -- restart --shards 10000` kills (SIGKILL) a store with that many shards and restarts it. It
+ * reports the time until the store is ready, and until its replicas have caught up and hibernate.
  */
 export const run = workload('restart', specs, async ({ shards, runs }, report) => {
   await using cluster = await BenchCluster.start();

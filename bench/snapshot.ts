@@ -16,11 +16,11 @@ const specs = {
 } as const;
 
 /**
- * A shard's snapshot from one process to another on loopback, without a rate limit: consistent view, rows,
- * chunks, stream, staged file with its sync, installation into an empty engine with its syncs. Beside it, in
- * every round, the same number of bytes in chunks of the same size through a bare socket between the same
- * processes, received and thrown away. "blocked" is the longest delay of an event loop in a
- * round, "memory" the highest resident size during it.
+ * Measures the transfer of a shard snapshot between two processes over loopback, without a rate limit. This
+ * covers opening a consistent view, packing rows into chunks, streaming them, writing and syncing the staged
+ * file, and installing it durably into an empty engine. As a baseline, every round sends the same number of
+ * bytes in chunks of the same size over a plain socket, and the receiver discards them. "blocked" is the
+ * longest event loop delay in a round, and "memory" is the peak resident size.
  */
 export const run = workload('snapshot', specs, async ({ rounds, mib, value: valueBytes }, report) => {
   const directory = mkdtempSync(join(tmpdir(), 'snapshot-'));
@@ -78,10 +78,10 @@ async function measured(work: () => Promise<SenderAnswer>) {
 
 type Ask = (request: SenderRequest) => Promise<SenderAnswer>;
 
-/** Questions to the sending process, which has the shard. They fail if it ends. */
+/** Returns a function that sends a request to the sender process. Requests fail if that process exits. */
 function askerOf(child: ChildProcess): Ask {
   const ended = once(child, 'exit').then(([code]) => Promise.reject(new Error(`the sender ended with code ${code}`)));
-  // At the end it may.
+  // The sender is expected to exit when the benchmark ends.
   ended.catch(() => undefined);
   return async (request) => {
     child.send(request);

@@ -28,14 +28,14 @@ const specs = {
 const mib = 2 ** 20;
 
 /**
- * `npm run bench -- soak --minutes 15`: half puts, half gets at a share of what the cluster sustains. The
- * report has latency and memory per window, and for each process what resident memory, heap and disk grow by
- * per minute, from the end of the first third on: before that caches and logs fill. With `--changes 20`
- * shards are split, moved and merged meanwhile, and stores killed.
+ * `npm run bench -- soak --minutes 15` runs half puts and half gets at a fraction of the sustainable rate. It
+ * reports latency and memory per window, and the growth per minute of resident memory, heap and disk usage.
+ * Growth excludes the first third of the run, during which caches and logs fill. `--changes 20` also splits,
+ * moves and merges shards and kills stores during the run.
  */
 export const run = workload('soak', specs, async (options, report) => {
   await using cluster = await BenchCluster.start();
-  // Somewhere for replicas to move.
+  // Add a store that replicas can move to.
   if (options.changes > 0) await cluster.local.addStore();
   await cluster.createKeyspace({ shards: options.shards });
   const client = await cluster.connect();
@@ -68,7 +68,7 @@ export const run = workload('soak', specs, async (options, report) => {
   if (changes !== null) report.note(`changes of the cluster: ${JSON.stringify(await changes)}`);
 });
 
-/** What is watched of each server's metrics, and its name in the report. */
+/** The metrics sampled from each server, with their names in the report. */
 const watched: readonly (readonly [metric: string, what: string])[] = [
   ['nodejs_heap_size_used_bytes', 'heap'],
   ['nodejs_external_memory_bytes', 'outside heap'],
@@ -76,9 +76,9 @@ const watched: readonly (readonly [metric: string, what: string])[] = [
   ['skerry_value_cache_bytes', 'value cache'],
 ];
 
-/** Memory of each process and disk of all servers while a load runs. */
+/** Tracks the memory of each process and the total disk usage of the servers during a load. */
 class Growth {
-  /** The last look, MiB by name. */
+  /** The most recent sample, in MiB by name. */
   latest: Record<string, number> = {};
   readonly #cluster: BenchCluster;
   readonly #startMs = performance.now();
@@ -88,18 +88,18 @@ class Growth {
     this.#cluster = cluster;
   }
 
-  /** Looks again and again until the signal. */
+  /** Takes a sample every `everyMs` until the signal is aborted. */
   async watch(everyMs: number, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
       const figures = await this.#look();
       for (const [name, value] of Object.entries(figures)) this.#trend(name).add(this.#minute, value);
-      // A store that is down tells nothing: its last figures stay.
+      // A store that is down reports nothing, so keep its previous figures.
       this.latest = { ...this.latest, ...figures };
       await pause(everyMs);
     }
   }
 
-  /** One line for each figure. */
+  /** Adds one line per figure to the report. */
   tell(report: Report): void {
     const fromMinute = this.#minute / 3;
     for (const [name, trend] of this.#trends) {
@@ -153,12 +153,12 @@ async function figuresOfServer(name: string, { ready, pid }: ServerProcess): Pro
   return figures;
 }
 
-/** Bytes of all files below a directory. */
+/** Returns the total size of all files under a directory, in bytes. */
 function treeBytes(directory: string): number {
   let bytes = 0;
   for (const entry of readdirSync(directory, { withFileTypes: true })) {
     const path = join(directory, entry.name);
-    // A file may be deleted between the listing and this.
+    // The file may have been deleted since the directory was listed.
     bytes += entry.isDirectory() ? treeBytes(path) : (statSync(path, { throwIfNoEntry: false })?.size ?? 0);
   }
   return bytes;

@@ -20,16 +20,16 @@ const specs = {
 type Options = OptionsOf<typeof specs>;
 
 /**
- * `npm run bench -- watch --rate 5000 --watchers 1000 --idle 10000`: how far changes come behind the
- * acknowledgement of their write, to one watcher of a prefix and to the last of many watchers of one key; and
- * what idle watches of single keys cost the store that has them all. Everything shares the machine, and this
- * process has the writer and all watchers. `--peer etcd` takes turns with etcd under the same load; it takes
- * fewer puts a second, so lower the rate.
+ * `npm run bench -- watch --rate 5000 --watchers 1000 --idle 10000` measures the delay from the
+ * acknowledgement of a write to the delivery of its event, both for one watcher of a prefix and for the last
+ * of many watchers of one key. It also measures the CPU cost of idle single-key watches on the store that
+ * serves them. All processes share the machine, and this process runs the writer and all watchers. `--peer
+ * etcd` alternates with etcd under the same load. etcd sustains fewer puts per second, so lower the rate.
  */
 export const run = workload('watch', specs, async (options, report) => {
   await using peer = options.peer === 'etcd' ? await startEtcdTarget() : null;
   await using cluster = await BenchCluster.start();
-  // All that is idle lies in the first of two shards, and so with one leader.
+  // All idle watches are on the first of two shards, so one leader serves them.
   await cluster.createKeyspace({ splitKeys: ['m'] });
   const [writer, reader] = [await cluster.connect(), await cluster.connect()];
   const own = targetOf(writer, reader);
@@ -51,7 +51,7 @@ function targetOf(writer: SkerryClient, reader: SkerryClient): Watched {
     put: (key, value) => writer.set(key, value),
     watch: async (key, isPrefix, told) => {
       const changes = reader.watch(isPrefix ? { prefix: key } : key);
-      // What is there already: one list of a key, lists of a range until an empty one.
+      // Skip the initial state, which is one list for a key, or all lists up to an empty one for a range.
       while (((await changes.next()).value ?? []).length > 0 && isPrefix);
       void (async () => {
         for await (const list of changes) for (const one of list) if (one.type === 'set') told(one.value.toString());
@@ -70,7 +70,10 @@ function delays(histogram: Histogram): Record<string, number> {
   };
 }
 
-/** Writes at a steady rate. What is told before its answer came counts as 1 microsecond behind it. */
+/**
+ * Writes at a steady rate. An event that arrives before its write's response counts as a delay of 1
+ * microsecond.
+ */
 async function followPrefix(
   target: Watched,
   { rate, keys, seconds, warmup }: Options,
@@ -96,7 +99,7 @@ async function followPrefix(
   return { ...delays(behind), 'merged %': 100 * (1 - told.size / driven.done), ...figuresOf(driven, 'changes') };
 }
 
-/** From each answer until the last watcher knows. */
+/** Measures the time from each write's response until the last watcher has received the event. */
 async function tellMany(target: Watched, { watchers, changes }: Options): Promise<Record<string, number>> {
   await target.put('one', Buffer.from('0'));
   let knowing = 0;
@@ -120,7 +123,7 @@ async function tellMany(target: Watched, { watchers, changes }: Options): Promis
   return delays(behind);
 }
 
-/** The CPU of the busiest store with idle watches, and without. */
+/** Measures the CPU use of the busiest store with and without idle watches. */
 async function rest(
   cluster: BenchCluster,
   reader: SkerryClient,

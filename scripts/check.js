@@ -1,4 +1,4 @@
-// Everything that is checked without running the code: format, lint, types, protos, generated code.
+// Runs the static checks: formatting, protos, types, lint, packaging and generated code.
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -13,7 +13,7 @@ const steps = [
   ['packages', 'npm', ['run', '--silent', 'pack']],
   ...['skerry', 'skerry-client'].flatMap((name) => [
     [`${name} can be installed`, 'npx', ['publint', '--strict', `.build/packages/${name}`]],
-    // There is no CommonJS; docs/client.md says what to do.
+    // The packages are ESM only. docs/client.md explains how to use them from CommonJS.
     [`${name} has its types`, 'npx', ['attw', '--quiet', '--profile', 'esm-only', '--pack', `.build/packages/${name}`]],
   ]),
 ];
@@ -30,7 +30,7 @@ for (const [name, command, args] of steps) {
   report(name, spawnSync(command, args, { stdio: 'inherit' }).status === 0);
 }
 
-// Generated code: make it again beside the committed copy and compare.
+// Regenerate the generated code and compare it with a copy of the existing files.
 const saved = mkdtempSync(join(tmpdir(), 'skerry-gen-'));
 cpSync('src/gen', saved, { recursive: true });
 const generated = spawnSync('npm', ['run', '--silent', 'gen'], { stdio: 'inherit' }).status === 0;

@@ -1,10 +1,10 @@
-// What the build and the packaging know about the files in dist/.
+// Helpers for the files in dist/, shared by the build and packaging scripts.
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 
 export const productFolders = ['src', 'store', 'placement'];
 
-/** The files below these folders, in a stable order. */
+/** Returns the files under these directories, in a stable order. */
 export function filesIn(folders) {
   return folders
     .filter((folder) => existsSync(folder))
@@ -16,13 +16,13 @@ export function filesIn(folders) {
 
 export const compiledProductFiles = () => filesIn(productFolders.map((folder) => join('dist', folder)));
 
-/** The compiler does not remove the output of a deleted source file. */
+/** Detects stale output, because the compiler does not remove the output of a deleted source file. */
 export const hasSource = (file) =>
   ['.ts', '.tsx'].some((end) => existsSync(file.slice('dist/'.length).replace(/(\.d\.ts|\.js|\.js\.map)$/, end)));
 
 /**
- * Removes the private members from a declaration file. TypeScript compares classes that have any by their
- * origin, so it would reject a Kv of the package skerry where a Kv of skerry-client is expected.
+ * Removes the private members from a declaration file. TypeScript compares classes with private members
+ * nominally, so it would reject a Kv from skerry where a Kv from skerry-client is expected.
  */
 export const withoutPrivateMembers = (declarations) =>
   declarations.replace(privateMember, (member, name) =>
@@ -30,6 +30,6 @@ export const withoutPrivateMembers = (declarations) =>
     new RegExp(`\\[['"]${name}['"]\\]`).test(declarations) ? member : '',
   );
 
-/** A private member other than a constructor, with its doc comment. */
+/** Matches a private member other than a constructor, with its doc comment. */
 const privateMember =
   /^(?: +\/\*\*(?:(?!\*\/)[^])*\*\/\r?\n)? +(?:#private|private (?:static |readonly |get |set )*(?!constructor\b)(\w+).*);\r?\n/gm;

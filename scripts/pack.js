@@ -1,9 +1,9 @@
-// Makes the two packages that are published from this tree, as folders and tarballs in .build/packages (or in
-// the directory that is named):
-//   skerry-client   the client with its adapters; it needs no other package
-//   skerry          the client, servers, command line and testing
-// Neither depends on the other. src/base/shared_class.ts lets a program use both. Plain `npm pack` also makes
-// a complete skerry, which differs in that it has source maps and installs the development engine.
+// Builds the two published packages, as directories and tarballs in .build/packages or in the directory given
+// as an argument:
+//   skerry-client   the client and its adapters, without dependencies
+//   skerry          the client, servers, command-line tool and test helpers
+// Neither depends on the other. src/base/shared_class.ts lets a program use both. Plain `npm pack` also
+// builds a complete skerry package, but that one has source maps and installs the development engine.
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
@@ -12,7 +12,7 @@ import { compiledProductFiles, hasSource, withoutPrivateMembers } from './compil
 const out = process.argv[2] ?? '.build/packages';
 const whole = JSON.parse(readFileSync('package.json', 'utf8'));
 const wire = '@bufbuild/protobuf/wire';
-/** The two classes of it that generated code uses are a sixtieth of that package. */
+/** The generated code uses only two classes, a sixtieth of this package, so the client includes a copy. */
 const wireSource = 'node_modules/@bufbuild/protobuf/dist/esm';
 const wireCopy = 'dist/protobuf';
 
@@ -25,7 +25,7 @@ const rewrite = (text, change) =>
   text.replace(specifiers, (match, before, quote, name) => `${before}${quote}${change(name) ?? name}${quote}`);
 const typesOf = (path) => path.replace(/\.js$/, '.d.ts');
 
-/** Every compiled file that these need, also for their types. */
+/** Returns all compiled files that the entry points import transitively, including imports of types. */
 function closure(entries) {
   const found = new Set();
   const visit = (path) => {
@@ -44,11 +44,11 @@ function readCompiled(file) {
   return file.endsWith('.d.ts') ? withoutPrivateMembers(text) : text;
 }
 
-/** A compiled file for the client package, which has no dependencies. */
+/** Reads a compiled file for the client package, which has no dependencies. */
 function readClean(file) {
   const text = readCompiled(file);
   if (!file.startsWith('dist/src/gen/') || !file.endsWith('.d.ts')) return text;
-  // The servers' side of the protocol, in types of grpc-js.
+  // Remove the server-side declarations, which depend on the types of grpc-js.
   return text
     .replace(/^import [^;]*from '@grpc\/grpc-js';\n/m, '')
     .replace(/^import [^;]*from "@grpc\/grpc-js";\n/m, '')
@@ -68,7 +68,7 @@ const toRelative = (from, to) => {
 
 const clientFiles = closure(exported.filter(([name]) => isOfClient(name)).map(([, target]) => entryOf(target)));
 
-/** The pages are in the other package; the example of the README is for both. */
+/** Returns the client's README. It reuses the main README's example and refers to skerry for the docs. */
 function clientReadme(description) {
   const [example] = readFileSync('README.md', 'utf8').match(/^```ts\n.*?^```\n/ms);
   return `# ${clientName}
@@ -107,7 +107,7 @@ function makeClient(directory) {
     sideEffects: false,
     exports: {
       ...Object.fromEntries(exported.filter(([name]) => isOfClient(name))),
-      // The package skerry of the first releases imports these.
+      // Early releases of the skerry package import these paths.
       './internal/*': { types: './dist/*.d.ts', default: './dist/*.js' },
       './package.json': './package.json',
     },
@@ -134,7 +134,7 @@ function makeServers(directory) {
     dependencies,
     // Each production binding installs only on some platforms and versions of Node.js.
     optionalDependencies: bindings,
-    // The development engine is 43 MB, and few want it.
+    // The development engine is optional, because it is 43 MB and few users need it.
     peerDependencies: { ...whole.peerDependencies, rocksdb },
     peerDependenciesMeta: { ...whole.peerDependenciesMeta, rocksdb: { optional: true } },
   };

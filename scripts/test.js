@@ -1,10 +1,10 @@
-// Runs the compiled tests, each file in a process of its own, and closes with one line: N passed, N failed
-// (in tests).
-//   node scripts/test.js            the quick tier: what one runs before each commit
-//   node scripts/test.js --all      everything, the quick tier first
-//   node scripts/test.js --long     only the second tier
-//   node scripts/test.js raft kv    the files of both tiers whose path holds one of the words
-// A file that ends with .long.test.ts belongs to the second tier.
+// Runs each compiled test file in its own process, and ends with a line that counts the tests: N passed, N
+// failed.
+//   node scripts/test.js            the quick tier, to run before each commit
+//   node scripts/test.js --all      both tiers, the quick tier first
+//   node scripts/test.js --long     only the long tier
+//   node scripts/test.js raft kv    the files of both tiers whose path contains one of the words
+// Files whose names end in .long.test.ts form the long tier.
 import { spawn } from 'node:child_process';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,16 +13,16 @@ import { stringify } from 'yaml';
 
 const root = 'dist/test';
 /**
- * A file that takes longer hangs, in seconds. Some install packages, which takes minutes on a busy machine.
- * Tap then says what it waits for; a little later the process is killed.
+ * The timeout per file, in seconds. It is long because some tests install packages, which takes minutes on a
+ * busy machine. On timeout, tap reports what it is waiting for, and the process is killed shortly afterwards.
  */
 const fileSecondsMax = 600;
 const killSecondsMax = fileSecondsMax + 30;
 const slowestShown = 15;
-/** The longest diagnostic of a failure, and the longest output of a file that crashed, in lines. */
+/** The maximum number of lines shown of a failure's diagnostics or of a crashed file's output. */
 const linesShownMax = 40;
 
-/** Compiled test files whose source is still there (a deleted test leaves its old output in dist). */
+/** Returns the compiled test files that still have a source. A deleted test leaves its output in dist. */
 function testFiles() {
   const names = existsSync(root) ? readdirSync(root, { recursive: true }) : [];
   const hasSource = (path) => existsSync(path.replace(/^dist\//, '').replace(/\.js$/, '.ts'));
@@ -41,7 +41,7 @@ function fail(title, details) {
   failures.push(`${title}\n${details.split('\n').slice(0, linesShownMax).join('\n')}`);
 }
 
-/** Counts tests: a subtest with assertions of its own, or a file with assertions outside of any. */
+/** Counts the tests. A test is a subtest with its own assertions, or a file with top-level assertions. */
 function count(parser, path) {
   let assertions = 0;
   let subtestEnds = false;
@@ -51,7 +51,7 @@ function count(parser, path) {
     count(child, [...path, child.name]);
   });
   parser.on('assert', (result) => {
-    // This line only sums up the subtest before it.
+    // This line only summarizes the preceding subtest.
     if (subtestEnds) return void (subtestEnds = false);
     const name = [...path, result.name].join(' > ');
     if (result.skip) return void skips.push(`${name}: ${String(result.skip)}`);
@@ -59,7 +59,8 @@ function count(parser, path) {
     if (!result.ok && !result.todo) wrong.push(`${name}\n${stringify(result.diag ?? {})}`);
   });
   parser.on('complete', ({ failures: all }) => {
-    // A plan that was not kept has no assertion of its own. Of a whole file its process tells more.
+    // A violated plan produces no failed assertion. At file level, the process's exit and output explain
+    // more.
     for (const { tapError } of path.length > 1 ? all : []) if (tapError) wrong.push(String(tapError));
     if (wrong.length > 0) fail(path.join(' > '), wrong.join('\n'));
     else if (assertions > 0) totals.passed++;
@@ -85,7 +86,7 @@ function run(file) {
       clearTimeout(timer);
       const seconds = (performance.now() - begin) / 1000;
       durations.push([seconds, name]);
-      // It failed without a failed test: a crash, a kill, or a text that is not whole.
+      // The file failed without a failed test: it crashed, was killed, or produced incomplete TAP output.
       if ((code !== 0 || !parser.ok) && !failedFiles.has(name)) {
         fail(
           name,
@@ -107,7 +108,7 @@ async function runAll(files, jobs) {
 }
 
 const isLong = (path) => path.endsWith('.long.test.js');
-/** These start servers, and take both cores. */
+/** These tests start servers and use two cores, so they run one at a time. */
 const startsServers = (path) => /^dist\/test\/(cluster|cli|compatibility|examples)\//.test(path);
 
 const words = process.argv.slice(2).filter((word) => !['--all', '--long'].includes(word));

@@ -1,5 +1,6 @@
-// Loaded before each test file. Tap follows every promise, so that it can say to which test an error belongs
-// that nobody awaited. That takes a fifth of the time. Without it such an error still fails the file.
+// Loaded before each test file to disable async hooks. Tap uses them to track every promise, so that it can
+// attribute an unhandled error to a test, and that takes a fifth of the run time. Without them, an unhandled
+// error still fails the file.
 import asyncHooks from 'node:async_hooks';
 import { syncBuiltinESMExports } from 'node:module';
 

@@ -8,10 +8,10 @@ import type { Counters } from './drive.js';
 import { cpuSeconds, ownCpuMs, rssBytes } from './process_meters.js';
 import { scrape } from './prometheus_text.js';
 
-/** The keyspace that benchmarks work in. */
+/** The keyspace that the benchmarks use. */
 export const keyspace = 'bench';
 
-/** Three stores and a placement member in processes of their own, with what a benchmark asks of them. */
+/** Three stores and a placement member in separate processes, with helpers for benchmarks. */
 export class BenchCluster implements AsyncDisposable {
   readonly local: LocalCluster;
   private readonly clients: SkerryClient[] = [];
@@ -20,7 +20,7 @@ export class BenchCluster implements AsyncDisposable {
     this.local = local;
   }
 
-  /** `nodeOptions`: of the stores, beyond NODE_OPTIONS. */
+  /** Starts the cluster. `nodeOptions` is appended to NODE_OPTIONS for the stores. */
   static async start(
     options: { readonly nodeOptions?: string; readonly tls?: boolean; readonly redis?: boolean } = {},
   ): Promise<BenchCluster> {
@@ -38,20 +38,20 @@ export class BenchCluster implements AsyncDisposable {
     console.log(`${initialShards} shards: created in ${((performance.now() - startMs) / 1_000).toFixed(1)} s`);
   }
 
-  /** A client that is closed with the cluster. */
+  /** Connects a client, which is closed when the cluster stops. */
   async connect(options: { readonly timeoutMs?: number; readonly inFlightOps?: number } = {}): Promise<SkerryClient> {
     const client = await SkerryClient.connect({ ...this.local.connection, keyspace, ...options });
     this.clients.push(client);
     return client;
   }
 
-  /** Each server with the name that reports give it. */
+  /** Returns each server with its name in reports. */
   servers(): [string, ServerProcess][] {
     const stores = this.local.stores.map((s, i): [string, ServerProcess] => [`store ${i + 1}`, s]);
     return [...stores, ...this.local.placements.map((s, i): [string, ServerProcess] => [`placement ${i + 1}`, s])];
   }
 
-  /** The metrics pages of the stores that run. */
+  /** Scrapes the metrics of the running stores. */
   storeMetrics(): Promise<Map<string, number>[]> {
     const running = this.local.stores.filter((store) => store.running);
     const { tls } = this.local.connection;
@@ -59,7 +59,10 @@ export class BenchCluster implements AsyncDisposable {
     return Promise.all(running.map((store) => scrape(store.ready.metrics ?? '', files?.current().options)));
   }
 
-  /** CPU seconds of every process, this one too as "client", and the named counters summed over stores. */
+  /**
+   * Returns the CPU seconds of every process (this one is "client") and the named counters summed over all
+   * stores.
+   */
   async counters(...names: string[]): Promise<Counters> {
     const counters = new Map([['CPU client', ownCpuMs() / 1e3]]);
     for (const [name, server] of this.servers()) {
@@ -72,13 +75,13 @@ export class BenchCluster implements AsyncDisposable {
     return counters;
   }
 
-  /** Resident bytes of each process that runs. */
+  /** Returns the resident size of each running server, in bytes. */
   memory(): Record<string, number> {
     const running = this.servers().filter(([, server]) => server.running);
     return Object.fromEntries(running.map(([name, server]) => [name, rssBytes(server.pid)]));
   }
 
-  /** Waits until all replicas hibernate. Returns how long it took, milliseconds. @throws Error */
+  /** Waits until all replicas hibernate and returns the elapsed milliseconds. @throws Error on timeout */
   async untilIdle(): Promise<number> {
     const startMs = performance.now();
     for (;;) {

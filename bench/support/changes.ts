@@ -6,7 +6,7 @@ import { storeDownMs } from './limits.js';
 
 type Change = (cluster: BenchCluster, admin: AdminClient, round: number) => Promise<unknown>;
 
-/** What happens to a cluster under load, in this order, each to another shard or store every time. */
+/** The changes applied to a cluster under load, in order. Each round picks a different shard or store. */
 const changes: Readonly<Record<string, Change>> = {
   splits: async (_, admin, round) => {
     const [shard] = await neighbours(admin, round);
@@ -32,8 +32,8 @@ const changes: Readonly<Record<string, Change>> = {
 };
 
 /**
- * Makes one change after the other until the signal. Returns how many of each were made. One may be refused,
- * since the cluster balances itself meanwhile.
+ * Applies the changes in sequence until the signal is aborted, and returns how many of each kind succeeded. A
+ * change may be rejected, because the cluster is rebalancing at the same time.
  */
 export async function changeAgainAndAgain(
   cluster: BenchCluster,
@@ -55,7 +55,7 @@ export async function changeAgainAndAgain(
   }
 }
 
-/** Two shards side by side, on the same stores if they are to be merged. */
+/** Picks two adjacent shards. With `together`, both are on the same stores, as a merge requires. */
 async function neighbours(admin: AdminClient, round: number, together = false): Promise<readonly [Shard, Shard]> {
   const shards: Shard[] = [];
   for await (const { route } of admin.listShards(keyspace)) if (route?.shard !== undefined) shards.push(route.shard);

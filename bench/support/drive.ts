@@ -1,21 +1,21 @@
 import { openLoopOutstandingMax } from './limits.js';
 import { createHistogram, type Histogram } from 'node:perf_hooks';
 
-/** What a load came to. */
+/** The result of running a load. */
 export interface Driven {
   readonly done: number;
   readonly seconds: number;
-  /** Microseconds of those that succeeded; in an open loop since they were due. */
+  /** The latency of successful operations in microseconds. An open loop measures from the scheduled start. */
   readonly latency: Histogram;
-  /** Failed operations by the error's code. */
+  /** The number of failed operations by error code. */
   readonly errors: ReadonlyMap<string, number>;
-  /** The first failure, for people. */
+  /** The message of the first error. */
   readonly firstError: string | null;
-  /** Operations that were due and could not be begun, because too many were outstanding. Open loops only. */
+  /** The number of operations that an open loop skipped because too many were in flight. */
   readonly skipped: number;
 }
 
-/** Begins an operation; `worker` tells the callers of a closed loop apart. */
+/** Starts an operation. In a closed loop, `worker` identifies the caller. */
 type Operation = (worker: number) => Promise<unknown>;
 
 class Tally {
@@ -48,12 +48,12 @@ class Tally {
   }
 }
 
-/** For a histogram, which takes whole numbers from 1. */
+/** Returns the elapsed microseconds as an integer of at least 1, as histograms require. */
 export function microsecondsSince(startMs: number): number {
   return Math.max(1, Math.round((performance.now() - startMs) * 1000));
 }
 
-/** Calls `step` with each number from 0 on, so many times altogether, with `width` calls under way. */
+/** Calls `step` with each number from 0 to `count` - 1, keeping `width` calls in flight. */
 export async function repeat(count: number, width: number, step: (number: number) => Promise<unknown>): Promise<void> {
   let next = 0;
   const lane = async (): Promise<void> => {
@@ -62,7 +62,7 @@ export async function repeat(count: number, width: number, step: (number: number
   await Promise.all(Array.from({ length: width }, lane));
 }
 
-/** A closed loop: keeps `outstanding` operations under way for some seconds. */
+/** Runs a closed loop, which keeps `outstanding` operations in flight for `seconds`. */
 export async function keepOutstanding(outstanding: number, seconds: number, operation: Operation): Promise<Driven> {
   const tally = new Tally();
   const endMs = performance.now() + seconds * 1000;
@@ -74,13 +74,13 @@ export async function keepOutstanding(outstanding: number, seconds: number, oper
   return tally.finish();
 }
 
-/** How often an open loop begins what is due, milliseconds. */
+/** The interval at which an open loop starts the operations that are due, in milliseconds. */
 const paceMs = 5;
 
 /**
- * An open loop: begins `perSecond` operations a second whether or not earlier ones have ended, as independent
- * callers do. Latency counts from the moment an operation was due, so that a stalled service is not
- * flattered. A signal ends it early.
+ * Runs an open loop, which starts `perSecond` operations per second whether or not earlier ones have
+ * finished, as independent callers do. Latency is measured from each operation's scheduled start, to avoid
+ * coordinated omission. Aborting `signal` stops the loop early.
  */
 export async function keepRate(
   perSecond: number,
@@ -109,7 +109,7 @@ export async function keepRate(
   return tally.finish();
 }
 
-/** Figures of a load, the rate first. */
+/** Returns the figures of a load, starting with its throughput. */
 export function figuresOf(driven: Driven, what: string): Record<string, number> {
   const ms = (percent: number): number => driven.latency.percentile(percent) / 1000;
   const failed = [...driven.errors.values()].reduce((a, b) => a + b, 0);
@@ -123,18 +123,18 @@ export function figuresOf(driven: Driven, what: string): Record<string, number> 
   };
 }
 
-/** Numbers that only grow, by name: CPU seconds per process and sums of the stores' counters. */
+/** Monotonic counters by name: CPU seconds per process, and the stores' counters summed over all stores. */
 export type Counters = ReadonlyMap<string, number>;
 
 interface MeasuredLoad {
   readonly driven: Driven;
   readonly before: Counters;
   readonly after: Counters;
-  /** Those of the load; and CPU, of each process in cores, and of all of them per operation. */
+  /** The figures of the load, the cores used by each process, and the total CPU time per operation. */
   readonly figures: Record<string, number>;
 }
 
-/** Carries a load out. `what`: one of its operations. */
+/** Runs and measures a load. `what` names its operation in the figures, such as "put". */
 export async function measureLoad(
   what: string,
   counters: () => Promise<Counters>,
@@ -156,7 +156,7 @@ export async function measureLoad(
   return { driven, before, after, figures };
 }
 
-/** By how much each counter has grown. */
+/** Returns a function that gives the increase of a counter between two samples. */
 export function growth(before: Counters, after: Counters): (name: string) => number {
   return (name) => (after.get(name) ?? 0) - (before.get(name) ?? 0);
 }

@@ -3,14 +3,14 @@ import { syncBuiltinESMExports } from 'node:module';
 import { isMainThread } from 'node:worker_threads';
 
 /**
- * Loaded into a store by `--import`: a disk whose writes and syncs do not end. SIGUSR2 has those of the event
- * loop held back, the next SIGUSR2 lets them go on, in their order. What holds is only what Node.js asks of
- * its thread pool for the Raft log: the event loop goes on, as it does above a disk that stalls. The engine's
- * files, which a store writes without sync, are not concerned.
+ * Simulates a stalled disk in a store that loads this module with `--import`. SIGUSR2 starts holding back the
+ * main thread's asynchronous writes and syncs, and the next SIGUSR2 releases them in order. This affects only
+ * the calls that the Raft log sends to the Node.js thread pool, so the event loop keeps running, as it does
+ * with a real disk stall. The engine's files, which a store writes without syncing, are not affected.
  */
 type Call = () => void;
 
-/** Standard output and standard error, where the log of the process goes, are no disk. */
+/** Writes to standard output and standard error, which carry the process log, are never held back. */
 const standardFdMax = 2;
 
 if (isMainThread) {

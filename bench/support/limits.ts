@@ -1,22 +1,25 @@
 /** Limits of the benchmarks. */
 
-/** How long an idle cluster may take until all replicas hibernate, milliseconds. */
+/** The timeout for all replicas of an idle cluster to hibernate, in milliseconds. */
 export const settleMsMax = 300_000;
-/** How long a shard may take to become writable after a fault, milliseconds. */
+/** The timeout for a shard to become writable after a fault, in milliseconds. */
 export const writableMsMax = 120_000;
-/** How long a killed store stays down while a load goes on, milliseconds. */
+/** How long a killed store stays down during a load, in milliseconds. */
 export const storeDownMs = 5_000;
-/** Operations that an open loop keeps outstanding per client; more are not begun, and counted. */
+/** The maximum number of operations in flight per client in an open loop. Others are counted as skipped. */
 export const openLoopOutstandingMax = 65_536;
-/** Placement rests when no operator ran for so long, milliseconds: more than a transferred shard rests. */
+/**
+ * Placement counts as idle when no operator has run for this many milliseconds. This exceeds a shard's
+ * cooldown after a transfer.
+ */
 export const placementRestMs = 20_000;
-/** How long a change of stores may take until nothing moves any more, milliseconds. */
+/** The timeout for rebalancing to finish after a store is added or drained, in milliseconds. */
 export const rebalanceMsMax = 3_600_000;
-/** After how long a write that was refused without a hint is tried again, milliseconds. */
+/** The backoff before retrying a write that was rejected without a retry delay, in milliseconds. */
 export const retryMs = 100;
-/** How long a signal may take until it has its effect, milliseconds. */
+/** The time allowed for a signal to be handled, in milliseconds. */
 export const signalMs = 100;
-/** A target is loaded for so long before each of its runs, seconds: others had the machine before it. */
+/** The warm-up before each run, in seconds. A target is idle while the other targets are measured. */
 export const settleSeconds = 0.3;
-/** Lines of docs/benchmarks.md. */
+/** The maximum number of lines in docs/benchmarks.md. */
 export const pageLinesMax = 120;

@@ -2,7 +2,7 @@ import { z } from 'zod';
 import { UsageError } from './workload.js';
 import { showFigure, showSpread, spreadOf } from './report.js';
 
-/** What a page takes from the JSON report of a workload. */
+/** The fields of a workload's JSON report that a page uses. */
 export const result = z.object({
   machine: z.string(),
   commit: z.string(),
@@ -16,17 +16,18 @@ export type Result = z.infer<typeof result>;
 const notRun = 'not run';
 
 /**
- * Fills a page. `{{...}}` in the template stands for something measured; fields are separated by semicolons,
- * and `*` in the name of a group stands for any text:
+ * Fills in a page template. Each `{{...}}` is a placeholder for a measurement. Its fields are separated by
+ * semicolons, and `*` in a group name matches any text:
  *
- *     {{machine}} {{commit}} {{date}} {{load}}       where and when
- *     {{peer}}                                       what ran beside it, with its version
- *     {{command; RUN}}                               the command of a run
- *     {{RUN; GROUP; FIGURE}}                         median and spread
- *     {{ratio; RUN; GROUP; OTHER GROUP; FIGURE}}     median of the ratios, run by run
- *     {{goal; RUN; GROUP; FIGURE; at least 5}}       median, and whether it is met; also: "at most"
+ *     {{machine}} {{commit}} {{date}} {{load}}       where and when the results were measured
+ *     {{peer}}                                       the system used for comparison, with its version
+ *     {{command; RUN}}                               the command line of a run
+ *     {{RUN; GROUP; FIGURE}}                         median and range
+ *     {{ratio; RUN; GROUP; OTHER GROUP; FIGURE}}     median of the per-run ratios
+ *     {{goal; RUN; GROUP; FIGURE; at least 5}}       median, and whether it meets the goal (or "at most")
  *
- * What was not run says so. @throws UsageError when the runs are not of one commit and one machine
+ * A missing result is shown as "not run".
+ * @throws UsageError if the results come from more than one commit or machine
  */
 export function fillPage(template: string, results: ReadonlyMap<string, Result>): string {
   const all = [...results.values()];

@@ -3,24 +3,24 @@ import { cpus, totalmem } from 'node:os';
 import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { GCProfiler, getHeapStatistics } from 'node:v8';
 
-/** Milliseconds of CPU (user and system) that all threads of this process have used. */
+/** Returns the CPU time (user and system) of all threads of this process, in milliseconds. */
 export function ownCpuMs(): number {
   const { user, system } = process.cpuUsage();
   return (user + system) / 1e3;
 }
 
-/** CPU seconds that a process has used, from /proc; NaN where there is no /proc, or no such process. */
+/** Returns the CPU seconds that a process has used, or NaN if /proc or the process does not exist. */
 export function cpuSeconds(pid: number): number {
   const file = `/proc/${pid}/stat`;
   if (!existsSync(file)) return NaN;
   const stat = readFileSync(file, 'utf8');
-  // Fields after the command name, which may hold spaces: utime and stime are the 14th and 15th of all.
+  // Skip the command name, which may contain spaces. utime and stime are fields 14 and 15 of the whole line.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   const ticksPerSecond = 100;
   return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
 }
 
-/** Resident bytes of a process, from /proc; NaN where there is no /proc, or no such process. */
+/** Returns the resident size of a process in bytes, or NaN if /proc or the process does not exist. */
 export function rssBytes(pid: number): number {
   const file = `/proc/${pid}/status`;
   if (!existsSync(file)) return NaN;
@@ -29,31 +29,31 @@ export function rssBytes(pid: number): number {
 
 const mainThread = `/proc/self/task/${process.pid}/schedstat`;
 
-/** Milliseconds of CPU that the event loop's thread has used; of its busy time where there is no /proc. */
+/** Returns the CPU time of the event loop thread in milliseconds, or its busy time if there is no /proc. */
 export function loopCpuMs(): number {
   if (!existsSync(mainThread)) return performance.eventLoopUtilization().active;
   return Number(readFileSync(mainThread, 'utf8').split(' ')[0]) / 1e6;
 }
 
-/** The machine's shape, for the head of a report. */
+/** Describes the machine for the header of a report. */
 export function machineShape(): string {
   const list = cpus();
   return `${list.length} x ${list[0]?.model.trim() ?? 'unknown CPU'}, ${Math.round(totalmem() / 2 ** 30)} GiB, Node ${process.versions.node}, ${process.platform}`;
 }
 
 const resolutionMs = 1;
-/** Reading the resident size takes a millisecond or more of the loop that is watched. */
+/** Sample rarely, because reading the resident size blocks the monitored loop for a millisecond or more. */
 const sampleMs = 200;
 
 export interface Watched {
   readonly blockedMs: number;
   readonly rssMax: number;
-  /** CPU time of all threads, and of the event loop's. */
+  /** The CPU time of all threads. `loopMs` is that of the event loop thread alone. */
   readonly cpuMs: number;
   readonly loopMs: number;
 }
 
-/** Watches this process's event loop and memory from its making until stop(). */
+/** Monitors the event loop and memory of this process from construction until stop(). */
 export class LoopAndMemory {
   private readonly delays: IntervalHistogram = monitorEventLoopDelay({ resolution: resolutionMs });
   private rssMax = process.memoryUsage.rss();
@@ -65,7 +65,7 @@ export class LoopAndMemory {
     this.delays.enable();
   }
 
-  /** blockedMs: the longest time that the loop got to its timers late. */
+  /** Returns the measurements. `blockedMs` is the longest event loop delay. */
   stop(): Watched {
     this.sample();
     clearInterval(this.timer);
@@ -80,7 +80,7 @@ export class LoopAndMemory {
   }
 }
 
-/** Bytes of JavaScript heap that `work` allocates: by how much it grows, and what each collection frees. */
+/** Returns the heap bytes that `work` allocates: the heap growth plus what garbage collections freed. */
 export function allocatedBytes(work: () => void): number {
   const profiler = new GCProfiler();
   profiler.start();

@@ -3,10 +3,10 @@ import { get as getSecurely } from 'node:https';
 import { text } from 'node:stream/consumers';
 import type { SecureContextOptions } from 'node:tls';
 
-/** Reads a /metrics page and sums each metric over its labels. `tls`: certificate and authorities. */
+/** Reads a /metrics page and sums each metric over its labels. `tls` holds the certificate and the CAs. */
 export function scrape(address: string, tls: SecureContextOptions | null = null): Promise<Map<string, number>> {
   return new Promise((resolve, reject) => {
-    // A connection of its own: a store that stood still may have closed the last one.
+    // Use a new connection, because a store that was paused may have closed the previous one.
     const options = { ...tls, agent: false };
     const page = `${address}/metrics`;
     const request = tls === null ? get(`http://${page}`, options) : getSecurely(`https://${page}`, options);

@@ -8,7 +8,7 @@ import type { Database, RocksdbBinding } from '../../src/engine/rocksdb/rocksdb_
 const writeAt = promisify(write);
 const syncFile = promisify(fdatasync);
 
-/** What the disk allows: writes of one block, each followed by fdatasync, per second. */
+/** Measures the disk's limit: the number of single-block writes per second, each followed by fdatasync. */
 export async function rawSyncsPerSecond(directory: string, ms: number, blockBytes = 4096): Promise<number> {
   const path = join(directory, 'raw-sync.bench');
   const fd = openSync(path, 'w');
@@ -33,9 +33,9 @@ export async function rawSyncsPerSecond(directory: string, ms: number, blockByte
 }
 
 /**
- * What a Raft log through RocksDB would do: one write batch of `count` entries under (group, index) keys,
- * synced, one after the other for `ms` milliseconds. On the calling thread, which is the fastest this binding
- * can: a storage worker adds a hop. Batches per second.
+ * Measures how a Raft log stored in RocksDB would perform, in batches per second. For `ms` milliseconds it
+ * writes synced batches of `count` entries, keyed by (group, index), one at a time. It writes on the calling
+ * thread, which is the fastest way to use this binding, because a storage worker would add a thread hop.
  */
 export async function rocksdbSyncsPerSecond(
   directory: string,
@@ -76,7 +76,7 @@ async function writeBatches(
     binding.batch_write(db, batch, { sync: true });
     binding.batch_clear(batch);
     batches++;
-    // Its flushes report through the event loop.
+    // Yield, because the binding reports flushes through the event loop.
     if (batches % 64 === 0) await new Promise<void>((resolve) => setImmediate(resolve));
   }
   return batches / ((performance.now() - start) / 1000);

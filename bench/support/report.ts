@@ -5,12 +5,12 @@ import { machineShape } from './process_meters.js';
 import { execFileSync } from 'node:child_process';
 import { packageRoot } from '../../src/config/package_root.js';
 
-/** What one run measured, by name. Units are the last word of a name. */
+/** The measurements of one run, by name. The last word of a name is its unit. */
 export type Figures = Readonly<Record<string, number>>;
 
 /**
- * The report of a workload: figures per run, in groups of runs under the same conditions ("256 shards",
- * "etcd"). Printed as median (minimum to maximum), and written as JSON with every run.
+ * The report of a workload. It collects the figures of each run in groups of runs with the same conditions,
+ * such as "256 shards" or "etcd". It prints them as median (minimum to maximum) and writes all runs as JSON.
  */
 export class Report {
   private readonly workload: string;
@@ -25,7 +25,7 @@ export class Report {
     console.log(`machine: ${machineShape()}, load average ${this.loadBefore.toFixed(1)} before`);
   }
 
-  /** Takes one run and says its first figure. */
+  /** Records one run and prints its first figure. */
   add(group: string, figures: Figures): void {
     const runs = this.groups.get(group) ?? [];
     runs.push(figures);
@@ -34,25 +34,25 @@ export class Report {
     console.log(`${group}, run ${runs.length}: ${name} ${showFigure(value)}`);
   }
 
-  /** The median of one figure over the runs of a group; NaN without runs. */
+  /** Returns the median of a figure over the runs of a group, or NaN if there are no runs. */
   median(group: string, figure: string): number {
     const values = (this.groups.get(group) ?? []).map((run) => run[figure] ?? NaN);
     return values.length === 0 ? NaN : spreadOf(values).median;
   }
 
-  /** A figure of a group by that of another, run by run: each pair met the machine at the same speed. */
+  /** Divides a figure of one group by that of another, run by run, so that machine speed cancels out. */
   ratio(group: string, other: string, figure: string): Spread {
     const others = this.groups.get(other) ?? [];
     const runs = this.groups.get(group) ?? [];
     return spreadOf(runs.map((run, i) => (run[figure] ?? NaN) / (others[i]?.[figure] ?? NaN)));
   }
 
-  /** A line for the end of the report. */
+  /** Adds a line to the end of the report. */
   note(line: string): void {
     this.notes.push(line);
   }
 
-  /** Prints everything and writes the JSON file; '' writes none. */
+  /** Prints the report and writes it as JSON to `file`, unless `file` is empty. */
   finish(file: string): void {
     for (const [group, runs] of this.groups) {
       console.log(`\n${this.workload}, ${group}: median (min to max) over ${runs.length} runs`);
@@ -79,7 +79,7 @@ function decimalsFor(value: number): number {
   return size >= 100 || size === 0 ? 0 : size >= 10 ? 1 : size >= 0.1 ? 2 : 4;
 }
 
-/** With as many digits as say something. */
+/** Formats a figure with a precision that suits its magnitude. */
 export function showFigure(value: number): string {
   return value.toLocaleString('en-US', { maximumFractionDigits: decimalsFor(value) });
 }
@@ -99,7 +99,7 @@ export function spreadOf(values: readonly number[]): Spread {
   return { min: sorted[0] ?? 0, median, max: sorted[sorted.length - 1] ?? 0 };
 }
 
-/** "median (min to max)" with the given number of decimals. */
+/** Formats a spread as "median (min to max)" with the given number of decimals. */
 export function showSpread(spread: Spread, decimals = 0): string {
   const show = (value: number): string =>
     value.toLocaleString('en-US', { minimumFractionDigits: decimals, maximumFractionDigits: decimals });
@@ -108,7 +108,7 @@ export function showSpread(spread: Spread, decimals = 0): string {
 
 const product = ['src', 'store', 'placement', 'proto', 'bin', 'package-lock.json'];
 
-/** The commit that changed the product last; '' where this is no git repository. */
+/** Returns the last commit that changed the product, or '' outside a git repository. */
 export function productCommit(): string {
   const git = (...args: string[]): string =>
     execFileSync('git', [...args, '--', ...product], { cwd: packageRoot, encoding: 'utf8', stdio: 'pipe' }).trim();

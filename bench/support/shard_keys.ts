@@ -2,7 +2,7 @@ import { hashSplitKeys } from '../../src/base/encoded_key.js';
 import { firstIndex } from '../../src/base/first_index.js';
 import { tokenOf } from '../../src/base/slot.js';
 
-/** One key in each of the `shards` equal shards of a new hash keyspace, in their order. */
+/** Returns one key for each of the `shards` equal shards of a new hash keyspace, in shard order. */
 export function keyPerShard(shards: number): string[] {
   const starts = hashSplitKeys(shards).map((key) => (key.length === 0 ? 0 : key.readUInt16BE(0)));
   const keys: (string | undefined)[] = new Array<string | undefined>(shards).fill(undefined);

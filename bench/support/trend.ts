@@ -1,4 +1,4 @@
-/** A figure over time: does it stay, or does it grow? */
+/** A time series, used to detect whether a figure is stable or growing. */
 export class Trend {
   readonly #samples: { readonly minute: number; readonly value: number }[] = [];
 
@@ -6,7 +6,10 @@ export class Trend {
     this.#samples.push({ minute, value });
   }
 
-  /** Growth per minute from then on, by least squares: a saw tooth counts for what it rises by. Else NaN. */
+  /**
+   * Returns the growth per minute since `fromMinute`, or NaN with too few samples. A least-squares fit finds
+   * the underlying trend of a sawtooth pattern.
+   */
   slopePerMinute(fromMinute: number): number {
     const samples = this.#samples.filter(({ minute }) => minute >= fromMinute);
     const mean = (of: (sample: { minute: number; value: number }) => number): number =>
@@ -17,13 +20,13 @@ export class Trend {
     return covariance / mean(({ minute }) => (minute - meanMinute) ** 2);
   }
 
-  /** The mean from some minute on. */
+  /** Returns the mean of the samples since `fromMinute`. */
   mean(fromMinute: number): number {
     const samples = this.#samples.filter(({ minute }) => minute >= fromMinute);
     return samples.reduce((sum, { value }) => sum + value, 0) / samples.length;
   }
 
-  /** The largest value of all. */
+  /** The maximum of all samples. */
   get max(): number {
     return this.#samples.reduce((max, { value }) => Math.max(max, value), -Infinity);
   }

@@ -1,10 +1,10 @@
 import { Report } from './report.js';
 import { parseArgs } from 'node:util';
 
-/** Runs with the arguments of the command line. @throws UsageError */
+/** Runs a workload with the given command-line arguments. @throws UsageError */
 export type Workload = (args: readonly string[]) => Promise<void>;
 
-/** A workload with its options, and `--json FILE` for where the report goes; '' writes none. */
+/** Defines a workload. It adds the option `--json FILE` for the report; an empty name writes no file. */
 export function workload<const S extends OptionSpecs>(
   name: string,
   specs: S,
@@ -19,12 +19,12 @@ export function workload<const S extends OptionSpecs>(
   };
 }
 
-/** Something that the caller of a benchmark got wrong; shown without a stack. */
+/** An error in how a benchmark was invoked. It is printed without a stack trace. */
 export class UsageError extends Error {
   override readonly name = 'UsageError';
 }
 
-/** One option of a workload. Every option takes a value, and has one when it is not given. */
+/** An option of a workload. Every option takes a value and has a default. */
 type OptionSpec =
   | {
       readonly kind: 'integer' | 'number';
@@ -46,7 +46,7 @@ type ValueOf<S extends OptionSpec> = S['kind'] extends 'integer' | 'number'
 
 export type OptionsOf<S extends OptionSpecs> = { readonly [K in keyof S]: ValueOf<S[K]> };
 
-/** Reads `--name value` for each option of `specs`. @throws UsageError that names what is wrong */
+/** Parses `--name value` for each option in `specs`. @throws UsageError if an argument is invalid */
 export function readOptions<const S extends OptionSpecs>(args: readonly string[], specs: S): OptionsOf<S> {
   const given = parse(args, specs);
   const values: Record<string, number | string | readonly number[]> = {};
@@ -92,7 +92,7 @@ function numberOf(name: string, text: string, range: { min: number; max: number 
   throw new UsageError(`--${name} is ${kind} from ${range.min} to ${range.max}, not ${JSON.stringify(text)}`);
 }
 
-/** One line per option, for --help and for what follows a mistake. */
+/** Returns the usage text, with one line per option. */
 function describeOptions(specs: OptionSpecs): string {
   return Object.entries(specs)
     .map(

@@ -2,7 +2,7 @@ import { Prng } from '../../src/base/prng.js';
 
 /**
  * The core workloads of YCSB ("Benchmarking Cloud Serving Systems with YCSB", Cooper et al., SoCC 2010, table
- * 2) and its generators, after the project's workloads/workload[a-f] files and CoreWorkload.
+ * 2) and its generators, based on YCSB's workloads/workload[a-f] files and its CoreWorkload class.
  */
 interface Mix {
   readonly about: string;
@@ -11,7 +11,7 @@ interface Mix {
   readonly insert?: number;
   readonly scan?: number;
   readonly readModifyWrite?: number;
-  /** Which records are asked for: skewed over all of them, or towards those inserted last. */
+  /** The request distribution: Zipfian over all records, or skewed towards the most recent inserts. */
   readonly request: 'zipfian' | 'latest';
 }
 
@@ -27,14 +27,15 @@ export const mixes: Readonly<Record<string, Mix>> = Object.freeze({
 export const kinds = ['read', 'update', 'insert', 'scan', 'readModifyWrite'] as const;
 export type Kind = (typeof kinds)[number];
 
-/** The longest scan; lengths are uniform from 1. */
+/** The maximum scan length. Lengths are uniformly distributed from 1 to this value. */
 const scanRowsMax = 100;
 
 const zipfianTheta = 0.99;
 
 /**
- * Numbers from 0 to items - 1, the smaller the likelier, by Gray et al., "Quickly Generating Billion-Record
- * Synthetic Databases", SIGMOD 1994, as YCSB's ZipfianGenerator does it. `items` may grow.
+ * Generates Zipf-distributed numbers from 0 to items - 1, where smaller numbers are more likely. Like YCSB's
+ * ZipfianGenerator, it follows Gray et al., "Quickly Generating Billion-Record Synthetic Databases", SIGMOD
+ * 1994. `items` may grow between calls.
  */
 export class Zipfian {
   private readonly prng: Prng;
@@ -81,15 +82,15 @@ export class Chooser {
     return 'read';
   }
 
-  /** An existing record. */
+  /** Picks an existing record. */
   record(): number {
     const rank = this.zipfian.next(this.inserted);
     if (this.mix.request === 'latest') return this.inserted - 1 - rank;
-    // Scattered, so that the popular records are not neighbours (YCSB's ScrambledZipfianGenerator).
+    // Hash the rank, so that popular records are not adjacent (YCSB's ScrambledZipfianGenerator).
     return Number(fnv64(rank) % BigInt(this.inserted));
   }
 
-  /** The number of a new record. */
+  /** Allocates the number of a new record. */
   insert(): number {
     return this.inserted++;
   }
@@ -110,12 +111,14 @@ function fnv64(value: number): bigint {
   return hash;
 }
 
-/** The key of a record: hashed, so that insertion order is not key order (YCSB's insertorder=hashed). */
+/**
+ * Returns a record's key, hashed so that key order differs from insertion order (YCSB's insertorder=hashed).
+ */
 export function recordKey(record: number): string {
   return `user${fnv64(record).toString(16).padStart(16, '0')}`;
 }
 
-/** Split keys that cut the records' keys into equal shards. */
+/** Returns split keys that divide the record keys into equal shards. */
 export function recordSplitKeys(shards: number): string[] {
   const step = (1n << 64n) / BigInt(shards);
   return Array.from({ length: shards - 1 }, (_, i) => `user${(step * BigInt(i + 1)).toString(16).padStart(16, '0')}`);

@@ -9,20 +9,18 @@ import { etcdOnPath, startEtcdTarget } from '../../bench/support/peers/etcd_targ
 import { readOptions, UsageError, workload } from '../../bench/support/workload.js';
 import { packageRoot } from '../../src/config/package_root.js';
 
-// A guard against hanging, not a measurement: processes start slowly on a busy machine.
+// This timeout only guards against hangs. Processes start slowly on a busy machine.
 t.setTimeout(280_000);
 
-// Looked up before the first test starts: the tests put a stand-in on the PATH.
+// Check this before the first test starts, because the tests put a fake etcd on the PATH.
 const noRealEtcd = (await etcdOnPath()) === null && 'no etcd on the PATH; only the stand-in was asked';
 
-/** A test that owns things to be given back at its end. */
+/** A test that can register cleanup functions. */
 interface Owner {
   teardown(fn: () => void): unknown;
 }
 
-/**
- * Puts an `etcd` that is our stand-in first on the PATH until the test ends. Returns a directory of the test.
- */
+/** Puts the fake `etcd` first on the PATH until the test ends. Returns a temporary directory for the test. */
 function withFakeEtcd(t: Owner): string {
   const directory = mkdtempSync(join(tmpdir(), 'skerry-fake-etcd-'));
   const script = join(directory, 'etcd');
@@ -50,29 +48,26 @@ function logged(directory: string): { name: string; puts: number; ranges: number
     .sort((a, b) => a.name.localeCompare(b.name));
 }
 
-t.test(
-  'three members are started from the PATH, the leader takes every put and get, and all of them end',
-  async (t) => {
-    const directory = withFakeEtcd(t);
-    const target = await startEtcdTarget();
-    t.equal(target.name, 'etcd 0.0.0-fake');
-    const value = Buffer.from([0, 1, 255, 7]);
-    for (let i = 0; i < 10; i++) await target.put(`key-${i}`, value);
-    t.same(await target.get('key-3'), value, 'bytes come back as they were');
-    t.equal(await target.get('no such key'), null);
-    const counters = await target.counters();
-    for (const name of ['CPU client', 'CPU etcd 1', 'CPU etcd 2', 'CPU etcd 3']) {
-      t.ok((counters.get(name) ?? NaN) > 0, `${name} is measured`);
-    }
-    await target.stop();
-    t.same(logged(directory), [
-      { name: 'm1', puts: 0, ranges: 0, keys: 0 },
-      { name: 'm2', puts: 10, ranges: 2, keys: 10 },
-      { name: 'm3', puts: 0, ranges: 0, keys: 0 },
-    ]);
-    t.notOk(readdirSync(tmpdir()).includes(target.dataDir.slice(tmpdir().length + 1)), 'its data is gone');
-  },
-);
+t.test('starts three members from the PATH, sends all puts and gets to the leader, and stops them', async (t) => {
+  const directory = withFakeEtcd(t);
+  const target = await startEtcdTarget();
+  t.equal(target.name, 'etcd 0.0.0-fake');
+  const value = Buffer.from([0, 1, 255, 7]);
+  for (let i = 0; i < 10; i++) await target.put(`key-${i}`, value);
+  t.same(await target.get('key-3'), value, 'bytes come back as they were');
+  t.equal(await target.get('no such key'), null);
+  const counters = await target.counters();
+  for (const name of ['CPU client', 'CPU etcd 1', 'CPU etcd 2', 'CPU etcd 3']) {
+    t.ok((counters.get(name) ?? NaN) > 0, `${name} is measured`);
+  }
+  await target.stop();
+  t.same(logged(directory), [
+    { name: 'm1', puts: 0, ranges: 0, keys: 0 },
+    { name: 'm2', puts: 10, ranges: 2, keys: 10 },
+    { name: 'm3', puts: 0, ranges: 0, keys: 0 },
+  ]);
+  t.notOk(readdirSync(tmpdir()).includes(target.dataDir.slice(tmpdir().length + 1)), 'its data is gone');
+});
 
 async function checkTransactionAndLease(t: Test, target: Target): Promise<void> {
   const value = Buffer.from('v');
@@ -83,17 +78,17 @@ async function checkTransactionAndLease(t: Test, target: Target): Promise<void> 
   t.same(found, [value, value, null, value]);
 }
 
-t.test('keys are written together on a condition, and with a lease', async (t) => {
+t.test('supports conditional transactions and puts with a lease', async (t) => {
   withFakeEtcd(t);
   const target = await startEtcdTarget();
   await checkTransactionAndLease(t, target);
   await target.stop();
 });
 
-t.test('a key and a prefix are watched', async (t) => {
+t.test('watches a key and a prefix', async (t) => {
   withFakeEtcd(t);
   const target = await startEtcdTarget();
-  // Each watch has a stream of its own, so only what one of them tells has an order.
+  // Events are ordered only within one watch, so collect them separately.
   const told = { key: [] as string[], prefix: [] as string[] };
   const [keyTold, prefixTold] = await Promise.all([
     watchUntil(target, 'a/1', false, 'last', told.key),
@@ -106,7 +101,7 @@ t.test('a key and a prefix are watched', async (t) => {
   await target.stop();
 });
 
-/** Notes what a watch tells. `done` resolves once it has told the last value. */
+/** Collects the values that a watch delivers. `done` resolves once it has delivered `last`. */
 async function watchUntil(
   target: WatchedTarget,
   key: string,
@@ -123,12 +118,12 @@ async function watchUntil(
   return { done };
 }
 
-t.test('the peer runs the same operations in turns, and the report has both and their ratio', async (t) => {
+t.test('alternates the same load between two targets, and reports both and their ratio', async (t) => {
   const directory = withFakeEtcd(t);
   const file = join(directory, 'report.json');
   const names: string[] = [];
   const etcd = await startEtcdTarget();
-  /** A second service that only remembers when it was asked. */
+  /** A second target whose operations do nothing. */
   const other: Target = {
     name: 'other',
     dataDir: directory,
@@ -164,7 +159,7 @@ t.test('the peer runs the same operations in turns, and the report has both and 
   t.match(report.notes.join('\n'), /and etcd 0\.0\.0-fake; ratio: .*\n +puts\/s +[\d,.]+ +[\d,.]+ +\d/);
 });
 
-t.test('an etcd on the PATH takes and gives back what the benchmark asks of it', { skip: noRealEtcd }, async (t) => {
+t.test('runs the benchmark operations against a real etcd on the PATH', { skip: noRealEtcd }, async (t) => {
   const target = await startEtcdTarget();
   t.teardown(() => target.stop());
   t.match(target.name, /^etcd \d+\.\d+/);
@@ -175,14 +170,14 @@ t.test('an etcd on the PATH takes and gives back what the benchmark asks of it',
   await checkTransactionAndLease(t, target);
 });
 
-t.test('without etcd the benchmark says how to get it', async (t) => {
+t.test('explains how to install etcd if it is missing', async (t) => {
   const { PATH: path } = process.env;
   process.env['PATH'] = join(tmpdir(), 'no such directory');
   t.teardown(() => (process.env['PATH'] = path));
   await t.rejects(startEtcdTarget(), { name: 'UsageError', message: /not on the PATH.*apt-get install etcd-server/ });
 });
 
-t.test('options that make no sense are refused by name, and the command exits with 2', async (t) => {
+t.test('rejects invalid options by name and exits with code 2', async (t) => {
   for (const [args, message] of [
     [['--clients', '0'], /--clients is a whole number from 1 to 65536, not "0"/],
     [['--clients', '1.5'], /--clients is a whole number/],

@@ -5,8 +5,8 @@ import { parseArgs } from 'node:util';
 import { etcdService } from '../../bench/support/peers/etcd_client.js';
 
 /**
- * A stand-in for the `etcd` command: takes the flags that the benchmark gives, and serves Put, Range, Txn,
- * LeaseGrant, Watch and Status from memory. The member called m2 leads. It neither replicates nor syncs; it
+ * A fake `etcd` command. It accepts the flags that the benchmark passes, and serves Put, Range, Txn,
+ * LeaseGrant, Watch and Status from memory. The member m2 is the leader. It neither replicates nor syncs; it
  * only checks that the benchmark uses etcd's protocol correctly.
  */
 if (process.argv.includes('--version')) {
@@ -116,7 +116,7 @@ server.bindAsync(address, ServerCredentials.createInsecure(), (error) => {
   process.exit(1);
 });
 process.on('SIGTERM', () => {
-  // For the test: what this member was asked.
+  // Log this member's request counts for the test.
   const log = process.env['FAKE_LOG'];
   if (log !== undefined) appendFileSync(log, `${JSON.stringify({ name, puts, ranges, keys: data.size })}\n`);
   process.exit(0);

@@ -23,7 +23,7 @@ const fill = (template: string, other: Partial<Result> = {}): string =>
     ]),
   );
 
-t.test('a page gets its figures, ratios, goals and facts', async (t) => {
+t.test('fills in figures, ratios, goals and run metadata', async (t) => {
   for (const [template, expected] of [
     ['{{machine}}, {{commit}}, {{date}}, {{load}}, {{peer}}', 'a machine, abc, 2026-01-02, 0.5 (0.5 to 0.5), etcd 3'],
     ['`{{command; put}}`', '`npm run bench -- put`'],
@@ -36,7 +36,7 @@ t.test('a page gets its figures, ratios, goals and facts', async (t) => {
   }
 });
 
-t.test('a missing result counts as not run', async (t) => {
+t.test('shows a missing result as "not run"', async (t) => {
   for (const fields of [
     'none; skerry, 1; rate',
     'put; none*, 1; rate',
@@ -50,7 +50,7 @@ t.test('a missing result counts as not run', async (t) => {
   }
 });
 
-t.test('results of two commits or machines make no page', async (t) => {
+t.test('rejects results from different commits or machines', async (t) => {
   t.throws(() => fill('{{commit}}', { commit: 'def' }), /more than one commit: abc; def/);
   t.throws(() => fill('{{machine}}', { machine: 'another' }), /more than one machine/);
 });

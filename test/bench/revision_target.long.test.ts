@@ -6,12 +6,14 @@ import t from 'tap';
 import { startRevisionTarget } from '../../bench/support/peers/revision_target.js';
 import { packageRoot } from '../../src/config/package_root.js';
 
-// A guard against hanging, not a measurement: processes start slowly on a busy machine.
+// This timeout only guards against hangs. Processes start slowly on a busy machine.
 t.setTimeout(280_000);
 
 const options = { shards: 1, clients: 1 };
 
-/** A repository whose first revision has a target that answers with its number, and whose second has none. */
+/**
+ * Creates a repository whose first revision has a target that echoes its options. The second has no target.
+ */
 function repository(owner: Pick<typeof t, 'testdir'>): string {
   const directory = owner.testdir({ node_modules: {}, tmp: {} });
   const git = (...args: string[]): unknown => execFileSync('git', ['-C', directory, ...args]);
@@ -35,7 +37,7 @@ function repository(owner: Pick<typeof t, 'testdir'>): string {
   return directory;
 }
 
-t.test('a revision is built apart, runs under its own client, and leaves nothing', async (t) => {
+t.test('builds a revision separately, runs it with its own client, and cleans up', async (t) => {
   const directory = repository(t);
   const { TMPDIR: before } = process.env;
   process.env['TMPDIR'] = join(directory, 'tmp');
@@ -59,7 +61,7 @@ t.test('an interrupted benchmark leaves no files', async (t) => {
   const args = [join(packageRoot, 'dist/bench/main.js'), 'put', '--shards', '1', '--runs', '1000'];
   const bench = spawn(process.execPath, args, { env: { ...process.env, TMPDIR: directory }, cwd: packageRoot });
   const ended = new Promise((resolve) => bench.once('exit', resolve));
-  // Said once the cluster is up.
+  // The benchmark prints this line after it has created its temporary directory.
   for await (const line of createInterface({ input: bench.stdout })) if (line.startsWith('machine:')) break;
   t.not(readdirSync(directory).length, 0, 'there is something to remove');
   bench.kill('SIGINT');

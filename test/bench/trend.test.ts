@@ -1,7 +1,7 @@
 import t from 'tap';
 import { Trend } from '../../bench/support/trend.js';
 
-t.test('a trend finds the growth under a saw tooth, and leaves out what was before', (t) => {
+t.test('finds the growth under a sawtooth pattern and ignores the warm-up', (t) => {
   const flat = new Trend();
   const growing = new Trend();
   for (let i = 0; i < 400; i++) {

@@ -29,7 +29,7 @@ t.test('each mix has the published proportions of operations', (t) => {
   t.end();
 });
 
-t.test('a zipfian draw of n items is i with a probability in proportion to 1 / i^0.99', (t) => {
+t.test('the Zipfian generator draws item i with a probability proportional to 1 / i^0.99', (t) => {
   const items = 1_000;
   const zipfian = new Zipfian(new Prng(7));
   const counts = new Float64Array(items);
@@ -52,14 +52,14 @@ t.test('a zipfian draw of n items is i with a probability in proportion to 1 / i
     [10, 100],
     [100, 1_000],
   ] as const) {
-    // The method of Gray et al. is an approximation beyond the first two.
+    // The method of Gray et al. is exact only for the first two items.
     const got = share(from, to);
     t.ok(Math.abs(got - expected(from, to)) < 0.03, `items ${from} to ${to}: ${got.toFixed(3)}`);
   }
   t.end();
 });
 
-t.test('records stay within those inserted, also while they grow, and the latest are asked for most', (t) => {
+t.test('picks only existing records as more are inserted, and favours the latest', (t) => {
   const chooser = new Chooser({ about: '', read: 1, request: 'latest' }, 100, 3);
   const distances: number[] = [];
   for (let i = 0, inserted = 100; i < 10_000; i++) {
@@ -85,7 +85,7 @@ t.test('records stay within those inserted, also while they grow, and the latest
   t.end();
 });
 
-t.test('split keys cut the record keys into equal shards', (t) => {
+t.test('split keys divide the record keys into equal shards', (t) => {
   const splits = recordSplitKeys(16);
   t.same([...splits].sort(), splits, 'in order');
   const counts = new Array<number>(16).fill(0);

@@ -82,7 +82,7 @@ export class Cluster {
     for (const response of m.responses ?? []) this.enqueue(node, response);
   }
 
-  /** Delivers or drops what is on its way to one node; the number of messages handled. */
+  /** Delivers or drops the messages in flight to one node. Returns the number of messages handled. */
   deliver(to: number, drop: boolean, type: MsgType | null): number {
     const taken: Message[] = [];
     const left: Message[] = [];
@@ -95,7 +95,7 @@ export class Cluster {
       this.output.write(`${drop ? 'dropped: ' : ''}${messageText(m)}\n`);
       if (drop) continue;
       const result = this.node(to).core.step(m);
-      // Other messages that come to nothing are no error of the sender's (FORMAT.md, deliver-msgs).
+      // A dropped message is reported as an error only if it is a proposal (FORMAT.md, deliver-msgs).
       const told = !result.ok && (result.reason !== 'dropped' || m.type === MsgType.MsgProp);
       if (told) this.output.write(`${stepErrors[result.reason]}\n`);
     }
@@ -144,7 +144,7 @@ export class Cluster {
   }
 }
 
-/** Never leaves its node. */
+/** Returns whether a message stays within its node. */
 function isLocal(m: Message): boolean {
   return [m.from, m.to].some((id) => id === appendThread || id === applyThread) || m.from === m.to;
 }

@@ -1,14 +1,16 @@
 /**
- * How actual and expected text are compared (FORMAT.md sections 1 and 11). exact: unchanged; this core does
- * not aim at it, because its log lines differ. nolog: without logger lines. unordered: also without the order
- * of a Ready's messages to different recipients. state: only directives that show state.
+ * The modes for comparing actual and expected output (FORMAT.md sections 1 and 11):
+ * - exact: compares the text unchanged. This core is not meant to pass it, because its log lines differ.
+ * - nolog: ignores logger lines.
+ * - unordered: also ignores the order of a Ready's messages to different recipients.
+ * - state: compares only the directives that print state.
  */
 export const comparisonModes = ['exact', 'nolog', 'unordered', 'state'] as const;
 export type ComparisonMode = (typeof comparisonModes)[number];
 
 const stateCommands = new Set(['raft-log', 'raft-state', 'status']);
 
-/** True when a mode looks at the text of a command. */
+/** Returns whether a mode compares the output of a command. */
 export function compares(mode: ComparisonMode, command: string): boolean {
   return mode !== 'state' || stateCommands.has(command);
 }
@@ -16,7 +18,7 @@ export function compares(mode: ComparisonMode, command: string): boolean {
 const loggerLine = /^ *(DEBUG|INFO|WARN|ERROR|FATAL) /;
 const messageLine = /^( *)(\S+)->(\S+) Msg/;
 
-/** Both sides as the mode sees them. */
+/** Normalizes actual or expected output for comparison in the given mode. */
 export function normalText(text: string, mode: ComparisonMode = 'unordered'): string {
   const complete = text === '' || text.endsWith('\n') ? text : `${text}\n`;
   if (mode === 'exact') return complete;
@@ -59,14 +61,14 @@ function sortBlock(lines: readonly string[], indent: number): string[] {
   return [...messages.flatMap((message) => message.lines), ...rest];
 }
 
-/** Replicas in numeric order (ids are hexadecimal), then the storage threads. */
+/** Orders replicas numerically (ids are hexadecimal), followed by the storage threads. */
 function rank(recipient: string): number {
   if (recipient === 'AppendThread') return Number.MAX_SAFE_INTEGER - 1;
   if (recipient === 'ApplyThread') return Number.MAX_SAFE_INTEGER;
   return parseInt(recipient, 16);
 }
 
-/** The first line that differs, for people; null: equal. */
+/** Returns a readable diff around the first differing line, or null if the texts are equal. */
 export function firstDifference(actual: string, expected: string): string | null {
   if (actual === expected) return null;
   const a = actual.split('\n');

@@ -7,7 +7,7 @@ import { parseOperations } from './operations.js';
 import type { Directive } from './script.js';
 import { configurationText, progressText } from './text.js';
 
-/* confchange/*.txt (FORMAT.md section 10). */
+/* Runs confchange/*.txt files (FORMAT.md section 10). */
 
 const errorTexts: Readonly<Record<ChangeError, string>> = {
   removedAllVoters: 'removed all voters',
@@ -18,7 +18,7 @@ const errorTexts: Readonly<Record<ChangeError, string>> = {
   notJoint: "can't leave a non-joint config",
 };
 
-/** What one file builds up. */
+/** The state that the directives of one file build up. */
 export class ConfChangeFile {
   private conf: ConfState = emptyConfState;
   private readonly peers = new PeerTable({ maxInflightMsgs: 10, maxInflightBytes: Infinity }, emptyConfState, 0);

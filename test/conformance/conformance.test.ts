@@ -5,7 +5,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { runFile, scriptFiles } from './run_files.js';
 
-/** A folder named from the root of the repository, wherever this file was compiled to. */
+/** Resolves a path relative to the repository root, regardless of where this file was compiled to. */
 function findFolder(path: string): string | null {
   const starts = [process.cwd(), dirname(fileURLToPath(import.meta.url))];
   for (const start of starts) {
@@ -28,7 +28,7 @@ function runAll(folder: string): void {
 
 runAll(must(findFolder('test/conformance/cases'), 'the own cases'));
 
-// Data of a peer project, beside the repository.
+// Optional test cases from another project, in a directory next to the repository.
 const folder = findFolder('../shared/raft-conformance');
 
 if (folder === null) {

@@ -10,17 +10,15 @@ import type { NodeOptions, ScriptNode } from './script_node.js';
 import { ScriptStorageError } from './script_storage.js';
 import { entryText, progressText, roleText } from './text.js';
 
-/* interaction/*.txt (FORMAT.md sections 2 to 8). */
+/* Runs interaction/*.txt files (FORMAT.md sections 2 to 8). */
 
-/** What a directive answers with instead of, or after, its output. */
+/** An error whose message replaces or follows the output of a directive. */
 class CommandError extends Error {}
 
 export class InteractionFile {
   private readonly cluster = new Cluster();
 
-  /**
-   * Runs a directive and checks the invariants; throws when one is broken or the directive makes no sense.
-   */
+  /** Runs a directive and checks the invariants. Throws if one is violated or the directive is invalid. */
   run(d: Directive): string {
     const { cluster } = this;
     cluster.output.reset();
@@ -60,7 +58,7 @@ function list(d: Directive, key: string): readonly number[] {
   return (d.args.find((a) => a.key === key)?.values ?? []).map(Number);
 }
 
-/** The node that a directive's first argument names. */
+/** Returns the node named by a directive's first argument. */
 function nodeOf(cluster: Cluster, d: Directive): ScriptNode {
   return cluster.node(ids(d)[0] ?? 0);
 }
@@ -74,7 +72,7 @@ const onNode =
   (cluster, d) =>
     f(nodeOf(cluster, d), d);
 
-/** With several nodes each has a header and is indented. */
+/** Runs a command on each named node. With several nodes, each node's output is indented under a header. */
 const onNodes =
   (header: string, f: (cluster: Cluster, node: ScriptNode) => void): Command =>
   (cluster, d) => {

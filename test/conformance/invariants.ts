@@ -9,13 +9,13 @@ function check(condition: boolean, what: string): void {
   if (!condition) throw new InvariantError(`invariant broken: ${what}`);
 }
 
-/** What holds in every correct run (FORMAT.md section 11), whatever the text says. */
+/** Checks the invariants of every correct run (FORMAT.md section 11), regardless of the expected output. */
 export class Invariants {
   private readonly leaders = new Map<number, number>();
   private readonly votes = new Map<string, number>();
   private readonly applied = new Map<number, Entry>();
   private readonly commits = new Map<number, number>();
-  /** Per node what it handed out to be written: index to term. */
+  /** For each node, the entries that it has handed to storage, as a map from index to term. */
   private readonly written = new Map<number, Map<number, number>>();
 
   applies(node: ScriptNode, entry: Entry): void {
@@ -36,7 +36,7 @@ export class Invariants {
     for (const entry of entries) terms.set(entry.index, entry.term);
   }
 
-  /** A message enters the network. */
+  /** Checks a message as it enters the network. */
   sends(node: ScriptNode, m: Message): void {
     if (m.to === node.id || m.to === appendThread || m.to === applyThread || m.reject) return;
     if (m.type === MsgType.MsgAppResp && m.index > 0) {
@@ -91,7 +91,7 @@ function sameEntry(a: Entry, b: Entry): boolean {
   return a.term === b.term && a.index === b.index && a.type === b.type && a.data.equals(b.data);
 }
 
-/** Log matching (Raft §5.3), on what is stored. */
+/** Checks the Log Matching property (Raft §5.3) on the stored entries. */
 function checkLogsMatch(a: ScriptNode, b: ScriptNode): void {
   const other = new Map(b.storage.all().map((entry) => [entry.index, entry]));
   let agreed = false;

@@ -4,9 +4,9 @@ import { comparisonModes } from './compare.js';
 import { runFile, scriptFiles } from './run_files.js';
 
 /*
- * npm run conformance -- DIR [MODE]: runs every file below DIR. Quorum and confchange files are compared
- * exactly, interaction files with logger lines stripped and a Ready's messages ordered per recipient. Exit
- * code: 0 all passed, 1 some failed, 2 usage.
+ * `npm run conformance -- DIR [MODE]` runs every file under DIR. Quorum and confchange files are compared
+ * exactly. By default, interaction files are compared without logger lines and with each Ready's messages
+ * sorted by recipient. The exit code is 0 if all files passed, 1 if any failed, and 2 for a usage error.
  */
 
 function main(args: readonly string[]): number {

@@ -8,7 +8,7 @@ const types = new Map<string, ConfChangeType>([
   ['u', ConfChangeType.UpdateNode],
 ]);
 
-/** `v1 l2 r3 u4` (FORMAT.md, propose-conf-change). */
+/** Parses a list of operations such as `v1 l2 r3 u4` (FORMAT.md, propose-conf-change). */
 export function parseOperations(input: string): ConfChangeSingle[] {
   const words = input.split(/\s+/).filter((word) => word !== '');
   return words.map((word) => {

@@ -17,7 +17,7 @@ export class Output {
     this.level = level;
   }
 
-  /** Runs `f` at a level, then goes back to the present one. */
+  /** Runs `f` at the given log level, then restores the previous level. */
   withLevel(name: string, f: () => void): void {
     const before = this.level;
     this.setLevel(name);
@@ -41,7 +41,7 @@ export class Output {
     this.buffer = outer + inner;
   }
 
-  /** The text of a directive. */
+  /** Returns the output of a directive. */
   result(error: string | null): string {
     if (error !== null) return this.level === 'NONE' ? error : this.buffer + error;
     return this.buffer === '' ? 'ok' : this.buffer;

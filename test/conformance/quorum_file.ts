@@ -1,7 +1,7 @@
 import { jointIndex, jointVotes, majorityIndex, type VoteResult } from '../../src/raft/quorum/majority.js';
 import type { Argument, Directive } from './script.js';
 
-/* quorum/*.txt (FORMAT.md section 9). */
+/* Runs quorum/*.txt files (FORMAT.md section 9). */
 
 const voteTexts: Readonly<Record<VoteResult, string>> = { won: 'VoteWon', lost: 'VoteLost', pending: 'VotePending' };
 
@@ -11,7 +11,7 @@ interface QuorumCase {
   readonly values: ReadonlyMap<number, string>;
 }
 
-/** Runs one directive, and checks what must not change the answer; throws when it does. */
+/** Runs one directive. Throws if an equivalent form of the input gives a different result. */
 export function runQuorumDirective(d: Directive): string {
   const c = caseOf(d.args);
   if (d.command === 'vote') return voteTexts[voteOf(c)];

@@ -11,11 +11,11 @@ import type { Directive } from './script.js';
 export interface FileResult {
   readonly file: string;
   readonly directives: number;
-  /** The first difference, broken invariant or error; null: passed. */
+  /** The first difference, violated invariant or error, or null if the file passed. */
   readonly failure: string | null;
 }
 
-/** All .txt files below a folder, in order. */
+/** Returns all .txt files under a directory, sorted by path. */
 export function scriptFiles(folder: string): string[] {
   return readdirSync(folder, { withFileTypes: true, recursive: true })
     .filter((entry) => entry.isFile() && entry.name.endsWith('.txt'))
@@ -23,7 +23,7 @@ export function scriptFiles(folder: string): string[] {
     .sort();
 }
 
-/** The name of its folder says what kind of file it is; elsewhere its first command does. */
+/** Runs one file. Its kind is determined by the name of its directory or by its first command. */
 export function runFile(path: string, mode: ComparisonMode = 'unordered'): FileResult {
   let directives: Directive[];
   try {

@@ -7,7 +7,7 @@ import { Output } from './output.js';
 import { runFile } from './run_files.js';
 import { parseScript } from './script.js';
 
-/* The runner itself: it must be able to fail. */
+/* Tests the conformance runner itself, including that it detects failures. */
 
 const folder = mkdtempSync(join(tmpdir(), 'conformance-'));
 t.teardown(() => rmSync(folder, { recursive: true }));
@@ -18,7 +18,7 @@ function failureOf(name: string, text: string): string | null {
   return runFile(path).failure;
 }
 
-void t.test('directives are read as the format says', (t) => {
+void t.test('parses directives according to the format', (t) => {
   const [d] = parseScript(
     '# comment\n\nfoo 1 "a" b= c=d e=(1,2, (3,4)) \\\n  f\ninput line\n----\nout 1\nout 2\n\nrest\n----\n',
   );
@@ -35,14 +35,14 @@ void t.test('directives are read as the format says', (t) => {
   t.end();
 });
 
-void t.test('logger lines do not count, and a directive that only logged was ok', (t) => {
+void t.test('ignores logger lines, and treats a directive that only logged as ok', (t) => {
   t.equal(normalText('INFO 1 became follower at term 1\n'), 'ok\n');
   t.equal(normalText('ok\n'), 'ok\n');
   t.equal(normalText('  DEBUG x\nMsg\n'), 'Msg\n');
   t.end();
 });
 
-void t.test('messages of a Ready are ordered by recipient, those to one recipient stay in order', (t) => {
+void t.test('sorts the messages of a Ready by recipient and keeps the order per recipient', (t) => {
   const one =
     'Messages:\n1->3 MsgApp a\n1->2 MsgApp b [\n  1/2 x\n]\n1->AppendThread MsgStorageAppend\n1->3 MsgApp c\n';
   const other =
@@ -60,7 +60,7 @@ void t.test('the first difference is shown in context', (t) => {
   t.end();
 });
 
-void t.test('the buffer is filtered at NONE, and an error is then all there is', (t) => {
+void t.test('at log level NONE, discards output and returns only errors', (t) => {
   const output = new Output();
   output.write('x\n');
   t.equal(output.result(null), 'x\n');
@@ -73,7 +73,7 @@ void t.test('the buffer is filtered at NONE, and an error is then all there is',
   t.end();
 });
 
-void t.test('a file that expects something else fails with its line', (t) => {
+void t.test('reports a mismatch with its file and line number', (t) => {
   t.match(failureOf('vote.txt', 'vote cfg=(1) votes=(y)\n----\nVoteLost\n'), /vote\.txt:1: vote/);
   t.equal(failureOf('vote2.txt', 'vote cfg=(1) votes=(y)\n----\nVoteWon\n'), null);
   t.match(failureOf('simple.txt', 'simple\nv1\n----\nvoters=(2)\n1: StateProbe match=0 next=1\n'), /voters=\(1\)/);

@@ -2,23 +2,23 @@
 
 export interface Argument {
   readonly key: string;
-  /** None for a bare argument. */
+  /** Empty for a bare argument. */
   readonly values: readonly string[];
 }
 
 export interface Directive {
-  /** 1-based line of the directive. */
+  /** The 1-based line number of the directive. */
   readonly line: number;
   readonly command: string;
   readonly args: readonly Argument[];
   readonly input: string;
-  /** Empty, or lines that each end with a newline. */
+  /** The expected output, which may be empty. Every line ends with a newline. */
   readonly expected: string;
 }
 
 const separator = '----';
 
-/** Reads a whole file; throws on what the format does not allow. */
+/** Parses a whole file. Throws if it is malformed. */
 export function parseScript(text: string): Directive[] {
   const lines = new Lines(text);
   const directives: Directive[] = [];

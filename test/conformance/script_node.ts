@@ -9,7 +9,7 @@ import { ScriptStorage, ScriptStorageError } from './script_storage.js';
 
 export const electionTick = 3;
 
-/** What add-nodes says about a node. */
+/** The node options that the add-nodes directive sets. */
 export interface NodeOptions {
   readonly bootstrap: SnapshotMeta | null;
   readonly inflight: number;
@@ -22,7 +22,7 @@ export interface NodeOptions {
   readonly readOnlyOption: ReadOnlyOption;
 }
 
-/** One core with its storage, its queues of storage work, and its state machine (which keeps nothing). */
+/** A Raft core with its storage, its storage work queues, and a state machine that stores no data. */
 export class ScriptNode {
   readonly id: number;
   readonly core: LetteredNode;

@@ -6,7 +6,7 @@ export class ScriptStorageError extends Error {}
 
 /** The storage model of the conformance files (FORMAT.md section 8). */
 export class ScriptStorage extends MemoryRaftStorage {
-  /** What the state machine could be restored from; the last one is what followers are given. */
+  /** The snapshots that the state machine could be restored from. Followers are sent the last one. */
   readonly history: SnapshotMeta[];
   private snapshotIndex = 0;
 

@@ -6,7 +6,7 @@ import type { Role } from '../../src/raft/ready.js';
 import type { PeerStatus } from '../../src/raft/status.js';
 import { appendThread, applyThread, type Letter, type LetteredReady } from '../raft/support/lettered_node.js';
 
-/* What cores and messages look like in the conformance files (FORMAT.md section 5). */
+/* Formats Raft state and messages as they appear in the conformance files (FORMAT.md section 5). */
 
 const roleNames: Readonly<Record<Role, string>> = {
   follower: 'StateFollower',
@@ -62,7 +62,7 @@ export function snapshotText(s: SnapshotMeta): string {
   return `Index:${String(s.index)} Term:${String(s.term)} ConfState:${confStateText(s.confState)}`;
 }
 
-/** The form used in confchange files. */
+/** Formats a configuration as it appears in confchange files. */
 export function configurationText(c: ConfState): string {
   const list = (ids: readonly number[]): string => `(${ids.map((id) => id.toString(16)).join(' ')})`;
   let text = `voters=${list(c.voters)}`;
@@ -106,7 +106,7 @@ function quoted(data: Buffer): string {
   return `"${text}"`;
 }
 
-/** One message; several lines joined by newlines, without one at the end. */
+/** Formats one message. The result may span several lines and has no trailing newline. */
 export function messageText(m: Letter, indent = ''): string {
   const parts = [
     `${indent}${targetText(m.from)}->${targetText(m.to)} ${messageTypeText(m.type)} ` +
@@ -129,7 +129,7 @@ export function messageText(m: Letter, indent = ''): string {
   return parts.join('');
 }
 
-/** Ends with a newline unless the Ready is empty. */
+/** Formats a Ready. The result ends with a newline unless the Ready is empty. */
 export function readyText(r: LetteredReady): string {
   const lines: string[] = [];
   if (r.softState !== null) lines.push(`Lead:${String(r.softState.leaderId)} State:${roleText(r.softState.role)}`);

@@ -8,16 +8,19 @@ import { packageRoot } from '../../src/config/package_root.js';
 const skipWithout = (tool: string): string | false =>
   spawnSync(tool, ['--help']).error === undefined ? false : `there is no ${tool} on the PATH`;
 const skip = skipWithout('helm');
-/** `pip install kubernetes-validate` provides the schemas of Kubernetes. */
+/** `pip install kubernetes-validate` provides the Kubernetes schemas. */
 const skipSchemas = skip === false ? skipWithout('kubernetes-validate') : skip;
 
 const chart = `${packageRoot}/deploy/helm`;
-/** Otherwise that of helm's build, which is none if it was built from its module. */
+/**
+ * Helm's default Kubernetes version is set at build time, and is missing if Helm was built from its Go
+ * module.
+ */
 const kubeVersion = ['--kube-version', '1.34.0'];
 
-/** What each installation differs in, and how many resources of Kubernetes itself it has. */
+/** The settings of each tested installation, and the number of built-in Kubernetes resources that it has. */
 const installations: readonly (readonly [settings: string, resources: number])[] = [
-  // That of deploy/README.md.
+  // The example in deploy/README.md.
   ['image.repository=registry.example.net/skerry,image.tag=latest,tls.issuer.name=my-ca-issuer', 10],
   ['tls.secrets.placement=a,tls.secrets.store=b,serviceMonitor.enabled=true', 10],
   [
@@ -32,7 +35,7 @@ interface Ended {
   readonly stderr: string;
 }
 
-/** What is read here of a resource of Kubernetes. */
+/** The fields of a Kubernetes resource that these tests read. */
 interface Resource {
   readonly kind: string;
   readonly metadata: { readonly name: string };
@@ -54,7 +57,7 @@ function helm(...args: string[]): Ended {
 }
 
 for (const [settings, resources] of installations) {
-  t.test(`a cluster with ${settings} has only what Kubernetes knows`, { skip: skipSchemas }, async (t) => {
+  t.test(`a cluster with ${settings} matches the Kubernetes schemas`, { skip: skipSchemas }, async (t) => {
     const linted = helm('lint', '--strict', chart, '--set', settings, ...kubeVersion);
     t.equal(linted.status, 0, linted.stdout + linted.stderr);
     const rendered = helm('template', 'db', chart, '--set', settings, ...kubeVersion);
@@ -65,7 +68,7 @@ for (const [settings, resources] of installations) {
   });
 }
 
-t.test('an installation that says nothing of TLS is refused with the cure', { skip }, async (t) => {
+t.test('rejects an installation without TLS settings and says what to set', { skip }, async (t) => {
   const { status, stderr } = helm('template', 'db', chart, ...kubeVersion);
   t.not(status, 0);
   t.match(stderr, /set tls.issuer.name, tls.secrets or tls.insecure: true/);
@@ -152,7 +155,7 @@ function startPod(server: string, index: number, folder: string, settings: strin
   return spawnSync(program, args, { cwd: packageRoot, env: environment, encoding: 'utf8' });
 }
 
-t.test('a member whose volume was lost joins the others, which start as before', { skip }, async (t) => {
+t.test('a member that lost its volume joins the other members, which start as before', { skip }, async (t) => {
   const folder = t.testdir();
   writeFileSync(join(folder, 'node'), `#!/bin/sh\nenv; exec ${process.execPath} "$@" --check`, { mode: 0o755 });
   const [first, second] = [1, 2].map((index) => startPod('placement', index, folder, 'placement.joined={2}'));
@@ -161,9 +164,9 @@ t.test('a member whose volume was lost joins the others, which start as before',
   t.match(second?.stdout, /^SKERRY_PLACEMENT_ADDRESS=db-placement-2\.db-placement\.default\.svc:4000$/m);
 });
 
-t.test('a store ends its maintenance as soon as placement answers', { skip }, async (t) => {
+t.test('a store ends its maintenance as soon as placement responds', { skip }, async (t) => {
   const folder = t.testdir();
-  // Placement answers the third time.
+  // Placement responds on the third attempt.
   const node = `#!/bin/sh
     echo "$*"
     case "$*" in *--cancel*) echo >> "$0.tries"; [ "$(wc -l < "$0.tries")" = 3 ] ;; esac`;

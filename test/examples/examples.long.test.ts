@@ -7,9 +7,9 @@ import t, { type Test } from 'tap';
 import { startLocalCluster } from '../../src/cli/playground/local_cluster.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 
-/** The programs of examples/, as their first lines tell people to run them, on a fresh cluster. */
+/** Runs the programs in examples/ against a new cluster, as their header comments describe. */
 
-// Real processes take their time on a busy machine.
+// Real processes can be slow on a busy machine.
 t.setTimeout(280_000);
 
 const cluster = await startLocalCluster({ stores: 3, redis: true });
@@ -42,13 +42,13 @@ async function skerry(...words: string[]): Promise<string> {
   return stdout.toString();
 }
 
-t.test('each has at most 80 lines', async (t) => {
+t.test('each example has at most 80 lines', async (t) => {
   for (const name of readdirSync('examples')) {
     t.ok(readFileSync(`examples/${name}`, 'utf8').split('\n').length <= 81, name);
   }
 });
 
-t.test('sessions: one survives its server, and concurrent requests keep both changes', async (t) => {
+t.test('sessions: a session survives a server crash, and concurrent changes are all kept', async (t) => {
   const servers = [start(t, 'sessions'), start(t, 'sessions')];
   const [one = '', two = ''] = await Promise.all(servers.map((server) => server.line(/^http/)));
   const first = await fetch(`${one}/add/apple`);
@@ -65,7 +65,7 @@ t.test('sessions: one survives its server, and concurrent requests keep both cha
   t.notMatch(await skerry('kv', 'scan'), /xxxxx/, 'nobody chooses the id of a session');
 });
 
-t.test('one_job: another process goes on when the first one dies, and nothing counts twice', async (t) => {
+t.test('one_job: another process takes over when the leader dies, and nothing is counted twice', async (t) => {
   const jobs = [start(t, 'one_job'), start(t, 'one_job'), start(t, 'one_job')];
   await Promise.all(jobs.map((job) => job.line(/ready/)));
   const leads = jobs.map((job) => job.line(/leads/).then(() => job));
@@ -84,7 +84,7 @@ t.test('one_job: another process goes on when the first one dies, and nothing co
   }
 });
 
-t.test('live_config: a change from the command line arrives', async (t) => {
+t.test('live_config: receives a change made from the command line', async (t) => {
   const program = start(t, 'live_config');
   t.equal(await program.line(/^{/), '{"greeting":"Hi","color":"green"}');
   await skerry('kv', 'set', 'config/greeting', 'Hello');
@@ -93,11 +93,11 @@ t.test('live_config: a change from the command line arrives', async (t) => {
   t.equal(await program.line(/^{/), '{"greeting":"Hi","color":"green"}');
 });
 
-t.test('rate_limiter: two servers share ten requests a minute', async (t) => {
+t.test('rate_limiter: two servers share a limit of ten requests per minute', async (t) => {
   const urls = await Promise.all([1, 2].map(() => start(t, 'rate_limiter').line(/^http/)));
   let answered = 0;
   let refused: Response | null = null;
-  // Each alone: the limiter lets through what the cluster does not answer in time.
+  // Send one request at a time, because the limiter fails open if the cluster does not respond in time.
   for (let at = 0; refused === null; at++) {
     const response = await fetch(urls[at % urls.length] ?? '');
     if (response.status === 200) answered++;
@@ -121,7 +121,7 @@ t.test('ordered_list: pages from the newest note to the oldest', async (t) => {
   t.same([...found].sort(), [...titles].sort());
 });
 
-/** One URL for all stores: each connection goes to the first of them that answers. */
+/** Starts a load balancer that forwards each connection to the first reachable store. Returns its URL. */
 async function balancerUrl(t: Test): Promise<string> {
   const balancer = createServer((socket) => {
     const goTo = ([url, ...rest]: readonly string[]): void => {
@@ -140,7 +140,7 @@ async function balancerUrl(t: Test): Promise<string> {
   return `redis://127.0.0.1:${(balancer.address() as AddressInfo).port}`;
 }
 
-t.test('redis_app: an application for Redis keeps its sessions when its store is killed', async (t) => {
+t.test('redis_app: a Redis application keeps its sessions when its store is killed', async (t) => {
   const program = start(t, 'redis_app', { REDIS_URL: await balancerUrl(t) });
   const url = await program.line(/^http/);
   const cookies: string[] = [];
@@ -153,7 +153,7 @@ t.test('redis_app: an application for Redis keeps its sessions when its store is
   const time = await (await get('/time')).text();
   cluster.stores[0]?.killNow();
   const carts = cookies.map(async (cookie) => {
-    // Until the client has another connection, it answers with errors.
+    // The application responds with errors until its Redis client has reconnected.
     for (;;) {
       const response = await get('/', cookie);
       if (response.status === 200) return response.text();

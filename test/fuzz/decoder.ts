@@ -1,20 +1,20 @@
-/** A function that reads bytes which somebody else has made. */
+/** A fuzz target: a function that decodes untrusted bytes. */
 export interface Decoder {
   readonly name: string;
-  /** Bytes that it reads. */
+  /** Valid inputs, which the fuzzer mutates. */
   readonly samples: readonly [Buffer, ...Buffer[]];
-  /** They are protobuf messages. */
+  /** Whether the samples are protobuf messages. */
   readonly isMessage?: boolean;
-  /** Makes checksums in changed bytes right again, so that the decoder reads on. */
+  /** Recomputes the checksums of a mutated input, so that the decoder gets past its checksum validation. */
   readonly seal?: (bytes: Buffer) => void;
   readonly decode: (bytes: Buffer) => unknown;
-  /** It takes far longer than others, and gets fewer inputs. */
+  /** Whether the decoder is much slower than the others. A slow decoder gets fewer inputs. */
   readonly isSlow?: boolean;
-  /** The names of the errors with which it refuses bytes. Any other error is a fault. */
+  /** The names of the errors that the decoder may throw to reject an input. Any other error is a bug. */
   readonly refusals: readonly string[];
 }
 
-/** A decoder of text. */
+/** Creates a fuzz target from a function that parses text. */
 export function textDecoder(
   name: string,
   samples: readonly [string, ...string[]],

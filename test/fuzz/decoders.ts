@@ -4,5 +4,5 @@ import { frontDecoders } from './front_decoders.js';
 import { textDecoders } from './text_decoders.js';
 import { wireDecoders } from './wire_decoders.js';
 
-/** Every function that reads bytes which this process has not made itself. */
+/** Every function that decodes bytes from outside the process. */
 export const allDecoders: readonly Decoder[] = [...wireDecoders, ...diskDecoders, ...textDecoders, ...frontDecoders];

@@ -42,7 +42,7 @@ import { snapshotTargets } from '../../store/snapshots/shard_snapshot.js';
 import { testShard } from '../store/support/machine_driver.js';
 import type { Decoder } from './decoder.js';
 
-/* What comes from a disk, or from the disk of another host. */
+/* Fuzz targets for data that is read from the local disk or comes from another host's disk. */
 
 const logId = Buffer.alloc(8, 1);
 const seed = segmentSeed(logId, 1);
@@ -57,7 +57,7 @@ const records = ((): Buffer => {
   return Buffer.from(out.buffer.subarray(0, out.pos));
 })();
 
-/** Frames of a segment, without its head. */
+/** The frames of a segment, without the segment header. */
 const logFrames = Buffer.concat([1, 2].map((sequence) => logFrame(sequence, records)));
 
 function logFrame(sequence: number, content: Buffer): Buffer {
@@ -68,7 +68,10 @@ function logFrame(sequence: number, content: Buffer): Buffer {
   return bytes;
 }
 
-/** The first frame's header counts, whatever it says. Records whose checksum is right are believed. */
+/**
+ * Fixes the checksum of the first frame's header, so that the mutated header is accepted. Records with a
+ * valid checksum are trusted.
+ */
 function sealLog(bytes: Buffer): void {
   if (bytes.length >= frameHeaderBytes) bytes.writeUInt32LE(crc32(bytes.subarray(8, frameHeaderBytes), seed), 4);
 }
@@ -100,7 +103,7 @@ const snapshot = ((): Buffer => {
 function loadRows(bytes: Buffer): void {
   const loader = rowLoader(targets, () => undefined);
   const half = bytes.length >>> 1;
-  // It writes into what it is given.
+  // Pass copies, because the loader modifies its input.
   for (const part of [bytes.subarray(0, half), bytes.subarray(half)]) loader.push(Buffer.from(part));
   loader.finish();
 }
@@ -126,7 +129,7 @@ const rules = Buffer.from(
   ).finish(),
 );
 
-/** What the generated code throws. RocksDB and the transport have checked the bytes already. */
+/** The errors that generated code throws. RocksDB and the transport have already verified these bytes. */
 const plain = ['Error', 'RangeError'];
 
 export const diskDecoders: readonly Decoder[] = [
@@ -180,7 +183,7 @@ export const diskDecoders: readonly Decoder[] = [
       encodeCommand({ kind: 'updateShards', shards: [testShard()] }),
     ],
     decode: decodeCommand,
-    // Its own log, whose checksums were right. So it ends the process.
+    // Commands come from placement's own checksummed log, so an invalid one is meant to stop the process.
     refusals: [...plain, 'AssertionError', 'SyntaxError'],
   },
   {

@@ -6,7 +6,7 @@ import { Pattern } from '../../src/redis/glob.js';
 import { RequestParser } from '../../src/redis/protocol/request_parser.js';
 import type { Decoder } from './decoder.js';
 
-/* What Redis and Deno KV clients send. */
+/* Fuzz targets for the requests of Redis and Deno KV clients. */
 
 const key = encodeKey(['user', 7, -1.5, 2n ** 70n, -5n, true, Uint8Array.of(0, 1, 0)]);
 const write = deno.AtomicWrite.fromPartial({
@@ -15,7 +15,7 @@ const write = deno.AtomicWrite.fromPartial({
 });
 const reading = deno.SnapshotRead.fromPartial({ ranges: [{ start: key, end: Buffer.of(0xff), limit: 1 }] });
 
-/** A refusal of Deno KV has the name of a fault, so it is told by its class. */
+/** Catches Deno KV rejections by class, because their error name is also that of unexpected errors. */
 function unlessRefused(decode: (bytes: Buffer) => unknown): Decoder['decode'] {
   return (bytes) => {
     try {

@@ -6,16 +6,16 @@ import { allDecoders } from './decoders.js';
 import { isRead } from './fuzzer.js';
 import { fuzzAll } from './rounds.js';
 
-t.test('every decoder reads valid bytes', async (t) => {
+t.test('every decoder accepts valid input', async (t) => {
   for (const decoder of allDecoders) t.ok(isRead(decoder, decoder.samples[0]), decoder.name);
 });
 
-t.test('every decoder reads or refuses 200,000 damaged inputs in all, as it should', async (t) => {
+t.test('the decoders accept or cleanly reject a total of 200,000 mutated inputs', async (t) => {
   const { inputs } = fuzzAll(allDecoders, { inputs: 200_000, milliseconds: Infinity, seed: 1 });
   t.equal(inputs, 200_000);
 });
 
-/** Runs the fuzzer with a fault in a compiled file. */
+/** Runs the fuzzer with a bug injected into a compiled file. */
 function fuzzWith(
   fault: Pick<SimMutant, 'file' | 'find' | 'replace'>,
   only: string,
@@ -30,7 +30,7 @@ function fuzzWith(
   return { status, said: stderr };
 }
 
-t.test('a planted fault is found: an error that is not the decoder’s own', async (t) => {
+t.test('finds an injected bug that throws an unexpected error', async (t) => {
   const fault = { file: 'src/raft/confchange/conf_change.js', find: 'data.length < contextAt', replace: 'false' };
   t.match(fuzzWith(fault, 'configuration change'), {
     status: 1,
@@ -38,13 +38,13 @@ t.test('a planted fault is found: an error that is not the decoder’s own', asy
   });
 });
 
-t.test('a planted fault is found: memory for bytes that were only announced', async (t) => {
+t.test('finds an injected bug that allocates memory from an unchecked length', async (t) => {
   const find = 'this.neededBytes = neededBytes;';
   const fault = { file: 'src/transport/frames/frame_format.js', find, replace: `${find} Buffer.alloc(neededBytes);` };
   t.match(fuzzWith(fault, 'frames'), { status: 1, said: /FOUND frames: TooLarge: allocates \d+ bytes/ });
 });
 
-t.test('a planted fault is found: a loop without an end', async (t) => {
+t.test('finds an injected infinite loop', async (t) => {
   const find = 'at = bytes.indexOf(frameMagicBytes, at + 1);';
   const replace = 'at = bytes.indexOf(frameMagicBytes, at);';
   const fault = { file: 'src/raftlog/opening/log_scan.js', find, replace };

@@ -2,23 +2,20 @@ import { Prng } from '../../src/base/prng.js';
 import type { Decoder } from './decoder.js';
 import { Mutator } from './mutator.js';
 
-/**
- * Bytes that a decoder may allocate at once: what a small input can be worth, and so much for each of its
- * bytes.
- */
+/** The limit for a single allocation by a decoder is a fixed allowance plus an amount per input byte. */
 const allocatedBytesMax = 64 * 1024;
 const allocatedPerByteMax = 64;
 
-/** What was fed to a decoder. */
+/** The input counts of one decoder. */
 export interface Tally {
   inputs: number;
   refused: number;
 }
 
-/** An input that a decoder neither read nor refused as it should. */
+/** Reports an input that a decoder neither accepted nor rejected cleanly. */
 export class Finding extends Error {
   override readonly name = 'Finding';
-  /** Its name. */
+  /** The name of the decoder. */
   readonly decoder: string;
   readonly input: Buffer;
 
@@ -30,8 +27,8 @@ export class Finding extends Error {
 }
 
 /**
- * Feeds a decoder changed copies of its samples. The same seed gives the same inputs. `begin` hears of each
- * input before the decoder does.
+ * Feeds a decoder mutated copies of its samples. The same seed produces the same inputs. `begin` is called
+ * with each input before it is decoded.
  * @throws Finding
  */
 export function fuzz(decoder: Decoder, count: number, seed: number, begin?: (input: Buffer) => void): Tally {
@@ -49,7 +46,7 @@ export function fuzz(decoder: Decoder, count: number, seed: number, begin?: (inp
   return tally;
 }
 
-/** False: the input was refused. @throws Finding */
+/** Returns true if the decoder accepts the input, and false if it rejects it cleanly. @throws Finding */
 export function isRead(decoder: Decoder, input: Buffer): boolean {
   try {
     watchAllocations(allocatedBytesMax + input.length * allocatedPerByteMax, () => decoder.decode(input));
@@ -69,12 +66,12 @@ for (const name of ['alloc', 'allocUnsafe', 'allocUnsafeSlow'] as const) {
   };
 }
 
-/** Not among the errors of any decoder. */
+/** Thrown for an oversized allocation. No decoder lists it as an expected error. */
 class TooLarge extends Error {
   override readonly name = 'TooLarge';
 }
 
-/** A length that was read and not compared with anything shows in what is allocated for it. */
+/** Limits the size of Buffer allocations during `run`, which exposes unvalidated length fields. */
 function watchAllocations(max: number, run: () => unknown): void {
   bytesMax = max;
   try {

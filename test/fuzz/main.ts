@@ -4,11 +4,12 @@ import { hasGrown, type Report } from './rounds.js';
 import { type Outcome, presentHeadBytes, type Work } from './work.js';
 
 /**
- * `npm run fuzz -- [--inputs N] [--minutes M] [--only NAME] [--seed S] [--patience SECONDS]`: feeds every
- * decoder changed copies of valid bytes. A decoder must read them, or refuse them with its own error, at once
- * and without allocating more than they are worth. --only: the decoders whose name has this in it.
- * --patience: an input that takes longer hangs. Exit codes: 0 nothing was found, 1 something was, 2 wrong
- * arguments.
+ * `npm run fuzz -- [--inputs N] [--minutes M] [--only NAME] [--seed S] [--patience SECONDS]` feeds every
+ * decoder mutated copies of valid inputs. A decoder must accept an input or reject it with one of its
+ * expected errors, without hanging or allocating memory out of proportion to the input.
+ *
+ * --only selects the decoders whose name contains NAME. --patience is the time after which an input counts as
+ * a hang. The exit code is 0 if no bug was found, 1 if one was found, and 2 for a usage error.
  */
 const usage = 'usage: npm run fuzz -- [--inputs N] [--minutes M] [--only NAME] [--seed S] [--patience SECONDS]';
 const options = {
@@ -68,7 +69,7 @@ function found(finding: string): never {
   process.exit(1);
 }
 
-/** The thread that hangs cannot tell. */
+/** Detects hangs from the main thread, because a stuck worker cannot report them. */
 function watchForHangs(patienceSeconds: number): void {
   const head = new Int32Array(present, 0, 2);
   let [seen, stillSeconds] = [0, 0];

@@ -3,7 +3,7 @@ import { loadSync, type ServiceDefinition } from '@grpc/proto-loader';
 import { must } from '../../src/base/assert.js';
 import type { Prng } from '../../src/base/prng.js';
 
-/** What the descriptor of a field says. */
+/** The parts of a protobuf field descriptor that are used here. */
 interface Field {
   readonly name: string;
   readonly number: number;
@@ -23,12 +23,14 @@ const numbers = [0, 1, 1, 2, 3, 11, 255, 4_097, 2 ** 31, 2 ** 32 - 1, 2 ** 53 - 
 const texts = ['', 'a', 'a', 'b', 'c', 'default', '\0', '\xff\xff', 'host:1', 'a'.repeat(4_096), 'b'.repeat(9_000)];
 
 /**
- * Makes well-formed messages of the protocol whose fields are absurd, or contradict each other. Few keys and
- * numbers come again and again, so that requests meet what earlier ones have done.
+ * Generates well-formed protocol messages with extreme or contradictory field values. Keys and numbers come
+ * from small sets, so that requests interact with the effects of earlier ones.
  */
 export class MessageMaker {
   private readonly prng: Prng;
-  /** What some fields need to get any further, by name. These are always there. */
+  /**
+   * Valid values, by field name, for the fields that a request needs to pass validation. They are always set.
+   */
   private readonly known: Readonly<Record<string, readonly (number | string)[]>>;
 
   constructor(prng: Prng, known: Readonly<Record<string, readonly (number | string)[]>> = {}) {
@@ -45,7 +47,7 @@ export class MessageMaker {
     return Buffer.from(this.pick(texts), 'latin1');
   }
 
-  /** The request of a call, by its path. */
+  /** Generates a request for the RPC with the given path. */
   request(path: string): Buffer {
     const [, service = '', method = ''] = path.split('/');
     const calls = must(types[service], service) as ServiceDefinition;
@@ -53,7 +55,7 @@ export class MessageMaker {
     return this.message(name);
   }
 
-  /** `type`: as in the .proto files. */
+  /** Generates a message. `type` is its name in the .proto files. */
   message(type: string, depth = 0): Buffer {
     const { field: fields } = must(types[`skerry.v1.${type}`], type).type as { readonly field: readonly Field[] };
     const writer = new BinaryWriter();

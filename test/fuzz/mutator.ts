@@ -1,8 +1,8 @@
 import type { Prng } from '../../src/base/prng.js';
 
-/** Numbers at which lengths and counts go wrong. */
+/** Boundary values for lengths and counts. */
 const edges = [0, 1, 0x7f, 0x80, 0xff, 0xffff, 2 ** 20, 2 ** 26, 2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1] as const;
-/** The same for numbers of protobuf, up to ten bytes. */
+/** Boundary values for protobuf varints, which have up to ten bytes. */
 const varintEdges = ['00', '01', '7f', 'ffff7f', 'ffffffff0f', 'ffffffffffffff0f', 'ffffffffffffffffff01'].map((hex) =>
   Buffer.from(hex, 'hex'),
 );
@@ -10,13 +10,16 @@ const depthMax = 8;
 
 interface Field {
   readonly start: number;
-  /** Where its value begins; of a field with a length behind that. */
+  /**
+   * The offset of the value, after the length prefix if there is one. For a varint, it is the end of the
+   * field.
+   */
   readonly valueAt: number;
   readonly end: number;
   readonly hasLength: boolean;
 }
 
-/** Makes inputs for decoders out of valid ones: they get further into a decoder than random bytes. */
+/** Mutates valid inputs. The results reach deeper into a decoder than random bytes would. */
 export class Mutator {
   private readonly prng: Prng;
 
@@ -28,7 +31,7 @@ export class Mutator {
     return choices[this.prng.int(0, choices.length - 1)] ?? choices[0];
   }
 
-  /** A copy with up to four changes anywhere. `other` lends some of its bytes. */
+  /** Returns a copy with up to four random mutations, which may splice in bytes from `other`. */
   bytes(sample: Buffer, other: Buffer): Buffer {
     let bytes: Buffer = Buffer.from(sample);
     for (let left = this.prng.int(1, 4); left > 0; left--) bytes = this.change(bytes, other);
@@ -36,8 +39,8 @@ export class Mutator {
   }
 
   /**
-   * A copy of a protobuf message with one field changed, at any depth. The lengths around it are right again,
-   * so that decoders read on behind it.
+   * Returns a copy of a protobuf message with one field mutated, at any depth. The enclosing length prefixes
+   * are updated, so that decoders continue past that field.
    */
   message(sample: Buffer, other: Buffer, depth = 0): Buffer {
     const fields = fieldsOf(sample);
@@ -103,7 +106,7 @@ export class Mutator {
     return Buffer.of((this.prng.int(0, 15) << 3) | this.prng.int(0, 5));
   }
 
-  /** A field that no sample has. */
+  /** Generates a random field. */
   private field(depth: number): Buffer {
     const number = this.prng.int(1, 15) << 3;
     if (this.prng.chance(0.5)) return Buffer.concat([Buffer.of(number), this.varint()]);
@@ -119,7 +122,7 @@ function lengthOf({ length }: Buffer): Buffer {
   return Buffer.from([...bytes, rest]);
 }
 
-/** The fields of a message whose tags take one byte; null: the bytes are none. */
+/** Splits a message with one-byte tags into its fields. Returns null if the bytes are not such a message. */
 function fieldsOf(bytes: Buffer): Field[] | null {
   const fields: Field[] = [];
   for (let at = 0; at < bytes.length;) {

@@ -3,14 +3,14 @@ import { runInNewContext } from 'node:vm';
 import type { Decoder } from './decoder.js';
 import { fuzz, Finding, isRead, type Tally } from './fuzzer.js';
 
-/** Inputs that a decoder gets in one round; a slow one gets fewer. */
+/** The number of inputs per decoder in one round. Slow decoders get fewer. */
 const roundInputs = 1_000;
 const slowRoundInputs = 10;
-/** What may be in memory at the end beyond what there was at first, bytes. */
+/** The allowed memory growth between the first measurement and the end of the run, in bytes. */
 const grownBytesMax = 8 * 1024 * 1024;
 
 export interface Limits {
-  /** Over all decoders. */
+  /** The total number of inputs for all decoders. */
   readonly inputs: number;
   readonly milliseconds: number;
   readonly seed: number;
@@ -19,16 +19,18 @@ export interface Limits {
 export interface Report {
   readonly tallies: ReadonlyMap<string, Tally>;
   readonly inputs: number;
-  /** In use after a tenth of the inputs or of the time and at the end, garbage collected. */
+  /**
+   * The memory in use after garbage collection, at a tenth of the run. `lastBytes` is the same at the end.
+   */
   readonly firstBytes: number;
   readonly lastBytes: number;
 }
 
-/** Feeds all decoders in turns until a limit is reached. @throws Finding */
+/** Fuzzes the decoders round-robin until a limit is reached. @throws Finding */
 export function fuzzAll(decoders: readonly Decoder[], limits: Limits, begin?: (input: Buffer) => void): Report {
   const tallies = new Map(decoders.map(({ name }): [string, Tally] => [name, { inputs: 0, refused: 0 }]));
   const endMs = performance.now() + limits.milliseconds;
-  // An error without its stack takes a fraction of the time.
+  // Errors are much cheaper to create without stack traces.
   const { stackTraceLimit } = Error;
   Error.stackTraceLimit = 0;
   let [inputs, firstBytes, seed] = [0, 0, limits.seed];
@@ -47,7 +49,7 @@ export function fuzzAll(decoders: readonly Decoder[], limits: Limits, begin?: (i
     }
   } catch (error) {
     Error.stackTraceLimit = stackTraceLimit;
-    // Once more, for its stack.
+    // Repeat the failing input to get a stack trace.
     const decoder = decoders.find(({ name }) => error instanceof Finding && error.decoder === name);
     if (error instanceof Finding && decoder !== undefined) isRead(decoder, error.input);
     throw error;
@@ -57,7 +59,7 @@ export function fuzzAll(decoders: readonly Decoder[], limits: Limits, begin?: (i
   return { tallies, inputs, firstBytes, lastBytes: bytesInUse() };
 }
 
-/** Whether decoders have kept something of what they were fed. */
+/** Returns whether memory grew enough to suggest that a decoder retains its inputs. */
 export function hasGrown({ firstBytes, lastBytes }: Report): boolean {
   return lastBytes - firstBytes > grownBytesMax;
 }

@@ -15,10 +15,10 @@ import { placementConfigProblems, placementConfigSchema } from '../../placement/
 import { storeConfigProblems, storeConfigSchema } from '../../store/store_config.js';
 import { type Decoder, textDecoder } from './decoder.js';
 
-/* What other programs and people write: keys and values, headers, settings. */
+/* Fuzz targets for input from users and other programs: keys, values, headers and settings. */
 
 const values = new ValueCodec(codecs.json, null);
-/** As values are stored, behind the codec's tag. */
+/** Encodes a value in its stored form, prefixed with the codec's tag. */
 const stored = (codec: Codec<unknown>, value: unknown): Buffer =>
   Buffer.concat([Buffer.of(codec.tag), codec.encode(value)]);
 const plain = { name: 'Ada', years: [1815, 1852], of: { a: null } };
@@ -56,7 +56,7 @@ function settings<S extends ConfigObject>(
   return textDecoder(name, [sample], read, ['ConfigError'], true);
 }
 
-/** As load_config.ts does. */
+/** Parses YAML and wraps errors as load_config.ts does. */
 function parsed(text: string): unknown {
   try {
     return parse(text);
@@ -65,7 +65,7 @@ function parsed(text: string): unknown {
   }
 }
 
-/** A certificate that is none, with the right beginning and end. */
+/** An invalid certificate with a valid PEM header and footer. */
 const pem = `-----BEGIN CERTIFICATE-----\n${Buffer.alloc(300, 'MIIB').toString('base64')}\n-----END CERTIFICATE-----\n`;
 
 export const textDecoders: readonly Decoder[] = [

@@ -21,13 +21,13 @@ import { readTombstoneCause, revisionOf, rowHead, rowHeadOf } from '../../src/wi
 import { decoders, samples } from '../wire/samples.js';
 import type { Decoder } from './decoder.js';
 
-/* What comes from the network. */
+/* Fuzz targets for data from the network. */
 
 const known = Object.values(samples) as [Buffer, ...Buffer[]];
 
 /**
- * Each decoder of a message, with the samples of all: a field with a wrong message in it is one kind of
- * fault.
+ * Every message decoder gets the samples of all message types, because a field that contains the wrong type
+ * of message is one kind of invalid input.
  */
 const frames = Object.entries({ ...decoders, decodeEntryStamp }).map(([name, decode]): Decoder => {
   const own = samples[name];
@@ -49,7 +49,7 @@ const connection = Buffer.concat([
   framed('data', Buffer.alloc(50, 1)),
 ]);
 
-/** The bytes of a connection as they come: in reads that end anywhere. */
+/** Parses the bytes of a connection in reads that are split at arbitrary offsets. */
 function parseReads(bytes: Buffer): void {
   recognize(bytes);
   isOfHost(bytes);
@@ -76,7 +76,7 @@ const services: readonly ServiceDefinition[] = [
   RecoverService,
 ];
 
-/** What some calls send that have much to say. Every call also gets what was meant for others. */
+/** Sample requests for RPCs with complex messages. Every RPC also gets the samples of the others. */
 const requests: Readonly<Record<string, Buffer>> = {
   [KvService.batchWrite.path]: KvService.batchWrite.requestSerialize(
     BatchWriteRequest.fromPartial({
@@ -104,7 +104,7 @@ const requests: Readonly<Record<string, Buffer>> = {
   }),
 };
 
-/** The generated code throws plain errors, and gRPC answers them. */
+/** The generated code throws plain errors, which gRPC turns into error responses. */
 const calls = services.flatMap((service) =>
   Object.values(service).map(({ path, requestDeserialize }): Decoder => ({
     name: path.replace('/skerry.v1.', ''),

@@ -1,13 +1,13 @@
 import type { Limits, Report } from './rounds.js';
 
-/** What main.ts tells its worker. */
+/** The parameters that main.ts passes to its worker. */
 export interface Work extends Limits {
   readonly only: string;
-  /** Where the worker notes its present input: how many there were, its length, its bytes. */
+  /** Shared memory in which the worker records the input count, and the current input's length and bytes. */
   readonly present: SharedArrayBuffer;
 }
 
 export type Outcome = { readonly report: Report } | { readonly finding: string };
 
-/** Bytes of `present` before the input. */
+/** The size of the header that precedes the input in `present`. */
 export const presentHeadBytes = 8;

@@ -17,7 +17,7 @@ const isClone = (await projects.run(packageRoot, 'sh', ['-c', 'git rev-parse HEA
 const skip = isClone ? await projects.skip() : 'this is not a git clone, or git is not installed';
 
 t.test('an install from a git URL runs the playground and the examples of the README', { skip }, async (t) => {
-  // A repository of the working tree, so that uncommitted changes are tested too.
+  // Commit the working tree to a new repository, so that uncommitted changes are tested too.
   const repository = join(projects.root, 'repository');
   const listed = await projects.run(packageRoot, 'git', ['ls-files', '-z', '-co', '--exclude-standard']);
   for (const file of listed.stdout.toString().split('\0')) {

@@ -11,7 +11,8 @@ import { Projects } from './projects.js';
 import { checkExamples, connectExample, testingExample, writeExamples } from './readme_programs.js';
 
 /**
- * The tarballs, installed into empty projects, do what the README says. They are packed once for all tests.
+ * Checks that the tarballs work as the README describes when they are installed into empty projects. They are
+ * packed once for all tests.
  */
 t.setTimeout(590_000);
 
@@ -66,7 +67,7 @@ async function startTour(t: Test, cwd: string): Promise<string> {
 t.test('the packages', { skip: await projects.skip() }, async (t) => {
   const [client = '', full = ''] = await projects.pack(t);
 
-  await t.test('the client needs nothing else, and is small', async (t) => {
+  await t.test('the client has no dependencies and is small', async (t) => {
     const modules = join(await projects.create(t, 'client', [client]), 'node_modules');
     const installed = readdirSync(modules).filter((name) => !name.startsWith('.'));
     t.same(installed, ['skerry-client']);
@@ -101,7 +102,7 @@ t.test('the packages', { skip: await projects.skip() }, async (t) => {
 
   await run(t, ['npm', 'install', '--no-audit', '--prefer-offline', client, '@types/node@20', 'rolldown@1.5.1']);
 
-  await t.test('types hold without skipLibCheck, however modules are found', async (t) => {
+  await t.test('types check without skipLibCheck in every module resolution mode', async (t) => {
     write('connecting.mts', connectExample);
     write('client.mts', connectExample.replace("'skerry'", "'skerry-client'"));
     write('testing.mts', testingExample);
@@ -129,7 +130,7 @@ t.test('the packages', { skip: await projects.skip() }, async (t) => {
 
   await t.test('the client runs in a bundle', async (t) => {
     write('client.mjs', readFileSync(join(directory, 'try.mjs'), 'utf8').replace("'skerry'", "'skerry-client'"));
-    // Outside of the project, where nothing is installed.
+    // Write the bundle outside the project, where no packages are installed.
     const output = ['--platform', 'node', '--format', 'esm', '--file', '../bundle.mjs'];
     await run(t, ['npx', '--no-install', 'rolldown', 'client.mjs', ...output]);
     t.match(await node(t, '../bundle.mjs'), /^\d+n\n$/);

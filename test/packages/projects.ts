@@ -6,11 +6,11 @@ import type { Test } from 'tap';
 import { packageRoot } from '../../src/config/package_root.js';
 import { ended, type Ended } from '../cli/support/run_skerry.js';
 
-/** Empty projects into which both packages are installed as people get them. */
+/** Creates empty projects and installs the packages into them as a user would. */
 export class Projects {
   readonly root = mkdtempSync(join(tmpdir(), 'skerry-packages-'));
 
-  /** Why nothing can be installed; false: it can. */
+  /** Returns the reason why packages cannot be installed, or false if they can. */
   async skip(): Promise<string | false> {
     const probe = ['view', 'typescript', 'version', '--fetch-retries=0', '--fetch-timeout=20000'];
     if ((await this.run('.', 'npm', probe)).code === 0) return false;
@@ -21,7 +21,7 @@ export class Projects {
     rmSync(this.root, { recursive: true, force: true });
   }
 
-  /** The tarballs of the client and of all. */
+  /** Packs both packages and returns the paths of the skerry-client and skerry tarballs. */
   async pack(t: Test): Promise<string[]> {
     const packed = await this.succeeds(t, packageRoot, process.execPath, [
       'scripts/pack.js',
@@ -30,12 +30,12 @@ export class Projects {
     return [...packed.matchAll(/^\S+\.tgz/gm)].map(([path]) => path);
   }
 
-  /** An empty project with these packages; its directory. */
+  /** Creates a project with these packages installed and returns its directory. */
   create(t: Test, name: string, packages: readonly string[]): Promise<string> {
     return this.createWith(t, name, ['npm', 'install', '--ignore-scripts', ...packages]);
   }
 
-  /** An empty project in which this install command was run; its directory. */
+  /** Creates an empty project, runs the install command in it, and returns its directory. */
   async createWith(t: Test, name: string, [installer = '', ...args]: readonly string[]): Promise<string> {
     const directory = join(this.root, name);
     mkdirSync(directory);
@@ -46,12 +46,12 @@ export class Projects {
   }
 
   run(cwd: string, command: string, args: readonly string[], env: Record<string, string> = {}): Promise<Ended> {
-    // The flags of this test are not for them.
+    // Child processes must not inherit the settings of the test runner.
     const clean = { ...process.env, NODE_OPTIONS: undefined, TAP: undefined, NODE_TEST_CONTEXT: undefined, ...env };
     return ended(spawn(command, args, { cwd, env: clean, stdio: ['ignore', 'pipe', 'pipe'] }));
   }
 
-  /** All that it printed. */
+  /** Runs a command, asserts that it succeeds, and returns its standard output and standard error. */
   async succeeds(t: Test, ...call: Parameters<Projects['run']>): Promise<string> {
     const { code, stdout, stderr } = await this.run(...call);
     t.equal(code, 0, `${call[1]} ${call[2].join(' ')}\n${stdout.toString()}\n${stderr}`);

@@ -4,13 +4,13 @@ import t from 'tap';
 import { blocks } from '../support/pages.js';
 import { Projects } from './projects.js';
 
-/** The tests on the page about tests pass as they stand. */
+/** Checks that the examples in docs/testing-your-app.md pass unmodified. */
 t.setTimeout(590_000);
 
 const projects = new Projects();
 t.teardown(() => projects.remove());
 
-/** Turns on the fake timers of a runner before it imports the package. */
+/** Returns a test file that enables a runner's fake timers before it imports the package. */
 const underFakeTimers = (runnerImport: string, runner: string): string => `${runnerImport}
 test('fake timers', async () => {
   ${runner}.useFakeTimers({ now: 0 });

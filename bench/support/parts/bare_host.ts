@@ -7,7 +7,7 @@ import type { TransportHandlers } from '../../../src/transport/transport.js';
 export const senderId = 1;
 export const receiverId = 2;
 
-/** The transport of a host without groups. */
+/** Creates the transport of a host that has no Raft groups. */
 export function newTransport(hostId: number): TcpTransport {
   return new TcpTransport({
     hostId,
@@ -15,12 +15,12 @@ export function newTransport(hostId: number): TcpTransport {
     incarnation: 1,
     runtime: nodeRuntime(),
     logger: silentLogger,
-    // No limit worth the name.
+    // Effectively unlimited.
     snapshotBytesPerSecond: 1e12,
   });
 }
 
-/** A port of this machine that takes the transport's connections. */
+/** Listens on a loopback port and passes its connections to the transport. */
 export function listen(transport: TcpTransport): Promise<GrpcServer> {
   return startGrpcServer({
     address: '127.0.0.1:0',
@@ -31,7 +31,7 @@ export function listen(transport: TcpTransport): Promise<GrpcServer> {
 
 const nothing = (): void => undefined;
 
-/** Handlers of a host to which nobody says anything. */
+/** Default handlers that ignore all events and reject snapshots. */
 export const unheard: TransportHandlers = {
   peerUp: nothing,
   peerDown: nothing,

@@ -38,7 +38,7 @@ function open(): Promise<Engine> {
   });
 }
 
-/** CPU is that of all threads of the process. */
+/** Records the wall-clock and CPU time per operation. CPU time covers all threads of the process. */
 async function measure(name: string, operations: number, work: () => Promise<unknown>): Promise<void> {
   const [startMs, startCpuMs] = [performance.now(), ownCpuMs()];
   await work();

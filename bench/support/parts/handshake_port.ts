@@ -6,17 +6,17 @@ import { PortListener } from '../../../src/transport/port/port_listener.js';
 import { filesOf } from '../../../src/cli/certificates.js';
 import { ownCpuMs } from '../process_meters.js';
 
-/** CPU milliseconds since the last message. */
+/** The CPU time used since the previous message, in milliseconds. */
 export interface PortCpu {
   readonly allMs: number;
-  /** Of the longest turns of the event loop: of one in a hundred that did something, and of the longest. */
+  /** The 99th percentile and the maximum of the CPU time per event loop iteration, excluding idle ones. */
   readonly turnMs: { readonly p99: number; readonly max: number };
 }
 
 /**
- * A store's port in a process of its own: the first argument is a directory with certificates. Tells its
- * address, then answers each message with its CPU time. Time when another process had the core is not in
- * there.
+ * Runs a store's listener in a separate process. The first argument is a directory of certificates. The
+ * process sends its address to the parent, then replies to each message with its CPU time, which excludes
+ * time when another process had the core.
  */
 const directory = must(process.argv[2], 'a directory');
 const runtime = nodeRuntime();
@@ -28,7 +28,7 @@ listener.serve({ acceptFrames: (socket) => socket.end('welcome'), acceptOther: (
 await listener.listen('127.0.0.1:0');
 const { port } = listener;
 
-/** An empty turn, with the look at the clock. */
+/** The upper bound for the CPU time of an idle iteration, including reading the clock. */
 const emptyTurnMs = 0.1;
 let turns: number[] = [];
 let turnStartMs = ownCpuMs();

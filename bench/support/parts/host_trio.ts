@@ -18,10 +18,10 @@ import {
 } from '../../../src/testing/simulated/memory_network/memory_network.js';
 
 const origin = { index: 5, term: 5 };
-/** A tick's period; timers of this period are the hosts' tickers, which tick() calls instead. */
+/** The tick interval. Timers with this period are the hosts' tickers, which tick() drives manually. */
 const tickMs = 100;
 
-/** One put per command, and the applied position once per batch: the least that a store does. */
+/** A minimal state machine: it writes one put per command, and the applied index once per batch. */
 class PutMachine implements StateMachine {
   private readonly groupId: number;
   private readonly position: Buffer;
@@ -71,18 +71,18 @@ class PutMachine implements StateMachine {
   }
 
   leaderChanged(): void {
-    // Nobody asks.
+    // The benchmark does not need this notification.
   }
 }
 
-/** Three real hosts in this process; links, disks and engines in memory, ticks by hand. */
+/** Three real hosts in this process, with an in-memory network, disks and engines, and manual ticks. */
 export class HostTrio {
   readonly hosts: MultiRaft[] = [];
   private readonly tickers: (() => void)[] = [];
-  /** Ticks so far: they take no time, but for the hosts' clocks they do. */
+  /** The number of ticks so far. Each advances the hosts' clocks by tickMs without any real time passing. */
   private ticks = 0;
 
-  /** A trio with groups whose leaders are spread over the hosts. */
+  /** Starts three hosts with `groups` groups whose leaders are spread evenly over the hosts. */
   static async start(groups: number, options: MultiRaftOptionsInput = {}): Promise<HostTrio> {
     const trio = new HostTrio();
     const runtime = trio.runtime();
@@ -100,7 +100,7 @@ export class HostTrio {
     return trio;
   }
 
-  /** The leading replica of each group; null: none leads. */
+  /** Returns the leader of each group, or null for a group without a leader. */
   leaders(): (Group | null)[] {
     const first = must(this.hosts[0], 'host');
     return [...first.groups()].map(
@@ -108,7 +108,7 @@ export class HostTrio {
     );
   }
 
-  /** One tick of every host without what follows from it: CPU milliseconds per host. */
+  /** Ticks every host without running the resulting work. Returns the CPU milliseconds per host. */
   tickOnly(): number {
     this.ticks++;
     const startMs = ownCpuMs();
@@ -116,13 +116,13 @@ export class HostTrio {
     return (ownCpuMs() - startMs) / this.tickers.length;
   }
 
-  /** One tick of every host, and what follows from it. */
+  /** Ticks every host and runs the resulting work. */
   async tick(): Promise<void> {
     this.tickOnly();
     await this.settle();
   }
 
-  /** Turns until what a tick set off was sent and answered: a heartbeat takes six. */
+  /** Yields to the event loop until a tick's messages are answered. A heartbeat takes six iterations. */
   async settle(): Promise<void> {
     await turns(12);
   }
@@ -192,7 +192,7 @@ async function makeHost(
 
 const done = (): Promise<void> => Promise.resolve();
 
-/** Keeps nothing: no log here is opened again. A sync takes a turn. */
+/** Discards all data, because no log is reopened here. A sync takes one event loop iteration. */
 const file: DiskFile = {
   size: () => Promise.resolve(0),
   read: (_position, length) => Promise.resolve(Buffer.alloc(length)),
@@ -216,7 +216,7 @@ function nextTurnTimer(fn: () => void): TimerHandle {
   return { cancel: () => clearImmediate(immediate) };
 }
 
-/** Lets the event loop turn. */
+/** Yields to the event loop `count` times. */
 async function turns(count: number): Promise<void> {
   for (let i = 0; i < count; i++) await new Promise((resolve) => setImmediate(resolve));
 }

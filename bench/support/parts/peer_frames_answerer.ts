@@ -1,6 +1,6 @@
 import { listen, newTransport, receiverId, unheard } from './bare_host.js';
 
-/** The process that answers each frame with an empty one. */
+/** This process replies to each frame with an empty frame. */
 const transport = newTransport(receiverId);
 const server = await listen(transport);
 const empty = Buffer.alloc(0);

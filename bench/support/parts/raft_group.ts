@@ -14,7 +14,7 @@ import { MemoryRaftStorage } from '../../../test/raft/support/memory_storage.js'
 
 const options = { ...defaultOptions, leases: false };
 export const { electionTicks, heartbeatTicks } = options;
-/** All followers stay far closer than that. */
+/** The number of entries that compaction keeps. No follower lags nearly this far behind. */
 const keptEntries = 8_192;
 const confState = { ...emptyConfState, voters: [1, 2, 3] };
 
@@ -24,11 +24,11 @@ function settings(id: number, seed: number): RaftSettings {
   return coreSettings({ options, leaseClock }, () => prng.random());
 }
 
-/** One replica with its log; storage work is done the moment it is handed out. */
+/** A replica and its log. Storage writes complete immediately. */
 class Replica {
   readonly node: RawNode;
   inbox: Message[] = [];
-  /** Index of the last entry that the state machine has seen. */
+  /** The index of the last applied entry. */
   appliedIndex = 0;
   private readonly id: number;
   private readonly log = new MemoryRaftStorage(confState);
@@ -40,7 +40,7 @@ class Replica {
     this.send = send;
   }
 
-  /** Steps what came in and handles Readys until there is none. */
+  /** Steps the received messages and handles Readys until none remain. */
   work(): void {
     const { node, inbox } = this;
     if (inbox.length > 0) {
@@ -55,7 +55,7 @@ class Replica {
     for (const m of messages) this.send(m);
     this.log.append(entries);
     const kept = this.log.lastIndex() - this.log.firstIndex();
-    // Old ones are forgotten, so that a run's length does not change its cost.
+    // Compact old entries, so that the cost per entry does not depend on the length of the run.
     if (kept > keptEntries * 2) this.log.compact(this.log.lastIndex() - keptEntries);
     for (const m of messagesAfterSync) {
       if (m.to === this.id) node.step(m);
@@ -70,7 +70,7 @@ class Replica {
   }
 }
 
-/** A group of three replicas in one process, led by the first; nothing in it waits. */
+/** A synchronous group of three replicas in one process. The first replica is the leader. */
 export class RaftGroup {
   readonly nodes: readonly RawNode[];
   private readonly replicas: readonly Replica[];
@@ -90,7 +90,7 @@ export class RaftGroup {
     assert(this.leader.node.role === 'leader', 'the first replica leads');
   }
 
-  /** Proposes and settles: every replica has the entries then, and the leader has applied them. */
+  /** Proposes `count` entries and runs until every replica has them and the leader has applied them. */
   round(payloads: readonly Buffer[], count: number): void {
     for (let i = 0; i < count; i++) {
       const taken = this.leader.node.propose(must(payloads[i], 'payload'));
@@ -100,7 +100,7 @@ export class RaftGroup {
     assert(this.leader.appliedIndex === this.leader.node.lastIndex, 'the leader has applied what was proposed');
   }
 
-  /** A heartbeat tells the followers of the last commit. Returns how many entries are in the log. */
+  /** Sends a heartbeat so that the followers learn the final commit index. Returns the last log index. */
   finish(): number {
     for (let i = 0; i < heartbeatTicks; i++) this.leader.node.tick();
     this.settle();
@@ -110,7 +110,7 @@ export class RaftGroup {
     return this.leader.node.lastIndex;
   }
 
-  /** Works until no message is on its way. */
+  /** Runs the replicas until no message is in flight. */
   settle(): void {
     do {
       this.moving = 0;

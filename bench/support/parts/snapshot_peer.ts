@@ -34,14 +34,14 @@ export function openEngine(path: string): Promise<Engine> {
   return openRocksdbEngine({ path, onFatal: fail });
 }
 
-/** The receiving side: stages what comes as a store does, and installs it. */
+/** The receiver, which stages and installs incoming snapshots as a store does. */
 export class ListeningServer {
   stagedMs = 0;
   installMs = 0;
   private readonly path: string;
   private readonly server: GrpcServer;
   private readonly transport: TcpTransport;
-  /** Takes everything that comes, and ends when the other side does. */
+  /** Discards all data, and closes a connection when the sender does. */
   private readonly bare: Server = createServer((socket) => void socket.resume()).listen(0, '127.0.0.1');
   private engine: Engine | null = null;
   private installation: Promise<void> | null = null;
@@ -70,14 +70,14 @@ export class ListeningServer {
     return (this.bare.address() as AddressInfo).port;
   }
 
-  /** A new, empty engine for the next snapshot. */
+  /** Creates an empty engine for the next snapshot. */
   async emptyEngine(): Promise<void> {
     await this.engine?.close();
     rmSync(join(this.path, 'engine'), { recursive: true, force: true });
     this.engine = await openEngine(join(this.path, 'engine'));
   }
 
-  /** Once the snapshot that was staged last is installed. */
+  /** Resolves once the most recently staged snapshot is installed. */
   installed(): Promise<void> {
     return must(this.installation, 'a snapshot that came');
   }

@@ -27,7 +27,7 @@ export type SenderRequest =
   | { readonly kind: 'snapshot' };
 
 export interface SenderAnswer extends Watched {
-  /** Of chunks sent. */
+  /** The total size of the chunks sent. */
   readonly bytes: number;
 }
 
@@ -37,7 +37,7 @@ interface Ready {
 }
 
 let ready: Ready | null = null;
-/** What the last snapshot held; a bare stream before the first one carries the rows' own bytes. */
+/** The size of the last snapshot. Before the first snapshot, it is the raw size of the rows. */
 let snapshotBytes = 0;
 
 async function fill(settings: SenderSettings): Promise<number> {
@@ -50,7 +50,7 @@ async function fill(settings: SenderSettings): Promise<number> {
   await up;
   ready = { engine, transport };
   const prng = new Prng(1);
-  // Bytes that compression would gain little on.
+  // Random bytes, which compress poorly.
   const noise = Buffer.from(Array.from({ length: settings.valueBytes * 64 }, () => prng.int(0, 255)));
   snapshotBytes = settings.mib * 2 ** 20;
   const rows = Math.floor(snapshotBytes / (settings.valueBytes + 24));
@@ -113,5 +113,5 @@ process.on('message', (request: SenderRequest) => {
   void handle(request).then((bytes) => process.send?.({ bytes, ...meter.stop() } satisfies SenderAnswer));
 });
 
-// The parent is through, or gone.
+// Exit when the parent has finished or crashed.
 process.on('disconnect', () => process.exit());

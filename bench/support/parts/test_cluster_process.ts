@@ -1,4 +1,4 @@
-/** Starts a cluster for tests in a process of its own, and prints what that took. */
+/** Starts a test cluster in this new process and returns its startup time and memory use. */
 export async function startedCluster(): Promise<Record<string, number>> {
   const beginMs = performance.now();
   const { startCluster } = await import('../../../src/testing/index.js');

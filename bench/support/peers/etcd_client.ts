@@ -9,7 +9,7 @@ interface WatchAnswer {
   readonly events: readonly { readonly kv: { readonly value: Buffer } }[];
 }
 
-/** A service of etcd that the benchmarks call, as grpc-js has it. */
+/** Returns the grpc-js definition of an etcd service that the benchmarks call. */
 export function etcdService(name: 'KV' | 'Lease' | 'Maintenance' | 'Watch'): ServiceDefinition {
   const service = definition[`etcdserverpb.${name}`];
   if (service === undefined || 'format' in service) throw new Error(`etcd.proto has no service ${name}`);
@@ -31,10 +31,13 @@ const grantLease = methodOf('Lease', 'LeaseGrant');
 const status = methodOf('Maintenance', 'Status');
 const watch = methodOf('Watch', 'Watch');
 
-/** Unary calls to one etcd member over connections of their own, used in turn. */
+/** A client for one etcd member. Calls are distributed round-robin over several connections. */
 export class EtcdClient {
   private readonly connections: readonly Client[];
-  /** For leads(), which is asked before the member listens: a refused connection fails calls for a while. */
+  /**
+   * A separate connection for leads(), which is called before the member listens. After a refused connection,
+   * gRPC fails all calls on that channel during its backoff.
+   */
   private readonly probe: Client;
   private next = 0;
   private watches: EtcdWatches | null = null;
@@ -61,7 +64,7 @@ export class EtcdClient {
     return (answer as { readonly ID: string }).ID;
   }
 
-  /** Puts all of these if one key has no entry. False: it has one. */
+  /** Puts all `keys` if the key `absent` does not exist. Returns false if it exists. */
   async putUnless(absent: string, keys: readonly string[], value: Buffer): Promise<boolean> {
     const answer = await this.call(transact, {
       compare: [{ result: 0, target: 0, key: Buffer.from(absent), version: 0 }],
@@ -70,20 +73,23 @@ export class EtcdClient {
     return (answer as { readonly succeeded: boolean }).succeeded;
   }
 
-  /** A linearizable read; null: no value. */
+  /** Performs a linearizable read. Returns null if the key does not exist. */
   async get(key: string): Promise<Buffer | null> {
     const answer = await this.call(range, { key: Buffer.from(key) });
     const first: unknown = (answer as { readonly kvs: readonly unknown[] }).kvs[0];
     return first === undefined ? null : (first as { readonly value: Buffer }).value;
   }
 
-  /** `rangeEnd`: empty for the key alone. Resolves when it is in place, with what ends it. */
+  /**
+   * Watches a range, or a single key if `rangeEnd` is empty. Resolves once the watch is established, with a
+   * function that stops it.
+   */
   watch(key: Buffer, rangeEnd: Buffer, told: (value: string) => void): Promise<() => void> {
     this.watches ??= new EtcdWatches(this.connection());
     return this.watches.add(key, rangeEnd, told);
   }
 
-  /** Whether this member leads; it knows of no leader '0'. */
+  /** Returns whether this member is the leader. A leader id of '0' means that it knows of no leader. */
   async leads(): Promise<boolean> {
     const answer = await this.call(status, {}, this.probe);
     const { header, leader } = answer as { header: { readonly memberId: string } | null; leader: string };
@@ -122,14 +128,14 @@ export class EtcdClient {
 /** All watches of a client share a stream, as in etcd's own client. */
 class EtcdWatches {
   private readonly stream: ClientDuplexStream<object, object>;
-  /** Those that were asked for, in order. */
+  /** The watches that await a creation response, in request order. */
   private readonly asked: { readonly told: (value: string) => void; readonly created: (id: string) => void }[] = [];
   private readonly open = new Map<string, (value: string) => void>();
 
   constructor(client: Client) {
     this.stream = client.makeBidiStreamRequest(watch.path, watch.requestSerialize, watch.responseDeserialize);
     this.stream.on('data', (answer: object) => this.heard(answer as WatchAnswer));
-    // It ends with the benchmark.
+    // The stream fails when it is cancelled at the end of the benchmark.
     this.stream.on('error', () => undefined);
   }
 

@@ -12,18 +12,18 @@ import { briefSeconds, type WatchedTarget } from './target.js';
 import { UsageError } from '../workload.js';
 import { cpuSeconds, ownCpuMs } from '../process_meters.js';
 
-/** How long three fresh members may take to elect a leader, and a member to end, milliseconds. */
+/** The timeouts for three new members to elect a leader and for a member to exit, in milliseconds. */
 const readyMsMax = 120_000;
 const stopMsMax = 5_000;
 const startsMax = 3;
-/** Connections to the leader, used in turn: one HTTP/2 connection would hold its throughput down. */
+/** The number of connections to the leader. A single HTTP/2 connection would limit throughput. */
 const connections = 4;
 
 /**
- * Three members of the etcd on the PATH, with temporary data directories, ports of the loopback and every
- * setting at its default, which syncs on a majority before each acknowledgement. Operations go to the leader,
- * which is etcd's fastest way.
- * @throws UsageError when there is no etcd
+ * Starts three members of the etcd found on the PATH, with temporary data directories, loopback ports and
+ * default settings. By default, etcd syncs each write on a majority before acknowledging it. Operations go to
+ * the leader, which is the fastest route in etcd.
+ * @throws UsageError if etcd is not installed
  */
 export async function startEtcdTarget(): Promise<WatchedTarget> {
   const binary = await etcdOnPath();
@@ -41,13 +41,13 @@ export async function startEtcdTarget(): Promise<WatchedTarget> {
       return trio;
     } catch (error) {
       await trio.stop();
-      // Another process may have taken a port before a member did.
+      // Retry, because another process may have taken a port before the member bound it.
       if (attempt === startsMax) throw error;
     }
   }
 }
 
-/** The path of the etcd that would be measured; null: there is none. */
+/** Returns the path of the etcd binary on the PATH, or null if there is none. */
 export async function etcdOnPath(): Promise<string | null> {
   for (const directory of (process.env['PATH'] ?? '').split(delimiter)) {
     if (directory === '') continue;
@@ -112,7 +112,7 @@ class EtcdTrio implements WatchedTarget {
   watch(key: string, isPrefix: boolean, told: (value: string) => void): Promise<() => void> {
     const start = Buffer.from(key);
     const end = Buffer.from(isPrefix ? start : []);
-    // Keys here end with a character below 0xff.
+    // The keys of the benchmarks end in a byte below 0xff, so the increment cannot overflow.
     if (isPrefix) end.writeUInt8(end.readUInt8(end.length - 1) + 1, end.length - 1);
     return this.leading().watch(start, end, told);
   }
@@ -163,7 +163,7 @@ class EtcdTrio implements WatchedTarget {
     return this.leader;
   }
 
-  /** The client of the member that says that it leads. */
+  /** Waits until a member reports that it is the leader, and returns its client. */
   private async untilLeader(): Promise<EtcdClient> {
     const deadline = performance.now() + readyMsMax;
     while (performance.now() < deadline) {
@@ -177,7 +177,7 @@ class EtcdTrio implements WatchedTarget {
   }
 }
 
-/** Every setting at its default, whatever this shell sets for another etcd. */
+/** Returns the environment without ETCD_ variables, so that etcd runs with its default settings. */
 function withoutEtcdSettings(): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('ETCD_')));
 }

@@ -14,8 +14,8 @@ type What = 'put' | 'get' | 'lease' | 'transaction';
 type Work = (target: Target, key: string, value: Buffer) => Promise<unknown>;
 
 /**
- * Runs one kind of operation against a cluster of this tree, and against what is to be compared with it. All
- * of them are up at once and are loaded in turns: what the machine does to one it does to the others.
+ * Runs one kind of operation against a cluster built from this tree and against the comparison targets. All
+ * targets run at the same time and take the load alternately, so that machine noise affects them equally.
  */
 export function comparison(what: What, work: Work): Workload {
   return workload(what, keyValueOptions, async (options, report) => {
@@ -23,7 +23,7 @@ export function comparison(what: What, work: Work): Workload {
     const cluster = { shards, clients: Math.max(...clients) };
     const targets: Target[] = [];
     try {
-      // The others first: what is missing for them is said before anything else is done.
+      // Start the other targets first, so that a missing prerequisite is reported early.
       if (against !== '') targets.push(await startRevisionTarget(against, cluster));
       if (peer === 'etcd') targets.push(await startEtcdTarget());
       if (peer === 'tls') targets.push(await startSkerryTarget(cluster, true));
@@ -35,7 +35,7 @@ export function comparison(what: What, work: Work): Workload {
   });
 }
 
-/** Runs an operation against each target in turns. The others are compared with the first one. */
+/** Runs an operation against each target in rotation, and compares the first target with the others. */
 export async function compareTargets(
   targets: readonly Target[],
   what: What,
@@ -49,27 +49,27 @@ export async function compareTargets(
     return keepOutstanding(clients, seconds, () => work(target, keyOf(prng.int(0, options.keys - 1)), value));
   };
   const measure = async (target: Target, clients: number): Promise<void> => {
-    // It rested while others had their turn.
+    // Warm up again, because this target was idle while the others were measured.
     await drive(target, clients, settleSeconds);
     const load = (): Promise<Driven> => drive(target, clients, options.seconds);
     const { driven, before, after, figures } = await measureLoad(what, () => target.counters(), load);
     report.add(groupOf(target, clients), { ...figures, ...target.figures(before, after, driven) });
   };
   for (const target of targets) {
-    // Fills what gets will read, and warms up code, caches and routes.
+    // Load the keys that gets will read, and warm up the code, caches and routes.
     if (what === 'get') await repeat(options.keys, 256, (number) => target.put(keyOf(number), value));
     if (options.warmup > 0) await drive(target, Math.max(...options.clients), options.warmup);
   }
   for (const clients of options.clients) {
     for (let run = 0; run < options.runs; run++) {
-      // The order turns round each time, so that being first favours nobody.
+      // Reverse the order in every other run, so that no target benefits from its position.
       for (const target of run % 2 === 0 ? targets : [...targets].reverse()) await measure(target, clients);
     }
   }
   await conclude(report, what, targets, options);
 }
 
-/** The group of a report that has the runs of a target under one load. */
+/** Returns the name of the report group for a target at a given concurrency. */
 function groupOf({ name }: Pick<Target, 'name'>, clients: number): string {
   return `${name}, ${clients} outstanding`;
 }
@@ -100,7 +100,7 @@ function pairLine(report: Report, group: string, other: string, figure: string):
   return `  ${figure.padEnd(14)} ${medians.join('')}   ${showSpread(report.ratio(group, other, figure), 2)}`;
 }
 
-/** Rate, CPU of all processes per operation, and latency. */
+/** Returns the names of the figures to compare: throughput, total CPU time per operation, and latency. */
 function comparedFigures(what: What): string[] {
   return [`${what}s/s`, `CPU all us/${what}`, 'p50 ms', 'p99 ms'];
 }

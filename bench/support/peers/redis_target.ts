@@ -13,7 +13,7 @@ const missing =
   'redis-server and redis-benchmark are needed on the PATH (Debian and Ubuntu: apt-get install redis-server ' +
   'redis-tools), then run this again.';
 
-/** One Redis that syncs each write before it answers, with a temporary data directory. */
+/** A single Redis server that syncs each write before replying, with a temporary data directory. */
 export class RedisServerProcess implements AsyncDisposable {
   readonly port: number;
   readonly pid: number;
@@ -27,7 +27,7 @@ export class RedisServerProcess implements AsyncDisposable {
     this.port = port;
   }
 
-  /** @throws UsageError when there is no Redis */
+  /** @throws UsageError if Redis is not installed */
   static async start(): Promise<RedisServerProcess> {
     const directory = await mkdtemp(join(tmpdir(), 'redis-bench-'));
     const [port = 0] = await freePorts(1);
@@ -62,14 +62,14 @@ export interface RedisLoad {
   readonly requests: number;
   readonly valueBytes: number;
   readonly keys: number;
-  /** Clients ask which server leads a slot, and go there. */
+  /** Whether the clients run in cluster mode and send each request to the leader of its slot. */
   readonly isCluster: boolean;
 }
 
-/** What redis-benchmark measures: requests a second, and latency in milliseconds. */
+/** Runs redis-benchmark and returns the requests per second and the latency in milliseconds. */
 export async function redisBenchmark(port: number, load: RedisLoad): Promise<Record<string, number>> {
   const { command, clients, pipeline, requests, valueBytes, keys, isCluster } = load;
-  // In a cluster each slot has as many keys as are named.
+  // In cluster mode, -r is the number of keys per slot.
   const keysNamed = isCluster ? Math.ceil(keys / slots) : keys;
   const numbers = { p: port, c: clients, P: pipeline, n: requests, d: valueBytes, r: keysNamed };
   const flags = Object.entries(numbers).flatMap(([name, value]) => [`-${name}`, String(value)]);

@@ -9,9 +9,9 @@ import type { Target } from './target.js';
 import type { startSkerryTarget } from './skerry_target.js';
 
 /**
- * A cluster of another revision of this repository, under that revision's own client. Its files are taken out
- * of git into a temporary directory and built there, with the packages that are installed here.
- * @throws UsageError when git does not know the revision, or when it has no benchmark that could be loaded
+ * Starts a cluster built from another git revision of this repository, driven by that revision's client. The
+ * revision is exported to a temporary directory and built there with the dependencies of this checkout.
+ * @throws UsageError if git does not know the revision, or if it has no cluster benchmark
  */
 export async function startRevisionTarget(
   revision: string,
@@ -33,7 +33,7 @@ export async function startRevisionTarget(
   }
 }
 
-/** The files of the revision. Not a worktree of git: nothing is left in the repository. */
+/** Exports the revision with `git archive`, which unlike a worktree leaves nothing in the repository. */
 function takeOut(revision: string, repository: string, directory: string): string {
   const [archive, tree] = [join(directory, 'files.tar'), join(directory, 'tree')];
   command('git', ['archive', '--output', archive, '--end-of-options', revision], repository);
@@ -43,7 +43,7 @@ function takeOut(revision: string, repository: string, directory: string): strin
   return tree;
 }
 
-/** The built `skerry_target` of the revision, wherever it had it. */
+/** Returns the URL of the revision's compiled `skerry_target` module, whose location varies by revision. */
 function moduleOf(revision: string, tree: string): string {
   const bench = join(tree, 'dist', 'bench');
   const files = existsSync(bench) ? readdirSync(bench, { recursive: true, encoding: 'utf8' }) : [];

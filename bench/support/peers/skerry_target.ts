@@ -11,7 +11,10 @@ const entries = 'skerry_entries_proposed_total';
 const applyBatches = 'skerry_apply_batches_total';
 const roundReads = 'skerry_read_points_by_round_total';
 
-/** Ours, with a client for so many operations outstanding. Later revisions call it for `--against`. */
+/**
+ * Starts a Skerry cluster and a client that allows `clients` operations in flight. Later revisions call this
+ * function for `--against`.
+ */
 export async function startSkerryTarget(
   options: { readonly shards: number; readonly clients: number },
   tls = false,

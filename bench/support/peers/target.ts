@@ -1,31 +1,34 @@
 import type { Counters, Driven } from '../drive.js';
 import type { OptionsOf } from '../workload.js';
 
-/** A key-value service under load: three members that sync on a majority before each acknowledgement. */
+/** A key-value service to benchmark. It has three members and syncs writes on a majority before replying. */
 export interface Target {
   readonly name: string;
-  /** Where it keeps its data. */
+  /** The data directory. */
   readonly dataDir: string;
   put(key: string, value: Buffer): Promise<unknown>;
-  /** Linearizable. */
+  /** Performs a linearizable read. */
   get(key: string): Promise<unknown>;
-  /** Writes an entry that is gone after briefSeconds, on its own. */
+  /** Writes an entry with its own TTL of briefSeconds. */
   putBriefly(key: string, value: Buffer): Promise<unknown>;
-  /** Writes all of these keys, or none if one key has an entry. Resolves with which of it. */
+  /** Atomically writes all `keys` unless the key `absent` exists. Returns whether they were written. */
   putUnless(absent: string, keys: readonly string[], value: Buffer): Promise<boolean>;
-  /** CPU seconds per process, and what else it counts. */
+  /** Returns the CPU seconds of each process and any target-specific counters. */
   counters(): Promise<Counters>;
-  /** Its own figures of a run, from its counters before and after. */
+  /** Derives target-specific figures from the counters before and after a run. */
   figures(before: Counters, after: Counters, driven: Driven): Record<string, number>;
   stop(): Promise<void>;
 }
 
-/** Longer than a comparison takes, so that nobody is busy with what has expired. */
+/** The TTL is longer than a comparison takes, so that no target spends time on expiry. */
 export const briefSeconds = 3_600;
 
-/** One whose changes can be followed. */
+/** A target that supports watches. */
 export interface WatchedTarget extends Target, AsyncDisposable {
-  /** Tells the value of each later change of a key, or below a prefix. Resolves with what ends it. */
+  /**
+   * Calls `told` with the value of each later change to a key or prefix. Resolves with a function that stops
+   * the watch.
+   */
   watch(key: string, isPrefix: boolean, told: (value: string) => void): Promise<() => void>;
 }
 
