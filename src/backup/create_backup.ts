@@ -48,11 +48,11 @@ export interface CreateOptions {
   readonly incremental: boolean;
   /** The number of shards to read concurrently. */
   readonly parallel: number;
-  /** The read rate limit over all stores, or Infinity. */
+  /** The limit on the combined read rate from all stores, or Infinity for no limit. */
   readonly bytesPerSecond: number;
   /** The number of backups to keep once this one is complete. By default, all are kept. */
   readonly keep?: number | undefined;
-  /** `share` is the estimated fraction of the backup that is done, from 0 to 1. */
+  /** Reports progress. `share` is the estimated fraction of the backup that is done, from 0 to 1. */
   readonly progress: (bytes: number, share: number) => void;
 }
 
@@ -128,7 +128,8 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
     // If this process was paused for a long time, another backup may have started and may rely on existing
     // chunks.
     const isAlone = (await backupNames(target, true)).every((one) => one === name || drafts.includes(one));
-    // Prune before removing the draft, which keeps other backups from starting and relying on pruned chunks.
+    // Prune old backups before removing the draft. While the draft exists, no other backup can start and come
+    // to depend on a chunk that is about to be deleted.
     const removed = isAlone ? await keepNewest(target, options.keep ?? Infinity) : [];
     await draft.stop();
     for (const old of [...drafts, name]) await removeManifest(target, old, true);
@@ -156,7 +157,10 @@ async function checkChunks(target: BackupTarget, manifest: Manifest): Promise<vo
   }
 }
 
-/** Returns false if the keyspace was dropped meanwhile, even if it has been recreated. */
+/**
+ * Copies all shards of a keyspace. Returns false if the keyspace was dropped during the backup, even if it
+ * has since been recreated.
+ */
 async function copyKeyspace(
   cluster: BackupCluster,
   keyspace: SavedKeyspace,
@@ -189,8 +193,8 @@ async function copyKeyspace(
 }
 
 /**
- * Saves the settings that the caller may read, because the entries alone are better than no backup. Returns
- * descriptions of the skipped parts.
+ * Saves the access rules and the metadata table. A part that the caller has no permission to read is skipped,
+ * because a backup of only the entries is better than none. Returns descriptions of the skipped parts.
  */
 async function saveSettings({ admin, meta }: BackupCluster, settings: Settings, keep: Keep): Promise<string[]> {
   const parts = {
@@ -243,7 +247,10 @@ async function definitionOf(
   };
 }
 
-/** Returns the names of interrupted backups. @throws BackupError RUNNING if one is still in progress */
+/**
+ * Returns the names of interrupted backups.
+ * @throws BackupError RUNNING if another backup is still in progress
+ */
 async function interruptedBackups(target: BackupTarget, runtime: Runtime): Promise<string[]> {
   const names = await backupNames(target, true);
   for (const name of names) {
@@ -251,7 +258,8 @@ async function interruptedBackups(target: BackupTarget, runtime: Runtime): Promi
     const silentMs = runtime.wallMs() - Date.parse(endedAt);
     if (silentMs > draftSilentMs) continue;
     if (silentMs > -draftSilentMs) throw isRunning(name);
-    // The draft is dated in the future, so a clock is or was wrong. Wait to see whether it is still updated.
+    // The draft's timestamp is in the future, so a clock is or was wrong. Wait and check whether the draft is
+    // still being updated.
     await sleep(runtime, draftSilentMs);
     if ((await readManifest(target, name, true)).endedAt !== endedAt) throw isRunning(name);
   }

@@ -1,7 +1,9 @@
 /**
- * Tokens of hash keyspaces. The CRC is CRC-16/XMODEM, as in the Redis Cluster specification, over the key's
- * hash tag or over the whole key. The slot is its low 14 bits. The token has the slot in its high 14 bits and
- * the CRC's other two bits below: so shards of a hash keyspace are ranges of slots.
+ * Computes the token of a key: the 16-bit hash that prefixes the key in a hash keyspace.
+ *
+ * As in the Redis Cluster specification, the key's hash tag, or the whole key if it has none, is hashed with
+ * CRC-16/XMODEM. The low 14 bits of the CRC are the slot. The token has the slot in its high 14 bits,
+ * followed by the other two bits of the CRC. Keys therefore sort by slot, and each shard is a range of slots.
  */
 
 const table = new Uint16Array(256);
@@ -14,7 +16,7 @@ for (let i = 0; i < 256; i++) {
 const openBrace = 0x7b;
 const closeBrace = 0x7d;
 
-/** CRC-16/XMODEM of key[start, end). */
+/** Returns the CRC-16/XMODEM of key[start, end). */
 export function crc16(key: Uint8Array, start = 0, end = key.length): number {
   let crc = 0;
   for (let i = start; i < end; i++) {
@@ -23,7 +25,10 @@ export function crc16(key: Uint8Array, start = 0, end = key.length): number {
   return crc;
 }
 
-/** The CRC of the key's hash tag: the bytes between the first `{` and the next `}`, if there are any. */
+/**
+ * Returns the CRC of the key's hash tag, which is the bytes between the first `{` and the next `}`. If the
+ * tag is missing or empty, the CRC covers the whole key.
+ */
 function tagCrc(key: Uint8Array): number {
   const open = key.indexOf(openBrace);
   if (open !== -1) {
@@ -33,7 +38,7 @@ function tagCrc(key: Uint8Array): number {
   return crc16(key);
 }
 
-/** The 16-bit token of a key; without its low two bits it is the Redis Cluster slot, 0 to 16,383. */
+/** Returns the 16-bit token of a key. Its high 14 bits are the Redis Cluster slot, from 0 to 16,383. */
 export function tokenOf(key: Uint8Array): number {
   const crc = tagCrc(key);
   return ((crc & 0x3fff) << 2) | (crc >> 14);

@@ -7,19 +7,20 @@ import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { type LockResolver, transactionName } from './lock_resolver.js';
 import type { LockConflict } from './lock_table.js';
 
-/** The last revision of a shard at a point of the monotonic clock. */
+/** A shard's latest revision, and the monotonic time at which it was observed. */
 interface Checkpoint {
   readonly revision: number;
   readonly atMs: number;
 }
 
 /**
- * Resolves orphaned locks that no request meets, so that watchers and stale reads see all of a commit whose
- * coordinator crashed (INV-49).
+ * Resolves orphaned locks in the background, even if no request conflicts with them. This ensures that
+ * watches and stale reads eventually see all writes of a transaction whose coordinator crashed (INV-49).
  *
- * Only shards that have locks are tracked, and the timer runs only while there is one. Followers track their
- * shards too, so a new leader continues without delay. A lock is orphaned when its revision is at or below a
- * checkpoint that is older than the commit deadline. No wall clock takes part in that decision.
+ * The sweeper tracks only shards that have locks, and its timer runs only while such a shard exists.
+ * Followers track their shards too, so a new leader can continue without delay. For each shard it
+ * periodically records the revision in a checkpoint. Once the checkpoint is older than the commit timeout,
+ * all locks at or below its revision are orphaned. This decision does not depend on any wall clock.
  */
 export class LockSweeper {
   private readonly runtime: Runtime;
@@ -39,7 +40,9 @@ export class LockSweeper {
     this.resolver = resolver;
   }
 
-  /** Called whenever a shard may have gained locks: by a write, a start, a snapshot, a split or a merge. */
+  /**
+   * Must be called whenever a shard may have gained locks: after a write, startup, snapshot, split or merge.
+   */
   track(shardId: number): void {
     if (this.stopped || this.tracked.has(shardId) || this.replicas.machine(shardId)?.locks.isEmpty !== false) return;
     this.tracked.set(shardId, null);
@@ -76,7 +79,10 @@ export class LockSweeper {
     return phase === 'normal' && !this.resolving.has(shardId) && this.replicas.group(shardId)?.isLeader() === true;
   }
 
-  /** Locks that cannot be resolved now are below the next checkpoint too, so they are retried. */
+  /**
+   * Resolves the locks at or below `upToRevision`. A lock that cannot be resolved now is also covered by the
+   * next checkpoint, so a later sweep retries it.
+   */
   private async resolve(machine: ShardStateMachine, upToRevision: number, unavailable: Set<number>): Promise<void> {
     const transactions = new Map<string, LockConflict[]>();
     for (const met of machine.locks.all()) {
