@@ -6,7 +6,7 @@ groups:
         expr: up{job=~"skerry-.*"} == 0
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: '{{ $labels.instance }} does not answer' }
+        annotations: { summary: '{{ $labels.instance }} is down or unreachable' }
       - alert: SkerryPlacementLeaderMissing
         expr: max(skerry_placement_is_leader) == 0
         for: 30s
@@ -56,7 +56,7 @@ groups:
         expr: max(skerry_placement_quarantined_replicas) > 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: 'replicas that lost data to damage wait to be replaced' }
+        annotations: { summary: 'corrupt replicas are quarantined and waiting to be replaced' }
       - alert: SkerryShardsInconsistent
         expr: max(skerry_placement_inconsistent_shards) > 0
         labels: { severity: critical }

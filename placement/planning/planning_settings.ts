@@ -36,7 +36,7 @@ export const shardSizes = z.object({
     .describe('shards per store into which a growing ordered keyspace is split early; 0 disables early splits'),
   restMs: amount
     .default(60 * 60_000)
-    .describe('cooldown after a split or merge before the next automatic one on that shard, in milliseconds'),
+    .describe('cooldown in milliseconds between automatic splits or merges of a shard; early splits wait 10 s'),
 });
 export type ShardSizes = Readonly<z.output<typeof shardSizes>>;
 export const shardSizesDefault: ShardSizes = shardSizes.parse({});
