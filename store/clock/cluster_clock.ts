@@ -183,10 +183,10 @@ export class ClusterClock implements ClockExchange {
     const offsets = [this.trusted.offsetMs, ...heard.map((peer) => peer.offsetMs)].sort((a, b) => a - b);
     const voters = offsets.length + unheard;
     if (voters < storesForMajority) {
-      // No majority can tell which clock is wrong. The slower one expires nothing early.
-      const isAlone = listed !== null || this.hasWaited;
+      // No majority can tell which clock is wrong. The slower one does less harm.
+      const hasHeardAll = (listed !== null && unheard === 0) || this.hasWaited;
       const adopted = listed === null ? confirmedOffset(heard) : null;
-      this.offsetMs = adopted ?? (isAlone ? must(offsets[0], 'the own clock') : null);
+      this.offsetMs = adopted ?? (hasHeardAll ? must(offsets[0], 'the own clock') : null);
       this.isConfirmed = false;
       return;
     }

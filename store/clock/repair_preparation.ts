@@ -3,7 +3,7 @@ import { scanBytesMax } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
 import { EngineError, isDamage, type Row } from '../../src/engine/engine.js';
 import { nextStart } from '../../src/engine/packed_rows.js';
-import { isExpired, mayExpire, revisionOf } from '../../src/wire/row_codec.js';
+import { isExpired, revisionOf } from '../../src/wire/row_codec.js';
 import { pageRowsMax } from '../limits.js';
 import type { RepairHost, ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
@@ -101,7 +101,7 @@ export class RepairPreparation implements RepairHost {
         if (isExpired(value, machine.timeUs)) {
           batch.delete(key);
           machine.watcher?.gone(key, 'expire', machine.revision);
-        } else if (mayExpire(value) && revisionOf(value) > timeMs * 1000) {
+        } else if (expiresLate(value, machine.timeUs, timeMs * 1000)) {
           bytes += key.length + value.length;
           if (bytes > repairRewriteBytesMax) skipped++;
           else rows.push({ key: Buffer.from(key), value: Buffer.from(value) });
@@ -118,4 +118,13 @@ export class RepairPreparation implements RepairHost {
     }
     return rows;
   }
+}
+
+/**
+ * Whether a live row probably got its expiry from the wrong time. Its revision must be in the future. That
+ * alone also holds for an absolute expiry and for all writes after an earlier repair, so the row must also
+ * have less time left than the shard is ahead. Any other row lives at most twice as long as it should.
+ */
+function expiresLate(row: Buffer, wrongTimeUs: number, timeUs: number): boolean {
+  return revisionOf(row) > timeUs && isExpired(row, wrongTimeUs + (wrongTimeUs - timeUs));
 }

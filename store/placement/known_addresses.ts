@@ -7,6 +7,9 @@ import type { StoreParts } from '../store_parts.js';
 const membersKey = storeKey('placement_members');
 const storesKey = storeKey('peer_addresses');
 
+/** Stores of cluster version 1 neither write nor read the third element. */
+type SavedStore = readonly [storeId: number, address: string, isReplaced?: boolean];
+
 interface KnownAddressesOptions extends Pick<StoreParts, 'storeId' | 'engine' | 'logger' | 'members' | 'registration'> {
   readonly transport: Pick<StreamTransport, 'setPeer' | 'removePeer'>;
   /** Called after the list of stores has changed, with the stores that were removed or replaced. */
@@ -45,7 +48,10 @@ export class KnownAddresses {
     }
     if (stores === null) return;
     this.isListed = true;
-    for (const [storeId, address] of JSON.parse(stores.toString()) as [number, string][]) this.set(storeId, address);
+    for (const [storeId, address, isReplaced] of JSON.parse(stores.toString()) as SavedStore[]) {
+      this.set(storeId, address);
+      if (isReplaced === true) this.replaced.add(storeId);
+    }
   }
 
   /**
@@ -68,7 +74,9 @@ export class KnownAddresses {
     let changed = !this.isListed;
     this.isListed = true;
     for (const { storeId, address, state } of stores) {
-      if (address === '' && state !== StoreState.TOMBSTONE) this.replaced.add(storeId);
+      const isReplaced = address === '' && state !== StoreState.TOMBSTONE;
+      changed ||= isReplaced !== this.replaced.has(storeId);
+      if (isReplaced) this.replaced.add(storeId);
       else this.replaced.delete(storeId);
       if (storeId === this.options.storeId) this.options.registration.recorded(address);
       else if (state !== StoreState.TOMBSTONE) changed = (address !== '' && this.set(storeId, address)) || changed;
@@ -81,7 +89,12 @@ export class KnownAddresses {
     this.options.storesChanged(gone.map(({ storeId }) => storeId));
     if (!changed) return;
     const batch = this.options.engine.newBatch();
-    batch.put(storesKey, Buffer.from(JSON.stringify([...this.stores])));
+    const saved = [...this.stores].map(([storeId, address]): SavedStore => [
+      storeId,
+      address,
+      this.replaced.has(storeId),
+    ]);
+    batch.put(storesKey, Buffer.from(JSON.stringify(saved)));
     await this.options.engine.write(batch);
   }
 

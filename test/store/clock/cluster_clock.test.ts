@@ -179,3 +179,15 @@ t.test('stores of cluster version 1 send no samples and do not count', async (t)
   for (const id of [1, 2]) clocks.at(0).clock.receive(id, undefined);
   t.same(clocks.errors(), [0]);
 });
+
+t.test('one of two stores waits a while for the other before it trusts its own clock', async (t) => {
+  const clocks = new Clocks([hourMs, null]);
+  await clocks.run(1_000);
+  t.same(clocks.errors(), [null]);
+  clocks.start(1, 0);
+  await clocks.run(300);
+  t.same(clocks.errors(), [0, 0]);
+  const alone = new Clocks([0, null]);
+  await alone.run(6_000);
+  t.same(alone.errors(), [0]);
+});

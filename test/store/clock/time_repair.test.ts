@@ -103,3 +103,14 @@ t.test(
     await world.close();
   },
 );
+
+t.test('a repair does not shorten an absolute expiry that was written while the shard was ahead', async (t) => {
+  const world = await shardAhead(t);
+  const expiresAtMs = world.store(1).runtime.wallMs() + 220_000;
+  await world.write(1, [{ kind: 'set', key: Buffer.from('absolute'), value: Buffer.from('v'), expiresAtMs }]);
+  world.placement.command(1, { $case: 'repairTime', value: { repairId: 7, acceptClock: false } });
+  await world.clock.advance(210_000);
+  t.match(world.store(1).store.replicas.machine(1), { timeEpoch: 1 });
+  t.same(await world.get(1, 'absolute'), { value: 'v' });
+  await world.close();
+});

@@ -65,3 +65,21 @@ t.test('a restarted store remembers placement members that are not in its config
   const { addresses, version } = (await start()).members;
   t.same([addresses, version], [['new:1', 'removed:1'], 4]);
 });
+
+t.test('a replaced store has no vote on the time, even after a restart', async (t) => {
+  const options = {
+    storeId: 1,
+    engine: new MemoryEngine(),
+    transport: { setPeer: () => undefined, removePeer: () => undefined },
+    logger: silentLogger,
+    members: new PlacementCalls(['p:1'], nodeRuntime()),
+    registration,
+    storesChanged: () => undefined,
+  };
+  const before = new KnownAddresses(options);
+  await before.updateStores([2, 3].map((storeId) => Store.create({ storeId, address: `s${storeId}:1` })));
+  await before.updateStores([Store.create({ storeId: 2, address: '' })]);
+  const after = new KnownAddresses(options);
+  await after.load();
+  t.same(after.otherStoreIds(), [3]);
+});
