@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path';
 import t from 'tap';
 import { callNeeds } from '../../src/access/call_needs.js';
 
-t.test('every call of every service says what it needs, and nothing else does', async (t) => {
+t.test('the authorization table lists exactly the methods of all services', async (t) => {
   const folder = 'dist/src/gen/skerry/v1';
   const paths: string[] = [];
   for (const file of readdirSync(folder).filter((name) => name.endsWith('.js'))) {

@@ -33,9 +33,9 @@ import type { Store } from '../../store/store.js';
 import { GuardedWorld } from './support/guarded_world.js';
 
 /*
- * What each call and each operation answers to whom:
+ * The expected result of each call and operation for each kind of caller:
  *
- *   U  it has to say who it is     D  it lacks a grant     +  it is served
+ *   U  unauthenticated     D  permission denied     +  allowed
  */
 const columns = ['nobody', 'reader', 'writer', 'elsewhere', 'prefix', 'operator', 'admin', 'server'] as const;
 
@@ -92,7 +92,7 @@ const calls: Readonly<Record<string, string>> = {
   'Recover.Plan': 'UDDDD+++',
   'Recover.Apply': 'UDDDD+++',
   'Recover.Status': 'UDDDD+++',
-  // About the key `a`; the user `prefix` may do everything with keys that begin with `b`.
+  // These calls use the key `a`. The user `prefix` has full access to keys that start with `b`.
   'Kv.Set': 'UD+DDD++',
   'Kv.Get': 'U+DDDD++',
   'Kv.Delete': 'UD+DDD++',
@@ -133,13 +133,13 @@ async function callersOf(
   ]);
 }
 
-t.test('every call is answered only to those who may make it', async (t) => {
+t.test('every call is served only to authorized callers', async (t) => {
   const guarded = await GuardedWorld.start();
   const { world } = guarded;
   const callers = await callersOf(guarded);
   const [placement] = world.cluster.placements;
   const { member } = must(placement, 'a placement machine');
-  // As with TLS.
+  // Behave as if TLS were enabled.
   Object.assign(must(member, 'a member').options, { serversAreKnown: true });
   const shard = must(
     world.cluster.shards().find(({ startKey }) => startKey.length === 0),
@@ -156,7 +156,7 @@ t.test('every call is answered only to those who may make it', async (t) => {
 
   const ask = async (method: AnyMethod, isKv: boolean, headers: Headers): Promise<string> => {
     const empty = method.requestDeserialize(Buffer.alloc(0));
-    // Whoever is let in names another cluster, so that nothing happens.
+    // The requests name another cluster, so that authorized calls have no effect.
     const about = { clusterId: 1, name: keyspaceName, keyspace: keyspaceName, keyspaceId };
     const ofKv = { header: { ...RequestHeader.create(), ...header }, key: Buffer.from('a'), keys: [Buffer.from('a')] };
     const batch = {
@@ -210,7 +210,7 @@ t.test('every call is answered only to those who may make it', async (t) => {
   }
   t.same(Object.fromEntries(found), calls);
 
-  /** A read of the same key in a frame; the token comes in the frame, too. */
+  /** Reads the same key over the frame protocol, which carries the token in the frame. */
   async function askInFrames(token: string | undefined, certificate: string | undefined): Promise<string> {
     const get = { ...emptyOp, id: 1, shardId: shard.shardId, kind: OpKind.get, body: Buffer.from('a') };
     const frame = encodeBatchRequest(guarded.admin.clusterId, 0, [get], token ?? null);
@@ -233,12 +233,12 @@ const emptyOp = { id: 0, shardId: 0, confVer: 0, version: 0, timeoutMs: 0, consi
 
 const writersSession = sessionIdFor(1, 3);
 
-/** Operations on the shard with the keys up to `g`, by the columns nobody to admin. */
+/** Operations on the shard with the keys up to `g`, with results for the columns `nobody` to `admin`. */
 const operations: Readonly<Record<string, readonly [kind: OpKind, body: Buffer, letters: string]>> = (() => {
   const a = Buffer.from('a');
   const c = Buffer.from('c');
   const none = Buffer.alloc(0);
-  // A session of nobody in particular.
+  // A session without an owner.
   const id = { sessionId: 1_024, number: 9 };
   const write = (mutations: readonly Mutation[], more: Partial<WriteCommand> = {}): Buffer =>
     encodeWriteCommand({ sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations, ...more });
@@ -308,7 +308,7 @@ const operations: Readonly<Record<string, readonly [kind: OpKind, body: Buffer, 
   };
 })();
 
-t.test('every operation is judged by all keys that it touches', async (t) => {
+t.test('every operation is authorized against all keys that it touches', async (t) => {
   const guarded = await GuardedWorld.start();
   const { world } = guarded;
   const callers = await callersOf(guarded);
@@ -330,7 +330,7 @@ t.test('every operation is judged by all keys that it touches', async (t) => {
   const deleted = { identity: { kind: 'user', name: 'deleted' }, tokenHash: null } as const;
   for (const [name, [kind, body, letters]] of Object.entries(operations)) {
     t.equal(await lettersAt(leader, kind, body), letters, name);
-    // It passes on what is allowed. The leader does not know for whom.
+    // A follower authorizes before it forwards, because the leader does not know the original user.
     t.equal(await lettersAt(follower, kind, body), letters, `${name}, asked of a follower`);
     if (kind === OpKind.watch) continue;
     const letter = await world.resolve(letterAt(leader, { shardId, kind, body }, deleted));
@@ -338,7 +338,7 @@ t.test('every operation is judged by all keys that it touches', async (t) => {
   }
 });
 
-t.test('no user can write in the session of a server, in which Redis and Deno KV clients write', async (t) => {
+t.test('no user can write in a server session, which carries Redis and Deno KV writes', async (t) => {
   const guarded = await GuardedWorld.start();
   const { world, admin } = guarded;
   const reader = await guarded.user('reader', [Permission.READ]);
@@ -349,7 +349,7 @@ t.test('no user can write in the session of a server, in which Redis and Deno KV
   const { firstId } = await world.resolve(channel.unary(PlacementService.allocateIds, request, { timeoutMs: 5_000 }));
   const shardId = must(world.shardIds()[0], 'the first shard');
   const store = must(world.leaderOf(shardId).store, 'a running store');
-  // The server's own write with this sequence would count as done.
+  // Otherwise the server's own write with this sequence number would be dropped as a duplicate.
   const checks = [{ key: Buffer.from('a'), revision: 0 }];
   const write = { sequence: 1, ackedBelow: 0, retry: false, partOf: [], mutations: [], checks };
   const letterOfReader = (sessionId: number): Promise<string> => {
@@ -361,7 +361,7 @@ t.test('no user can write in the session of a server, in which Redis and Deno KV
   admin.close();
 });
 
-/** What a store answers to an operation. */
+/** Returns the result letter for an operation at a store. */
 function letterAt({ kv }: Store, op: Pick<WireOp, 'shardId' | 'kind' | 'body'>, by: Credentials): Promise<string> {
   return new Promise((resolve) => {
     const answer = (_op: object, result: ResultKind, content: Buffer): void =>

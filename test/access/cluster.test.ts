@@ -15,7 +15,7 @@ import { type GrantSpec, GuardedWorld } from './support/guarded_world.js';
 
 const { READ, WRITE } = Permission;
 
-t.test('without a token that counts nobody is served', async (t) => {
+t.test('requests without a valid token are rejected', async (t) => {
   const guarded = await GuardedWorld.start();
   const { world } = guarded;
   t.equal(await guarded.outcome(() => world.connect({})), 'UNAUTHENTICATED');
@@ -49,7 +49,7 @@ t.test('a user does what its roles grant, and a request that is only partly allo
   admin.close();
 });
 
-t.test('a refusal names the keyspace as people do, whoever refuses', async (t) => {
+t.test('a permission error names the keyspace, whichever server returns it', async (t) => {
   const guarded = await GuardedWorld.start();
   const { world, admin } = guarded;
   const ada = await guarded.user('ada', [READ]);
@@ -67,7 +67,7 @@ t.test('a refusal names the keyspace as people do, whoever refuses', async (t) =
   for (const one of [client, adminAsAda, admin]) one.close();
 });
 
-t.test('a user of a prefix can have the locks that are named so, and wait for them', async (t) => {
+t.test('a prefix grant allows acquiring and waiting for locks with that prefix', async (t) => {
   const guarded = await GuardedWorld.start();
   const { world, admin } = guarded;
   const specs = KeyCodec.reachOf('web/').flatMap((prefix): GrantSpec[] => [
@@ -86,26 +86,23 @@ t.test('a user of a prefix can have the locks that are named so, and wait for th
   admin.close();
 });
 
-t.test(
-  'in a hash keyspace a range takes a grant for all of it, unless a hash tag keeps its keys together',
-  async (t) => {
-    const guarded = await GuardedWorld.start({ shards: 4 });
-    const { world, admin } = guarded;
-    const { token } = await guarded.user('ada', [READ, '{web}'], [WRITE, '{web}'], [WRITE, 'plain'], [READ, 'plain']);
-    const client = await world.connect({ token });
-    t.equal(await guarded.outcome(() => client.set('{web}1', 'x')), 'ok');
-    t.equal(await guarded.outcome(() => client.set('{mail}1', 'x')), 'PERMISSION_DENIED');
-    t.equal(await guarded.outcome(() => client.deleteRange({ prefix: '{mail}' })), 'PERMISSION_DENIED');
-    t.equal(await guarded.outcome(() => client.deleteRange({ prefix: '{web', fullScan: true })), 'PERMISSION_DENIED');
-    t.equal(await guarded.outcome(() => client.deleteRange({ prefix: '{web}' })), 'ok');
-    t.equal(await world.resolve(client.get('{web}1')), null);
-    t.equal(await guarded.outcome(() => client.set('plain1', 'x')), 'ok');
-    t.equal(await guarded.outcome(() => client.deleteRange({ prefix: 'plain', fullScan: true })), 'ok', 'key by key');
-    t.equal(await world.resolve(client.get('plain1')), null);
-    client.close();
-    admin.close();
-  },
-);
+t.test('a range in a hash keyspace requires a keyspace-wide grant, unless it is within one hash tag', async (t) => {
+  const guarded = await GuardedWorld.start({ shards: 4 });
+  const { world, admin } = guarded;
+  const { token } = await guarded.user('ada', [READ, '{web}'], [WRITE, '{web}'], [WRITE, 'plain'], [READ, 'plain']);
+  const client = await world.connect({ token });
+  t.equal(await guarded.outcome(() => client.set('{web}1', 'x')), 'ok');
+  t.equal(await guarded.outcome(() => client.set('{mail}1', 'x')), 'PERMISSION_DENIED');
+  t.equal(await guarded.outcome(() => client.deleteRange({ prefix: '{mail}' })), 'PERMISSION_DENIED');
+  t.equal(await guarded.outcome(() => client.deleteRange({ prefix: '{web', fullScan: true })), 'PERMISSION_DENIED');
+  t.equal(await guarded.outcome(() => client.deleteRange({ prefix: '{web}' })), 'ok');
+  t.equal(await world.resolve(client.get('{web}1')), null);
+  t.equal(await guarded.outcome(() => client.set('plain1', 'x')), 'ok');
+  t.equal(await guarded.outcome(() => client.deleteRange({ prefix: 'plain', fullScan: true })), 'ok', 'key by key');
+  t.equal(await world.resolve(client.get('plain1')), null);
+  client.close();
+  admin.close();
+});
 
 t.test('a user cannot move the clock by which the entries of others expire', async (t) => {
   const guarded = await GuardedWorld.start();
@@ -151,7 +148,7 @@ t.test('a user cannot move the clock by which the entries of others expire', asy
   admin.close();
 });
 
-t.test('who may only read is not held up by a writer that died in the middle of a transaction', async (t) => {
+t.test('a read-only user is not blocked by a writer that crashed during a transaction', async (t) => {
   const guarded = await GuardedWorld.start();
   const { world, admin } = guarded;
   const ada = await guarded.user('ada', [READ]);
@@ -166,8 +163,7 @@ t.test('who may only read is not held up by a writer that died in the middle of 
     await world.clock.advance(round);
     writer.close();
     const read = (): Promise<(Buffer | null)[]> => reader.batchGet(['a', 'h', 'n'], { timeoutMs: 20_000 });
-    // The first one waits for all locks. Shards answer one by one, so it may see some keys as they were
-    // before.
+    // The first read waits for all locks. Shards respond one by one, so it may see old values for some keys.
     await world.resolve(read());
     const found = await world.resolve(read());
     t.equal(new Set(found.map((one) => one?.toString())).size, 1, `after ${round} ms`);
@@ -178,7 +174,7 @@ t.test('who may only read is not held up by a writer that died in the middle of 
   admin.close();
 });
 
-t.test('a revoked token ends what its open connections do, and an outage of placement changes nothing', async (t) => {
+t.test('revoking a token affects open connections, and a placement outage does not change access', async (t) => {
   const guarded = await GuardedWorld.start();
   const { world, admin } = guarded;
   const ada = await guarded.user('ada', [READ]);

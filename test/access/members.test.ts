@@ -4,9 +4,9 @@ import { AdminClient, SkerryError } from '../../src/client/index.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { ScriptedCluster } from '../placement/support/scripted_cluster.js';
 
-/* Several placement members: each judges, and says for whom it forwards a call. */
+/* With several placement members, each authorizes calls itself and names the caller when it forwards one. */
 
-t.test('who configures a placement member can open a cluster to which nobody has a token', async (t) => {
+t.test('the configuration of a placement member can restore access after all tokens are lost', async (t) => {
   const cluster = await ScriptedCluster.start(1, { openAccess: true });
   const { group } = cluster;
   const open = await group.admin();
@@ -23,7 +23,7 @@ t.test('who configures a placement member can open a cluster to which nobody has
   open.close();
 });
 
-t.test('every member knows who asks, and still learns from the leader who leads the shards', async (t) => {
+t.test('every member authenticates callers and still receives shard leaders from the placement leader', async (t) => {
   const cluster = await ScriptedCluster.start(3, {}, 3);
   const { group } = cluster;
   const { clock } = group;
@@ -35,7 +35,7 @@ t.test('every member knows who asks, and still learns from the leader who leads 
   const root = await clock.resolve(AdminClient.connect({ ...group.clientOptions(), token }));
   await clock.resolve(root.changeAccess({ $case: 'require', value: true }));
   root.close();
-  // The new leader serves the mirrors of the others anew.
+  // The other members resubscribe their mirrors to the new leader.
   const former = group.leader;
   former.kill();
   await group.untilLed();

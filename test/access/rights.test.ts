@@ -8,7 +8,7 @@ const key = fc.array(fc.constantFrom(0, 0x61, 0x62, 0xff), { maxLength: 4 }).map
 const prefixes = fc.array(key, { maxLength: 5 });
 const begins = (one: Buffer, prefix: Buffer): boolean => one.subarray(0, prefix.length).equals(prefix);
 
-t.test('a key is within reach if it begins with one of the prefixes', async (t) => {
+t.test('a key is covered if it starts with one of the prefixes', async (t) => {
   fc.assert(
     fc.property(prefixes, key, (granted, one) => {
       t.equal(
@@ -21,7 +21,7 @@ t.test('a key is within reach if it begins with one of the prefixes', async (t) 
   );
 });
 
-t.test('a range is within reach only if every key of it is', async (t) => {
+t.test('a range is covered only if all of its keys are', async (t) => {
   fc.assert(
     fc.property(prefixes, key, key, key, (granted, start, end, one) => {
       const reach = new Reach(granted);
@@ -38,7 +38,7 @@ t.test('a range is within reach only if every key of it is', async (t) => {
   t.ok(reach.hasRange(Buffer.from([0xff]), Buffer.alloc(0)), 'nothing comes behind it');
 });
 
-t.test('grants for one keyspace say nothing of another, those for all count everywhere', async (t) => {
+t.test('a keyspace grant applies only to that keyspace, and a global grant applies to all', async (t) => {
   const grant = (permission: Permission, keyspaceId = 0, prefix = '') => ({
     permission,
     keyspaceId,

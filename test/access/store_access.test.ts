@@ -19,12 +19,12 @@ function rulesWith(version: number, expiresAtMs: number): AccessRules {
   return { ...none, version, required: true, users: [{ name: 'ada', roles: [], number: 1 }], tokens: [token] };
 }
 
-/** ok, or the kind of the error. */
+/** Returns 'ok' or the kind of the error. */
 function answerOf(access: StoreAccess, who: Requester): string {
   return access.admit(who).error?.detail?.$case ?? 'ok';
 }
 
-t.test('a new store lets nobody in before placement has spoken, an old one everybody', async (t) => {
+t.test('a new store denies all callers until it has the access rules, and an old store allows all', async (t) => {
   const fresh = new StoreAccess(new MemoryEngine(), runtime, () => undefined);
   await clock.resolve(fresh.load(true));
   t.equal(answerOf(fresh, visitor('any')), 'serverIsBusy');
@@ -35,7 +35,7 @@ t.test('a new store lets nobody in before placement has spoken, an old one every
   t.equal(answerOf(old, visitor('any')), 'ok');
 });
 
-t.test('a store that starts again has its rules, and an earlier leader of placement cannot change them', async (t) => {
+t.test('a store keeps its rules across a restart and ignores updates from a stale placement leader', async (t) => {
   const engine = new MemoryEngine();
   const before = new StoreAccess(engine, runtime, () => undefined);
   await clock.resolve(before.load(false));
@@ -48,7 +48,7 @@ t.test('a store that starts again has its rules, and an earlier leader of placem
   t.equal(answerOf(access, visitor('another')), 'unauthenticated');
 });
 
-t.test('who has no grant in a keyspace does not learn from an old route where its shards begin', async (t) => {
+t.test('a stale route does not reveal shard boundaries to a user without a grant in the keyspace', async (t) => {
   const world = await StoreWorld.start(1);
   t.teardown(() => world.close());
   await world.create(world.shard(1, [1], { startKey: Buffer.from('secret') }));
@@ -65,7 +65,7 @@ t.test('who has no grant in a keyspace does not learn from an old route where it
   t.same(answers, ['permissionDenied']);
 });
 
-t.test('a token stops counting at its time, also for who was let in before', async (t) => {
+t.test('an expired token is rejected, including for callers that have already authenticated', async (t) => {
   let changes = 0;
   const access = new StoreAccess(new MemoryEngine(), runtime, () => {
     changes++;

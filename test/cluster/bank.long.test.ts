@@ -4,8 +4,8 @@ import { AdminClient, SkerryClient, SkerryError } from '../../src/client/index.j
 import { clusterFor, eventually, shardId, shardsOf, storesOf } from './support.js';
 
 /**
- * A bank: money moves between accounts in many shards while stores are killed, shards are split and leaders
- * moved. It must neither be lost nor made. A minute in CI; longer:
+ * Transfers money between accounts in many shards while stores are killed, shards are split and leadership is
+ * transferred. The total must stay constant. The test runs for one minute in CI. For a longer run:
  *
  *     MINUTES=10 node dist/test/cluster/bank.long.test.js
  */
@@ -16,13 +16,13 @@ const openingBalance = 100n;
 const tellers = 24;
 const pauseMs = 2_000;
 
-// Guards against hanging, not measurements.
+// These timeouts only detect hangs. They are generous because the machine may be busy.
 t.setTimeout(minutes * 60_000 + 400_000);
 
 const accountOf = (number: number): string => `account/${number}`;
 const add = (key: string, operand: bigint) => ({ type: 'fold', key, by: 'sum', operand }) as const;
 
-/** All balances, as of one moment. */
+/** Reads all balances from a consistent snapshot and returns their sum. */
 async function audit(client: SkerryClient): Promise<bigint> {
   const keys = Array.from({ length: accounts }, (_, i) => accountOf(i));
   return eventually('all accounts are read at one moment', async () => {
@@ -33,7 +33,7 @@ async function audit(client: SkerryClient): Promise<bigint> {
   });
 }
 
-/** Moves money until it is told to stop. */
+/** Transfers money until it is stopped. */
 class Teller {
   transfers = 0;
   undetermined = 0;
@@ -54,14 +54,14 @@ class Teller {
         await this.transfer(accountOf(from), accountOf(to), sum);
         this.transfers++;
       } catch (error) {
-        // Whether or not it took effect: no money may come or go.
+        // The total must be preserved whether or not the transfer committed.
         if (!(error instanceof SkerryError) || error.code === 'INTERNAL') throw error;
         this.undetermined++;
       }
     }
   }
 
-  /** Half of the transfers look at the balance first. */
+  /** Half of the transfers read the balance first. */
   private async transfer(from: string, to: string, sum: bigint): Promise<void> {
     const mutations = [add(from, -sum), add(to, sum)];
     if (this.prng.chance(0.5)) {

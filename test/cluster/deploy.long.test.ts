@@ -11,13 +11,13 @@ import { runSkerry } from '../cli/support/run_skerry.js';
 import { eventually } from './support.js';
 
 /*
- * The samples of deploy/, run as they stand: the same command lines, environments and files. Only what is not
- * on this machine is replaced: names by addresses of loopback, and paths by temporary ones.
+ * Runs the samples in deploy/ with their own command lines, environments and files. Only host names and paths
+ * are replaced, by loopback addresses and temporary directories.
  */
 
 t.setTimeout(300_000);
 
-/** Addresses that no other test has. */
+/** A loopback network that no other test uses. */
 const network = `127.${1 + (process.pid % 250)}.${1 + ((process.pid >> 8) % 250)}`;
 const elsewhere =
   process.platform === 'linux' ? false : 'NOT TESTED: only Linux has more than one address on loopback by itself';
@@ -29,7 +29,7 @@ function replaced(text: string, replacements: Replacements): string {
   return replacements.reduce((changed, [from, to]) => changed.replaceAll(from, to), text);
 }
 
-/** Runs a server until the test ends. Resolves once it serves. */
+/** Runs a server until the test ends, and resolves once it is ready. */
 async function serve(test: Test, command: readonly string[], environment: Environment): Promise<void> {
   const [program = '', ...args] = command;
   const env = { PATH: process.env['PATH'], ...environment };
@@ -45,7 +45,7 @@ async function serve(test: Test, command: readonly string[], environment: Enviro
   throw new Error(`${command.join(' ')}: ${errors.join('')}`);
 }
 
-/** Writes and reads as the page says, once all three stores are there. */
+/** Waits for all three stores, then writes and reads as the documentation describes. */
 async function use(test: Test, env: Environment): Promise<void> {
   await eventually('three stores', async () => {
     const { stdout } = await runSkerry(['--output', 'json', 'store', 'list'], { env });
@@ -69,38 +69,45 @@ interface Service {
   readonly ports?: readonly string[];
 }
 
-t.test('compose.yaml makes a cluster with TLS that only this machine reaches', { skip: elsewhere }, async (t) => {
-  const directory = t.testdir();
-  const text = await readFile(join(packageRoot, 'deploy/compose.yaml'), 'utf8');
-  const { services } = parse(text, { merge: true }) as { services: Readonly<Record<string, Service>> };
-  const names = Object.keys(services).filter((name) => name !== 'certificates');
-  const addressOf = (name: string): string => `${network}.${10 + names.indexOf(name)}`;
-  const run = (name: string): { command: string[]; environment: Environment } => {
-    const { command, environment = {} } = services[name] ?? { command: [] };
-    const replacements: Replacements = [
-      ['/certs', join(directory, 'certs')],
-      ['/data', join(directory, name)],
-      ['0.0.0.0', addressOf(name)],
-      ...names.map((other) => [other, addressOf(other)] as const),
-    ];
-    return {
-      command: command.map((word) => (word === 'node' ? process.execPath : replaced(word, replacements))),
-      environment: Object.fromEntries(
-        Object.entries(environment).map(([key, value]) => [key, replaced(value, replacements)]),
-      ),
+t.test(
+  'compose.yaml creates a TLS cluster that is reachable only from this machine',
+  { skip: elsewhere },
+  async (t) => {
+    const directory = t.testdir();
+    const text = await readFile(join(packageRoot, 'deploy/compose.yaml'), 'utf8');
+    const { services } = parse(text, { merge: true }) as { services: Readonly<Record<string, Service>> };
+    const names = Object.keys(services).filter((name) => name !== 'certificates');
+    const addressOf = (name: string): string => `${network}.${10 + names.indexOf(name)}`;
+    const run = (name: string): { command: string[]; environment: Environment } => {
+      const { command, environment = {} } = services[name] ?? { command: [] };
+      const replacements: Replacements = [
+        ['/certs', join(directory, 'certs')],
+        ['/data', join(directory, name)],
+        ['0.0.0.0', addressOf(name)],
+        ...names.map((other) => [other, addressOf(other)] as const),
+      ];
+      return {
+        command: command.map((word) => (word === 'node' ? process.execPath : replaced(word, replacements))),
+        environment: Object.fromEntries(
+          Object.entries(environment).map(([key, value]) => [key, replaced(value, replacements)]),
+        ),
+      };
     };
-  };
-  for (const [name, { ports = [] }] of Object.entries(services)) {
-    for (const port of ports) t.match(port, /^127\.0\.0\.1:/, `${name} is published on this machine only`);
-  }
-  const [program = '', ...args] = run('certificates').command;
-  t.equal(spawnSync(program, args, { cwd: packageRoot }).status, 0);
-  await Promise.all(names.map((name) => serve(t, run(name).command, run(name).environment)));
-  const { environment } = run('placement1');
-  await use(t, Object.fromEntries(Object.entries(environment).filter(([key]) => !key.startsWith('SKERRY_PLACEMENT_'))));
-});
+    for (const [name, { ports = [] }] of Object.entries(services)) {
+      for (const port of ports) t.match(port, /^127\.0\.0\.1:/, `${name} is published on this machine only`);
+    }
+    const [program = '', ...args] = run('certificates').command;
+    t.equal(spawnSync(program, args, { cwd: packageRoot }).status, 0);
+    await Promise.all(names.map((name) => serve(t, run(name).command, run(name).environment)));
+    const { environment } = run('placement1');
+    await use(
+      t,
+      Object.fromEntries(Object.entries(environment).filter(([key]) => !key.startsWith('SKERRY_PLACEMENT_'))),
+    );
+  },
+);
 
-t.test('the units of systemd run the sample configurations, with TLS', { skip: elsewhere }, async (t) => {
+t.test('the systemd units run the sample configurations with TLS', { skip: elsewhere }, async (t) => {
   const directory = t.testdir();
   const addresses = [1, 2, 3].map((machine) => `${network}.${20 + machine}`);
   const certificates = join(directory, 'certs');
@@ -142,10 +149,10 @@ t.test('the units of systemd run the sample configurations, with TLS', { skip: e
   });
 });
 
-/** Compose is a plugin of Docker, or a program of its own. Checking a file needs no daemon. */
+/** Compose is either a Docker plugin or a standalone program. Validating a file needs no daemon. */
 const compose = spawnSync('docker-compose', ['version']).status === 0 ? 'docker-compose' : 'docker compose';
 
-/** Each with a command that fails where the program cannot do it. */
+/** The validators, each with a probe command that fails if the program is unavailable. */
 const programs = [
   [
     'systemd-analyze --version',

@@ -1,10 +1,10 @@
 import t from 'tap';
 import { clusterFor, eventually, metric } from './support.js';
 
-// A guard against hanging, not a measurement: these start whole clusters on a machine that may be busy.
+// The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(300_000);
 
-/** A counter of a store, over all peers. */
+/** Returns a store's counter, summed over all peers. */
 async function counted(address: string | undefined, name: string): Promise<number> {
   if (address === undefined) throw new Error('the store serves no metrics');
   const samples = await metric(address, name);
@@ -19,11 +19,12 @@ t.test('idle frames per second between two stores do not depend on the number of
     counted(address, 'skerry_transport_frames_sent_total');
   const entriesApplied = (address: string | undefined): Promise<number> =>
     counted(address, 'skerry_entries_applied_total');
-  /** Frames per second and store while nothing is asked of the cluster. */
+  /** Measures the frames per second and store while the cluster is idle. */
   const idleRate = async (): Promise<number> => {
     let applied = '';
     let sameLooks = 0;
-    // A keyspace is ready when its shards have leaders; what they say to their followers comes after that.
+    // A keyspace is ready once its shards have leaders, but replication to the followers continues
+    // afterwards.
     await eventually('no replica has anything left to apply', async () => {
       const now = (await Promise.all(addresses.map(entriesApplied))).join();
       sameLooks = now === applied ? sameLooks + 1 : 0;
@@ -43,7 +44,7 @@ t.test('idle frames per second between two stores do not depend on the number of
   const many = await idleRate();
   t.comment(`idle frames/s per store: ${few.toFixed(1)} with 16 shards, ${many.toFixed(1)} with 1,024`);
   t.ok(few > 0, 'stores do send heartbeats');
-  // A beat and its answer, per peer and interval, whatever the shards; the slack is for beats that a busy
-  // loop skips.
+  // Each peer exchanges one coalesced heartbeat and its response per interval, regardless of the shard count.
+  // The margin allows for heartbeats that a busy event loop skips.
   t.ok(many < few * 1.5, `${many.toFixed(1)} frames/s with 1,024 shards, ${few.toFixed(1)} with 16`);
 });

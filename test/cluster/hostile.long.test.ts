@@ -16,8 +16,8 @@ import { Mutator } from '../fuzz/mutator.js';
 import { clusterFor, eventually } from './support.js';
 
 /*
- * Every port of a running cluster gets what nobody should send, by thousands of connections, while a client
- * works.
+ * Sends invalid input to every port of a running cluster over thousands of connections, while a regular
+ * client keeps working.
  */
 
 t.setTimeout(300_000);
@@ -42,11 +42,11 @@ function keep<S extends Socket>(socket: S): S {
 }
 
 const dial = (address: string): Socket => keep(connect(must(parseHostPort(address), 'an address')));
-/** With the certificate of a user. */
+/** Connects with a user certificate. */
 const dialAs = (address: string): Socket =>
   keep(connectSecurely({ ...must(parseHostPort(address), 'an address'), ...options, ALPNProtocols: ['h2'] }));
 
-/** The beginning of a handshake: a record that says that it has 512 bytes. */
+/** The start of a TLS handshake: a record that announces 512 bytes. */
 const hello = Buffer.from([0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3]);
 const http2 = Buffer.concat([
   Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'),
@@ -62,7 +62,7 @@ const request = Buffer.from('GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n');
 const prng = new Prng(1);
 const mutator = new Mutator(prng);
 
-/** Each is done for every port. */
+/** Each case runs against every port. */
 const attacks: Readonly<Record<string, { readonly times: number; readonly run: (address: string) => unknown }>> = {
   'says nothing': { times: 100, run: dial },
   'never ends its handshake': { times: 100, run: (address) => void dial(address).write(hello) },
@@ -86,7 +86,7 @@ const attacks: Readonly<Record<string, { readonly times: number; readonly run: (
       socket.write(Buffer.concat([encodePreamble('client'), encodeFrameHead('data', frameBytesMax)]));
       const part = Buffer.alloc(1024 * 1024);
       for (let sent = part.length; sent < frameBytesMax; sent += part.length) socket.write(part);
-      // All has arrived but the last part, or the server has had enough.
+      // Wait until everything but the last part has been sent, or the server has closed the connection.
       return new Promise((resolve) => {
         socket.once('drain', resolve);
         socket.once('close', resolve);
@@ -122,7 +122,7 @@ const attacks: Readonly<Record<string, { readonly times: number; readonly run: (
 };
 
 interface Usage {
-  /** The most that there ever was. */
+  /** The peak memory usage. */
   readonly peakBytes: number;
   readonly descriptors: number;
 }
@@ -132,11 +132,13 @@ function usageOf(pid: number): Usage {
   return { peakBytes: Number(peak) * 1024, descriptors: readdirSync(`/proc/${pid}/fd`).length };
 }
 
-/** A store with its caches may grow by so much anyway; the frames that never end would take 640 MiB. */
+/**
+ * A store's caches may grow by this much anyway. Without a limit, the incomplete frames would take 640 MiB.
+ */
 const grownBytesMax = 512 * 1024 * 1024;
 
 const noProc = existsSync('/proc/self/status') ? false : 'NOT TESTED: memory and descriptors are read from /proc';
-t.test('while everybody else misbehaves a client is served, and memory stays bounded', { skip: noProc }, async (t) => {
+t.test('a client is served and memory stays bounded while other connections misbehave', { skip: noProc }, async (t) => {
   const client = await SkerryClient.connect({ ...cluster.connection, timeoutMs: 60_000 });
   t.teardown(() => client.close());
   await client.set('key', '0');

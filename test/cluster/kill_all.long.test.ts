@@ -7,7 +7,7 @@ import { KillLoad } from './kill_load.js';
 import { clusterFor, eventually } from './support.js';
 
 /**
- * All stores are killed at once under full load, again and again. Few times in CI; for a long run:
+ * Repeatedly kills all stores simultaneously under full load. CI runs a few rounds. For a long run:
  *
  *     KILLS=50 node dist/test/cluster/kill_all.long.test.js
  */
@@ -17,7 +17,7 @@ const registersPerWriter = 32;
 /** Writes that must have been acknowledged since the last start before the next kill. */
 const ackedBeforeKill = 3_000;
 
-// A guard against hanging, not a measurement: these start whole clusters on a machine that may be busy.
+// The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(300_000 + kills * 60_000);
 
 const inspected = z.object({
@@ -30,7 +30,7 @@ const inspected = z.object({
 });
 const verified = z.array(z.object({ shardId: z.number(), outcome: z.string() }));
 
-t.test('kill -9 of all stores at once under load, and again, loses no acknowledged write', async (t) => {
+t.test('repeated kill -9 of all stores under load loses no acknowledged write', async (t) => {
   const shards = 16;
   const cluster = await clusterFor(t);
   await cluster.createKeyspace('default', { shards });
@@ -45,7 +45,7 @@ t.test('kill -9 of all stores at once under load, and again, loses no acknowledg
     await load.stop();
     await killed;
     if (kill === kills) {
-      await t.test('skerry store inspect reads what such a kill leaves', async (t) => {
+      await t.test('skerry store inspect reads the data directories after the kill', async (t) => {
         for (const store of cluster.stores) {
           const directory = join(cluster.dataDir, store.name);
           const run = await runSkerry(['store', 'inspect', directory, '--output', 'json']);
@@ -79,7 +79,7 @@ t.test('kill -9 of all stores at once under load, and again, loses no acknowledg
     const env = { SKERRY_PLACEMENT: cluster.placement };
     const consistent = await eventually('every replica is there and was compared', async () => {
       const run = await runSkerry(['shard', 'verify', '--keyspace', 'default', '--output', 'json'], { env });
-      // Without an answer of placement in time it prints nothing.
+      // The command prints nothing if placement does not respond in time.
       if (run.stdout.length === 0 && run.code === exitCodes.unavailable) return null;
       const views = verified.parse(JSON.parse(run.stdout.toString()));
       const different = views.filter((view) => view.outcome === 'inconsistent');

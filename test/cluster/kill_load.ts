@@ -2,9 +2,9 @@ import { SkerryClient } from '../../src/client/index.js';
 
 interface Register {
   readonly key: string;
-  /** Largest number whose write was acknowledged or that a read has seen. */
+  /** The largest number that was acknowledged or read. */
   acked: number;
-  /** Largest number that a write was begun with. */
+  /** The largest number for which a write was started. */
   invoked: number;
 }
 
@@ -15,10 +15,10 @@ function valueOf(n: number): string {
 }
 
 /**
- * Writers that keep a cluster busy until it is killed under them. Each owns some registers and counts every
- * one of them up, one write at a time. A write that broke off may or may not have taken effect, so afterwards
- * a register must hold what was acknowledged last or, at most, the one number that was begun after it. A
- * register goes on from what it held, so that each round checks what all rounds before it wrote.
+ * Writers that keep a cluster busy until it is killed. Each writer owns some registers and increments them
+ * one write at a time. An interrupted write may or may not have been applied, so afterwards a register must
+ * hold either the last acknowledged number or the next one. Registers keep their values between rounds, so
+ * each round also checks the writes of all earlier rounds.
  */
 export class KillLoad {
   private readonly placement: string;
@@ -26,7 +26,7 @@ export class KillLoad {
   private loops: Promise<void>[] = [];
   private client: SkerryClient | null = null;
   private ending: AbortController = new AbortController();
-  /** Writes acknowledged in all. */
+  /** The total number of acknowledged writes. */
   acked = 0;
 
   constructor(placement: string, writers: number, registersPerWriter: number) {
@@ -45,7 +45,9 @@ export class KillLoad {
     this.loops = this.registersOfWriter.map((registers) => this.write(client, registers, ended));
   }
 
-  /** Call in the turn of the kill, so that no writer ends before it: waits until every writer has noticed. */
+  /**
+   * Waits until all writers have stopped. Call it in the same tick as the kill, before any writer can fail.
+   */
   async stop(): Promise<void> {
     this.ending.abort();
     this.client?.close();
@@ -60,7 +62,7 @@ export class KillLoad {
       try {
         await client.set(register.key, valueOf(register.invoked), { timeoutMs: 30_000 });
       } catch (error) {
-        // What breaks off before the end of the load is no consequence of it.
+        // An error before stop() was not caused by the kill.
         if (!ended()) throw error;
         return;
       }
@@ -69,7 +71,7 @@ export class KillLoad {
     }
   }
 
-  /** Reads every register and returns what no store may have lost or made up. Empty: nothing. */
+  /** Reads every register and returns a description of each lost or invented write. */
   async violations(): Promise<string[]> {
     const client = await SkerryClient.connect({ placement: this.placement, connectTimeoutMs: 60_000 });
     try {

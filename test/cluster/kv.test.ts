@@ -4,10 +4,10 @@ import { SkerryClient, SkerryError } from '../../src/client/index.js';
 import { ReflectionClient } from './reflection_client.js';
 import { clusterFor, connectionsBetween, eventually, shardId, shardsOf } from './support.js';
 
-// A guard against hanging, not a measurement: these start whole clusters on a machine that may be busy.
+// The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(300_000);
 
-/** A real cluster of three stores and one placement member, used as a client and as a stranger would. */
+/** Tests three stores and one placement member through the Skerry client and a generic gRPC client. */
 t.test('a cluster of real processes serves keys and values', async (t) => {
   const cluster = await clusterFor(t);
   await cluster.createKeyspace('default', { shards: 16 });
@@ -29,7 +29,7 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
     await client.delete(key);
   });
 
-  await t.test('every consistency answers', async (t) => {
+  await t.test('reads work at every consistency level', async (t) => {
     await client.set('consistency', 'x');
     t.equal(String(await client.get('consistency', { consistency: 'linearizable' })), 'x');
     t.equal(String(await client.get('consistency', { consistency: 'follower' })), 'x');
@@ -73,7 +73,7 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
     t.match(String(failed.current), /^owner-\d+$/);
   });
 
-  await t.test('an atomic batch over a hash tag takes effect as a whole or not at all', async (t) => {
+  await t.test('a batch within one hash tag is applied atomically', async (t) => {
     await client.batchWrite(
       [
         { type: 'set', key: '{acct}a', value: '1' },
@@ -101,7 +101,7 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
     const store = await ReflectionClient.connect(cluster.stores[0]?.address ?? '', 'skerry.v1.Kv');
     t.teardown(() => store.close());
     const header = { clusterId, keyspaceId, allowForward: true, timeoutMs: 20_000 };
-    // Any store takes it: one that does not lead the key's shard passes it on.
+    // Any store accepts the request and forwards it if it does not lead the key's shard.
     for (let i = 0; i < 8; i++) {
       const key = Buffer.from(`stranger-${i}`);
       t.equal((await store.call('Set', { header, key, value: Buffer.from('hello') }))['error'], null);
@@ -125,7 +125,7 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
     t.equal(rows, 1);
   });
 
-  await t.test('bad requests get the typed error that names the cure', async (t) => {
+  await t.test('bad requests get a typed error that says how to fix them', async (t) => {
     const placement = await ReflectionClient.connect(cluster.placementAddresses[0] ?? '', 'skerry.v1.Placement');
     t.teardown(() => placement.close());
     const clusterId = (await placement.call('GetClusterInfo', {}))['clusterId'] as number;
@@ -175,7 +175,7 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
     );
   });
 
-  await t.test('the largest key and value are taken', async (t) => {
+  await t.test('the largest key and value are accepted', async (t) => {
     const key = Buffer.alloc(4096, 'k');
     const value = randomBytes(8 * 2 ** 20);
     await client.set(key, value, { timeoutMs: 30_000 });
@@ -186,7 +186,7 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
     const pids = cluster.stores.map((store) => store.pid);
     for (const [i, a] of pids.entries()) {
       for (const b of pids.slice(i + 1)) {
-        // One that a busy machine kept silent for too long is just being made anew.
+        // On a busy machine, a connection may have timed out and be reconnecting.
         await eventually(`stores ${a} and ${b} have one connection`, () =>
           connectionsBetween(a, b) === 1 ? true : null,
         );

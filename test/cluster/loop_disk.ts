@@ -10,7 +10,9 @@ import { join } from 'node:path';
 const shutdownRequest = 0x8004587d;
 const noLogFlush = 2;
 
-/** Node has no ioctl; these have. $ARGV and sys.argv: directory, request, flags. */
+/**
+ * Node.js has no ioctl, but these programs do. Their arguments are the directory, the request and the flags.
+ */
 const ioctlPrograms: readonly (readonly [string, ...string[]])[] = [
   [
     'python3',
@@ -20,7 +22,7 @@ const ioctlPrograms: readonly (readonly [string, ...string[]])[] = [
   ['perl', '-e', 'sysopen(D,$ARGV[0],0) or die; my $f=pack("I",$ARGV[2]); defined(ioctl(D,$ARGV[1]+0,$f)) or die "$!"'],
 ];
 
-/** This machine does not allow it; the message says why. */
+/** This machine cannot create a loop disk. The message gives the reason. */
 export class NoLoopDiskError extends Error {
   override readonly name = 'NoLoopDiskError';
 }
@@ -37,8 +39,8 @@ function ioctlProgram(): readonly [string, ...string[]] {
 }
 
 /**
- * An ext4 file system in an image file, whose power can be cut: what was not synced then is gone, as after a
- * power failure of a disk that keeps its promises.
+ * An ext4 file system in an image file that simulates power failures. A power cut loses all unsynced data, as
+ * it would on a disk that honours fsync.
  */
 export class LoopDisk {
   readonly path: string;
@@ -56,7 +58,7 @@ export class LoopDisk {
     process.once('exit', this.onExit);
   }
 
-  /** @throws NoLoopDiskError where the machine has no root, no loop devices or no tools for it */
+  /** @throws NoLoopDiskError without root, loop devices or the required tools */
   static create(bytes: number): LoopDisk {
     if (process.platform !== 'linux') throw new NoLoopDiskError('this is not Linux');
     if (process.getuid?.() !== 0) throw new NoLoopDiskError('only root may mount');
@@ -81,7 +83,7 @@ export class LoopDisk {
     run(command, ...args, this.path, String(shutdownRequest), String(noLogFlush));
   }
 
-  /** The power is back. Nothing may have a file open on it. */
+  /** Remounts the disk. No process may have a file open on it. */
   restorePower(): void {
     run('umount', this.path);
     this.mounted = false;
@@ -91,15 +93,15 @@ export class LoopDisk {
   /** Idempotent. */
   destroy(): void {
     process.removeListener('exit', this.onExit);
-    // Lazily: whoever still has a file open must not keep it from going away.
+    // Unmount lazily, so that open files cannot prevent the cleanup.
     if (this.mounted) run('umount', '--lazy', this.path);
     this.mounted = false;
     rmSync(this.root, { recursive: true, force: true });
   }
 
   /**
-   * The loop device goes with the mount. commit: the journal is not written every five seconds without being
-   * asked.
+   * Unmounting also releases the loop device. `commit=300` stops ext4 from flushing its journal every five
+   * seconds.
    */
   private mount(): void {
     run('mount', '-t', 'ext4', '-o', 'loop,commit=300', this.image, this.path);

@@ -3,7 +3,7 @@ import { SkerryClient } from '../../src/client/index.js';
 import { RegisterLoad } from './register_load.js';
 import { clusterFor, eventually, insist, shardId, shardsOf, storesOf, wholeOne } from './support.js';
 
-// A guard against hanging, not a measurement: these start whole clusters on a machine that may be busy.
+// The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(300_000);
 
 t.test('replicas are added, moved and removed under load, and a fourth store takes its share', async (t) => {
@@ -18,7 +18,7 @@ t.test('replicas are added, moved and removed under load, and a fourth store tak
   const fourth = await cluster.addStore();
   const fourthId = fourth.ready.storeId ?? 0;
   await cluster.withAdmin(async (admin) => {
-    await t.test('the balancer moves replicas to the new store until all hold about as many', async (t) => {
+    await t.test('the balancer moves replicas to the new store until the counts are about equal', async (t) => {
       const counts = await eventually(
         'replicas are even',
         async () => {
@@ -34,13 +34,13 @@ t.test('replicas are added, moved and removed under load, and a fourth store tak
       t.ok((counts.get(fourthId) ?? 0) >= 10, `the fourth store holds ${counts.get(fourthId) ?? 0} of 48 replicas`);
     });
 
-    await t.test('move-replica ends on the store asked for, and the epoch shows it', async (t) => {
+    await t.test('move-replica moves a replica to the requested store and advances the epoch', async (t) => {
       const all = cluster.stores.map((store) => store.ready.storeId ?? 0);
       const { before, from, to } = await insist('a replica is moved', async () => {
         const before = wholeOne(await shardsOf(admin, 'default'));
         if (before === undefined) return null;
         const to = all.find((id) => !storesOf(before).includes(id)) ?? 0;
-        // The hardest one to move: the leader's.
+        // Move the leader's replica, which is the hardest case.
         const from = before.route?.leaderStoreId ?? 0;
         await admin.moveReplica({ shardId: shardId(before), fromStoreId: from, toStoreId: to, wait: true });
         return { before, from, to };
@@ -51,7 +51,7 @@ t.test('replicas are added, moved and removed under load, and a fourth store tak
       t.ok((after.route?.shard?.epoch?.confVer ?? 0) > (before.route?.shard?.epoch?.confVer ?? 0));
     });
 
-    await t.test('add-replica makes a fourth voter and remove-replica takes it away', async (t) => {
+    await t.test('add-replica adds a fourth voter and remove-replica removes it', async (t) => {
       const all = cluster.stores.map((store) => store.ready.storeId ?? 0);
       const { shard, extra } = await insist('a replica is added', async () => {
         const shard = wholeOne(await shardsOf(admin, 'default'));
@@ -68,7 +68,7 @@ t.test('replicas are added, moved and removed under load, and a fourth store tak
       );
     });
 
-    await t.test('transfer-leader hands leadership to the store asked for', async (t) => {
+    await t.test('transfer-leader transfers leadership to the requested store', async (t) => {
       const { id, to } = await insist('a leader is handed over', async () => {
         const shard = wholeOne(await shardsOf(admin, 'default'));
         if (shard === undefined) return null;
@@ -122,7 +122,7 @@ t.test('replicas are added, moved and removed under load, and a fourth store tak
   t.comment(`${report.writes} writes, ${report.reads} reads, longest gap ${Math.round(report.longestGapMs)} ms`);
 });
 
-t.test('the replicas of a store that stays away are rebuilt elsewhere', async (t) => {
+t.test('the replicas of a store that stays down are rebuilt elsewhere', async (t) => {
   const cluster = await clusterFor(t, {
     stores: 4,
     placementFlags: ['--store-disconnect-ms', '1500', '--store-down-ms', '3000'],

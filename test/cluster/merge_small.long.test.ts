@@ -3,22 +3,22 @@ import { type AdminClient, SkerryClient } from '../../src/client/index.js';
 import { RegisterLoad } from './register_load.js';
 import { clusterFor, eventually, shardsOf, storesOf } from './support.js';
 
-// A guard against hanging, not a measurement: a busy machine starts five servers in here.
+// The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(600_000);
 
 const keyspace = 'default';
 const rows = 600;
 
 /**
- * Sizes of a test: a shard of more than 100 rows is split, two with less than 50 rows together are merged.
- * The time between changes is 0, so that splits and merges that undo each other show up.
+ * Small thresholds for the test: a shard with more than 100 rows is split, and two shards with fewer than 50
+ * rows in total are merged. The cooldown is 0, so that oscillation between splits and merges would show.
  */
 const placementFlags = [
   ...['--shards-split-keys', '100', '--shards-merge-keys', '25', '--shards-rest-ms', '0'],
   ...['--shards-split-bytes', '0', '--shards-split-work', '0'],
 ];
 
-/** What holds placement back, for when it does not do what is waited for. */
+/** Describes what is blocking placement, to diagnose a timeout. */
 async function reasonsOf(admin: AdminClient): Promise<string> {
   const shards = await shardsOf(admin, keyspace);
   const whys = await Promise.all(
@@ -27,7 +27,7 @@ async function reasonsOf(admin: AdminClient): Promise<string> {
   return JSON.stringify(whys, null, 1);
 }
 
-t.test('a keyspace grows by its rows and shrinks when they are deleted, and no client notices', async (t) => {
+t.test('shards split as rows are added and merge as they are deleted, without client errors', async (t) => {
   const cluster = await clusterFor(t, { stores: 4, placementFlags });
   await cluster.createKeyspace(keyspace, { shards: 2 });
   const client = await SkerryClient.connect({ placement: cluster.placement });

@@ -5,10 +5,10 @@ import { packageRoot } from '../../src/config/package_root.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { clusterFor, eventually } from './support.js';
 
-// A guard against hanging, not a measurement: this starts a whole cluster on a machine that may be busy.
+// The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(300_000);
 
-/** What an operator needs to see of a store, by the names that stay. */
+/** The store metrics that operators depend on. Their names are stable. */
 const storeMetrics = [
   ...[
     'proposals_total',
@@ -37,7 +37,7 @@ const placementMetrics = [
   ...['operators_running', 'shards_blocked', 'commands_dropped_total', 'shards_compared_total'],
 ];
 
-/** Families of a page: name to type. */
+/** Maps the metric families on a metrics page to their types. */
 function families(page: string): Map<string, string> {
   return new Map([...page.matchAll(/^# TYPE (\S+) (\S+)$/gm)].map((match) => [match[1] ?? '', match[2] ?? '']));
 }
@@ -65,14 +65,14 @@ function namesIn(expression: string): string[] {
   );
 }
 
-t.test('stores and placement members tell Prometheus what operators need, by its conventions', async (t) => {
+t.test('stores and placement members export the required metrics and follow the Prometheus conventions', async (t) => {
   const cluster = await clusterFor(t, { stores: 3 });
   await cluster.createKeyspace('default', { shards: 6 });
   const client = await SkerryClient.connect({ placement: cluster.placement, timeoutMs: 60_000 });
   for (let i = 0; i < 32; i++) await client.set(`key-${i}`, 'value');
   for (let i = 0; i < 32; i++) await client.get(`key-${i}`);
   client.close();
-  // The pages are of different moments: while a shard changes its leader, two stores may claim it, or none.
+  // The pages are scraped at different times, so during a leader change a shard may have two leaders or none.
   const stores = await eventually('every shard is led once', async () => {
     const pages = await Promise.all(cluster.stores.map((store) => fetchPage(store.ready.metrics)));
     return pages.reduce((total, page) => total + sampleOf(page, 'skerry_leaders'), 0) === 6 ? pages : null;

@@ -9,26 +9,26 @@ import { RegisterLoad } from './register_load.js';
 import { clusterFor, eventually, shardId, shardsOf, storesOf } from './support.js';
 
 /**
- * A day in the life of a cluster, under load: a store comes, another is drained, a third dies, shards are
- * split and merged, replicas become five and three again, every placement member is killed and comes back.
- * Few shards in CI; for a long run:
+ * Runs routine operations on a cluster under load. One store joins, another is drained and a third crashes.
+ * Shards are split and merged, the replication factor changes to five and back to three, and every placement
+ * member is killed and restarted. CI uses few shards. For a long run:
  *
  *     SHARDS=1000 PAUSE_MS=100 node dist/test/cluster/operations.long.test.js
  *
- * PAUSE_MS: rest of each of the 48 writers and readers between two calls; without it they keep two cores
- * busy.
+ * PAUSE_MS is the pause between the calls of each of the 48 writers and readers. Without it they keep two
+ * cores busy.
  */
 const shardCount = Number(process.env['SHARDS'] ?? 16);
 const pauseMs = Number(process.env['PAUSE_MS'] ?? 0);
-// The longest that a store lets a call wait: nothing here may take so long but a machine that stands still.
+// The maximum timeout that a store allows. Only a stalled machine should reach it.
 const timeoutMs = opTimeoutMaxMs;
 const keyspace = 'default';
 
-// Guards against hanging, not measurements: a busy machine moves thousands of replicas in here.
+// These timeouts only detect hangs. They are generous because the machine may be busy.
 const waitTimeoutMs = 120_000 + shardCount * 600;
 t.setTimeout(6 * waitTimeoutMs);
 
-/** All shards have `replicas` replicas, none on the stores left out, and a leader. */
+/** Waits until every shard has a leader and `replicas` replicas, none of them on the stores in `without`. */
 async function untilSettled(admin: AdminClient, what: string, replicas: number, without: number[]): Promise<void> {
   const isSettled = (shard: ShardStatus): boolean => {
     const stores = storesOf(shard);
@@ -37,19 +37,19 @@ async function untilSettled(admin: AdminClient, what: string, replicas: number, 
   await eventually(what, async () => ((await shardsOf(admin, keyspace)).every(isSettled) ? true : null), waitTimeoutMs);
 }
 
-/** The listing hears of new and of merged shards from their leaders, a little later. */
+/** Waits for the shard count. Placement learns of splits and merges from the leaders after a short delay. */
 async function untilCount(admin: AdminClient, count: number): Promise<void> {
   await eventually(`${count} shards are listed`, async () =>
     (await shardsOf(admin, keyspace)).length === count ? true : null,
   );
 }
 
-/** Placement's leader answers, whoever that is. */
+/** Waits until a placement leader responds. */
 async function untilPlacementLeads(admin: AdminClient): Promise<void> {
   await eventually('the members have a leader', async () => (await admin.clusterStatus().catch(() => null)) ?? null);
 }
 
-t.test('stores, shards and placement members come and go under load without a client noticing', async (t) => {
+t.test('changes to stores, shards and placement members under load cause no client errors', async (t) => {
   const cluster = await clusterFor(t, { placements: 3 });
   await cluster.createKeyspace(keyspace, { shards: shardCount });
   const client = await SkerryClient.connect({ placement: cluster.placement });
@@ -168,7 +168,7 @@ async function restartPlacement({ cluster, admin, load, phases, say }: Day): Pro
 }
 
 /**
- * The balancer may be at work on the shard: then the change is refused, and asked for again until it is done.
+ * Retries a change until it succeeds. Placement rejects it while the balancer is working on the same shard.
  */
 async function insist(what: string, attempt: () => Promise<unknown>): Promise<void> {
   let refusal: unknown = null;
@@ -192,7 +192,7 @@ async function insist(what: string, attempt: () => Promise<unknown>): Promise<vo
 }
 
 async function splitInTwo(admin: AdminClient, id: number): Promise<void> {
-  // A middle key needs rows; in a hash keyspace a boundary between slots does as well.
+  // Finding a middle key requires rows. In a hash keyspace, a slot boundary works as well.
   const shard = (await admin.getShard(id)).route?.shard;
   const tokenOf = (bound: Uint8Array | undefined, open: number): number =>
     bound === undefined || bound.length === 0 ? open : Buffer.from(bound).readUInt16BE(0);

@@ -3,8 +3,8 @@ import type { RegisterLoad } from './register_load.js';
 import { shardId, shardsOf } from './support.js';
 
 /**
- * Reports the cost of each phase of a long test: its time, the replicas and leaders that moved, and the load
- * meanwhile. For people; nothing is asserted.
+ * Reports the cost of each phase of a long test: its duration, the replicas and leaders that moved, and the
+ * load during it. The report is informational, and nothing is asserted.
  */
 export class OperationsPhases {
   private readonly admin: AdminClient;
@@ -23,12 +23,12 @@ export class OperationsPhases {
     this.say = say;
   }
 
-  /** Looks at the cluster for the first time. */
+  /** Records the initial state of the cluster. */
   async begin(): Promise<void> {
     await this.look();
   }
 
-  /** A phase is over; the next one begins. */
+  /** Reports the phase that has finished and starts the next one. */
   async end(what: string): Promise<void> {
     const seconds = (performance.now() - this.startedMs) / 1_000;
     const { writes } = this.load.report();
@@ -36,7 +36,7 @@ export class OperationsPhases {
     const gapMs = Math.round(this.load.takeGapMs());
     const [replicas, leaders] = [this.replicas, this.leaders];
     await this.look();
-    // Replica ids are never used twice, so each id that is new is a replica that was made.
+    // Replica ids are never reused, so each new id is a newly created replica.
     const made = [...this.replicas].filter((id) => !replicas.has(id)).length;
     const gone = [...replicas].filter((id) => !this.replicas.has(id)).length;
     const led = [...this.leaders].filter(([shard, store]) => leaders.has(shard) && leaders.get(shard) !== store).length;

@@ -3,10 +3,10 @@ import { SkerryClient } from '../../src/client/index.js';
 import { RegisterLoad } from './register_load.js';
 import { clusterFor, eventually } from './support.js';
 
-// A guard against hanging, not a measurement: these start whole clusters on a machine that may be busy.
+// The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(300_000);
 
-t.test('clients go on while the placement leader of three is stopped, and the others take over', async (t) => {
+t.test('clients keep working while the placement leader is stopped and another member takes over', async (t) => {
   const cluster = await clusterFor(t, { placements: 3 });
   await cluster.createKeyspace('default', { shards: 16 });
   const client = await SkerryClient.connect({ placement: cluster.placement });
@@ -28,7 +28,7 @@ t.test('clients go on while the placement leader of three is stopped, and the ot
     }),
   );
   await cluster.withAdmin(async (admin) => {
-    // It needs every store, and those come to the new leader in their own time.
+    // The next step needs every store, and the stores reconnect to the new leader at different times.
     await eventually('the stores are connected to the new leader', async () =>
       (await admin.listStores()).every((s) => s.lastHeartbeatAgeMs >= 0) ? true : null,
     );
@@ -46,7 +46,7 @@ t.test('clients go on while the placement leader of three is stopped, and the ot
   t.same([...report.failures], []);
 });
 
-t.test('known routes go on working while all of placement is gone', async (t) => {
+t.test('cached routes keep working while all placement members are down', async (t) => {
   const cluster = await clusterFor(t);
   await cluster.createKeyspace('default', { shards: 4 });
   const client = await SkerryClient.connect({ placement: cluster.placement });

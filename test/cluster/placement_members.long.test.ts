@@ -6,7 +6,7 @@ import { AdminClient, SkerryClient } from '../../src/client/index.js';
 import { RegisterLoad } from './register_load.js';
 import { clusterFor, eventually } from './support.js';
 
-// A guard against hanging, not a measurement: these start whole clusters on a machine that may be busy.
+// The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(300_000);
 
 t.test('the only placement member is replaced by another under load, and stores and clients follow', async (t) => {
@@ -48,7 +48,7 @@ t.test('the only placement member is replaced by another under load, and stores 
     members.map((m) => [m.memberId, m.leader]),
     [[memberId, true]],
   );
-  // Needs every store: they know of the new member by what the old one sent them.
+  // The next step needs every store. The stores learned the new member's address from the old member.
   await eventually('the stores are connected to the new leader', async () => {
     const stores = await admin.listStores();
     return stores.every((s) => s.lastHeartbeatAgeMs >= 0) ? true : null;

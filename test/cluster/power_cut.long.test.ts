@@ -8,16 +8,16 @@ import { KillLoad } from './kill_load.js';
 import { LoopDisk, NoLoopDiskError } from './loop_disk.js';
 import { clusterFor, eventually } from './support.js';
 
-/** More often: CUTS=20 node dist/test/cluster/power_cut.long.test.js */
+/** For more power cuts, run: CUTS=20 node dist/test/cluster/power_cut.long.test.js */
 const cuts = Number(process.env['CUTS'] ?? 2);
 const diskBytes = 1024 * 1024 * 1024;
 const mib = 1024 * 1024;
 const storeFlags = ['--raft-segment-bytes', String(8 * mib), '--disk-reserve-bytes', String(16 * mib)];
 
-// A guard against hanging, not a measurement: these start whole clusters on a machine that may be busy.
+// The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(300_000 + cuts * 60_000);
 
-/** A disk, or why this machine has none. */
+/** Returns a loop disk, or the reason why this machine cannot create one. */
 function diskOrReason(): LoopDisk | string {
   try {
     return LoopDisk.create(diskBytes);
@@ -33,7 +33,7 @@ const title = 'a power cut of the disk of all stores under load loses no acknowl
 if (typeof disk === 'string') t.test(title, { skip: disk }, () => undefined);
 else void t.test(title, (t) => powerCuts(t, disk));
 
-/** All three stores are on the one disk, so nothing survives a cut but what they synced. */
+/** All three stores share one disk, so only synced data survives a power cut. */
 async function powerCuts(t: Test, disk: LoopDisk): Promise<void> {
   const dataDir = mkdtempSync(join(tmpdir(), 'skerry-power-'));
   const names = ['store-1', 'store-2', 'store-3'];
@@ -41,7 +41,7 @@ async function powerCuts(t: Test, disk: LoopDisk): Promise<void> {
     mkdirSync(join(disk.path, name));
     symlinkSync(join(disk.path, name), join(dataDir, name));
   }
-  // In the reverse order of what is registered: the stores stop, then the disk goes.
+  // Teardowns run in reverse order, so the stores stop before the disk is destroyed.
   t.teardown(() => {
     disk.destroy();
     rmSync(dataDir, { recursive: true });
@@ -56,7 +56,8 @@ async function powerCuts(t: Test, disk: LoopDisk): Promise<void> {
     await eventually('there are acknowledged writes', () => (load.acked >= target ? true : null));
     writeFileSync(witness, `cut ${cut}`);
     disk.cutPower();
-    // Nothing was told to them: they find that they cannot sync. What they acknowledge until then counts.
+    // The stores are not signalled and exit when a sync fails. Any write acknowledged until then must
+    // survive.
     await eventually('all stores end', () => (cluster.stores.some((store) => store.running) ? null : true));
     await load.stop();
     disk.restorePower();
@@ -71,7 +72,7 @@ async function powerCuts(t: Test, disk: LoopDisk): Promise<void> {
   t.comment(`${cuts} power cuts, ${load.acked} acknowledged writes`);
 }
 
-/** null: there is no such file. */
+/** Returns the content of a file, or null if it does not exist. */
 function contentOf(path: string): string | null {
   try {
     return readFileSync(path, 'utf8');

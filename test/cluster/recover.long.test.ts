@@ -3,7 +3,7 @@ import { SkerryClient, SkerryError } from '../../src/client/index.js';
 import { VerifyOutcome } from '../../src/gen/skerry/v1/admin.js';
 import { clusterFor, eventually, shardId, shardsOf, storesOf } from './support.js';
 
-// A guard against hanging, not a measurement: a busy machine starts eight servers in here.
+// The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(480_000);
 
 const keyspace = 'default';
@@ -11,9 +11,9 @@ const shards = 20;
 const keys = Array.from({ length: 200 }, (_, i) => `key/${i}`);
 
 t.test(
-  'two of five stores are lost for good: a person has their shards go on, and nothing acknowledged is missing',
+  'recovery after the permanent loss of two of five stores restores their shards with all acknowledged writes',
   async (t) => {
-    // Several reports of a store, so that one that a busy machine holds up is not taken for gone.
+    // The timeout spans several heartbeats, so that a slow store is not considered disconnected.
     const placementFlags = ['--store-disconnect-ms', '5000', '--balance', 'false'];
     const cluster = await clusterFor(t, { stores: 5, placementFlags });
     await cluster.createKeyspace(keyspace, { shards });
@@ -21,7 +21,7 @@ t.test(
     t.teardown(() => client.close());
     await Promise.all(keys.map((key) => client.set(key, `${key} before`)));
     await cluster.withAdmin(async (admin) => {
-      // Compared at one index of the log: every replica has everything that was acknowledged.
+      // Verifying at one log index ensures that every replica has all acknowledged writes.
       for (const shard of await shardsOf(admin, keyspace)) {
         const outcome = await eventually('every replica was compared', async () => {
           const compared = await admin.verifyShard(shardId(shard));
@@ -44,7 +44,7 @@ t.test(
           const found = await admin.planRecovery(dead);
           return found.shards.length === lost.length ? found : null;
         } catch (error) {
-          // They have yet to be missed.
+          // Placement has not detected the lost stores yet.
           if (error instanceof SkerryError && error.code === 'FAILED_PRECONDITION') return null;
           throw error;
         }
@@ -78,7 +78,7 @@ t.test(
       );
 
       for (const store of [one, two]) {
-        // It may be ready for a moment before placement has refused it.
+        // The store may briefly become ready before placement rejects it.
         await store?.start().catch(() => undefined);
         await eventually(`${store?.name} has ended`, () => (store?.running === true ? null : true));
       }

@@ -4,8 +4,8 @@ import { credentials, loadPackageDefinition, type Client, type GrpcObject } from
 import { loadFileDescriptorSetFromBuffer, loadSync } from '@grpc/proto-loader';
 
 /**
- * A gRPC client that knows nothing of Skerry but an address: it asks the server's reflection service for the
- * .proto files of a service and builds its calls from them, as grpcurl and similar tools do.
+ * A gRPC client that knows only an address. Like grpcurl, it fetches the descriptors of a service by server
+ * reflection and builds its calls from them.
  */
 export class ReflectionClient {
   private readonly client: Client;
@@ -60,7 +60,7 @@ function describe(address: string, serviceName: string): Promise<Buffer[]> {
       },
     );
     stream.on('error', reject);
-    // A grpc-js stream takes messages, which the type of a Node stream does not say.
+    // A grpc-js stream accepts message objects, which the Node.js stream type does not express.
     (stream as unknown as { write(message: object): void }).write({ fileContainingSymbol: serviceName });
   }).finally(() => client.close());
 }

@@ -3,7 +3,7 @@ import { SkerryError } from '../../src/client/index.js';
 
 interface Register {
   readonly key: string;
-  /** Largest number that a write was begun with. */
+  /** The largest number for which a write was started. */
   invoked: number;
   /** Largest number whose write was acknowledged. */
   acked: number;
@@ -12,11 +12,11 @@ interface Register {
 }
 
 export interface LoadOptions {
-  /** How long a call may take. Default 20 s. */
+  /** The timeout of each call. Defaults to 20 s. */
   readonly timeoutMs?: number;
   /**
-   * Rest of each writer and reader between two calls, so that the load leaves a machine time for what is
-   * tested. Default 0.
+   * The pause between the calls of each writer and reader, which leaves CPU time for the cluster. Defaults to
+   * 0.
    */
   readonly pauseMs?: number;
 }
@@ -26,17 +26,17 @@ export interface LoadReport {
   readonly reads: number;
   /** Writes that ended as UNDETERMINED, by code. */
   readonly failures: ReadonlyMap<string, number>;
-  /** What no linearizable register would have answered. */
+  /** The results that violate linearizability. */
   readonly violations: readonly string[];
   /** The longest time in which no write was acknowledged. */
   readonly longestGapMs: number;
 }
 
 /**
- * Load whose answers can be judged while it runs. Every register has one writer, which writes 1, 2, 3 ... one
- * after the other, and one reader. A read of a linearizable register that begins after write n was
- * acknowledged, or after another read has seen n, answers at least n, and never more than what was begun
- * (Herlihy and Wing 1990, section 3).
+ * A load that checks linearizability as it runs. Each register has one reader and one writer, which writes 1,
+ * 2, 3 and so on in sequence. A read that starts after write n was acknowledged, or after another read
+ * returned n, must return at least n. It must never return a number whose write has not started (Herlihy and
+ * Wing 1990, section 3).
  */
 export class RegisterLoad {
   private readonly client: SkerryClient;
@@ -76,7 +76,7 @@ export class RegisterLoad {
     return new Promise((done) => this.waiters.push({ target: this.writes + more, done }));
   }
 
-  /** Ends the load and reads every register once more. */
+  /** Stops the load and reads every register once more. */
   async stop(): Promise<LoadReport> {
     this.stopping = true;
     await Promise.all(this.loops);
@@ -89,14 +89,14 @@ export class RegisterLoad {
     return { writes, reads, failures, violations, longestGapMs };
   }
 
-  /** The longest time in which no write was acknowledged since this was asked last. */
+  /** Returns the longest period without an acknowledged write since the previous call. */
   takeGapMs(): number {
     const gapMs = Math.max(this.gapMs, performance.now() - this.lastAckAt);
     this.gapMs = 0;
     return gapMs;
   }
 
-  /** Reads every register through the given client and judges the answers. */
+  /** Reads every register through the given client and checks the results. */
   async verify(client: SkerryClient): Promise<void> {
     for (const register of this.registers) await this.readOnce(register, client);
   }
@@ -112,7 +112,7 @@ export class RegisterLoad {
         await this.rest();
       } catch (error) {
         this.noteFailure(error);
-        // Its fate is open: it may still take effect after a later write, so no later write is judged.
+        // The outcome is unknown and the write may still be applied after a later one, so this writer stops.
         return;
       }
     }
@@ -126,7 +126,7 @@ export class RegisterLoad {
         await this.rest();
       } catch (error) {
         this.noteFailure(error);
-        // Nothing that the client answers from now on is news, and it answers at once.
+        // A closed client fails every call immediately, so there is nothing more to check.
         if (error instanceof SkerryError && error.code === 'CLIENT_CLOSED') return;
       }
     }

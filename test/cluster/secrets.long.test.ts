@@ -6,7 +6,7 @@ import { clusterFor, eventually, shardId, shardsOf } from './support.js';
 
 t.setTimeout(300_000);
 
-t.test('keys, values and tokens are in no log and in no error, at the lowest level either', async (t) => {
+t.test('keys, values and tokens appear in no log or error, even at the most verbose level', async (t) => {
   const flags = ['--log-level', 'trace'];
   const cluster = await clusterFor(t, { storeFlags: flags, placementFlags: flags });
   await cluster.createKeyspace('default');

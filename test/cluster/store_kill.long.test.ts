@@ -3,7 +3,7 @@ import { SkerryClient } from '../../src/client/index.js';
 import { RegisterLoad } from './register_load.js';
 import { clusterFor, eventually, shardsOf, storesOf } from './support.js';
 
-// A guard against hanging, not a measurement: these start whole clusters on a machine that may be busy.
+// The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(300_000);
 
 t.test('kill -9 of a store under load loses nothing, and the store comes back and catches up', async (t) => {
@@ -17,7 +17,7 @@ t.test('kill -9 of a store under load loses nothing, and the store comes back an
 
   for (const victim of cluster.stores.slice(0, 2)) {
     await victim.kill('SIGKILL');
-    // Two of three are a majority: writes go on on every register.
+    // Two of three stores are a majority, so writes continue on every register.
     await load.ackedMore(500);
     await victim.start();
     await cluster.withAdmin((admin) =>
@@ -41,7 +41,7 @@ t.test('kill -9 of a store under load loses nothing, and the store comes back an
   t.same([...report.failures], [], 'no operation failed');
   t.comment(`${report.writes} writes, ${report.reads} reads, longest gap ${Math.round(report.longestGapMs)} ms`);
 
-  // What every replica holds, asked at each store in turn as followers.
+  // Check the content of every replica with follower reads at each store.
   const fresh = await SkerryClient.connect({ placement: cluster.placement });
   t.teardown(() => fresh.close());
   await load.verify(fresh);

@@ -8,12 +8,12 @@ import {
 import { type AdminClient, SkerryError } from '../../src/client/index.js';
 import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';
 
-/** A test that owns things to be given back at its end. */
+/** A test that releases resources in its teardown. */
 interface Owner {
   teardown(fn: () => Promise<void> | void): unknown;
 }
 
-/** A cluster of real processes that ends with the test. */
+/** Starts a cluster of real processes that is stopped when the test ends. */
 export async function clusterFor(t: Owner, options: LocalClusterOptions = {}): Promise<LocalCluster> {
   const cluster = await startLocalCluster(options);
   t.teardown(() => cluster.stop());
@@ -21,8 +21,8 @@ export async function clusterFor(t: Owner, options: LocalClusterOptions = {}): P
 }
 
 /**
- * Waits for a state of the cluster that nothing announces, by asking until the answer is not null. Time is
- * only a guard against hanging: 60 s, far above what any of this takes on a busy machine.
+ * Polls until the result is not null. The 60 s timeout only detects hangs, and is far above what any step
+ * takes on a busy machine.
  */
 export async function eventually<T>(
   what: string,
@@ -44,9 +44,8 @@ export async function eventually<T>(
 const overtaken = ['OPERATOR_RUNNING', 'JOINT', 'NO_REPLICA', 'NOT_A_VOTER', 'HOST_TAKEN'];
 
 /**
- * The balancer goes on until stores are as even as they get, so it may be at work on the very shard that is
- * looked at: then the operator is asked for again, of a shard as it is by then. Any other refusal is a
- * failure, and so is one that does not end.
+ * Retries an admin request that conflicts with the balancer, which may be working on the same shard. Each
+ * attempt should read the shard's current state. Any other error fails the test, as does a lasting conflict.
  */
 export function insist<T>(what: string, attempt: () => Promise<T | null>): Promise<T> {
   return eventually(what, async () => {
@@ -61,7 +60,7 @@ export function insist<T>(what: string, attempt: () => Promise<T | null>): Promi
   });
 }
 
-/** A shard that has just its three replicas: a fourth one is on its way to another store. */
+/** Finds a shard with exactly three replicas. A fourth one would mean that a move is in progress. */
 export function wholeOne(shards: readonly ShardStatus[]): ShardStatus | undefined {
   return shards.find((shard) => storesOf(shard).length === 3);
 }

@@ -13,7 +13,7 @@ import { TlsFiles, type TlsSources } from '../../src/tls/tls_files.js';
 import { encodePreamble } from '../../src/transport/frames/frame_format.js';
 import { clusterFor, eventually } from './support.js';
 
-// A guard against hanging: the machine may be busy.
+// The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(300_000);
 
 const runtime = nodeRuntime();
@@ -23,7 +23,7 @@ const { certificates } = cluster;
 const ca = filesOf(certificates, 'ca').cert;
 const admin: TlsSources = { ca, ...filesOf(certificates, 'user-admin') };
 
-/** Certificates of another authority. Keys are slow to make, so the others are used again. */
+/** Certificates from another CA. Key generation is slow, so the existing keys are reused. */
 const strange = join(cluster.dataDir, 'strange');
 await cp(certificates, strange, { recursive: true });
 for (const name of ['ca.pem', 'ca-key.pem']) await rm(join(strange, name));
@@ -31,20 +31,20 @@ await writeCertificates({ directory: strange, hosts: loopbackNames, users: ['adm
 
 const ports = [...cluster.placements, ...cluster.stores].map(({ address }) => address);
 
-/** What a server says to `openssl s_client`, which sends `input`. */
+/** Sends `input` with `openssl s_client` and returns the server's response. */
 function opensslHears(address: string, input: Buffer, options: readonly string[]): Promise<string> {
   const args = ['s_client', '-connect', address, '-CAfile', ca, '-quiet', '-verify_quiet', ...options];
   const child = spawn('openssl', args, { stdio: ['pipe', 'pipe', 'ignore'] });
   const heard: Buffer[] = [];
   child.stdout.on('data', (chunk: Buffer) => heard.push(chunk));
   child.stdin.on('error', () => undefined);
-  // Not the end of the input, at which it would hang up.
+  // Keep standard input open, because openssl disconnects when it ends.
   child.stdin.write(input);
   return new Promise((resolve) => child.once('close', () => resolve(Buffer.concat(heard).toString('latin1'))));
 }
 
 const openssl = spawnSync('openssl', ['version']).status === 0 ? false : 'NOT TESTED: there is no openssl here';
-t.test('openssl s_client gets a refusal from every port, and nothing else', { skip: openssl }, async (t) => {
+t.test('every port sends openssl s_client a rejection and nothing else', { skip: openssl }, async (t) => {
   const { cert, key } = filesOf(strange, 'store');
   const refused: [string, readonly string[], RegExp][] = [
     ['no certificate', [], /^SKERRY[^]{7}this server requires a client certificate: connect with `cert` and `key`$/],
@@ -60,7 +60,7 @@ t.test('openssl s_client gets a refusal from every port, and nothing else', { sk
   }
 });
 
-t.test('a user cannot do the work of a server', async (t) => {
+t.test('a user certificate cannot be used for server-only calls', async (t) => {
   const dial = dialGrpc(runtime, new TlsDialler(new TlsFiles(admin, runtime, () => undefined), 'any'));
   const channel = dial(cluster.placementAddresses[0] ?? '');
   t.teardown(() => channel.close());
@@ -77,7 +77,7 @@ t.test('a user cannot do the work of a server', async (t) => {
   t.match(reason, refusal.message);
 });
 
-/** Keeps reading and writing until stop(), which resolves with what has failed. */
+/** Reads and writes until stop() is called, which resolves with the failures. */
 function keepBusy(client: SkerryClient): { stop: () => Promise<{ done: number; failures: string[] }> } {
   const failures: string[] = [];
   let [running, done] = [true, 0];
@@ -103,7 +103,7 @@ function keepBusy(client: SkerryClient): { stop: () => Promise<{ done: number; f
   };
 }
 
-/** Why the cluster does not take a client; null: it does. */
+/** Returns why the cluster rejects a client, or null if it accepts the client. */
 async function refusalOf(tls: ClientTls): Promise<string | null> {
   try {
     const client = await SkerryClient.connect({ placement: cluster.placement, tls, connectTimeoutMs: 3_000 });
@@ -115,7 +115,7 @@ async function refusalOf(tls: ClientTls): Promise<string | null> {
   }
 }
 
-t.test('a user whose key has leaked is cut off, also where it is connected, and nobody else is', async (t) => {
+t.test('revoking a key rejects that user and closes its open connections, without affecting other users', async (t) => {
   await writeCertificates({ directory: certificates, hosts: [], users: ['ada'], days: 1 });
   const ada: TlsSources = { ca, ...filesOf(certificates, 'user-ada') };
   const [thief, other] = await Promise.all(
@@ -134,7 +134,7 @@ t.test('a user whose key has leaked is cut off, also where it is connected, and 
   t.equal((await other?.get('key/leaked'))?.toString(), 'x');
 });
 
-t.test('the authority and all certificates are replaced under load, and no operation fails', async (t) => {
+t.test('the CA and all certificates are rotated under load, and no operation fails', async (t) => {
   const before = join(cluster.dataDir, 'before');
   await cp(certificates, before, { recursive: true });
   const old: TlsSources = { ca, ...filesOf(before, 'user-admin') };
@@ -156,7 +156,7 @@ t.test('the authority and all certificates are replaced under load, and no opera
     (await refusalOf(old))?.includes('this server does not accept the certificate') === true ? true : null,
   );
   t.equal(await refusalOf(admin), null);
-  // Its connections are all new, to and from servers that never stopped.
+  // After a restart, all of a store's connections are new, while the other servers keep running.
   for (const store of cluster.stores) await store.restart();
   const { done, failures } = await load.stop();
   t.same(failures, []);

@@ -2,9 +2,9 @@ import t from 'tap';
 import { connect, type Kv } from '../../src/client/index.js';
 import { clusterFor } from './support.js';
 
-/** What people build with the typed client, as they would write it, against real processes. */
+/** Runs typical application patterns with the typed client against real processes. */
 
-// A guard against hanging, not a measurement: a busy machine starts five servers in here.
+// The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(280_000);
 
 interface User {
@@ -34,7 +34,7 @@ t.test('sessions, conflicts, a lock with fencing, live flags and a leader', asyn
   const lock = await kv.lock('migrate');
   t.match(await kv.atomic().holding(lock).set('schema', 7).commit(), { ok: true });
   t.equal(await schema(), 7);
-  // Somebody takes the lock away, and its holder does not know yet.
+  // The lock is deleted before its holder has noticed.
   await kv.locks.delete('migrate');
   t.match(await kv.atomic().holding(lock).set('schema', 8).commit(), { ok: false });
   t.equal(await schema(), 7, 'the write of a lock that was lost has no effect');
@@ -42,7 +42,7 @@ t.test('sessions, conflicts, a lock with fencing, live flags and a leader', asyn
   const flags = new Map<string, unknown>();
   for await (const changes of kv.watch({ prefix: ['flags'] })) {
     for (const change of changes) if (change.type === 'set') flags.set(String(change.entry.key), change.entry.value);
-    // The empty list after the present state: from here on every change comes.
+    // An empty list marks the end of the initial state. Every later change is delivered.
     if (changes.length === 0) await kv.set(['flags', 'beta'], true);
     if (flags.size > 0) break;
   }

@@ -6,12 +6,12 @@ import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';
 import { ended, startSkerry } from '../cli/support/run_skerry.js';
 import { clusterFor, eventually, insist, shardId, shardsOf, storesOf, wholeOne } from './support.js';
 
-// A guard against hanging, not a measurement: these start whole clusters on a machine that may be busy.
+// The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(300_000);
 
 const keys = Array.from({ length: 60 }, (_, at) => `key-${String(at).padStart(2, '0')}`);
 
-/** What a consumer knows, and what it was told in the wrong order. */
+/** The state that a watcher has received, and any events that arrived out of order. */
 class Follower {
   readonly state = new Map<string, string>();
   readonly problems: string[] = [];
@@ -30,7 +30,7 @@ class Follower {
   }
 }
 
-t.test('watchers know the last states through kills, splits, moves and new leaders', async (t) => {
+t.test('watchers receive the latest values across kills, splits, moves and leader changes', async (t) => {
   const cluster = await clusterFor(t, { stores: 4 });
   await cluster.createKeyspace('default', { splitKeys: [must(keys[30], 'a key')] });
   const client = await SkerryClient.connect({ placement: cluster.placement });
@@ -54,7 +54,7 @@ t.test('watchers know the last states through kills, splits, moves and new leade
 
   await more();
   await cluster.withAdmin(async (admin) => {
-    /** The balancer is at work, too: the new store takes its share. */
+    /** Retries on conflicts with the balancer, which is moving replicas to the new store. */
     const change = (what: string, act: (shard: ShardStatus) => Promise<unknown>): Promise<true> =>
       insist(what, async () => {
         const shard = wholeOne(await shardsOf(admin, 'default'));

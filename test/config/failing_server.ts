@@ -2,7 +2,7 @@ import { z } from 'zod';
 import { AssertionError } from '../../src/base/assert.js';
 import { runServer } from '../../src/config/run_server.js';
 
-/** A server that breaks down while it writes into its log. */
+/** A server that fails while it is writing to its log. */
 await runServer(
   {
     name: 'failing-server',

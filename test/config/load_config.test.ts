@@ -40,7 +40,7 @@ t.test('a key has one spelling each for file, environment and flag', async (t) =
   t.match(key, { name: 'raft.tick_ms', environment: 'RAFT_TICK_MS', flag: 'raft-tick-ms', kind: 'number' });
 });
 
-t.test('a flag wins over the environment, the environment over the file, the file over the default', async (t) => {
+t.test('the order of precedence is flag, environment, file, default', async (t) => {
   const file = join(
     t.testdir({ 'store.yaml': 'data_dir: /file\nplacement: [p1, p2]\nraft: { tick_ms: 1, election_ticks: 3 }\n' }),
     'store.yaml',
@@ -71,7 +71,7 @@ t.test('lists, maps and booleans can be written as flags', async (t) => {
   t.equal(config.verbose, true);
 });
 
-t.test('an unknown key of the file is refused and the nearest known one is named', async (t) => {
+t.test('an unknown key in the file is rejected with a suggestion', async (t) => {
   const file = join(
     t.testdir({ 'a.yaml': 'data_dirr: x\nVERBOSE: true\nraft: { tick_m: 1 }\nnonsense_altogether: 1\n' }),
     'a.yaml',
@@ -87,14 +87,14 @@ t.test('an unknown key of the file is refused and the nearest known one is named
   );
 });
 
-t.test('an unknown variable with the prefix is refused and the nearest known one is named', async (t) => {
+t.test('an unknown variable with the prefix is rejected with a suggestion', async (t) => {
   t.same(
     problemsOf(() => load([], { SKERRY_STORE_DATADIR: 'x' })),
     ['environment: unknown key SKERRY_STORE_DATADIR; did you mean SKERRY_STORE_DATA_DIR?'],
   );
 });
 
-t.test('what Kubernetes sets for Services of our own names is no configuration', async (t) => {
+t.test('the variables that Kubernetes sets for Skerry Services are ignored', async (t) => {
   const linksOf = (name: string): Record<string, string> => ({
     [`${name}_SERVICE_HOST`]: '10.0.0.1',
     [`${name}_SERVICE_PORT`]: '4100',
@@ -119,7 +119,7 @@ t.test('an unknown flag is refused', async (t) => {
   t.throws(() => load(['--data-dirr', 'x']), { code: 'commander.unknownOption' });
 });
 
-t.test('a bad value is refused with the key and where it came from', async (t) => {
+t.test('a bad value is rejected with its key and its source', async (t) => {
   const problems = problemsOf(() => load(['--data-dir', 'd', '--placement', 'p', '--raft-tick-ms', 'soon']));
   t.equal(problems.length, 1);
   t.match(problems[0], /^raft\.tick_ms: .*\(from --raft-tick-ms\)$/);
@@ -137,14 +137,14 @@ t.test('a store needs more than two heartbeats in an election timeout', async (t
   t.match(problems.join(), /election_ticks must exceed twice heartbeat_ticks/);
 });
 
-t.test('a missing key is named with the ways to give it', async (t) => {
+t.test('the error for a missing key lists the ways to set it', async (t) => {
   t.same(
     problemsOf(() => load(['--placement', 'p'])),
     ['data_dir: is required; pass --data-dir or set it in the file'],
   );
 });
 
-t.test('a section that is no mapping, a file that is no YAML and a file that is not there are refused', async (t) => {
+t.test('a section that is not a mapping, invalid YAML and a missing file are rejected', async (t) => {
   const dir = t.testdir({ 'a.yaml': 'raft: 7\n', 'b.yaml': 'a: [\n' });
   t.match(problemsOf(() => load(['--config', join(dir, 'a.yaml')]))[0], /raft must be a mapping/);
   t.match(problemsOf(() => load(['--config', join(dir, 'b.yaml')]))[0], /cannot read the configuration file/);

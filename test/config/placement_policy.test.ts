@@ -1,7 +1,7 @@
 import t from 'tap';
 import { PolicyError, parsePolicy, policyView } from '../../src/config/placement_policy.js';
 
-t.test('a policy is read, and shown as it was written', async (t) => {
+t.test('a policy round-trips through parsing and display', async (t) => {
   const text = `
 voters: 3
 on: { disk: [ssd, nvme] }

@@ -8,10 +8,10 @@ import { AdminClient } from '../../src/client/index.js';
 import { packageRoot } from '../../src/config/package_root.js';
 import { ended } from '../cli/support/run_skerry.js';
 
-// A guard against hanging, not a measurement: the machine may be busy.
+// The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(280_000);
 
-t.test('what keeps a server from starting is one plain line, with the same exit code for both', async (t) => {
+t.test('a startup error is one plain line, with the same exit code for both servers', async (t) => {
   const directory = t.testdir({ file: '' });
   const cases: [string, string[], number][] = [
     ['a directory below a file', ['--data-dir', join(directory, 'file', 'x')], exitCodes.failure],
@@ -33,7 +33,7 @@ t.test('what keeps a server from starting is one plain line, with the same exit 
   }
 });
 
-t.test('a server closes in order when it is asked to, and its log is for people and programs', async (t) => {
+t.test('a server shuts down gracefully on request, and its log is readable by people and programs', async (t) => {
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
     const flags = ['--member-id', '1', '--members', '1=127.0.0.1:0', '--data-dir', join(t.testdir(), 'data')];
     const server = spawn(process.execPath, [join(packageRoot, 'bin/skerry-placement.js'), ...flags]);
@@ -46,7 +46,7 @@ t.test('a server closes in order when it is asked to, and its log is for people 
   }
 });
 
-t.test('a server keeps running when nobody reads its standard output', async (t) => {
+t.test('a server keeps running when its standard output is closed', async (t) => {
   const [port = 0] = await freePorts(1);
   const flags = ['--member-id', '1', '--members', `1=127.0.0.1:${port}`, '--data-dir', join(t.testdir(), 'data')];
   const server = spawn(process.execPath, [
@@ -64,7 +64,7 @@ t.test('a server keeps running when nobody reads its standard output', async (t)
   t.same(await exited, [exitCodes.ok, null]);
 });
 
-t.test('a server that breaks down ends, also when nobody reads its log any more', async (t) => {
+t.test('a failing server exits even if its log has no reader', async (t) => {
   const start = (): ChildProcess => spawn(process.execPath, [join(packageRoot, 'dist/test/config/failing_server.js')]);
   const { code, stderr } = await ended(start());
   t.equal(code, exitCodes.failure);

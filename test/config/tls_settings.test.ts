@@ -9,7 +9,7 @@ import { isLoopback, requireName, securityProblems, tlsOfServer } from '../../sr
 const without = { requireCertificate: true, minVersion: '1.3' as const };
 const files = { cert: 'c', key: 'k', ca: 'a' };
 
-t.test('beyond this machine a server listens only with TLS, or where it is told to do without', async (t) => {
+t.test('a non-loopback address requires TLS or the insecure setting', async (t) => {
   const addresses = { address: '0.0.0.0:4100', metrics_address: '127.0.0.1:9100' };
   const [problem, ...others] = securityProblems({ tls: without, insecure: false }, addresses);
   t.match(problem, /^address: 0.0.0.0:4100 can be reached.*tls.cert, tls.key and tls.ca.*or insecure: true$/);
@@ -18,7 +18,7 @@ t.test('beyond this machine a server listens only with TLS, or where it is told 
   t.same(securityProblems({ tls: { ...without, ...files }, insecure: false }, addresses), []);
 });
 
-t.test('half of the TLS settings is a mistake, wherever the server listens', async (t) => {
+t.test('incomplete TLS settings are rejected for any address', async (t) => {
   for (const name of ['cert', 'key', 'ca'] as const) {
     const tls = { ...without, ...files, [name]: undefined };
     t.match(securityProblems({ tls, insecure: true }, {}), [new RegExp(`^tls.${name}: is required`)]);
@@ -26,7 +26,7 @@ t.test('half of the TLS settings is a mistake, wherever the server listens', asy
   t.equal(securityProblems({ tls: { ...without, clientCa: 'a' }, insecure: true }, {}).length, 3);
 });
 
-t.test('a server does not start with a certificate that others would not believe', async (t) => {
+t.test('a server does not start with a certificate that its peers would reject', async (t) => {
   const directory = t.testdir();
   await writeCertificates({ directory, hosts: ['127.0.0.1', '*.stores.example.net'], users: [], days: 1 });
   const tls = { ...without, ...filesOf(directory, 'store'), ca: join(directory, 'ca.pem') };

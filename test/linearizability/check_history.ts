@@ -6,15 +6,15 @@ import { checkKey } from './wgl.js';
 import { checkZones, zonesApply } from './zones.js';
 
 /*
- * Is a history of a key-value store linearizable? Start here.
+ * The entry point of the linearizability checker for key-value histories.
  *
- *   history.ts         what a history is, how to record one
- *   check_history.ts   every key by every checker that applies
- *   wgl.ts             the search, for all kinds of operations; may give up
- *   register_steps.ts  operations as what they need and what they leave
- *   open_writes.ts     writes whose fate is unknown
- *   zones.ts           the exact and fast test for sets of distinct values and gets
- *   limits.ts
+ *   history.ts         defines and records histories
+ *   check_history.ts   runs every applicable checker on every key
+ *   wgl.ts             the general search, which supports all operations but may be inconclusive
+ *   register_steps.ts  models operations by their precondition and their effect
+ *   open_writes.ts     handles writes with an unknown outcome
+ *   zones.ts           a fast, exact check for histories of gets and sets of distinct values
+ *   limits.ts          limits of the search and of its reports
  */
 
 export interface HistoryCheck {
@@ -28,10 +28,7 @@ export interface HistoryCheck {
   readonly states: number;
 }
 
-/**
- * Checks all keys. Pure: the same history gives the same answer. Throws AssertionError if the checkers
- * contradict each other.
- */
+/** Checks all keys deterministically. Throws AssertionError if the checkers contradict each other. */
 export function checkHistory(history: readonly Operation[], statesMax = statesPerKeyMax): HistoryCheck {
   const byKey = operationsByKey(history);
   let verdict: Verdict = { kind: 'ok' };
@@ -47,7 +44,7 @@ export function checkHistory(history: readonly Operation[], statesMax = statesPe
         judged.kind === 'unknown' || judged.kind === zones.kind,
         () => `key ${key}: the search says ${search.verdict.kind}, the zones say ${zones.kind}`,
       );
-      // The zones decide exactly, so a search that gave up takes nothing from their answer.
+      // The zone check is exact, so its verdict stands even if the search was inconclusive.
       judged = zones;
     }
     if (rank[judged.kind] > rank[verdict.kind]) verdict = judged;

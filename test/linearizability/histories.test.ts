@@ -4,7 +4,7 @@ import type { Answer, Call, Operation } from './history.js';
 import { HistoryRecorder, operationsByKey } from './history.js';
 import { isLinearizable } from './support.js';
 
-/** One operation of a hand-written history: what, from when to when; no end: no answer came. */
+/** One operation of a fixed history: call, result, start and end. Without an end, the outcome is unknown. */
 type Line = readonly [Call, Answer, from: number, to?: number];
 
 const set = (value: string, from: number, to?: number): Line => line({ kind: 'set', value }, { kind: 'set' }, from, to);
@@ -80,7 +80,7 @@ const bad: Readonly<Record<string, readonly Line[]>> = {
   'deleted key that comes back': [set('a', 0, 1), del(2, 3), get(null, 4, 5), get('a', 6, 7)],
 };
 
-void t.test('hand-written histories that a register allows pass', async (t) => {
+void t.test('fixed linearizable histories pass', async (t) => {
   for (const [name, lines] of Object.entries(good)) {
     const history = historyOf(lines);
     t.ok(isLinearizable(history), `${name}: by definition`);
@@ -88,7 +88,7 @@ void t.test('hand-written histories that a register allows pass', async (t) => {
   }
 });
 
-void t.test('hand-written histories that no register allows are violations', async (t) => {
+void t.test('fixed non-linearizable histories are violations', async (t) => {
   for (const [name, lines] of Object.entries(bad)) {
     const history = historyOf(lines);
     t.notOk(isLinearizable(history), `${name}: by definition`);
@@ -97,7 +97,7 @@ void t.test('hand-written histories that no register allows are violations', asy
   }
 });
 
-void t.test('a violation names the key, the longest order and what cannot be next', async (t) => {
+void t.test('a violation reports the key, the longest valid order and the blocked operations', async (t) => {
   const history = historyOf([swap(null, 'a', 0, 1), set('b', 2, 3), get('b', 4, 5), get('a', 6, 7), set('c', 6, 9)]);
   const { verdict } = checkHistory([
     ...history,
@@ -117,7 +117,7 @@ void t.test('a violation names the key, the longest order and what cannot be nex
   });
 });
 
-void t.test('keys are judged apart, and the worst of them is the verdict', async (t) => {
+void t.test('keys are checked independently, and the worst result is the verdict', async (t) => {
   const one = historyOf([set('a', 0, 1), get('a', 2, 3)]);
   const other = historyOf([set('a', 0, 1), get('b', 2, 3)]).map((o) => ({ ...o, id: o.id + 10, key: 'other' }));
   const { verdict, keys, operations, keysByZones } = checkHistory([...one, ...other]);
@@ -125,7 +125,7 @@ void t.test('keys are judged apart, and the worst of them is the verdict', async
   t.strictSame({ keys, operations, keysByZones }, { keys: 2, operations: 4, keysByZones: 2 });
 });
 
-void t.test('a search past its limit is unknown, not a pass, unless the zones decide', async (t) => {
+void t.test('a search that exceeds its limit reports unknown unless the zone check decides', async (t) => {
   const overlapping = Array.from({ length: 8 }, (_, i) => set(`v${i}`, 0, 9));
   const hidden = historyOf([...overlapping, get('v3', 10, 11), del(12, 13)]);
   t.match(checkHistory(hidden, 3).verdict, { kind: 'unknown', key: 'k', reason: /4 states/ });
@@ -142,7 +142,7 @@ void t.test('a search past its limit is unknown, not a pass, unless the zones de
   );
 });
 
-void t.test('a recorder keeps what was answered, what is open, and not what certainly failed', async (t) => {
+void t.test('a recorder keeps completed and pending operations, and omits definite failures', async (t) => {
   const recorder = new HistoryRecorder();
   const write = recorder.begin(1, 'k', { kind: 'set', value: 'a' }, 5);
   const failed = recorder.begin(2, 'k', { kind: 'delete' }, 6);

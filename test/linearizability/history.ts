@@ -12,8 +12,8 @@ import { assert, must } from '../../src/base/assert.js';
  */
 
 /**
- * What was asked. A swap replaces `expected` by `value` if it is what is there; null stands for "no value" on
- * either side.
+ * A request. A swap replaces `expected` with `value` if the key holds `expected`. For both, null means that
+ * the key has no value.
  */
 export type Call =
   | { readonly kind: 'get' }
@@ -22,10 +22,7 @@ export type Call =
   | { readonly kind: 'delete' }
   | { readonly kind: 'swap'; readonly expected: string | null; readonly value: string | null };
 
-/**
- * What was answered. `current` is what a swap that was not applied found; it says nothing if the swap was
- * applied.
- */
+/** A response. `current` is the value that a failed swap found. It is meaningless if the swap was applied. */
 export type Answer =
   | { readonly kind: 'get'; readonly value: string | null }
   | { readonly kind: 'exists'; readonly exists: boolean }
@@ -39,7 +36,7 @@ export interface Operation {
   readonly client: number;
   readonly key: string;
   readonly call: Call;
-  /** Null if and only if returnAt is; of the call's kind. */
+  /** Null if and only if `returnAt` is null. Otherwise it has the same kind as the call. */
   readonly answer: Answer | null;
   readonly invokeAt: number;
   readonly returnAt: number | null;
@@ -48,7 +45,7 @@ export interface Operation {
 export type Verdict =
   | { readonly kind: 'ok' }
   | { readonly kind: 'violation'; readonly key: string; readonly detail: string }
-  /** Not decided within the limits. Never a pass. */
+  /** The check was inconclusive within its limits. This never counts as a pass. */
   | { readonly kind: 'unknown'; readonly key: string; readonly reason: string };
 
 /** Collects a history. */
@@ -56,17 +53,14 @@ export class HistoryRecorder {
   private readonly operations = new Map<number, Operation>();
   private lastId = 0;
 
-  /**
-   * Notes an invocation; the id that it returns names it from then on. Until `end`, its fate counts as
-   * unknown.
-   */
+  /** Records an invocation and returns its id. The outcome is unknown until `end` is called. */
   begin(client: number, key: string, call: Call, atTime: number): number {
     const id = ++this.lastId;
     this.operations.set(id, { id, client, key, call, answer: null, invokeAt: atTime, returnAt: null });
     return id;
   }
 
-  /** Notes the answer of an operation. */
+  /** Records the response of an operation. */
   end(id: number, answer: Answer, atTime: number): void {
     const operation = must(this.operations.get(id), `operation ${id}`);
     assert(operation.answer === null, () => `operation ${id} was answered twice`);
@@ -112,7 +106,7 @@ function checkShape(operation: Operation): void {
   assert(returnAt === null || returnAt >= invokeAt, () => `operation ${id} returned before it was invoked`);
 }
 
-/** One line: id, client, time and content. */
+/** Formats an operation as one line with its id, client, times and content. */
 export function describeOperation({ id, client, call, answer, invokeAt, returnAt }: Operation): string {
   return `#${id} client ${client} [${invokeAt}, ${returnAt ?? '?'}] ${describeCall(call)}${describeAnswer(answer)}`;
 }

@@ -4,9 +4,9 @@
  * (test/linearizability/properties.test.ts prints them).
  */
 export const statesPerKeyMax = 1_000_000;
-/** Operations of the longest prefix that a violation shows. */
+/** How many operations of the longest valid prefix a violation report shows. */
 export const shownPrefixOperations = 6;
-/** Operations that could not be placed that a violation shows. */
+/** How many operations that could not be linearized a violation report shows. */
 export const shownBlockedOperations = 12;
-/** Operations that wait for a value about to be overwritten that a violation shows. */
+/** How many operations that need a value about to be overwritten a violation report shows. */
 export const shownWaitingOperations = 3;

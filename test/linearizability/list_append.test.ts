@@ -15,7 +15,7 @@ function transaction(
 const check = (final: Lists, ...transactions: Transaction[]): string | null =>
   findAnomaly(transactions, new Map(Object.entries(final)));
 
-t.test('what one order explains passes, whatever overlaps', async (t) => {
+t.test('serializable histories pass, however their transactions overlap', async (t) => {
   const first = transaction('first', [0, 10], { x: [] }, { x: 1, y: 2 });
   const second = transaction('second', [5, 15], { x: [1], y: [2] }, { y: 3 });
   const reader = transaction('reader', [0, 20], { x: [1], y: [2] });

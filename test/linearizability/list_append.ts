@@ -1,25 +1,25 @@
 /**
- * Are transactions on lists strictly serializable? Each transaction reads some lists and appends to some of
- * them. Every appended element is unique, so each list tells the order in which its elements came. From these
- * orders follows what came before what:
+ * Checks that transactions on lists are strictly serializable. Each transaction reads some lists and appends
+ * to some of them. Every appended element is unique, so each list reveals the order of its appends. These
+ * orders define a dependency graph with four kinds of edges:
  *
- *   ww   an element was appended right after another one
- *   wr   a list was read that ends with an element
- *   rw   a list was read before the next element came
- *   rt   a transaction had ended before another one began
+ *   ww   an element was appended directly after another one
+ *   wr   a read returned a list that ends with an element
+ *   rw   a list was read before the next element was appended
+ *   rt   a transaction finished before another one started
  *
- * A cycle means that no order of the transactions explains what they saw. The idea is that of Elle (Kingsbury
- * and Alvaro, VLDB 2020).
+ * A cycle means that no serial order explains the history. The approach follows Elle (Kingsbury and Alvaro,
+ * VLDB 2020).
  */
 export interface Transaction {
-  /** For people. */
+  /** The name used in reports. */
   readonly name: string;
-  /** The lists that it saw, as of right before its own appends. */
+  /** The lists that the transaction read, as they were just before its own appends. */
   readonly reads: ReadonlyMap<string, readonly number[]>;
-  /** What it appended, by list. */
+  /** The element that the transaction appended to each list. */
   readonly appends: ReadonlyMap<string, number>;
   readonly beganMs: number;
-  /** Infinity: it has no answer, and may have taken effect at any time or never. */
+  /** Infinity if there was no response, in which case the transaction may commit at any time or never. */
   readonly endedMs: number;
 }
 
@@ -28,7 +28,7 @@ interface Edge {
   readonly why: string;
 }
 
-/** What is wrong with a history; null: nothing. `final`: the lists at the end. */
+/** Describes an anomaly in the history, or returns null. `final` contains the lists at the end of the run. */
 export function findAnomaly(
   transactions: readonly Transaction[],
   final: ReadonlyMap<string, readonly number[]>,
@@ -104,7 +104,7 @@ function addOrderOf(
   }
 }
 
-/** One node for each end of a transaction stands for that moment, so that there are few edges. */
+/** Adds the real-time edges. An auxiliary node for each end time keeps the number of edges small. */
 function addRealTime(transactions: readonly Transaction[], graph: Graph): void {
   const ends = [...transactions.keys()]
     .filter((at) => (transactions[at]?.endedMs ?? Infinity) < Infinity)
@@ -130,12 +130,12 @@ class Graph {
     return this.edges.push([]) - 1;
   }
 
-  /** Does nothing if there is no such node, or for a transaction and itself. */
+  /** Adds an edge, unless a node is undefined or both nodes are the same. */
   add(from: number | undefined, to: number | undefined, why: string): void {
     if (from !== undefined && to !== undefined && from !== to) this.edges[from]?.push({ to, why });
   }
 
-  /** Some cycle; null: there is none. */
+  /** Returns any cycle, or null if the graph is acyclic. */
   cycle(): readonly { readonly from: number; readonly edge: Edge }[] | null {
     const state = new Uint8Array(this.edges.length);
     for (const start of this.edges.keys()) {

@@ -2,25 +2,24 @@ import type { Step } from './register_steps.js';
 import { needsAnything, needsSomeValue, noValue } from './register_steps.js';
 
 /*
- * Writes and swaps whose answer never came: each may take effect at any time after its invocation, or never.
- * Trying them all everywhere would double the search for each. Three observations keep them out of it unless
- * they explain something.
+ * An open write is a write or swap without a response. It may take effect at any time after its invocation,
+ * or never. Trying each one at every position would double the search per open write. Three observations keep
+ * open writes out of the search unless they are needed to explain a result.
  *
- * 1. An open write needs to take effect only directly before a step that needs what it leaves and would not
- *    be satisfied without it. Proof. Take a linearization, and in it an open write w; w has no return, so
- *    nothing must come after it in real time, and it may be moved later or left out as far as time goes. If w
- *    is last, leave it out. If the step after w needs nothing (a set, a delete), it leaves the same state
- *    without w: leave w out. If the step x after w finds what it needs without w too, then either x changes
- *    the register, and w can be left out, or it does not, and x may go before w. Each such change leaves out
- *    or moves later an open write, so it ends, and every open write that is then left is directly followed by
- *    a step that could not be there without it. x may itself be an open swap: then the same holds for x, so
- *    open writes form chains that end in an answered operation. Deletes are writes of "nothing", and swaps
- *    that took effect are writes with a need; both are covered: the argument asks only what a step needs and
- *    leaves.
- * 2. A chain never passes the same state twice: what lies between could be left out.
- * 3. Open writes with the same need and the same effect differ only in when they become available. Using the
- *    earliest one is never worse. So they form a class, and what the search remembers is how many of each
- *    class were used.
+ * 1. An open write only needs to take effect directly before a step whose precondition it establishes and
+ *    which would fail without it. Proof: take a linearization that contains an open write w. Because w has no
+ *    response, real time allows moving it later or omitting it. If w is last, omit it. If the next step has
+ *    no precondition (a set or a delete), it produces the same state without w, so omit w. If the
+ *    precondition of the next step x also holds without w, then either x changes the register and w can be
+ *    omitted, or it does not and x can move before w. Each change omits or postpones an open write, so the
+ *    process terminates, and each remaining open write is directly followed by a step that depends on it. If
+ *    x is itself an open swap, the same argument applies to x, so open writes form chains that end in a
+ *    completed operation. The argument uses only preconditions and effects, so it also covers deletes (writes
+ *    of "no value") and applied swaps (writes with a precondition).
+ * 2. A chain never visits a state twice, because the steps in between could be omitted.
+ * 3. Open writes with the same precondition and effect differ only in their invocation time, and using the
+ *    earliest one is never worse. They therefore form a class, and the search only records how many writes of
+ *    each class it has used.
  */
 
 interface OpenClass {
@@ -95,7 +94,7 @@ export class OpenWrites {
     }
   }
 
-  /** Appends what distinguishes the writes used so far. */
+  /** Appends the usage count of each class to a configuration key. */
   appendTo(numbers: number[]): void {
     for (const [index, { used }] of this.classes.entries()) if (used > 0) numbers.push(index, used);
   }

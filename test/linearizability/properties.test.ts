@@ -9,7 +9,7 @@ import { checkZones, zonesApply } from './zones.js';
 
 const allKinds: readonly Call['kind'][] = ['get', 'exists', 'set', 'delete', 'swap'];
 
-void t.test('what clients of an atomic register see is linearizable', async () => {
+void t.test('histories of an atomic register are linearizable', async () => {
   const runs = fc.record({
     seed: fc.integer(),
     operations: fc.integer({ min: 1, max: 120 }),
@@ -41,7 +41,7 @@ void t.test('the search agrees with the definition on small histories of every k
   t.equal(seen.unknown, 0);
 });
 
-/** The history with the value of one answered get changed. */
+/** Returns the history with the result of one completed get replaced. */
 function withOtherRead(history: readonly Operation[], which: number, value: string | null): Operation[] {
   const reads = history.filter(({ answer }) => answer?.kind === 'get');
   const chosen = reads[which % Math.max(1, reads.length)];

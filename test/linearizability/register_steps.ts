@@ -2,17 +2,17 @@ import { must } from '../../src/base/assert.js';
 import type { Operation } from './history.js';
 
 /*
- * Operations as steps of a register: what a step needs to find and what it leaves behind. Values become small
- * numbers. All values that no operation observes by name (no get or refused swap answered them, no swap
- * expects them) are one number, since no operation tells them apart.
+ * Models each operation as a register step with a precondition (`needs`) and an effect (`leaves`). Values are
+ * mapped to small numbers. All unobserved values, which no get or failed swap returned and no swap expects,
+ * share one number because no operation can distinguish them.
  */
 
-/** Needs: a value's number, or one of these. */
+/** A precondition is the number of a value or one of these constants. */
 export const needsAnything = -1;
 export const needsSomeValue = -2;
-/** An answer that contradicts itself: a swap refused although it found what it expected. */
+/** The precondition of a contradictory response: a swap that failed although it found the expected value. */
 export const needsTheImpossible = -3;
-/** Leaves: a value's number, or this. */
+/** An effect is the number of a value or this constant. */
 export const leavesAsIs = -1;
 
 export const noValue = 0;
@@ -25,11 +25,11 @@ export interface Step {
 }
 
 export interface RegisterSteps {
-  /** Answered operations, in order of invocation. */
+  /** The completed operations, in order of invocation. */
   readonly answered: readonly Step[];
-  /** Writes and swaps without an answer, in order of invocation. */
+  /** The writes and swaps without a response, in order of invocation. */
   readonly open: readonly Step[];
-  /** What a number stands for; undefined for the unobserved ones. */
+  /** Maps a number back to its value, or to undefined for the unobserved values. */
   readonly valueOf: (number: number) => string | null | undefined;
 }
 
@@ -54,7 +54,7 @@ export function registerSteps(operations: readonly Operation[]): RegisterSteps {
   return { answered, open, valueOf: (number) => values.get(number) };
 }
 
-/** True if a register that holds the value `state` is what the step needs to find. */
+/** Returns whether a register that holds `state` satisfies the precondition. */
 export function isSatisfied(needs: number, state: number): boolean {
   return needs === state || needs === needsAnything || (needs === needsSomeValue && state !== noValue);
 }
@@ -87,7 +87,7 @@ function answeredStep(operation: Operation, numberOf: (value: string | null) => 
   return { operation, needs: needsAnything, leaves: call.kind === 'set' ? numberOf(call.value) : noValue };
 }
 
-/** Null for what has no effect: reads, and swaps that change nothing. */
+/** Returns null for operations without an effect: reads, and swaps that change nothing. */
 function openStep(operation: Operation, numberOf: (value: string | null) => number): Step | null {
   const { call } = operation;
   switch (call.kind) {

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { Prng } from '../../src/base/prng.js';
 import type { Answer, Call, Operation } from './history.js';
 
-/** Applies a call to a register: the answer, and what the register holds afterwards. */
+/** Applies a call to a register and returns the response and the new state. */
 export function applyCall(state: string | null, call: Call): { answer: Answer; state: string | null } {
   switch (call.kind) {
     case 'get':
@@ -24,8 +24,8 @@ export function applyCall(state: string | null, call: Call): { answer: Answer; s
 }
 
 /**
- * True if a register that holds `state` may give that answer. What an applied swap says of `current` is not
- * looked at.
+ * Returns whether a register that holds `state` can give the response. `current` is ignored for applied
+ * swaps.
  */
 function allows(state: string | null, { call, answer }: Operation): boolean {
   if (answer === null) return true;
@@ -35,9 +35,9 @@ function allows(state: string | null, { call, answer }: Operation): boolean {
 }
 
 /**
- * Linearizability by its definition, for histories of one key with few operations: some order of all answered
- * operations and some of the others, which respects "precedes", is one that a register allows. No memory, no
- * shortcut.
+ * A brute-force check of the definition of linearizability, for small histories of one key. It searches for a
+ * legal order of all completed operations and some pending ones that respects real-time precedence. It uses
+ * no memoization or pruning.
  */
 export function isLinearizable(operations: readonly Operation[], state: string | null = null): boolean {
   if (operations.every(({ answer }) => answer === null)) return true;
@@ -52,18 +52,18 @@ export interface RegisterRun {
   readonly seed: number;
   readonly operations: number;
   readonly clients: number;
-  /** Values to choose from; null: every written value is new. */
+  /** The number of values to choose from, or null to make every written value unique. */
   readonly values: number | null;
   readonly kinds: readonly Call['kind'][];
-  /** Chance that an answer is lost. */
+  /** The probability that a response is lost. */
   readonly lostAnswers: number;
   readonly key?: string;
 }
 
 /**
- * What clients of an atomic register see: each has one operation outstanding (or goes on as a new client
- * after a lost answer), which takes effect at a random moment between invocation and return; of the lost
- * ones, half never do, and the others possibly long after.
+ * Generates the history of an atomic register. Each client has one operation in flight, and continues as a
+ * new client after a lost response. An operation takes effect at a random time between its invocation and its
+ * response. Half of the operations with a lost response never take effect, and the rest may do so much later.
  */
 export function runRegister({
   seed,
@@ -136,7 +136,7 @@ export function runRegister({
   return history.sort((a, b) => a.invokeAt - b.invokeAt || a.id - b.id);
 }
 
-/** Any small history at all, linearizable or not; about as many are as are not. */
+/** Generates arbitrary small histories, about half of which are linearizable. */
 export function smallHistories(kinds: readonly Call['kind'][], unique: boolean): fc.Arbitrary<Operation[]> {
   const value = fc.constantFrom('a', 'b', 'c');
   const valueOrNothing = fc.option(value, { nil: null });

@@ -8,19 +8,19 @@ import type { RegisterSteps, Step } from './register_steps.js';
 import { isSatisfied, leavesAsIs, needsAnything, noValue, registerSteps } from './register_steps.js';
 
 /*
- * Is the history of one key linearizable? The search of Wing and Gong (1993): choose an operation that no
- * other remaining one precedes, let it take effect, go on; go back when nothing fits. As Lowe (2017) has it,
- * a configuration (which operations took effect, what the register holds) that was visited once is not
- * visited again. Keys are independent (locality; Herlihy and Wing 1990, section 3.1), so each is checked
- * alone.
+ * Checks the linearizability of one key's history with the search of Wing and Gong (1993): choose an
+ * operation that no remaining operation precedes, apply it, and backtrack when none fits. Following Lowe
+ * (2017), each configuration (the applied operations and the register's value) is visited only once.
+ * Linearizability is a local property (Herlihy and Wing 1990, section 3.1), so keys are checked
+ * independently.
  *
- * A configuration is written down as the last operation that took effect, in order of invocation, and the
- * earlier ones that did not: as much as there were operations at once, however long the history.
+ * A configuration is encoded as the last applied operation in invocation order, plus the earlier operations
+ * that have not been applied. Its size depends on the concurrency and not on the length of the history.
  *
- * An operation that changes nothing and finds what it needs is taken without a choice: a linearization that
- * has it later stays one with it moved here. A value is not overwritten while an answered operation that
- * needs it remains and nothing that remains could bring it back: that operation could never be placed. For
- * open writes see open_writes.ts.
+ * Two rules prune the search. A read-only operation whose precondition holds is applied without branching,
+ * because moving it earlier keeps any linearization valid. A value is not overwritten while a remaining
+ * completed operation needs it and no remaining operation could restore it. For writes without a response,
+ * see open_writes.ts.
  */
 
 export interface KeyCheck {
@@ -50,7 +50,7 @@ interface Move {
 }
 
 interface Frame {
-  /** What the register holds before the moves. */
+  /** The register's value before the moves. */
   readonly state: number;
   readonly highest: number;
   readonly moves: readonly Move[];
@@ -62,7 +62,7 @@ interface Deepest {
   readonly path: readonly Step[];
   readonly state: number;
   readonly blocked: readonly Step[];
-  /** Remaining ones that need the state, when nothing could bring it back. */
+  /** The remaining steps that need the current state, if no step could restore it. */
   readonly waiting: readonly Step[];
 }
 
@@ -80,7 +80,8 @@ class Search {
   private readonly frames: Frame[] = [];
   private readonly path: (readonly Step[])[] = [];
   /**
-   * By value: remaining answered steps that need it, and remaining steps, open ones too, that would leave it.
+   * For each value, the number of remaining completed steps that need it, and the number of remaining steps,
+   * including open ones, that write it.
    */
   private readonly needed: number[] = [];
   private readonly supplied: number[] = [];
@@ -120,7 +121,7 @@ class Search {
     return 'not linearizable';
   }
 
-  /** What a step that changes nothing found: what the chain before it left. */
+  /** Returns the state that a read-only step observed, which is the result of the chain before it. */
   private stateFor(step: Step, move: Move, state: number): number {
     if (move.chain.length === 0) return state;
     return must(this.path.at(-1)?.at(-2), `the open write before ${describeOperation(step.operation)}`).leaves;
@@ -160,7 +161,7 @@ class Search {
     if (leaves !== leavesAsIs) this.supplied[leaves] = (this.supplied[leaves] ?? 0) + change;
   }
 
-  /** Opens the configuration that the path has led to; with no moves if it was visited before. */
+  /** Enters the configuration at the end of the current path. It has no moves if it was already visited. */
   private enter(state: number, highest: number): void {
     const name = this.configuration(state, highest);
     if (this.visited.has(name)) {

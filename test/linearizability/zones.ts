@@ -2,18 +2,20 @@ import type { Operation, Verdict } from './history.js';
 import { describeOperation, describeValue } from './history.js';
 
 /*
- * Gibbons and Korach (1997), "Testing shared memories", section 4: atomicity of one register whose written
- * values are all different, in n log n. The write of a value and the reads that saw it are a cluster. Its
- * zone lies between the earliest return and the latest invocation among them. If the return comes first, the
- * zone is forward: the register must have held the value throughout. Else it is backward: all of the cluster
- * may take effect at one moment, anywhere in the zone. The history is linearizable if and only if
- *   - no read returned before the write of its value began, and each value read was written (or is the first
- *     one, "nothing"),
- *   - no two forward zones overlap, and
- *   - no backward zone lies within a forward one.
+ * The O(n log n) atomicity check for a register whose written values are all distinct, from Gibbons and
+ * Korach (1997), "Testing shared memories", section 4. The write of a value and the reads that returned it
+ * form a cluster. Its zone lies between the earliest return and the latest invocation in the cluster. If the
+ * return comes first, the zone is forward, and the register must have held the value throughout it. Otherwise
+ * the zone is backward, and the whole cluster can take effect at any single point in it. The history is
+ * linearizable if and only if:
  *
- * A write without an answer may take effect whenever: if its value was read, its return is at infinity; if
- * not, it may as well never have taken effect, and is left out. A read without an answer says nothing.
+ * - no read returned before the write of its value started, and each value read was either written or is the
+ *   initial "no value",
+ * - no two forward zones overlap, and
+ * - no backward zone lies within a forward zone.
+ *
+ * A write without a response may take effect at any time. If its value was read, its return time is infinite,
+ * and otherwise it is omitted. A read without a response is ignored.
  */
 
 interface Cluster {
@@ -35,7 +37,7 @@ export function zonesApply(operations: readonly Operation[]): boolean {
   });
 }
 
-/** Checks the operations of one key, to which `zonesApply`. Never "unknown". */
+/** Checks the operations of one key for which `zonesApply` is true. The verdict is never "unknown". */
 export function checkZones(key: string, operations: readonly Operation[]): Verdict {
   const violation = (detail: string): Verdict => ({ kind: 'violation', key, detail });
   const clusters = writtenClusters(operations);
@@ -50,7 +52,7 @@ export function checkZones(key: string, operations: readonly Operation[]): Verdi
     cluster.earliestReturn = Math.min(cluster.earliestReturn, read.returnAt);
     cluster.latestInvoke = Math.max(cluster.latestInvoke, read.invokeAt);
   }
-  // A cluster whose earliest return is infinite is an unanswered write that nobody read.
+  // A cluster whose earliest return is infinite is a write that has no response and was never read.
   const zones = [...clusters.values()].filter(({ earliestReturn }) => earliestReturn < Infinity);
   const clash = findClash(zones);
   if (clash === null) return { kind: 'ok' };
@@ -83,8 +85,8 @@ interface Clash {
 }
 
 /*
- * All comparisons are of a return with a later invocation, strictly, since that is what "precedes" is: zones
- * that merely touch leave an order in which both are satisfied.
+ * All comparisons between a return and an invocation are strict, as in the definition of "precedes". Zones
+ * that only touch can both be satisfied.
  */
 function findClash(zones: readonly Cluster[]): Clash | null {
   const forward = zones
@@ -92,7 +94,7 @@ function findClash(zones: readonly Cluster[]): Clash | null {
     .sort((a, b) => a.earliestReturn - b.earliestReturn);
   let before: Cluster | undefined;
   for (const zone of forward) {
-    // Those before it do not overlap, so the one directly before ends last.
+    // The earlier zones do not overlap, so the immediately preceding one ends last.
     if (before !== undefined && zone.earliestReturn < before.latestInvoke) {
       return { why: 'two values that must both have been there at one time:', one: before, other: zone };
     }
@@ -112,7 +114,7 @@ function findClash(zones: readonly Cluster[]): Clash | null {
   return null;
 }
 
-/** Of zones sorted by where they start, the last one that starts before `time`. */
+/** Returns the last zone that starts before `time`. The zones must be sorted by their start. */
 function lastStartingBefore(sorted: readonly Cluster[], time: number): Cluster | undefined {
   let [low, high] = [0, sorted.length];
   while (low < high) {

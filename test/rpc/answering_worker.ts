@@ -2,8 +2,8 @@ import { parentPort, workerData } from 'node:worker_threads';
 import { type handleUnaryCall, Server, ServerCredentials } from '@grpc/grpc-js';
 
 /**
- * A server on a thread of its own. It answers while the calling thread is blocked. Both synchronize through
- * `stage`.
+ * A server in a worker thread, which responds while the calling thread is blocked. The two threads
+ * synchronize through `stage`.
  */
 export const stages = { asked: 1, standsStill: 2, answered: 3 } as const;
 
@@ -25,7 +25,7 @@ if (parentPort !== null) {
     Atomics.store(stage, 0, stages.asked);
     Atomics.wait(stage, 0, stages.asked);
     callback(null, call.request);
-    // The answer leaves at the end of this turn.
+    // The response is sent at the end of this event loop iteration.
     setImmediate(() => setImmediate(() => Atomics.store(stage, 0, stages.answered)));
   };
   const server = new Server();

@@ -26,19 +26,19 @@ async function serve(test: Test, address: string): Promise<{ port: number; close
   return server;
 }
 
-t.test('a server that accepts and says nothing is given up, and found when it answers again', async (t) => {
+t.test('connecting to a silent server times out, and succeeds once the server responds', async (t) => {
   const server = await standingStill(t);
   const channel = dial(t, server.address);
   t.type(await channel.connected(10_000), 'string');
   await once(await server.first, 'close');
   server.wake((await serve(t, '127.0.0.1:0')).port);
   let failure = await channel.connected(10_000);
-  // What was begun before it woke is over soon, too.
+  // An attempt that started before the server woke up may still fail.
   if (failure !== null) failure = await channel.connected(10_000);
   t.equal(failure, null);
 });
 
-t.test('a malformed address fails like one where nobody answers', async (t) => {
+t.test('a malformed address fails like an unreachable one', async (t) => {
   for (const address of ['h1:400000', '10.0.0.256:4000', '']) {
     const channel = dial(t, address);
     t.match(await channel.connected(10_000), /host:port/, address);
@@ -47,7 +47,7 @@ t.test('a malformed address fails like one where nobody answers', async (t) => {
   }
 });
 
-t.test('a stream to a server that accepts and says nothing ends', async (t) => {
+t.test('a stream to a silent server is closed', async (t) => {
   const channel = dial(t, (await standingStill(t)).address);
   await new Promise<string>((closed) => {
     channel.duplex(PlacementService.storeSession, { frame: () => undefined, closed });
@@ -55,7 +55,7 @@ t.test('a stream to a server that accepts and says nothing ends', async (t) => {
 });
 
 const otherLoopback = process.platform === 'linux' ? false : 'only Linux has 127.0.0.2 by itself';
-t.test('a server that came back at another address is found by its name', { skip: otherLoopback }, async (t) => {
+t.test('a server that restarts at another IP address is found by its name', { skip: otherLoopback }, async (t) => {
   let host = '127.0.0.2';
   const { lookup: real } = dns;
   const lookup = (
@@ -82,7 +82,7 @@ t.test('a server that came back at another address is found by its name', { skip
   t.equal(failure, null);
 });
 
-t.test('an answer that came while the caller stood still is read before the deadline is judged', async (t) => {
+t.test('a response that arrives while the caller is stalled is read before the deadline is checked', async (t) => {
   const stage = new Int32Array(new SharedArrayBuffer(4));
   const worker = new Worker(new URL('answering_worker.js', import.meta.url), { workerData: stage });
   t.teardown(() => worker.terminate());

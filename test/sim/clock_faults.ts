@@ -8,19 +8,19 @@ import { SafetyError } from './verdict.js';
 
 const minuteMs = 60_000;
 const errorMsMax = 2 * 366 * 24 * 60 * minuteMs;
-/** The longest network delay of a sample, with room to spare. */
+/** A generous upper bound for the network delay of a clock sample. */
 const sampleDelayMs = 200;
 
 /**
- * Sets wall clocks wrong as the plan says (plan.ts, ClockFault), and checks that the cluster time stays
- * right.
+ * Injects the planned wall clock faults (ClockFault in plan.ts) and checks that the cluster time stays
+ * correct.
  */
 export class ClockFaults {
   private readonly cluster: SimCluster;
   private readonly plan: Plan;
   private readonly prng: Prng;
   private readonly faulty: readonly StoreMachine[];
-  /** How far the clocks have jumped together, by process. */
+  /** The accumulated simultaneous clock jumps of each process. */
   private readonly jumped = new WeakMap<object, number>();
 
   constructor(cluster: SimCluster, plan: Plan) {
@@ -45,7 +45,7 @@ export class ClockFaults {
       case 'none':
         return false;
       case 'minority': {
-        // Both get the same error at times, so that they confirm each other.
+        // Sometimes both stores get the same error, so that they confirm each other.
         const errorMs = prng.chance(0.2) ? 0 : this.drawError(1);
         for (const machine of this.faulty) if (prng.chance(0.7)) machine.setClockError(errorMs);
         return true;
@@ -62,7 +62,7 @@ export class ClockFaults {
       }
       case 'smallSteps': {
         const { name, runtime, state } = must(cluster.stores[prng.int(0, cluster.stores.length - 1)], 'a store');
-        // A store that is starting would take the wrong clock for its own, which only a minority may do.
+        // A starting store would adopt the wrong clock, which is tolerated only for a minority.
         if (state !== 'running') return false;
         const ms = prng.int(-10_000, 10_000);
         runtime?.stepWall(ms);
@@ -76,7 +76,9 @@ export class ClockFaults {
     return this.cluster.clock.wallOriginMs + this.cluster.clock.nowMs;
   }
 
-  /** How far the cluster time may be from the true time by now, given the drift of the right clocks. */
+  /**
+   * The allowed difference between cluster time and true time, given the drift of the correct clocks so far.
+   */
   get slackMs(): number {
     const { clockDrift, clockFault } = this.plan;
     const rate = 2 * clockDrift + (clockFault === 'smallSteps' ? slewRate : 0);

@@ -7,15 +7,15 @@ import { LivenessError, SafetyError } from './verdict.js';
 import { SimClient } from './workload.js';
 
 /*
- * Close calls: faults that have to meet within milliseconds, or to last for longer than a run. Chance
- * arranges them too seldom, so every other seed ends with one. It is played on the cluster that the seed's
- * faults have left, in a keyspace of its own.
+ * Close calls are scripted scenarios in which faults must coincide within milliseconds or outlast a normal
+ * run. Random faults produce them too rarely, so every second seed ends with one. It runs in a separate
+ * keyspace, on the cluster that the seed's random faults have left behind.
  */
 
 const keyspace = 'close-call';
-/** Beyond the numbers of the other clients. */
+/** A client number above those of the other clients. */
 const clientNumber = 9_000;
-/** Far longer than an election, or than it takes to find a store gone, in ms. */
+/** Much longer than an election or the detection of a failed store. */
 const waitTimeoutMs = 20_000;
 
 interface Stage {
@@ -48,8 +48,8 @@ export async function playCloseCall(cluster: SimCluster, seed: number): Promise<
 }
 
 /**
- * Writes follow a split into the log, and their answers are lost. They are repeated at the new shard, which
- * knows nothing of what the old one did after the split (INV-45).
+ * Writes are appended to the log after a split, and their responses are lost. The client retries them on the
+ * new shard, which has no record of what the old shard did after the split (INV-45).
  */
 async function writesBehindSplit({ cluster, admin, client, kv, shard, leader }: Stage): Promise<void> {
   const { clock, net } = cluster;
@@ -119,13 +119,13 @@ async function repairAfterWrongTime({ cluster, admin, client, kv, leader }: Stag
   if (await isThere('late')) throw new SafetyError('an entry that was written under the wrong time does not expire');
 }
 
-/** A replica is to move to a store that has just hung for good. The move must not hold its shard. */
+/** Moves a replica to a store that has just hung permanently. The move must not block its shard. */
 async function moveToHungStore({ cluster, admin, shard, leader }: Stage): Promise<void> {
   const { clock } = cluster;
   const { shardId, replicas } = shard;
   const target = cluster.stores.find(({ storeId }) => !replicas.some((r) => r.storeId === storeId));
   if (target === undefined) return;
-  // Of a process that is killed placement hears at once.
+  // Pause the store, because placement would notice a killed process immediately.
   target.pause();
   const move = { shardId, fromStoreId: leader.storeId, toStoreId: target.storeId, wait: false };
   const operator = await clock.resolve(orNull(admin.moveReplica(move)));
@@ -140,7 +140,7 @@ async function moveToHungStore({ cluster, admin, shard, leader }: Stage): Promis
   }
 }
 
-/** null: it was refused or given up. */
+/** Resolves to null if the call was rejected or timed out. */
 function orNull<T>(call: Promise<T>): Promise<T | null> {
   return call.catch((error: unknown) => {
     if (error instanceof SkerryError) return null;

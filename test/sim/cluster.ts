@@ -15,17 +15,17 @@ import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
 import { keyspaceName } from './workload.js';
 import { supportedVersions } from '../../src/base/cluster_version.js';
 
-/** All machines of a cluster, and what can be said of it as a whole. */
+/** All machines of a simulated cluster, with checks of the cluster's overall state. */
 export class SimCluster extends MachineCluster {
   private readonly placementPrng = new Prng(this.prng.nextU32());
   private strangers = 0;
 
-  /** All that anything can happen to: a placement member that was removed is none of them. */
+  /** The machines that faults can affect. Removed placement members are excluded. */
   get machines(): (StoreMachine | PlacementMachine)[] {
     return [...this.placementMachines(), ...this.stores];
   }
 
-  /** A machine for one more placement member; it is not started. */
+  /** Creates a machine for another placement member without starting it. */
   newPlacement(): PlacementMachine {
     const name = `placement-${this.placements.length + 1}:1`;
     const machine = new PlacementMachine(name, this.around, this.placementPrng.nextU32());
@@ -34,14 +34,14 @@ export class SimCluster extends MachineCluster {
     return machine;
   }
 
-  /** Starts everything and makes the keyspace. */
+  /** Starts all machines and creates the keyspace. */
   async begin(keyspace: CreateKeyspaceOptions): Promise<void> {
     for (const machine of this.machines) machine.boot();
     await this.clock.until(() => this.machines.every((m) => m.state === 'running'), 'the cluster starts');
     await this.createKeyspace(keyspaceName, { ...keyspace, replicas: 3 });
   }
 
-  /** From now on only who has the token is served, by every store and at any time. */
+  /** Enables authentication. Afterwards every store must always require the token. */
   async requireAccess(): Promise<void> {
     const token = 'token';
     const change = async (
@@ -64,7 +64,10 @@ export class SimCluster extends MachineCluster {
     this.around.token = token;
   }
 
-  /** Registers a store that is never heard of again. Null: it was; else why not. */
+  /**
+   * Registers a store that never contacts placement again. Returns null on success, or the reason for
+   * failure.
+   */
   async registerStranger(address: string): Promise<string | null> {
     const leader = this.placementLeader();
     const machine = this.placements.find((m) => m.member !== null && m.member === leader);
@@ -84,28 +87,25 @@ export class SimCluster extends MachineCluster {
     }
   }
 
-  /** The member that leads and knows it; null: none does. */
+  /** Returns the active placement leader, or null if there is none. */
   placementLeader(): PlacementMember | null {
     const leaders = this.placements.flatMap((m) => (m.member !== null && m.member.leading !== null ? [m.member] : []));
     return leaders.sort((a, b) => b.term - a.term)[0] ?? null;
   }
 
-  /**
-   * The shards of all keyspaces, each in the order of its keys, as the most recent placement member knows
-   * them.
-   */
+  /** Returns the shards of all keyspaces in key order, according to the most up-to-date placement member. */
   shards(): Shard[] {
     const members = this.placements.flatMap((m) => (m.member === null ? [] : [m.member]));
     const best = members.sort((a, b) => b.appliedIndex - a.appliedIndex)[0];
     if (best === undefined) return [];
-    // Of one that is still being planned no store has heard.
+    // No store knows about a keyspace that is still being planned.
     const begun = [...best.state.keyspaces.all()].filter(({ phase }) => phase !== 'planning');
     return begun.flatMap(({ keyspaceId }) => [...best.state.shards.in(keyspaceId, Buffer.alloc(0), Buffer.alloc(0))]);
   }
 
   /**
-   * Why the cluster is not in order; null: every shard has its voters, all sound and caught up, and nothing
-   * else.
+   * Returns why the cluster has not converged, or null if every shard has exactly its intended replicas and
+   * all of them are healthy and caught up.
    */
   disorder(): string | null {
     const leader = this.placementLeader();
@@ -126,7 +126,7 @@ export class SimCluster extends MachineCluster {
       if (problem !== null) return `shard ${shard.shardId}: ${problem}`;
       for (const { storeId } of shard.replicas) held.delete(`${storeId}/${shard.shardId}`);
     }
-    // What somebody asked for before the faults ended may be held up until now.
+    // An operator that was requested during the faults may still be running.
     const running = leader.leading?.planner.table.running() ?? [];
     const asked = [...running].find(({ plan }) => plan.source === 'admin');
     if (asked !== undefined) return `operator ${asked.operatorId} runs: ${asked.plan.kind}`;
@@ -134,7 +134,9 @@ export class SimCluster extends MachineCluster {
     return left === undefined ? null : `a replica is left behind: store/shard ${left}`;
   }
 
-  /** Every machine has a member that votes and has caught up, and nobody else does. */
+  /**
+   * Checks that the placement voters are exactly the members on the machines, and that all have caught up.
+   */
   private placementDisorder(leader: PlacementMember): string | null {
     const { commit, confState } = leader.groupStatus();
     const { voters, learners, votersOutgoing } = confState;
@@ -149,7 +151,7 @@ export class SimCluster extends MachineCluster {
     return null;
   }
 
-  /** What every store and placement know of the shards that are not in order, for people. */
+  /** Describes the unconverged shards as each store and placement see them. */
   describe(): string {
     const lines: string[] = [];
     for (const shard of this.shards()) {
@@ -198,7 +200,7 @@ export class SimCluster extends MachineCluster {
 
   private shardDisorder(shard: Shard): string | null {
     if (shard.merge?.into !== undefined) return 'a merge is under way';
-    // Moving a replica by hand that had been left behind as a learner makes it a wanted one.
+    // Manually moving a leftover learner makes it an intended learner.
     const wanted = this.placementLeader()?.state.targets.get(shard.shardId)?.learnerStoreIds ?? [];
     const isWanted = (r: Replica): boolean => r.role === ReplicaRole.LEARNER && wanted.includes(r.storeId);
     if (shard.replicas.some((r) => r.role !== ReplicaRole.VOTER && !isWanted(r))) return 'a change is under way';

@@ -10,37 +10,37 @@ import type { Plan } from './plan.js';
 import { LivenessError, SafetyError } from './verdict.js';
 import { SimClient } from './workload.js';
 
-/** How long an entry lives after a write to it, in ms. */
+/** The range of TTLs. */
 const lifeMs = { least: 300, most: 6_000 };
-/** Between two operations of a client, in ms, at most. */
+/** The maximum pause between two operations of a client. */
 const pauseMs = 300;
-/** How long the stores may take to remove everything when all is well, in ms: two looks at old hints. */
+/** The time allowed for healthy stores to remove all expired entries: two scans of old TTL index entries. */
 const removalMs = 150_000;
-/** Numbers beyond those of other clients. */
+/** Client numbers start above those of the other clients. */
 const firstNumber = 2_000;
 
-/** What everybody together knows of a key that one client writes. */
+/** The combined knowledge of all clients about a key that one client writes. */
 interface Known {
   readonly key: string;
-  /** An entry with this revision or a lower one was seen gone, or replaced. */
+  /** Entries up to this revision have been observed as expired or replaced. */
   goneUpTo: number;
   /** The last revision that was acknowledged or read. */
   revision: number;
-  /** When the entry expires; null: not known, because writes were under way. */
+  /** When the entry expires, or null if writes in flight make that unknown. */
   expiresAtMs: number | null;
-  /** A write is under way, or was given up and may still take effect. */
+  /** True if a write is in flight, or has timed out and may still be applied. */
   isOpen: boolean;
-  /** Counts what the writer has begun. */
+  /** The number of writes started. */
   writes: number;
 }
 
 /**
- * Clients whose entries expire, while the stores' clocks differ and jump. Each writes and renews a key of
- * its own and reads all of them.
+ * Clients that write expiring entries while the stores' clocks are skewed and jump. Each client writes and
+ * renews its own key and reads all keys. The checks are:
  *
- * - An entry that one read found gone is shown by no later one.
- * - Its expiry is its lifetime after the true time of the write, and it is gone at that time, not before.
- * - In the end no replica has anything left of it.
+ * - Once a read has found an entry expired, no later read returns it.
+ * - An entry expires one TTL after the true time of its write, and not earlier.
+ * - Eventually every replica removes the entry.
  */
 export class ExpiringKeys {
   private readonly cluster: SimCluster;
@@ -132,7 +132,7 @@ export class ExpiringKeys {
     if (answer === 'givenUp' || !answer.ok) return;
     const { revision, findings } = answer;
     own.revision = Math.max(own.revision, revision);
-    // An earlier write that was given up has no effect any more.
+    // An earlier write that timed out can no longer be applied.
     own.isOpen = false;
     own.expiresAtMs = findings[0]?.expiresAtMs ?? Math.floor(revision / 1000) + expireInMs;
     const { trueTimeMs, slackMs } = this.clocks;

@@ -15,14 +15,14 @@ import type { Workload } from './workload.js';
 
 const lateKeyspacesMax = 2;
 
-/** What goes wrong, and what people and placement change meanwhile: one draw per kind and step. */
+/** Injects faults and administrative changes. Each step makes one random draw per kind. */
 export class Faults {
   readonly counts = new Map<FaultName, number>();
   private readonly cluster: SimCluster;
   private readonly plan: Plan;
   private readonly workload: Workload;
   private readonly prng: Prng;
-  /** Of merges alone (plan.ts). */
+  /** The random source that is used only for merges (plan.ts). */
   private readonly mergePrng: Prng;
   private readonly cancelPrng: Prng;
   private readonly keyspacePrng: Prng;
@@ -31,11 +31,11 @@ export class Faults {
   private readonly sleepPrng: Prng;
   private readonly clockPrng: Prng;
   private readonly clocks: ClockFaults;
-  /** Operators that somebody wants to see the end of. */
+  /** The operators whose cancellation has been requested. */
   private readonly givenUp = new Set<number>();
   private readonly placement: PlacementChanges;
   private admin: AdminClient | null = null;
-  /** Changes of placement's members that the admin client may not have heard of. */
+  /** The number of placement membership changes when the admin client last connected. */
   private adminAsOf = 0;
   private over = false;
 
@@ -58,7 +58,7 @@ export class Faults {
     await this.cluster.clock.resolve(this.connected());
   }
 
-  /** People tell their tools where placement is now. */
+  /** Returns the admin client, reconnecting it after membership changes as an administrator would. */
   private async connected(): Promise<AdminClient> {
     const { agreed } = this.placement;
     if (this.admin !== null && this.adminAsOf === agreed) return this.admin;
@@ -86,7 +86,7 @@ export class Faults {
     return isPlacementFault(name) ? this.placement : this.prng;
   }
 
-  /** Nothing goes wrong any more, and what was broken is repaired as people would. */
+  /** Stops injecting faults and repairs the failures as an administrator would. */
   async end(): Promise<void> {
     this.over = true;
     const { net, machines, stores } = this.cluster;
@@ -103,7 +103,7 @@ export class Faults {
     for (const { storeId } of stores) if (storeId !== 0) await this.undrain(storeId);
   }
 
-  // The network.
+  // Network faults.
 
   private weather(): boolean {
     const { prng, cluster } = this;
@@ -135,7 +135,7 @@ export class Faults {
     return true;
   }
 
-  /** Two machines that still reach everybody else: a partial partition. */
+  /** Creates a partial partition between two machines that can both still reach all others. */
   private cutPair(): boolean {
     const { machines, net } = this.cluster;
     const [a, b] = [this.anyOf(machines), this.anyOf(machines)];
@@ -153,7 +153,7 @@ export class Faults {
     return true;
   }
 
-  // Machines.
+  // Machine faults.
 
   private powerCut(): boolean {
     const machine = this.anyOf(this.cluster.machines);
@@ -163,7 +163,7 @@ export class Faults {
     return true;
   }
 
-  /** The power of all stores fails at once: what nobody had synced is gone everywhere. */
+  /** Cuts the power of all stores simultaneously, so that unsynced data is lost everywhere. */
   private outage(): boolean {
     const up = this.cluster.stores.filter((machine) => machine.state !== 'down');
     for (const machine of up) {
@@ -189,7 +189,7 @@ export class Faults {
     return true;
   }
 
-  /** A machine is suspended, and its monotonic clock with it. */
+  /** Suspends a machine, including its monotonic clock. */
   private sleep(): boolean {
     const machine = this.anyOf(this.cluster.machines, this.sleepPrng);
     if (machine.state !== 'running') return false;
@@ -231,7 +231,7 @@ export class Faults {
     return true;
   }
 
-  /** A bit of a store's Raft log turns over while the store is off. */
+  /** Flips a bit in the Raft log of a stopped store. */
   private flipBit(): boolean {
     const machine = this.anyOf(this.cluster.stores);
     if (machine.state !== 'running' || !mayLoseOne(this.cluster)) return false;
@@ -249,8 +249,7 @@ export class Faults {
     const machine = this.anyOf(this.cluster.stores);
     if (machine.state === 'booting' || !mayLoseOne(this.cluster)) return false;
     machine.loseDisk();
-    // Until its replicas are rebuilt elsewhere no other disk may be harmed: mayLoseOne() sees that they are
-    // missing.
+    // No other disk may fail until these replicas are rebuilt. mayLoseOne() detects that they are missing.
     this.later(this.prng.int(10, 2_000), () => machine.boot());
     return true;
   }
@@ -271,9 +270,7 @@ export class Faults {
     return machine !== null;
   }
 
-  /**
-   * Somebody starts a new store with a copy of another one's configuration, and ends it when that is noticed.
-   */
+  /** Starts a new store with a copy of another store's configuration, and stops it once that is detected. */
   private copyAddress(): boolean {
     const { stores } = this.cluster;
     const machine = stores[this.addressPrng.int(0, stores.length - 1)];
@@ -294,7 +291,7 @@ export class Faults {
     return true;
   }
 
-  // What people ask for.
+  // Administrative requests.
 
   private transferLeader(): boolean {
     const shard = this.anyShard();
@@ -308,8 +305,8 @@ export class Faults {
   }
 
   /**
-   * Nobody writes to it; its shards are moved, split and merged as the others are, with ids that are later
-   * than theirs.
+   * Creates a keyspace that receives no writes. Its shards have higher ids than the others, and are moved,
+   * split and merged in the same way.
    */
   private createKeyspace(): boolean {
     if (this.lateKeyspaces === lateKeyspacesMax) return false;
@@ -333,7 +330,7 @@ export class Faults {
     return true;
   }
 
-  /** Two neighbours on the same stores, if there are any. */
+  /** Merges two adjacent shards that are on the same stores, if there are any. */
   private merge(): boolean {
     const shards = this.cluster.shards();
     const storesOf = ({ replicas }: (typeof shards)[number]): string =>
@@ -357,7 +354,7 @@ export class Faults {
     return true;
   }
 
-  /** Somebody gives a merge up: more often than not at about the moment at which its stores carry it out. */
+  /** Cancels a merge, usually at about the time when its stores execute it. */
   private cancelMerge(): boolean {
     const running = this.cluster.placementLeader()?.leading?.planner.table.running() ?? [];
     const merge = [...running].find(({ operatorId, plan }) => isMerge(plan) && !this.givenUp.has(operatorId));
@@ -374,7 +371,7 @@ export class Faults {
     return true;
   }
 
-  /** Looks every 10 ms, so many times. */
+  /** Polls every 10 ms, at most `looks` times. */
   private whenBegun(shardId: number, looks: number, fn: () => void): void {
     const waits = this.cluster.running().some(({ store }) => store.replicas.machine(shardId)?.isMerging === true);
     if (waits) fn();
@@ -397,7 +394,7 @@ export class Faults {
     return true;
   }
 
-  /** One store at a time, and taken back a while later. */
+  /** Drains one store at a time, and cancels the drain later. */
   private drain(): boolean {
     const { storeId } = this.anyOf(this.cluster.stores);
     if (storeId === 0 || this.cluster.stores.length < 4) return false;
@@ -415,7 +412,7 @@ export class Faults {
         await this.cluster.clock.resolve(this.connected().then((admin) => admin.drainStore(storeId, true)));
         return;
       } catch (error) {
-        // A drain that was complete has removed the store: placement refuses to take it back.
+        // A completed drain has removed the store, so placement rejects the cancellation.
         if (error instanceof SkerryError && error.code === 'FAILED_PRECONDITION') return;
         if (!(error instanceof SkerryError) || this.cluster.clock.nowMs > until) throw error;
         await this.cluster.clock.advance(200);
@@ -447,7 +444,7 @@ export class Faults {
     return found;
   }
 
-  /** At a later time, unless the faults are over by then: their end repairs everything. */
+  /** Schedules `fn` unless the fault phase has finished by then, because end() repairs everything. */
   private later(delayMs: number, fn: () => void): void {
     this.cluster.clock.addTimer(delayMs, () => {
       if (!this.over) fn();

@@ -5,13 +5,13 @@ import { RaftLogError } from '../../src/raftlog/log_error.js';
 import type { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
 import { logDirectory } from '../../src/testing/machines/machine.js';
 
-/** Where a frame can be hit at all; a segment with less in it is left alone. */
+/** Segments with less data than this are skipped, because a flip might not hit a frame. */
 const usedBytesMin = 512;
 
 /**
- * Turns a bit of a stopped store's Raft log over, where the log can tell that from a write that was torn by a
- * power cut: damage to the very last batches cannot be told from one, in any log, and is not tried here.
- * Returns where; null: nowhere.
+ * Flips a bit in a stopped store's Raft log, at a position where corruption can be distinguished from a torn
+ * write. No log can make that distinction for its last batches, so they are excluded. Returns the position,
+ * or null if nothing was flipped.
  */
 export async function flipBit(disk: MemoryDisk, prng: Prng): Promise<string | null> {
   const before = await look(disk);
@@ -25,7 +25,7 @@ export async function flipBit(disk: MemoryDisk, prng: Prng): Promise<string | nu
   const flip = (): number => bytes.writeUInt8(bytes.readUInt8(at) ^ mask, at);
   flip();
   const after = await look(disk);
-  // A log that cannot be opened at all is recognized damage, too.
+  // A log that cannot be opened also counts as detected corruption.
   const recognized = after === null || (after.damagedStretches > before.damagedStretches && sameEnd(before, after));
   if (!recognized) flip();
   return recognized ? `${path} at ${at}` : null;

@@ -6,15 +6,18 @@ import { epochOf } from '../../store/shard/descriptor.js';
 import type { SimCluster } from './cluster.js';
 import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
 
-/** Entries looked at past the applied ones; a log with more of them counts as one that may hold anything. */
+/**
+ * The bytes of unapplied entries to inspect. A log with more is assumed to contain a configuration change.
+ */
 const lookBytes = 1024 * 1024;
 
 /**
- * Whether one more disk may be harmed without taking a majority of any shard: all that was harmed before is
- * healed, and every shard has all of its voters, by the newest configuration that there can be. That one is
- * not always in anybody's memory: a change that was committed is in the logs of a majority of the voters
- * before it, but whoever had applied it may be off. So nothing is harmed while a log holds a change that its
- * store has not applied, or placement has heard of an epoch that no running store knows.
+ * Returns whether another disk can fail without any shard losing its majority. That requires that all earlier
+ * failures are repaired and that every shard has all voters of its newest possible configuration.
+ *
+ * That configuration may not be in any running store's memory: a committed change is in the logs of a
+ * majority of the previous voters, but the stores that applied it may be down. No disk may therefore fail
+ * while a log contains an unapplied change, or while placement knows an epoch that no running store has.
  */
 export function mayLoseOne(cluster: SimCluster): boolean {
   for (const { excuses, store } of cluster.stores) {
@@ -32,7 +35,7 @@ export function mayLoseOne(cluster: SimCluster): boolean {
   return [...shards.values()].every((shard) => isWhole(cluster, shard));
 }
 
-/** Each shard as the running store with its latest epoch knows it. */
+/** Returns the descriptor with the newest epoch for each shard, across all running stores. */
 function newestDescriptors(cluster: SimCluster): Map<number, Shard> {
   const newest = new Map<number, Shard>();
   for (const { store } of cluster.running()) {

@@ -7,34 +7,34 @@ import { SimClient } from './workload.js';
 
 const lockName = 'the only one';
 const writtenKey = 'written with the lock';
-/** Things that a holder does before it releases the lock, at most. */
+/** The maximum number of actions that a holder performs before it releases the lock. */
 const actsMax = 6;
-/** Between two of them, in ms, at most. */
+/** The maximum pause between two actions. */
 const pauseMs = 500;
-/** Chance in each 100 ms of a stall, of a cut, and of the end of a holder or waiter. */
+/** The probability per 100 ms that a holder or waiter stalls, is partitioned or is killed. */
 const trouble = { stall: 0.03, cut: 0.01, kill: 0.004 };
-/** A client gives up in the end, in ms: all placement members that it knew may have been replaced. */
+/** A client must eventually time out, because all placement members that it knew may have been replaced. */
 const waitTimeoutMs = 30_000;
-/** Numbers beyond those of the other clients. */
+/** Client numbers start above those of the other clients. */
 const firstNumber = 2_000;
 
 /**
- * Clients that want one lock. Their clocks differ, their processes stand still, their machines sleep, and
- * they are cut off or killed.
+ * Clients that compete for one lock while their clocks drift and they are stalled, suspended, partitioned or
+ * killed.
  *
- * Who looks at the signal before each thing that it does never does one after a later holder has begun. Some
- * do not look: what they write has no effect after a later holder's write.
+ * A holder that checks the lock's signal before each action must never act after a later holder has started.
+ * Some holders skip that check. Fencing must then reject their writes once a later holder has written.
  */
 export class Lockers {
   private readonly around: MachineEnvironment;
   private readonly plan: Plan;
   private readonly prng: Prng;
-  /** Those that are at it. */
+  /** The running clients. */
   private readonly clients = new Set<SimClient>();
   private readonly ttl: number;
   private nextNumber = firstNumber;
   private isOver = false;
-  /** The highest token of a holder that did something, and of one that wrote. */
+  /** The highest fencing token of a holder that acted, and of one that wrote. */
   private acted = '';
   private written = '';
 
@@ -42,7 +42,7 @@ export class Lockers {
     this.around = around;
     this.plan = plan;
     this.prng = new Prng(plan.lockerSeed);
-    // Clocks may differ by a quarter of it: here 4% of the time since the beginning.
+    // Clocks may differ by a quarter of the TTL. Here they differ by up to 4% of the elapsed time.
     this.ttl = plan.clockDrift === 0 ? 2_000 : 8_000;
   }
 
@@ -59,7 +59,7 @@ export class Lockers {
     this.isOver = true;
   }
 
-  /** The lock is free in the end, and nothing is left of it. */
+  /** Checks that the lock is eventually free and leaves no state behind. */
   async check(): Promise<void> {
     if (this.plan.lockers === 0) return;
     const { clock } = this.around;
@@ -69,7 +69,7 @@ export class Lockers {
     this.act(last.name, lock);
     await clock.resolve(this.write(last.name, kv, lock));
     await clock.resolve(kv.close());
-    // Of those that were killed. Nobody may be told of an end that comes late.
+    // Let the leases of killed clients expire. A late expiry must not notify any client.
     await clock.advance(2 * this.ttl);
     last.kill();
   }

@@ -12,12 +12,17 @@ import { simulate } from './simulation.js';
 import { exitCodes } from './verdict.js';
 
 /**
- * `npm run sim -- [--seed N | --seeds A..B] [--minutes M] [--jobs J] [--trace] [--first] [--mutant NAME]`
- * `npm run sim -- --mutants [--seeds A..B]`: plants each bug of mutants.ts and looks for it; passes if all
- * are found. `npm run sim -- placement [CASE]`: placement alone, with many stores and shards
- * (test/placement/simulator). --first ends at the first seed that fails. --steps, --stores and --shards take
- * the place of what the seed would choose. Exit codes: 0 all seeds passed, 2 wrong arguments, 10 a crash, 11
- * a safety violation, 12 no convergence, 13 undecided.
+ * The command line of the simulator.
+ *
+ * - `npm run sim -- [--seed N | --seeds A..B] [--minutes M] [--jobs J] [--trace] [--first] [--mutant NAME]`
+ *   runs seeds. --first stops at the first failure. --steps, --stores and --shards override the seed's
+ *   choices.
+ * - `npm run sim -- --mutants [--seeds A..B]` injects each bug in mutants.ts and passes if all are detected.
+ * - `npm run sim -- placement [CASE]` simulates only placement, with many stores and shards
+ *   (test/placement/simulator).
+ *
+ * Exit codes: 0 all seeds passed, 2 invalid arguments, 10 crash, 11 safety violation, 12 no convergence, 13
+ * inconclusive.
  */
 const usage =
   'usage: npm run sim -- [--seed N | --seeds A..B] [--minutes M] [--jobs J] [--trace] [--first] [--mutant NAME]\n' +
@@ -60,7 +65,7 @@ function numberOf(value: unknown, name: string, least: number): number {
     : fail(`--${name} is a whole number from ${least} on`);
 }
 
-/** The simulator of placement ends the process. */
+/** Runs the placement simulator and exits the process. */
 function runPlacement([name, ...rest]: readonly string[]): never {
   if (rest.length > 0) fail('placement takes one case');
   const names = simCases.map((simCase) => simCase.name);
@@ -72,14 +77,14 @@ function runPlacement([name, ...rest]: readonly string[]): never {
 const [, , command, ...rest] = process.argv;
 if (command === 'placement') runPlacement(rest);
 const values = parse();
-// The search for a planted bug ends at the first seed that shows it, so it can afford more.
+// The search for a mutant stops at the first seed that detects it, so it can afford more seeds.
 const seeds = values.seeds ?? (values.mutants ? '1..100' : '1..20');
 const range = /^(\d+)\.\.(\d+)$/.exec(values.seed === undefined ? seeds : `${values.seed}..${values.seed}`);
 if (range === null) fail('--seeds is A..B');
 const first = Number(range[1]);
 const minutes = values.minutes === undefined ? Infinity : numberOf(values.minutes, 'minutes', 1);
 const last = values.minutes !== undefined && values.seed === undefined ? Infinity : Number(range[2]);
-/** What the seed does not decide. */
+/** The overrides of the seed's plan. */
 const change: PlanChange = {
   ...(values.steps === undefined ? {} : { steps: numberOf(values.steps, 'steps', 1) }),
   ...(values.stores === undefined ? {} : { stores: numberOf(values.stores, 'stores', 3) }),
@@ -99,7 +104,7 @@ function commit(): string {
       stdio: ['ignore', 'pipe', 'ignore'],
     }).trim();
   } catch {
-    // Not a checkout: an installed package, or no git.
+    // This is an installed package, or git is unavailable.
     return 'unknown';
   }
 }
@@ -130,7 +135,7 @@ function lineOf({ seed, failure, counts, hash }: Outcome, realMs: number): strin
   return `seed ${seed} ${failure?.kind ?? 'ok'}: ${answered} answered, ${open} open, ${refused} refused, ${faults} faults, ${shards} shards, ${merged} merged, ${compared} comparisons, ${transactions} transactions, ${(virtualMs / 1000).toFixed(0)} s at ${speed} x real time, trace ${hash.slice(0, 12)}`;
 }
 
-/** Shares the range among processes; with --first the others end when one has found something. */
+/** Distributes the seeds among child processes. With --first, one failure stops the others. */
 async function runInChildren(): Promise<number> {
   const startMs = performance.now();
   const children: ChildProcess[] = [];
@@ -156,14 +161,14 @@ function startChild(args: readonly string[], output: 'inherit' | 'pipe', mutant 
   return spawn(process.execPath, command, { stdio: ['ignore', output, output], env });
 }
 
-/** 0 for a child that was told to end. */
+/** Resolves to the child's exit code, or to 0 if it was stopped deliberately. */
 function endOf(child: ChildProcess): Promise<number> {
   return new Promise((resolve) =>
     child.on('exit', (code, signal) => resolve(signal === 'SIGTERM' ? 0 : (code ?? exitCodes.crash))),
   );
 }
 
-/** Plants one bug after the other. A bug that no seed of the range shows is a failure. */
+/** Injects each mutant in turn. A mutant that no seed in the range detects is a failure. */
 async function huntMutants(): Promise<number> {
   let missed = 0;
   for (const { name, area, about } of simMutants) {
@@ -195,7 +200,7 @@ function run(): Promise<number> {
   if (values.mutant !== undefined && findMutant(values.mutant) === undefined) {
     fail(`no mutant is named ${values.mutant}; there are ${simMutants.map((m) => m.name).join(', ')}`);
   }
-  // A bug is planted while a process starts, so a planted run needs a process of its own.
+  // A mutant is injected at process startup, so it needs its own process.
   const planted = values.mutant === undefined || process.env['SKERRY_SIM_MUTANT'] === values.mutant;
   return planted && (jobs === 1 || values.seed !== undefined) ? runHere() : runInChildren();
 }

@@ -4,21 +4,20 @@ import { SkerryError } from '../../src/client/index.js';
 import type { SimCluster } from './cluster.js';
 import type { PlacementMachine } from '../../src/testing/machines/placement_machine.js';
 
-/** Members that the group has at most. */
+/** The maximum size of the placement group. */
 const membersMax = 5;
-/** Between two attempts to have a member added or removed, in ms. */
+/** The delay between attempts to add or remove a member. */
 const askAgainMs = 200;
 
 /**
- * Placement members come and go, and the one that leads dies in the middle of what it does. What people want
- * of the members they ask for until they have it, as operators of a cluster would; the faults may be over by
- * then.
+ * Adds and removes placement members, and kills the leader while it is working. Like an administrator, it
+ * retries each membership change until it succeeds, which may be after the fault phase.
  */
 export class PlacementChanges {
   private readonly cluster: SimCluster;
   private readonly prng: Prng;
   private readonly leaving = new Set<PlacementMachine>();
-  /** Changes that the group has agreed to. */
+  /** The number of committed membership changes. */
   agreed = 0;
 
   constructor(cluster: SimCluster, seed: number) {
@@ -40,7 +39,7 @@ export class PlacementChanges {
     return true;
   }
 
-  /** Any member but the last one that stays. */
+  /** Removes a random member, unless it is the last remaining one. */
   remove(): boolean {
     const staying = this.cluster.placementMachines().filter((m) => m.memberId !== 0 && !this.leaving.has(m));
     const machine = staying[this.prng.int(0, Math.max(0, staying.length - 1))];
@@ -50,10 +49,7 @@ export class PlacementChanges {
     return true;
   }
 
-  /**
-   * Only while it leads an operator through its steps. Returns the machine, which somebody has to start
-   * again.
-   */
+  /** Kills the leader if it is running an operator. Returns its machine, which the caller must restart. */
   killLeader(): PlacementMachine | null {
     const leader = this.cluster.placementLeader();
     const machine = this.cluster.placements.find((m) => m.member !== null && m.member === leader);

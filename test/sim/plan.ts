@@ -8,48 +8,48 @@ export interface Plan {
   readonly stores: number;
   readonly placements: number;
   readonly shards: number;
-  /** Keys are kept in order instead of being hashed, so that a deleted range may lie in several shards. */
+  /** If true, keys are ordered instead of hashed, so that a deleted range can span several shards. */
   readonly isOrdered: boolean;
   readonly clients: number;
-  /** Operations that each client has under way at once, at most. */
+  /** The maximum number of operations that each client has in flight. */
   readonly concurrency: number;
   readonly keys: number;
-  /** Steps of the safety phase; between two of them some 5 to 150 ms pass. */
+  /** The number of steps in the safety phase. Steps are about 5 to 150 ms apart. */
   readonly steps: number;
-  /** Chance per step of each fault; 0: this run is spared it. */
+  /** The probability of each fault per step. A rate of 0 disables the fault for this run. */
   readonly rates: Readonly<Record<FaultName, number>>;
   /** Largest deviation of a process's clock from true time. */
   readonly clockDrift: number;
-  /** How long a sync takes at most in good times, in ms. */
+  /** The maximum duration of a sync on a healthy disk. */
   readonly syncMs: number;
-  /** For the choice of what is merged when. */
+  /** Seeds the choice and timing of merges. */
   readonly mergeSeed: number;
-  /** For which of them are given up again, and when. */
+  /** Seeds the choice and timing of merge cancellations. */
   readonly cancelSeed: number;
-  /** For what happens to placement members. */
+  /** Seeds the changes to placement members. */
   readonly placementSeed: number;
-  /** For when keyspaces are made in the middle of everything. */
+  /** Seeds the timing of keyspace creation during the run. */
   readonly keyspaceSeed: number;
-  /** For whose address a new store comes with. */
+  /** Seeds the choice of the address that a new store duplicates. */
   readonly addressSeed: number;
-  /** For which machines sleep, and how long. */
+  /** Seeds which machines are suspended and for how long. */
   readonly sleepSeed: number;
-  /** Clients that watch. */
+  /** The number of watching clients. */
   readonly watchers: number;
   readonly watcherSeed: number;
-  /** Clients with transactions over several shards. */
+  /** The number of clients that run cross-shard transactions. */
   readonly transactors: number;
   readonly transactorSeed: number;
-  /** Clients whose entries expire. */
+  /** The number of clients that write expiring entries. */
   readonly expiring: number;
   readonly expiringSeed: number;
-  /** For whose clock jumps when, and how far. */
+  /** Seeds the targets, times and sizes of clock jumps. */
   readonly clockSeed: number;
   readonly clockFault: ClockFault;
-  /** Clients that want a lock. */
+  /** The number of clients that compete for a lock. */
   readonly lockers: number;
   readonly lockerSeed: number;
-  /** Stores' fronts for Redis clients. */
+  /** The number of Redis frontends. */
   readonly redisFronts: number;
   readonly redisSeed: number;
 }
@@ -121,11 +121,11 @@ const fullRates: Readonly<Record<FaultName, number>> = {
   merge: 0.05,
   addMember: 0.02,
   removeMember: 0.02,
-  // Only while an operator runs.
+  // Applies only while an operator is running.
   killPlacementLeader: 0.06,
-  // Only while a merge is under way, which is seldom for long.
+  // Applies only while a merge is in progress, which is usually brief.
   cancelMerge: 0.6,
-  // Twice at most.
+  // Occurs at most twice per run.
   createKeyspace: 0.02,
   copyAddress: 0.02,
   sleep: 0.05,
@@ -133,8 +133,7 @@ const fullRates: Readonly<Record<FaultName, number>> = {
 };
 
 /**
- * Drawn from sources of their own, so that seeds in which they are spared are what they were before there
- * were any.
+ * These faults use separate random sources, so that they do not change the runs in which they are disabled.
  */
 const lateFaults: readonly FaultName[] = [
   'merge',
@@ -148,7 +147,7 @@ export const isLateFault = (name: FaultName): boolean => lateFaults.includes(nam
 export const isPlacementFault = (name: FaultName): boolean =>
   name === 'addMember' || name === 'removeMember' || name === 'killPlacementLeader';
 
-/** What a run may be told beside its seed. */
+/** Overrides for the plan that a seed generates. */
 export interface PlanChange {
   readonly steps?: number;
   readonly stores?: number;
@@ -178,7 +177,7 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
   rates.copyAddress = addresses.chance(0.6) ? 0 : fullRates.copyAddress;
   const sleeps = new Prng(seed * 214_013 + 7);
   rates.sleep = sleeps.chance(0.5) ? 0 : fullRates.sleep * (0.3 + 0.7 * sleeps.random());
-  // Chosen so that the seeds of old bugs (sim.test.ts) have none, and stay as they were.
+  // The constants are chosen so that the regression seeds (sim.test.ts) have none of these clients.
   const watchers = new Prng(seed * 16_807 + 102);
   const transactors = new Prng(seed * 48_271 + 34);
   const expiring = new Prng(seed * 69_621 + 63);
@@ -215,11 +214,11 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
     expiringSeed: expiring.nextU32(),
     clockSeed: expiring.nextU32(),
     clockFault,
-    // If a majority has followed a wrong clock, their restarts step the cluster time, and no lock is safe
-    // from that.
+    // If a majority has followed a wrong clock, their restarts step the cluster time, which can break any
+    // lock.
     lockers: lockers.chance(0.7) && clockFault !== 'smallSteps' ? lockers.int(2, 4) : 0,
     lockerSeed: lockers.nextU32(),
-    // Their keyspace is an ordered one.
+    // Redis requires an ordered keyspace.
     redisFronts: isOrdered && redis.chance(0.6) ? redis.int(2, 3) : 0,
     redisSeed: redis.nextU32(),
   };

@@ -22,7 +22,7 @@ t.test('a leader need not have an old entry that a later leader committed', asyn
   t.doesNotThrow(() => oracle.observe(host(3, 'leader', 3, 1, [1, 3])));
 });
 
-t.test('a leader must have what was committed before its term, whoever was seen first', async (t) => {
+t.test('a leader must have all entries committed before its term, in any order of observation', async (t) => {
   const oracle = new RaftOracle();
   oracle.observe(host(1, 'follower', 4, 2, [1, 2]));
   oracle.observe(host(2, 'leader', 2, 2, [1, 2]));

@@ -16,31 +16,31 @@ export interface RaftHost {
 }
 
 interface CommittedEntry {
-  /** Of the entry itself. */
+  /** The term of the entry itself. */
   readonly term: number;
   /**
-   * Lowest term in which a replica was seen to know that it is committed: the term of the commit, or a later
-   * one.
+   * The lowest term in which a replica was observed to know that the entry is committed. It is at least the
+   * term of the commit.
    */
   knownInTerm: number;
 }
 
-/** What was looked at of one replica's log already. */
+/** How much of one replica's log has already been checked. */
 interface Seen {
-  /** Entries up to here were compared as committed ones. */
+  /** The committed entries up to this index have been compared. */
   committed: number;
-  /** Entries up to here, as of this term of the last one, were compared with other logs. */
+  /** The entries up to this index, whose term was `matchedTerm`, have been compared with other logs. */
   matched: number;
   matchedTerm: number;
 }
 
 /**
- * Raft's own promises (Raft figure 3), over every replica of every group, whatever processes come and go:
+ * Checks Raft's safety properties (Raft paper, figure 3) on every replica of every group, across restarts:
  *
- *   election safety         one leader per term
- *   log matching            one entry per index and term has one predecessor, in all logs
- *   leader completeness     what was committed is in the log of every later leader
- *   state machine safety    what one replica committed at an index, all commit there
+ *   election safety         there is at most one leader per term
+ *   log matching            entries with the same index and term have the same predecessor in all logs
+ *   leader completeness     a committed entry is in the log of every later leader
+ *   state machine safety    all replicas commit the same entry at each index
  */
 export class RaftOracle {
   private readonly leaders = new Map<string, number>();
@@ -108,7 +108,7 @@ export class RaftOracle {
   private checkMatching(name: string, groupId: number, log: ObservedLog, seen: Seen): void {
     const predecessors = this.mapOf(this.predecessors, groupId);
     const last = log.lastIndex();
-    // A log that was cut back is looked at again from its beginning.
+    // A truncated log is checked again from its start.
     const unchanged = seen.matched <= last && log.term(seen.matched) === seen.matchedTerm;
     for (let index = Math.max(unchanged ? seen.matched + 1 : 0, log.firstIndex()); index <= last; index++) {
       const [term, before] = [log.term(index), log.term(index - 1)];
@@ -129,7 +129,7 @@ export class RaftOracle {
 
   private checkCompleteness(name: string, groupId: number, log: ObservedLog, leaderTerm: number): void {
     for (const [index, { term, knownInTerm }] of this.mapOf(this.committed, groupId)) {
-      // An old entry may be committed by a later leader, and this one need not have it; compacted ones were
+      // This leader need not have an old entry that a later leader committed. Compacted entries are
       // committed.
       if (knownInTerm >= leaderTerm || index < log.firstIndex()) continue;
       const own = index > log.lastIndex() ? 'nothing' : log.term(index);

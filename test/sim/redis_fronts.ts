@@ -19,17 +19,17 @@ import type { Plan } from './plan.js';
 import { SafetyError } from './verdict.js';
 import { keyspaceName, SimClient } from './workload.js';
 
-/** Between two commands of a front's client, in ms, at most. */
+/** The maximum pause between two commands of a frontend's client. */
 const pauseMs = 300;
-/** Numbers beyond those of other clients. */
+/** Client numbers start above those of the other clients. */
 const firstNumber = 3_000;
-/** Each has the same elements in every type of collection, in slots of their own. */
+/** Each group has the same elements in one collection of every type, each in its own slot. */
 const groups = ['a', 'b', 'c', 'd'];
 const typesOf = (group: string): string[] => ['list', 'set', 'hash', 'zset'].map((type) => `${type}-${group}`);
-/** Elements come at its end, and are taken from its begin. */
+/** A list with pushes at the tail and pops at the head. */
 const queue = 'queue';
 const counter = 'counter';
-/** Sees only SET and GET. */
+/** A key that only SET and GET access. */
 const register = 'register';
 
 interface Kept extends Transaction {
@@ -38,13 +38,13 @@ interface Kept extends Transaction {
 }
 
 /**
- * Stores' fronts for Redis clients, each with transactions and single commands that run at the same time. An
- * element is added to collections of all types at one moment, in shards of their own:
+ * Redis frontends that run transactions and single commands concurrently. Each element is added atomically to
+ * collections of all types, which are in different shards. The checks are:
  *
- * - They have the same elements whenever somebody looks.
- * - One order explains all transactions.
- * - An element that was added to the queue is taken once. The counter counts each increment once.
- * - The register is linearizable. Fronts read it without a message where their store leads its shard.
+ * - The collections have the same elements in every read.
+ * - The transactions are serializable.
+ * - Each queued element is popped once, and the counter counts each increment once.
+ * - The register is linearizable, including the local reads of a frontend whose store leads the shard.
  */
 export class RedisFronts {
   committed = 0;
@@ -56,7 +56,7 @@ export class RedisFronts {
   private readonly transactions: Kept[] = [];
   private readonly added = new Set<number>();
   private readonly taken = new Set<number>();
-  /** Takings and increments whose answers never came. */
+  /** The number of pops and increments with an unknown outcome. */
   private openTakings = 0;
   private counted = 0;
   private openCounts = 0;
@@ -82,12 +82,12 @@ export class RedisFronts {
     }
   }
 
-  /** The clients finish what they have begun. */
+  /** Stops the clients after their current operations. */
   stop(): void {
     this.stopped = true;
   }
 
-  /** Compares what all have seen with what is there. Nobody writes any more. */
+  /** Compares the clients' observations with the final state. All writes must have stopped. */
   async check(): Promise<void> {
     if (this.plan.redisFronts === 0) return;
     const client = this.newClient(this.plan.redisFronts);
@@ -170,7 +170,7 @@ export class RedisFronts {
     }
   }
 
-  /** Several at once share a write, if they are for one slot. */
+  /** Runs concurrent commands. Those for the same slot are batched into one write. */
   private async single({ prng, name, number }: SimClient, front: Front): Promise<void> {
     const tasks = Array.from({ length: prng.int(1, 4) }, () => {
       const dice = prng.random();
@@ -223,7 +223,7 @@ export class RedisFronts {
   }
 }
 
-/** What a store has for its Redis clients, without their connections. */
+/** A store's Redis frontend without its network connections. */
 class Front {
   private readonly queues: SlotQueues;
   private readonly garbage: Garbage;
@@ -235,13 +235,13 @@ class Front {
     this.keyspace = keyspace;
   }
 
-  /** As a store that ends in order. */
+  /** Closes the frontend as in a graceful shutdown. */
   async close(): Promise<void> {
     this.garbage.stop();
     await this.keyspace.close();
   }
 
-  /** `store`: the one whose clients it serves. */
+  /** `store` is the store that hosts the frontend. */
   static async open(client: SimClient, store?: StoreMachine): Promise<Front> {
     const ownStore = store && nearbyReads(store);
     const { runtime } = client;
@@ -256,7 +256,7 @@ class Front {
     return new Front(queues, garbage, keyspace);
   }
 
-  /** @throws RedisError for what the cluster's state does not explain */
+  /** @throws RedisError for errors that the state of the cluster does not explain */
   run(keys: readonly string[], run: Task['run'], single?: Task['single']): Promise<Reply> {
     const slots = slotsOf(keys.map((key) => Buffer.from(key)));
     return new Promise((resolve, reject) => {
@@ -268,7 +268,7 @@ class Front {
     });
   }
 
-  /** A command on one row, as a client sends it. */
+  /** Runs a single-row command in the form that a client sends. */
   command(name: string, key: string, ...more: string[]): Promise<Reply> {
     const args = [key, ...more].map((arg) => Buffer.from(arg));
     return this.run([key], (keys) => call(keys, name, key, ...more), { command: must(commands[name], name), args });
@@ -276,8 +276,8 @@ class Front {
 }
 
 /**
- * A front shares its store's process. Here it lives on when that dies, so it has connections of its own. But
- * it reads what the store can tell at once.
+ * A real frontend shares its store's process. The simulated one survives a crash of the store, so it has its
+ * own connections, but it still uses the store's synchronous local reads.
  */
 function nearbyReads(machine: StoreMachine): OwnStore {
   return {
@@ -302,7 +302,7 @@ async function append(keys: Keys, group: string, element: string): Promise<void>
   await call(keys, 'ZADD', `zset-${group}`, element, element);
 }
 
-/** Elements of a group as each type has them. */
+/** The elements of a group in each collection type. */
 interface Content {
   readonly list: readonly number[];
   readonly set: readonly number[];
@@ -319,7 +319,10 @@ async function contentOf(keys: Keys, group: string): Promise<Content> {
   return { list, set, hash, zset };
 }
 
-/** Only of what a command was answered: before, others may change what it reads. @throws SafetyError */
+/**
+ * Checks that the collections agree. Call it only on the result of a completed command, because concurrent
+ * writes may change the data until then. @throws SafetyError
+ */
 function listOf(group: string, { list, set, hash, zset }: Content): readonly number[] {
   const sorted = (elements: readonly number[]): string => [...elements].sort((a, b) => a - b).join();
   const all = [sorted(list), sorted(set), sorted(hash), zset.join()];
@@ -332,7 +335,7 @@ function numbersOf(reply: Reply): number[] {
   return elements.map(numberOf);
 }
 
-/** Of a string. */
+/** Parses a bulk string reply as a number. */
 function numberOf(reply: Reply): number {
   assert(reply instanceof Buffer, 'an element is a string');
   return Number(reply.toString());

@@ -10,23 +10,20 @@ import type { Store } from '../../store/store.js';
 import { SafetyError } from './verdict.js';
 import { ShardClock } from '../../store/shard/shard_clock.js';
 
-/** Checksums kept per shard; older positions are not compared any more. */
+/** The number of checksums kept per shard. Older log positions are no longer compared. */
 const positionsMax = 4_096;
 
 /**
- * State machine safety above the log: replicas of a shard that have applied the same hold the same rows and
- * sessions; and the ranges of one store's replicas never overlap.
+ * Checks state machine safety above the log. Replicas of a shard with the same applied index must have the
+ * same rows and sessions, and the ranges of one store's replicas must never overlap.
  */
 export class ShardOracle {
   private readonly checksums = new Map<number, Map<number, { readonly sum: string; readonly by: string }>>();
-  /**
-   * Shards of which some replica has seen that they became a part of another one, with the version that this
-   * one has had since.
-   */
+  /** Maps each shard that a replica has seen merged into another to the target's version after the merge. */
   private readonly takenIn = new Map<number, number>();
   /**
-   * Versions with which shards were seen to wait for a merge, by shard and by the version that the other one
-   * would have after it.
+   * The versions at which shards were seen waiting for a merge, keyed by the shard and the target's version
+   * after that merge.
    */
   private readonly waits = new Map<string, number>();
   compared = 0;
@@ -35,7 +32,7 @@ export class ShardOracle {
     return this.takenIn.size;
   }
 
-  /** Looks at what a store's engine holds at this moment. */
+  /** Checks the current content of a store's engine. */
   observe(name: string, store: Store, engine: MemoryEngine): void {
     const shards: Shard[] = [];
     for (const machine of store.replicas.machines()) {
@@ -57,9 +54,8 @@ export class ShardOracle {
   }
 
   /**
-   * INV-46: a shard that became a part of another one was not given its keys back. What counts is the wait
-   * that led to the merge: the versions between earlier ones, which were taken back, are those of replicas
-   * that lag.
+   * INV-46: a merged shard never gets its keys back. Only the wait that led to the merge is relevant.
+   * Versions between earlier attempts, which were rolled back, belong to lagging replicas.
    */
   private checkMerged(name: string, { shardId, epoch }: Shard): void {
     const after = this.takenIn.get(shardId);
@@ -82,7 +78,7 @@ export class ShardOracle {
     const table = contents.get(sessionKey(shardId, tableRecordId));
     const timeUs = table === null ? 0 : new ShardClock(SessionRecord.decode(table)).timeUs;
     const [values, locks] = keyedRanges(shard.keyspaceId, shard.startKey, shard.endKey);
-    // Each replica removes what has expired when it suits it.
+    // Replicas remove expired rows at different times, so those rows are excluded.
     add(values, (row) => !isExpired(row, timeUs));
     add(locks);
     add(sessionRange(shardId));

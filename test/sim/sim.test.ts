@@ -4,7 +4,7 @@ import { simulate } from './simulation.js';
 t.setTimeout(300_000);
 
 t.test(
-  'a fixed set of seeds passes: nothing lost, doubled or stale, and the cluster comes back into order',
+  'a fixed set of seeds passes: no lost or duplicated writes, no stale reads, and the cluster converges after faults',
   async (t) => {
     for (let seed = 1; seed <= 8; seed++) {
       const { failure, counts } = await simulate(seed, { steps: 80 });
@@ -14,7 +14,7 @@ t.test(
   },
 );
 
-/** Seeds that showed a bug, of the product or of the simulator itself. */
+/** Regression seeds, each of which exposed a bug in the product or in the simulator. */
 const bugSeeds = [
   { seed: 152, bug: 'a member that restarts alone as a learner, and never applies what made it a voter' },
   { seed: 105, bug: 'a merge whose target leads where the source can not' },

@@ -1,8 +1,8 @@
 import { VirtualClock } from '../../src/testing/simulated/virtual_runtime.js';
 
 /**
- * A clock that gives the real event loop one turn per advance(), not one per event. Nothing in a simulation
- * waits for real I/O, and those turns took a quarter of its time.
+ * A clock that yields to the real event loop once per advance() instead of once per event. A simulation never
+ * waits for real I/O, and yielding per event would take a quarter of its time.
  */
 export class SimClock extends VirtualClock {
   override async advance(ms: number): Promise<void> {
@@ -10,7 +10,7 @@ export class SimClock extends VirtualClock {
     await super.advance(ms);
   }
 
-  /** Node.js runs what a microtask gives to nextTick() only when no microtask is left. */
+  /** Node.js runs a nextTick() callback from a microtask only after the microtask queue is empty. */
   protected override drainMicrotasks(): Promise<void> {
     return new Promise((resolve) => process.nextTick(resolve));
   }

@@ -25,42 +25,37 @@ import { Watchers } from './watchers.js';
 import { keyspaceOf, Workload } from './workload.js';
 
 /*
- * The deterministic simulator: whole clusters in one process, with the real routing client, the real stores
- * and the real placement members; only clock, network, disk, engine and randomness are simulated. A seed
- * decides everything, so a run can be repeated to the last event.
+ * The deterministic simulator runs a whole cluster in one process, with the real routing client, stores and
+ * placement members. Only the clock, network, disk, engine and randomness are simulated. A seed determines
+ * everything, so every run can be reproduced exactly.
  *
- *   plan.ts        what a seed decides: the cluster's shape, the mix of faults
- *   src/testing/machines
- *                  the network, and machines with a disk and a process
- *   faults.ts      the driver of faults, and of operators' commands: moves, drains, splits, merges,
- *                  transfers
- *   clock_faults.ts
- *                  wrong wall clocks, and the check that the cluster time stays right
- *   harm_guard.ts  when a disk may fail: every shard must keep a majority
- *   placement_changes.ts
- *                  members of placement that are added and removed, and the death of their leader while an
- *                  operator runs; the faults of other machines happen to them too
- *   workload.ts    the clients and their history
- *   watchers.ts    clients that are told of every change
- *   transactors.ts clients that write to several shards at once
- *   expiring.ts    clients whose entries expire, under clocks that jump
- *   lockers.ts     clients that want a lock, and what its holders may do
- *   redis_fronts.ts
- *                  what stores do for Redis clients
- *   close_calls.ts faults that chance seldom brings together, at the end of a run
+ *   plan.ts               derives the cluster's shape and the mix of faults from the seed
+ *   src/testing/machines  the network, and machines with a disk and a process
+ *   faults.ts             injects faults and admin commands: moves, drains, splits, merges, transfers
+ *   clock_faults.ts       skews wall clocks and checks that the cluster time stays correct
+ *   harm_guard.ts         allows a disk failure only if every shard keeps a majority
+ *   placement_changes.ts  adds and removes placement members, and kills the leader during an operator;
+ *                         the members also get the same faults as other machines
+ *   workload.ts           the key-value clients and their history
+ *   watchers.ts           clients that watch for changes
+ *   transactors.ts        clients that run cross-shard transactions
+ *   expiring.ts           clients that write expiring entries while clocks jump
+ *   lockers.ts            clients that compete for a lock
+ *   redis_fronts.ts       the stores' Redis frontends
+ *   close_calls.ts        scripted combinations of faults at the end of a run
  *   raft_oracle.ts, shard_oracle.ts
- *                  what must hold at every moment
+ *                         the invariants that must always hold
  *
- * A run has a safety phase, in which faults happen, and a liveness phase. In the liveness phase faults end,
- * every machine runs, and within a bound of virtual time:
+ * A run has a safety phase, in which faults occur, and a liveness phase, in which the faults stop and every
+ * machine runs. Within a bounded virtual time:
  *
- * - every shard must have all its voters, caught up;
- * - placement must have the members that it was asked to have;
- * - every key must be read and written, once more with the disk full of the store that leads most shards.
+ * - every shard must have all its voters, and they must have caught up;
+ * - placement must have the requested members;
+ * - every key must be readable and writable, also when the store that leads most shards has a full disk.
  *
- * Then the whole history must be linearizable. An operation that failed with any code but UNDETERMINED must
- * have had no effect. What each watcher was told last must be what is there.
- * One order must explain all transactions.
+ * Finally, the whole history must be linearizable, and the transactions must be serializable. An operation
+ * that failed with any code other than UNDETERMINED must have had no effect. The last value that each watcher
+ * received must match the stored value.
  *
  * Missing: placement members never lose a disk, and no bits flip on their disks.
  */
@@ -71,11 +66,11 @@ export interface Counts {
   readonly refused: number;
   readonly faults: number;
   readonly shards: number;
-  /** Shards that became a part of another one. */
+  /** The number of shards that were merged into another. */
   readonly merged: number;
   /** Pairs of replicas found equal at one applied index. */
   readonly compared: number;
-  /** Transactions over several keys that took effect. */
+  /** The number of committed multi-key transactions. */
   readonly transactions: number;
   readonly virtualMs: number;
 }
@@ -88,7 +83,7 @@ export interface Outcome {
   readonly counts: Counts;
   readonly faults: ReadonlyMap<FaultName, number>;
   readonly codes: ReadonlyMap<string, number>;
-  /** The events, if they were asked for. */
+  /** The events, if tracing was requested. */
   readonly trace: readonly string[];
 }
 
@@ -96,9 +91,9 @@ export interface SimulationOptions extends PlanChange {
   readonly keepTrace?: boolean;
 }
 
-/** Virtual time that the cluster has to come back into order after the faults. */
+/** The virtual time that the cluster has to converge after the faults. */
 const convergenceMs = 90_000;
-/** Steps between two looks at all rows of all replicas. */
+/** The number of steps between full comparisons of the replicas' rows. */
 const shardLookSteps = 10;
 
 export async function simulate(seed: number, options: SimulationOptions = {}): Promise<Outcome> {
@@ -158,7 +153,7 @@ class Simulation {
   async run(): Promise<void> {
     this.clocks.begin();
     await this.cluster.begin(keyspaceOf(planOf(this.seed, this.options)));
-    // The others show that nothing needs it.
+    // The other seeds verify that nothing depends on authentication.
     if (this.seed % 4 === 3) await this.cluster.requireAccess();
     await this.faults.begin();
     this.workload.start();
@@ -220,7 +215,7 @@ class Simulation {
   }
 
   private async converge(): Promise<void> {
-    // It has faults of its own.
+    // The lock workload injects its own faults.
     this.lockers.stop();
     await this.faults.end();
     this.workload.stop();
@@ -245,7 +240,7 @@ class Simulation {
     await this.fillDisk();
   }
 
-  /** One full disk stops no writes, also not those of the shards that its store led. */
+  /** Checks that one full disk blocks no writes, even to the shards that its store led. */
   private async fillDisk(): Promise<void> {
     const leadersOf = (store: Store): number => store.multi.leaderCount;
     const [most] = this.cluster.running().sort((a, b) => leadersOf(b.store) - leadersOf(a.store));
@@ -266,7 +261,7 @@ class Simulation {
   }
 
   private async judge(): Promise<void> {
-    // Everybody applies what there is.
+    // Let all replicas apply their remaining entries.
     await this.clock.advance(2_000);
     this.observe(true);
     checkCover(this.cluster.shards());

@@ -8,36 +8,35 @@ import type { Plan } from './plan.js';
 import { SafetyError } from './verdict.js';
 import { SimClient } from './workload.js';
 
-/** Between two transactions of one client, in ms, at most. */
 /**
- * Time for the last reads. What clients that died have locked stays for some seconds by the shard's clock,
- * which waits for leaders whose clocks jumped back.
+ * The timeout for the final reads. The locks of crashed clients last for several seconds of shard time, which
+ * does not advance while a leader's clock is behind.
  */
 const lastReadMs = 60_000;
+/** The maximum pause between two transactions of one client. */
 const pauseMs = 300;
-/** Most transactions begin at multiples of it. */
+/** Most transactions start at a multiple of this interval. */
 const meetMs = 100;
-/** How long a client that is to die goes on after it has begun a transaction, in ms, at most. */
+/** The maximum time between the start of a transaction and the planned crash of its client. */
 const lifeMs = 20;
-/** Longer than a transaction may take to its commit, so that some come too late. */
+/** This exceeds the time limit of a transaction, so that some commits arrive too late. */
 const writeTimeoutMs = 2 * transactionMsMax;
-/** Lists; few, so that transactions meet. */
+/** There are few lists, so that transactions conflict. */
 const lists = ['list-a', 'list-b', 'list-c', 'list-d', 'list-e'];
-/** Counted up together. */
+/** These counters are incremented together. */
 const counters = ['count-a', 'count-b', 'count-c'];
-/** Numbers beyond those of the other clients. */
+/** Client numbers start above those of the other clients. */
 const firstNumber = 2_000;
 
 interface Kept extends Transaction {
   endedMs: number;
-  /** Its client had an answer: it had no effect. */
+  /** True if the client was told that the transaction had no effect. */
   hadNoEffect: boolean;
 }
 
 /**
- * Clients whose transactions read some lists and append to some of them, in as many shards as there are. Now
- * and then one dies or stands still in the middle of a transaction. In the end one order must explain all of
- * them.
+ * Clients whose transactions read and append to lists across shards. Occasionally a client crashes or stalls
+ * in the middle of a transaction. The resulting history must be strictly serializable.
  */
 export class Transactors {
   committed = 0;
@@ -45,7 +44,7 @@ export class Transactors {
   private readonly plan: Plan;
   private readonly prng: Prng;
   private readonly transactions: Kept[] = [];
-  /** Of the commit that appended an element. */
+  /** The commit revision of each appended element. */
   private readonly revisions = new Map<number, number>();
   private lastElement = 0;
   private lastClient = 0;
@@ -66,12 +65,12 @@ export class Transactors {
     for (let i = 0; i < this.plan.transactors; i++) this.begin();
   }
 
-  /** They finish what they have begun. */
+  /** Stops the clients after their current transactions. */
   stop(): void {
     this.stopped = true;
   }
 
-  /** Compares what they saw. Nobody writes any more. */
+  /** Checks the history. All writes must have stopped. */
   async check(): Promise<void> {
     if (this.plan.transactors === 0) return;
     const reader = this.newClient();
@@ -116,13 +115,13 @@ export class Transactors {
     skerry.close();
   }
 
-  /** Most begin when others do, so that they meet. */
+  /** Aligns most start times with those of other clients to provoke conflicts. */
   private pauseOf({ prng }: SimClient): number {
     if (prng.chance(0.3)) return prng.random() * pauseMs;
     return meetMs - (this.around.clock.nowMs % meetMs) + prng.random() * 2;
   }
 
-  /** Between any two of its steps. Another client comes. */
+  /** Kills the client between any two steps of its transaction and starts a replacement. */
   private killSoon(client: SimClient): void {
     this.around.clock.addTimer(client.prng.random() * lifeMs, () => {
       if (!this.alive.delete(client)) return;
@@ -132,7 +131,7 @@ export class Transactors {
     });
   }
 
-  /** As long as others need to undo what it has prepared. Then it goes on. */
+  /** Stalls the client for about as long as others need to roll back its prepared locks. */
   private stopSoon(client: SimClient): void {
     const ms = transactionMsMax * (0.8 + 0.9 * client.prng.random());
     this.around.clock.addTimer(client.prng.random() * lifeMs, () => {
@@ -142,7 +141,7 @@ export class Transactors {
     });
   }
 
-  /** Looks at nothing, so that nothing but a lock can stop it. */
+  /** Increments the counters without reading, so that only a lock can block the transaction. */
   private async count(client: SimClient, skerry: SkerryClient): Promise<void> {
     const mutations = counters.map((key) => ({ type: 'fold', key, by: 'sum', operand: 1n }) as const);
     try {
@@ -192,7 +191,7 @@ export class Transactors {
       this.around.note(`${kept.name} committed at ${answer.revision}`);
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
-      // The client's own word is taken.
+      // Trust the client's error code. The history check verifies it.
       kept.hadNoEffect = error.code !== 'UNDETERMINED';
       this.around.note(`${kept.name} ${error.code}`);
     }
@@ -211,7 +210,7 @@ export class Transactors {
     });
   }
 
-  /** All that a transaction writes has one revision. */
+  /** Checks that all writes of a transaction have the same revision. */
   private learn(element: number, revision: number): void {
     const known = this.revisions.get(element) ?? revision;
     if (known !== revision) throw new SafetyError(`${element} was written at ${known} and at ${revision}`);

@@ -1,23 +1,21 @@
-/** A promise was broken: exit code 11. */
+/** A safety property was violated (exit code 11). */
 export class SafetyError extends Error {
   override readonly name = 'SafetyError';
 }
 
-/** The cluster did not come back although nothing was in its way any more: exit code 12. */
+/** The cluster did not converge after the faults stopped (exit code 12). */
 export class LivenessError extends Error {
   override readonly name = 'LivenessError';
 }
 
-/** A checker could not decide. Never a pass: exit code 13. */
+/** A checker was inconclusive, which never counts as a pass (exit code 13). */
 export class UndecidedError extends Error {
   override readonly name = 'UndecidedError';
 }
 
 export type FailureKind = 'crash' | 'safety' | 'liveness' | 'unknown';
 
-/**
- * Anything else that is thrown is a crash: an assertion, or a fault of the simulator itself. Exit code 10.
- */
+/** Any other error, such as a failed assertion or a bug in the simulator, is a crash (exit code 10). */
 export function classifyFailure(error: unknown): FailureKind {
   if (error instanceof SafetyError) return 'safety';
   if (error instanceof LivenessError) return 'liveness';

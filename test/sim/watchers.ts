@@ -5,16 +5,16 @@ import type { Plan } from './plan.js';
 import { SafetyError } from './verdict.js';
 import { SimClient } from './workload.js';
 
-/** Some consumers pause between two lists of changes, in ms, at most. */
+/** The maximum pause of a slow consumer between two batches of changes. */
 const pauseMs = 2_000;
-/** How long after the last write everybody must have been told of it, in ms: several such pauses. */
+/** The time within which all watchers must receive the last write. It spans several pauses. */
 const tellMs = 20_000;
-/** Numbers beyond those of the workload's clients. */
+/** Client numbers start above those of the workload's clients. */
 const firstNumber = 1_000;
 
 /**
- * Clients that watch the whole keyspace, or some of its keys. What they are told of a key never goes back,
- * and in the end it is what is there.
+ * Clients that watch the whole keyspace or some of its keys. The events for a key must never go back in time,
+ * and the last one must match the stored value.
  */
 export class Watchers {
   private readonly around: MachineEnvironment;
@@ -39,7 +39,7 @@ export class Watchers {
     }
   }
 
-  /** Compares what they know with what is there. Nobody writes any more. */
+  /** Compares the watchers' state with the stored state. All writes must have stopped. */
   async check(): Promise<void> {
     if (this.watchers.length === 0) return;
     const { clock } = this.around;
@@ -66,7 +66,7 @@ class Watcher {
   readonly name: string;
   private readonly around: MachineEnvironment;
   private readonly client: SimClient;
-  /** null: all. */
+  /** The watched keys, or null for all keys. */
   private readonly keys: readonly string[] | null;
   private readonly isSlow: boolean;
   private readonly values = new Map<string, string>();
@@ -92,7 +92,7 @@ class Watcher {
     this.client.kill();
   }
 
-  /** null: it knows exactly what is there. */
+  /** Describes a difference from the stored rows, or returns null if there is none. */
   difference(rows: ReadonlyMap<string, string>): string | null {
     for (const key of this.keys ?? new Set([...rows.keys(), ...this.values.keys()])) {
       const [known = 'nothing', there = 'nothing'] = [this.values.get(key), rows.get(key)];

@@ -10,9 +10,9 @@ import { SafetyError } from './verdict.js';
 
 export const keyspaceName = 'sim';
 const operationTimeoutMs = 4_000;
-/** Between two operations of one lane of a client, in ms, at most. */
+/** The maximum pause between two operations in one lane of a client. */
 const pauseMs = 400;
-/** Writes of one key that a client has outstanding at once, at most. */
+/** The maximum number of writes to one key that a client has in flight. */
 const burstMax = 6;
 
 export interface WorkloadCounts {
@@ -21,7 +21,7 @@ export interface WorkloadCounts {
   refused: number;
 }
 
-/** Keys of odd number are beside each other, so that ranges of them can be deleted. */
+/** Odd-numbered keys are adjacent, so that they can be deleted by range. */
 function keyOf(number: number): string {
   return `${number % 2 === 0 ? 'key' : 'odd'}-${number}`;
 }
@@ -39,18 +39,17 @@ export function keyspaceOf(plan: Plan): CreateKeyspaceOptions {
 }
 
 /**
- * Clients of the real kind, with sessions, retries and deadlines, and the history of what they asked and
- * heard. Every written value is unique. Keys of even number only see sets and gets, which the exact zone
- * check judges; the others everything.
+ * Runs real clients, with sessions, retries and deadlines, and records their history. Every written value is
+ * unique. Even-numbered keys receive only sets and gets, so that the exact zone check applies to them. The
+ * other keys receive all kinds of operations.
  *
- * Each client also has a key of its own, to which it writes ascending numbers without waiting for the
- * answers: whatever becomes of single writes, the number that it reads never falls, and is never below one
- * that was acknowledged.
+ * Each client also writes ascending numbers to a key of its own without waiting for the responses. Whatever
+ * happens to individual writes, the number that it reads must never decrease or be below an acknowledged one.
  */
 export class Workload {
   readonly history = new HistoryRecorder();
   readonly counts: WorkloadCounts = { answered: 0, open: 0, refused: 0 };
-  /** Operations that were given up with a code that says so, by code. */
+  /** The number of failed operations by error code. */
   readonly codes = new Map<string, number>();
   private readonly around: MachineEnvironment;
   private readonly plan: Plan;
@@ -75,12 +74,12 @@ export class Workload {
     for (let i = 0; i < this.plan.clients; i++) this.addClient();
   }
 
-  /** The clients finish what they have begun, and begin nothing new. */
+  /** Stops the clients after their current operations. */
   stop(): void {
     this.stopped = true;
   }
 
-  /** One client's process dies with what it had under way; another one comes. */
+  /** Kills one client with its operations in flight and starts a replacement. */
   killClient(): void {
     const [victim] = this.clients.splice(this.prng.int(0, this.clients.length - 1), 1);
     if (victim === undefined) return;
@@ -90,7 +89,7 @@ export class Workload {
     this.addClient();
   }
 
-  /** Reads or writes every key once, by a new client; rejects when one cannot be. */
+  /** Accesses every key once with a new client, and rejects if any access fails. */
   async touchAll(): Promise<void> {
     const client = new SimClient(`client-${this.nextClient++}`, this.nextClient, this.around, this.prng.nextU32());
     const skerry = await client.connect();
@@ -182,8 +181,8 @@ export class Workload {
   }
 
   /**
-   * Deletes the keys of odd number from one on: for the history as many deletions, each of which took effect
-   * or none did.
+   * Deletes the odd-numbered keys from `start` onwards. The history records one delete per key, and either
+   * all or none of them are applied.
    */
   private async deleteFrom(client: SimClient, skerry: SkerryClient, start: string): Promise<void> {
     const { clock } = this.around;
@@ -205,8 +204,8 @@ export class Workload {
   }
 
   /**
-   * The client's own word is taken: anything but UNDETERMINED says that a write had no effect and will have
-   * none.
+   * Records a failure. Any code other than UNDETERMINED promises that a write has not been and will not be
+   * applied.
    */
   private failed(client: SimClient, id: number, key: string, call: Call, error: SkerryError): void {
     const isWrite = call.kind !== 'get' && call.kind !== 'exists';
@@ -224,7 +223,7 @@ export class Workload {
   }
 }
 
-/** A client's process with its own clock and place in the network. */
+/** A client process with its own clock and network address. */
 export class SimClient {
   readonly name: string;
   readonly number: number;
@@ -234,7 +233,7 @@ export class SimClient {
   readonly runtime: VirtualRuntime;
   private readonly around: MachineEnvironment;
 
-  /** `rate`: how fast its clock runs. */
+  /** `rate` is the speed of its clock relative to true time. */
   constructor(name: string, number: number, around: MachineEnvironment, seed: number, rate = 1) {
     this.name = name;
     this.number = number;
@@ -247,7 +246,7 @@ export class SimClient {
     return this.open((options) => SkerryClient.connect(options));
   }
 
-  /** Tries until there is a cluster to connect to. */
+  /** Retries until it can connect to the cluster. */
   async open<Client>(connect: (options: ConnectOptions) => Promise<Client>): Promise<Client> {
     const { net } = this.around;
     for (;;) {
@@ -275,7 +274,7 @@ export class SimClient {
     this.around.net.leave(this.name);
   }
 
-  /** Its process does nothing for a while. */
+  /** Pauses the client's process for `ms`. */
   standStill(ms: number): void {
     this.runtime.pause();
     this.around.clock.addTimer(ms, () => this.runtime.resume());
@@ -291,13 +290,13 @@ export class SimClient {
   }
 }
 
-/** A key that one client alone writes, and the order that it must see there. */
+/** A key that only one client writes, used to check the order of that client's writes. */
 class OwnKey {
   private readonly key: string;
   private readonly client: SimClient;
   private readonly skerry: SkerryClient;
   private lastWritten = 0;
-  /** No read may give less. */
+  /** The lowest number that a read may return. */
   private floor = 0;
 
   constructor(client: SimClient, skerry: SkerryClient) {
@@ -306,7 +305,7 @@ class OwnKey {
     this.skerry = skerry;
   }
 
-  /** Resolves to what is to be noted. */
+  /** Resolves to a line for the trace. */
   async writeBurst(): Promise<string> {
     const { prng } = this.client;
     const writes: Promise<number>[] = [];
@@ -321,7 +320,7 @@ class OwnKey {
     return `${this.key} wrote up to ${this.lastWritten}, read ${this.floor}`;
   }
 
-  /** Resolves to the number once it is acknowledged, to 0 when it was given up. */
+  /** Resolves to the number once it is acknowledged, or to 0 if the write fails. */
   private write(number: number): Promise<number> {
     const { key, skerry } = this;
     const written = this.client.prng.chance(0.2)
@@ -339,7 +338,7 @@ class OwnKey {
   }
 }
 
-/** Takes the client's word that an operation was given up for `fallback`. */
+/** Returns an error handler that maps an expected client error to `fallback`. */
 function orGivenUp(fallback: number): (error: unknown) => number {
   return (error) => {
     if (error instanceof SkerryError) return fallback;

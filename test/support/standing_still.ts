@@ -3,8 +3,8 @@ import { connect, createServer, type AddressInfo, type Server, type Socket } fro
 import type { Test } from 'tap';
 
 /**
- * A process that is suspended: the kernel accepts connections for it, but nothing answers. After wake() a
- * server at another port answers.
+ * Imitates a suspended process: the kernel accepts connections, but they get no response. After wake(), a
+ * server on another port handles them.
  */
 export async function standingStill(
   test: Test,

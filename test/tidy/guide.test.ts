@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { retryTable } from '../../src/client/router/retry_table.js';
 
-/** The errors that users get, and those that docs/guide.md explains. */
+/** Compares the errors that users can receive with those that docs/guide.md explains. */
 
 const guide = readFileSync('docs/guide.md', 'utf8');
 const explained = [...guide.matchAll(/^\| `([A-Z_]+)` /gm)].map(([, code = '']) => code);
@@ -14,6 +14,6 @@ t.test('the guide explains every error code, each once', async (t) => {
   t.same([...explained].sort(), [...codes].sort());
 });
 
-t.test('whatever a server answers becomes a code of the guide', async (t) => {
+t.test('every server error maps to a code in the guide', async (t) => {
   for (const [kind, { code }] of Object.entries(retryTable)) t.ok(explained.includes(code), kind);
 });

@@ -2,7 +2,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join, normalize } from 'node:path';
 import t from 'tap';
 
-/* docs/invariants.md names code and tests that exist, and defines whatever is cited. */
+/* Checks that docs/invariants.md refers to existing code and tests, and defines every cited invariant. */
 
 const doc = readFileSync('docs/invariants.md', 'utf8');
 const sections = doc.split(/^### /m).slice(1);

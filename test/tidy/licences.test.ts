@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/config/package_root.js';
 
-/* What docs/licences.md says of the dependencies. */
+/* Checks the statements about dependencies in docs/licences.md. */
 
 const read = (path: string): string => readFileSync(join(packageRoot, path), 'utf8');
 const allowed = new Set(['MIT', 'ISC', 'BSD-3-Clause', 'Apache-2.0']);
@@ -14,7 +14,7 @@ function isAllowed(expression: string): boolean {
   return choices.some((choice) => choice.split(' AND ').every((licence) => allowed.has(licence)));
 }
 
-t.test('what is installed with the servers has a permissive licence', async (t) => {
+t.test('all runtime dependencies have permissive licences', async (t) => {
   const { packages } = JSON.parse(read('package-lock.json')) as {
     packages: Record<string, { dev?: boolean; license?: string }>;
   };

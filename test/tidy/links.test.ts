@@ -2,7 +2,7 @@ import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
 
-/* Links in the docs: rooms and files are renamed now and then. */
+/* Checks the links in the documentation, which break when directories and files are renamed. */
 
 const pages = [
   'README.md',
@@ -14,7 +14,7 @@ const pages = [
     .map((name) => join('docs', name)),
 ];
 
-t.test('every link from one page of the repository to a file leads somewhere', async (t) => {
+t.test('every relative link in the documentation points to an existing file', async (t) => {
   let links = 0;
   for (const page of pages) {
     for (const [, target = ''] of readFileSync(page, 'utf8').matchAll(/\]\((?![a-z]+:)([^)#\s]+)[^)]*\)/g)) {

@@ -3,8 +3,7 @@ import { dirname, join, normalize, relative } from 'node:path';
 import t from 'tap';
 
 /**
- * Keeps the tree tidy where lint does not look: circular imports, focus markers, file names, and that the two
- * commands of the README are those that package.json has.
+ * Repository checks that the linter does not cover, such as circular imports, focused tests and file names.
  */
 const roots = ['src', 'store', 'placement', 'test', 'bench'];
 
@@ -19,7 +18,7 @@ function sources(directory: string): string[] {
 const files = roots.flatMap(sources);
 const text = new Map(files.map((file) => [file, readFileSync(file, 'utf8')]));
 
-/** Imports of types count too: they say which file can be understood without which. */
+/** Type-only imports count too, because they are also dependencies for a reader. */
 function importsOf(file: string): string[] {
   const found: string[] = [];
   for (const match of (text.get(file) ?? '').matchAll(/^(?:import|export) [^;]*?from '(\.[^']+)\.js';/gm)) {
@@ -29,7 +28,7 @@ function importsOf(file: string): string[] {
   return found;
 }
 
-t.test('no file imports itself by way of others', async (t) => {
+t.test('there are no circular imports', async (t) => {
   const done = new Set<string>();
   const path: string[] = [];
   const cycles: string[] = [];
@@ -49,7 +48,7 @@ t.test('no file imports itself by way of others', async (t) => {
   t.same(cycles, []);
 });
 
-t.test('the development engine is entered in one place', async (t) => {
+t.test('the development engine has a single entry point', async (t) => {
   const room = join('src', 'engine', 'dev');
   const entered = files
     .filter((file) => !file.startsWith(room) && !file.startsWith('test'))
@@ -77,7 +76,7 @@ t.test('file names are snake_case', async (t) => {
   );
 });
 
-t.test('no test is focused and no error is switched off without a reason', async (t) => {
+t.test('no test is focused and no error is suppressed without a reason', async (t) => {
   const banned = [
     /\bt(est)?\.only\(/,
     /@ts-(ignore|nocheck)/,

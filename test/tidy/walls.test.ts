@@ -4,8 +4,8 @@ import { Linter } from 'eslint';
 import t from 'tap';
 
 /**
- * The walls of eslint.config.js, each tried with something that it forbids. Only the rules that hold walls
- * run, without type information.
+ * Tests each architectural restriction in eslint.config.js with code that violates it. Only these rules run,
+ * without type information.
  */
 const wallRules = ['no-restricted-imports', 'no-restricted-syntax', 'no-restricted-globals'];
 
@@ -21,7 +21,7 @@ const walls = config
   }));
 const linter = new Linter({ configType: 'flat' });
 
-/** The rules that a file with this code breaks. */
+/** Returns the rules that a file with this code violates. */
 function broken(filename: string, code: string): (string | null)[] {
   return linter.verify(code, walls, { filename }).map(({ ruleId, message }) => ruleId ?? message);
 }
@@ -47,7 +47,7 @@ const forbiddenImports: Readonly<Record<string, readonly string[]>> = {
   'placement/planning': ['node:fs', 'prom-client', '../../src/client/index.js', '../leader/leader_work.js'],
 };
 
-t.test('a folder and its subfolders cannot import what is above them', async (t) => {
+t.test('a directory and its subdirectories cannot import from higher layers', async (t) => {
   for (const [folder, names] of Object.entries(forbiddenImports)) {
     for (const name of names) {
       for (const file of [`${folder}/file.ts`, `${folder}/inner/deeper/file.ts`]) {

@@ -15,7 +15,7 @@ const subjects = { hosts: ['localhost'], users: [], days: 1 };
 await writeCertificates({ directory: first, ...subjects });
 await writeCertificates({ directory: second, ...subjects });
 
-/** Files that a test changes, with the clock that says when they may be looked at again. */
+/** Creates TLS files that a test can modify, with a manual clock that controls when they are reloaded. */
 async function changing(name: string): Promise<{ at: string; nowMs: number; problems: string[]; files: TlsFiles }> {
   const at = join(directory, name);
   await cp(first, at, { recursive: true });
@@ -27,7 +27,7 @@ async function changing(name: string): Promise<{ at: string; nowMs: number; prob
   return Object.assign(world, { files });
 }
 
-t.test('changed files are used once both parts of a pair are there', async (t) => {
+t.test('changed files are loaded once the certificate and the key match', async (t) => {
   const world = await changing('changed');
   const before = world.files.current();
   const replace = (file: 'cert' | 'key'): Promise<void> =>
@@ -50,7 +50,7 @@ t.test('changed files are used once both parts of a pair are there', async (t) =
   t.equal(world.files.current(), after, 'nothing has changed since');
 });
 
-t.test('a certificate at the end of its life is noticed until it is renewed', async (t) => {
+t.test('a certificate that is about to expire is reported until it is renewed', async (t) => {
   const at = join(directory, 'renewed');
   await writeCertificates({ directory: at, ...subjects });
   const clock = { nowMs: 0, wallMs: Date.now() };
@@ -65,7 +65,7 @@ t.test('a certificate at the end of its life is noticed until it is renewed', as
   t.equal(files.overdueMs(), 0);
 });
 
-t.test('files that cannot be used are refused at the start, with what is wrong', async (t) => {
+t.test('unusable files are rejected at startup with the reason', async (t) => {
   const world = await changing('broken');
   const { cert, key } = filesOf(world.at, 'store');
   const open = (sources: ConstructorParameters<typeof TlsFiles>[0]) => () =>
@@ -73,14 +73,14 @@ t.test('files that cannot be used are refused at the start, with what is wrong',
   t.throws(open({ cert }), new TlsFilesError('cert and key must be specified together'));
   t.throws(open({ ca: `${world.at}/none.pem` }), /cannot read .*none.pem: ENOENT/);
   t.throws(open({ cert, key: filesOf(second, 'store').key }), /cannot load the certificate, key and CA/);
-  // With a line before it, as some tools write it and as variables of the environment often begin.
+  // PEM text may start with a blank line, as it often does in tool output and environment variables.
   const text = `\n${await readFile(key, 'utf8')}`;
   t.doesNotThrow(open({ cert, key: text }), 'the text itself is no path');
   await writeFile(cert, 'no certificate');
   t.throws(open({ cert, key }), /cannot load the certificate, key and CA/);
 });
 
-t.test('two sides agree on the cipher that costs least', async (t) => {
+t.test('both sides negotiate the fastest cipher', async (t) => {
   const { at, files } = await changing('cipher');
   const { options, context } = files.current();
   const server = createServer({ ...options }, (socket) => socket.on('error', () => undefined)).listen(0, '127.0.0.1');

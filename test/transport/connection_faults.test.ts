@@ -23,7 +23,7 @@ import { eventually } from '../cluster/support.js';
 import { followServerSockets } from '../support/server_sockets.js';
 import { echoMethod, echoService } from './support/echo.js';
 
-/** What a faulty network makes of ordinary clients. An error that a port does not handle fails this file. */
+/** Tests ordinary clients on a faulty network. Any error that a port does not handle fails this file. */
 
 const runtime = nodeRuntime();
 const directory = t.testdir();
@@ -48,7 +48,7 @@ async function serveHttp(test: Test, tls: boolean): Promise<number> {
   return server.port;
 }
 
-/** A connection that never closes by itself. `alpn` null: without TLS. */
+/** Opens a connection that never closes by itself. If `alpn` is null, it does not use TLS. */
 async function open(test: Test, port: number, alpn: string[] | null): Promise<{ tcp: Socket; socket: Socket }> {
   const tcp = connect({ port, host: '127.0.0.1', allowHalfOpen: true }).on('error', () => undefined);
   test.teardown(() => void tcp.destroy());

@@ -10,7 +10,7 @@ const server = fileURLToPath(import.meta.resolve('./support/few_descriptors_proc
 const limit = 256;
 const noLimits = process.platform === 'win32' ? 'there are no such limits on Windows' : false;
 
-/** What a server does with a connection that begins so; served ones stay open until the server ends. */
+/** Returns how the server treats a connection of this kind. Served connections stay open until it exits. */
 async function outcome(port: number, kind: StreamKind): Promise<'served' | 'refused'> {
   const socket = dialRaw(`127.0.0.1:${port}`);
   socket.on('error', () => undefined);
@@ -26,23 +26,27 @@ async function answer(child: ChildProcess): Promise<number> {
   return value;
 }
 
-t.test('clients are refused before the disk has no descriptor left, hosts are not', { skip: noLimits }, async (t) => {
-  const child = spawn('/bin/sh', ['-c', `ulimit -n ${limit}; exec "$0" "$1"`, process.execPath, server], {
-    stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
-  });
-  t.teardown(() => child.kill('SIGKILL'));
-  const port = await answer(child);
-  const outcomes: string[] = [];
-  for (let i = 0; i < limit; i++) outcomes.push(await outcome(port, 'client'));
-  const served = outcomes.filter((o) => o === 'served').length;
-  t.ok(served > limit / 2 && served < limit, `${served} are served`);
-  t.equal(outcomes.lastIndexOf('served'), served - 1, 'those that came first');
-  t.equal(await outcome(port, 'exchange'), 'served');
-  child.send(32);
-  t.equal(await answer(child), 32, 'files that can be opened');
-});
+t.test(
+  'clients are rejected before file descriptors run out, but hosts are still accepted',
+  { skip: noLimits },
+  async (t) => {
+    const child = spawn('/bin/sh', ['-c', `ulimit -n ${limit}; exec "$0" "$1"`, process.execPath, server], {
+      stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+    });
+    t.teardown(() => child.kill('SIGKILL'));
+    const port = await answer(child);
+    const outcomes: string[] = [];
+    for (let i = 0; i < limit; i++) outcomes.push(await outcome(port, 'client'));
+    const served = outcomes.filter((o) => o === 'served').length;
+    t.ok(served > limit / 2 && served < limit, `${served} are served`);
+    t.equal(outcomes.lastIndexOf('served'), served - 1, 'those that came first');
+    t.equal(await outcome(port, 'exchange'), 'served');
+    child.send(32);
+    t.equal(await answer(child), 32, 'files that can be opened');
+  },
+);
 
-t.test('the limit is that of this process, and without one nothing is kept back', (t) => {
+t.test('the limit is read from the process, and nothing is reserved without a limit', (t) => {
   t.ok(openFilesMax() >= limit);
   t.same(descriptorBounds(Infinity), { clients: Infinity, hosts: Infinity });
   t.same(descriptorBounds(65_536), { clients: 49_152, hosts: 57_344 });

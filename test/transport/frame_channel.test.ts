@@ -24,7 +24,7 @@ interface Owner {
   teardown(fn: () => unknown): unknown;
 }
 
-/** A stream with what its handlers heard. */
+/** A stream with a record of its handler calls. */
 class Heard {
   readonly frames: string[] = [];
   readonly reasons: string[] = [];
@@ -65,7 +65,7 @@ function channelTo(t: Owner, address: string, runtime: Runtime = nodeRuntime()):
   return channel;
 }
 
-/** A server that does with a connection what the test says. */
+/** Starts a server that passes each connection to `accept`. */
 async function listening(t: Owner, accept: (socket: Socket) => void): Promise<string> {
   const sockets: Socket[] = [];
   const server = createServer((socket) => {
@@ -106,7 +106,7 @@ t.test('frames of all sizes go both ways, whole and in order', async (t) => {
   );
 });
 
-t.test('a connection that cannot be made says why', async (t) => {
+t.test('a failed connection attempt reports the reason', async (t) => {
   const free = await listening(t, () => undefined);
   const gone = createServer().listen(0, '127.0.0.1');
   await once(gone, 'listening');
@@ -137,7 +137,7 @@ t.test('a host that serves no clients refuses them with the reason', async (t) =
   t.same(heard.reasons, ['this server does not serve client operations']);
 });
 
-t.test('an end of the stream is told once, with the reason; after cancel() nothing is', async (t) => {
+t.test('a stream reports its closure once with the reason, and not at all after cancel()', async (t) => {
   const sockets: Socket[] = [];
   const address = await listening(t, (socket) => {
     sockets.push(socket);
@@ -170,7 +170,7 @@ t.test('an end of the stream is told once, with the reason; after cancel() nothi
   t.same(heard.reasons, []);
 });
 
-t.test('a connection that is lost before the stream is asked for closes the stream', async (t) => {
+t.test('a stream is closed if its connection was lost before it was opened', async (t) => {
   let over: Promise<unknown> = Promise.resolve();
   const address = await listening(t, (socket) => {
     over = once(socket, 'close');
@@ -185,7 +185,7 @@ t.test('a connection that is lost before the stream is asked for closes the stre
   t.match(heard.reasons, [/the other side ended it/]);
 });
 
-t.test('a server that reads nothing pushes back, and is written to again once it has read', async (t) => {
+t.test('a server that does not read causes backpressure until it reads again', async (t) => {
   let server: Socket | null = null;
   const address = await listening(t, (socket) => {
     server = socket;
@@ -209,7 +209,7 @@ t.test('a server that reads nothing pushes back, and is written to again once it
   t.same(heard.reasons, []);
 });
 
-t.test('a store that says nothing any more is given up after the intervals that it has', async (t) => {
+t.test('the connection to a silent store is closed after the configured number of intervals', async (t) => {
   const ticks: { periodMs: number; tick: () => void }[] = [];
   const every: Runtime['every'] = (periodMs, tick) => {
     ticks.push({ periodMs, tick });
@@ -229,7 +229,7 @@ t.test('a store that says nothing any more is given up after the intervals that 
     ticks.map(({ periodMs }) => periodMs),
     [storePace.intervalMs],
   );
-  // The first one had a preamble to hear.
+  // The preamble arrived during the first interval.
   for (let i = 0; i < storePace.silentIntervalsMax; i++) ticks[0]?.tick();
   await new Promise((resolve) => setImmediate(resolve));
   t.same(heard.reasons, []);

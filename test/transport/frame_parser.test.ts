@@ -18,7 +18,7 @@ import {
 import { firstFrameBytesMax } from '../../src/transport/limits.js';
 import { frame } from './support/raw.js';
 
-/** What came out of a parser. */
+/** Records the output of a parser. */
 class Taken {
   readonly streams: StreamKind[] = [];
   readonly frames: { kind: FrameKind; payload: string }[] = [];
@@ -40,7 +40,7 @@ function cut(bytes: Buffer, fractions: readonly number[]): Buffer[] {
 const fractions = fc.array(fc.double({ min: 0, max: 1, noNaN: true }), { maxLength: 20 });
 const kinds = fc.constantFrom<FrameKind>('data', 'alive', 'refusal');
 
-t.test('frames come out as they went in, wherever the reads begin and end', async () => {
+t.test('frames round-trip regardless of read boundaries', async () => {
   const frames = fc.array(fc.record({ kind: kinds, payload: fc.uint8Array({ maxLength: 300 }) }), { maxLength: 12 });
   fc.assert(
     fc.property(fc.constantFrom<StreamKind>('exchange', 'snapshot'), frames, fractions, (stream, sent, ends) => {
@@ -58,7 +58,7 @@ t.test('frames come out as they went in, wherever the reads begin and end', asyn
   );
 });
 
-t.test('a connection that ends early ends inside something, unless it is after a frame', async (t) => {
+t.test('truncated input is incomplete unless it ends at a frame boundary', async (t) => {
   const whole = Buffer.concat([encodePreamble('exchange'), frame(Buffer.from('first')), frame(Buffer.from('second'))]);
   const ends = new Set([preambleBytes, preambleBytes + frameHeadBytes + 5, whole.length]);
   for (let length = 0; length <= whole.length; length++) {
@@ -87,7 +87,7 @@ t.test('arbitrary bytes are frames or a FramingError, never anything else', asyn
   );
 });
 
-t.test('a frame past its limit is an error, as soon as its head has come', async (t) => {
+t.test('an oversized frame is rejected as soon as its header arrives', async (t) => {
   for (const [title, limit] of [
     ['of somebody who is not known yet', firstFrameBytesMax],
     ['of somebody who is', frameBytesMax],
@@ -103,7 +103,7 @@ t.test('a frame past its limit is an error, as soon as its head has come', async
   }
 });
 
-t.test('frames that begin and never end take a bounded part of memory, and small ones go on', async (t) => {
+t.test('incomplete frames use bounded memory, and small frames still pass', async (t) => {
   const unfinished = new UnfinishedBytes(1_000);
   const taken: Buffer[] = [];
   const taker: FrameTaker = { preamble: () => undefined, frame: (_kind, payload) => void taken.push(payload) };
@@ -122,7 +122,7 @@ t.test('frames that begin and never end take a bounded part of memory, and small
   t.equal(taken.length, 1, 'nothing of the others is held any more');
 });
 
-t.test('a frame within one read is not copied, one over several is put together once', async (t) => {
+t.test('a frame within one read is not copied, and one that spans reads is copied once', async (t) => {
   const frames: Buffer[] = [];
   const taker: FrameTaker = { preamble: () => undefined, frame: (_kind, payload) => void frames.push(payload) };
   const parser = new FrameParser(taker, frameBytesMax);
@@ -137,7 +137,7 @@ t.test('a frame within one read is not copied, one over several is put together 
   t.same(frames.map(String), ['xxxxx', 'in two parts']);
 });
 
-t.test('a host is told from a client by as few bytes as it takes', async (t) => {
+t.test('the protocol is recognized from as few bytes as possible', async (t) => {
   const preamble = encodePreamble('snapshot');
   for (let length = 0; length < preambleBytes; length++) t.equal(recognize(preamble.subarray(0, length)), null);
   t.equal(recognize(preamble), 'frames');
@@ -147,7 +147,7 @@ t.test('a host is told from a client by as few bytes as it takes', async (t) => 
   }
 });
 
-t.test('the bytes around frames are these', async (t) => {
+t.test('the framing has the expected byte layout', async (t) => {
   t.equal(encodePreamble('exchange').toString('hex'), '534b455252590101');
   t.equal(encodePreamble('snapshot').toString('hex'), '534b455252590102');
   t.equal(frame(Buffer.from('ab')).toString('hex'), '00000000026162');

@@ -13,7 +13,7 @@ import { startGrpcServer, type GrpcService } from '../../src/transport/port/grpc
 import { AddressInUseError, BindError } from '../../src/transport/port/host_port.js';
 import { flowControlWindowBytes } from '../../src/transport/limits.js';
 
-/** Something that happens once, to wait for. */
+/** A one-time event that a test can await. */
 class Latch<T> {
   readonly opened: Promise<T>;
   private resolve: ((value: T) => void) | null = null;
@@ -29,7 +29,7 @@ class Latch<T> {
   }
 }
 
-/** Answers every call of one method, for as long as the test lets it. */
+/** A service with one method, whose calls finish when the test allows it. */
 function echoService(onCall: (finish: () => void) => void): GrpcService {
   const definition: ServiceDefinition = {
     echo: {
@@ -60,7 +60,7 @@ function echo(client: Client, request: Buffer): Promise<Buffer> {
   });
 }
 
-t.test('an address in use is named together with the cure', async (t) => {
+t.test('the error for an address in use names the address and a remedy', async (t) => {
   const first = await startGrpcServer({ address: '127.0.0.1:0', services: [] });
   t.teardown(() => first.close());
   const address = `127.0.0.1:${first.port}`;
@@ -72,7 +72,7 @@ t.test('an address in use is named together with the cure', async (t) => {
   t.match(error, { message: new RegExp(`${address} is in use.*configure another address`) });
 });
 
-t.test('an address that cannot be bound is named', async (t) => {
+t.test('a bind error names the address', async (t) => {
   const error = await startGrpcServer({ address: '192.0.2.1:0', services: [] }).then(
     () => null,
     (e: unknown) => e,
@@ -108,7 +108,7 @@ t.test('the official health service follows setServing for the server and each s
   await t.rejects(check('skerry.v1.Nothing'), { code: 5 });
 });
 
-t.test('the accepting side grants the wide flow control window', async (t) => {
+t.test('the server advertises the large flow control window', async (t) => {
   const server = await startGrpcServer({ address: '127.0.0.1:0', services: [] });
   t.teardown(() => server.close());
   const session = connect(`http://127.0.0.1:${server.port}`);
@@ -139,7 +139,7 @@ t.test('close lets a call in progress finish and refuses new ones', async (t) =>
   await t.rejects(echo(client, Buffer.from('again')), { code: 14 });
 });
 
-t.test('close cuts calls that outlast the grace', async (t) => {
+t.test('close aborts calls that outlast the grace period', async (t) => {
   const inProgress = new Latch<() => void>();
   const server = await startGrpcServer({
     address: '127.0.0.1:0',

@@ -9,7 +9,7 @@ const host = (hostId: number, change: Partial<typeof raftTiming> = {}) => ({
   raftTiming: { ...raftTiming, ...change },
 });
 
-t.test('hosts with equal Raft timing take each other', (t) => {
+t.test('hosts with equal Raft timing accept each other', (t) => {
   t.equal(checkDialler(host(2), helloTo(host(1), 2)), null);
   t.equal(checkAnswer(host(1), 2, helloTo(host(2), 1)), null);
   t.end();
@@ -24,7 +24,7 @@ t.test('hosts whose Raft timing differs refuse each other, and say what to do', 
   t.end();
 });
 
-t.test('a host that runs no Raft groups suits everybody', (t) => {
+t.test('a host that runs no Raft groups is compatible with any timing', (t) => {
   const { hostId, clusterId, incarnation } = host(1);
   t.equal(checkDialler(host(2), helloTo({ hostId, clusterId, incarnation }, 2)), null);
   t.end();

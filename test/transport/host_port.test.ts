@@ -1,7 +1,7 @@
 import t from 'tap';
 import { isWildcard } from '../../src/transport/port/host_port.js';
 
-t.test('addresses that mean all of a machine’s are told from those that can be dialled', async (t) => {
+t.test('wildcard addresses are distinguished from addresses that can be dialled', async (t) => {
   for (const address of ['0.0.0.0:4100', '[::]:4100', '[::0]:1', '[0:0:0:0:0:0:0:0]:1', '0:1']) {
     t.ok(isWildcard(address), address);
   }

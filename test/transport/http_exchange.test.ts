@@ -65,7 +65,7 @@ t.test('a connection whose request never ends is closed', async (t) => {
   await once(socket, 'close');
 });
 
-t.test('with TLS, too, and their certificates are known', async (t) => {
+t.test('both HTTP versions work with TLS and expose the client certificate', async (t) => {
   const directory = t.testdir();
   await writeCertificates({ directory, hosts: ['127.0.0.1'], users: ['ada'], days: 1 });
   const { cert: ca } = filesOf(directory, 'ca');
@@ -85,7 +85,7 @@ t.test('with TLS, too, and their certificates are known', async (t) => {
   }
 });
 
-t.test('a client that begins byte by byte is understood', async (t) => {
+t.test('the HTTP version is detected when the first bytes arrive one at a time', async (t) => {
   const url = new URL(await serve(t, null));
   const socket = connectTcp({ host: url.hostname, port: Number(url.port), noDelay: true });
   const answer = once(socket, 'data');

@@ -5,7 +5,7 @@ import { RateLimiter } from '../../src/transport/snapshots/rate_limiter.js';
 import { World } from './support/world.js';
 
 t.test(
-  'the limiter lets the rate through, a short burst after a pause, and chunks larger than the burst',
+  'the limiter allows the configured rate, a short burst after a pause, and chunks larger than the burst',
   async (t) => {
     const clock = new VirtualClock();
     const limiter = new RateLimiter(new VirtualRuntime(clock, 1), 1_000_000);

@@ -8,7 +8,7 @@ function indexes(member: Member): number[] {
   return member.heard.events.flatMap((event) => (event.type === 'message' ? [event.message.index] : []));
 }
 
-t.test('two hosts greet each other over one connection and exchange messages in order', async (t) => {
+t.test('two hosts complete the handshake on one connection and exchange messages in order', async (t) => {
   const world = new World(1);
   const a = await world.start(1, 10);
   const b = await world.start(2, 20);
@@ -26,7 +26,7 @@ t.test('two hosts greet each other over one connection and exchange messages in 
   t.same(indexes(b), [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
 });
 
-t.test('what waits when the connection ends is dropped and counted, and does not come later', async (t) => {
+t.test('messages queued at a disconnection are dropped, counted and never delivered', async (t) => {
   const world = new World(1);
   const a = await world.start(1);
   const b = await world.start(2);
@@ -69,7 +69,7 @@ t.test('the same seed gives the same run, another seed another one', async (t) =
   );
 });
 
-t.test('forwarded requests never come twice', async (t) => {
+t.test('forwarded requests are never duplicated', async (t) => {
   const world = new World(3, { ...calmLink, duplicateRate: 1 });
   const a = await world.start(1);
   const b = await world.start(2);
@@ -82,7 +82,7 @@ t.test('forwarded requests never come twice', async (t) => {
   t.equal(b.heard.count('message'), 2);
 });
 
-t.test('a short cut delays, a long one breaks the connection at both ends, and healing brings it back', async (t) => {
+t.test('a short partition delays messages, and a long one disconnects both ends until it heals', async (t) => {
   const world = new World(4);
   const a = await world.start(1);
   const b = await world.start(2);
@@ -109,7 +109,7 @@ t.test('a short cut delays, a long one breaks the connection at both ends, and h
   t.equal(world.network.connectionCount(1, 2), 1);
 });
 
-t.test('a cut of one direction only breaks the connection too', async (t) => {
+t.test('a one-way partition also breaks the connection', async (t) => {
   const world = new World(5);
   const a = await world.start(1);
   const b = await world.start(2);
@@ -144,7 +144,7 @@ t.test('messages can be lost in one direction while the connection stays up', as
   t.ok(a.transport.isConnected(2));
 });
 
-t.test('a disconnected pair hears it once each and connects again', async (t) => {
+t.test('both hosts are notified once of a disconnection and reconnect', async (t) => {
   const world = new World(7);
   const a = await world.start(1);
   const b = await world.start(2);
@@ -159,7 +159,7 @@ t.test('a disconnected pair hears it once each and connects again', async (t) =>
   }
 });
 
-t.test('a restarted process is told apart by its incarnation', async (t) => {
+t.test('a restarted process is identified by its incarnation', async (t) => {
   const world = new World(8);
   const a = await world.start(1);
   const b = await world.start(2, 5);
@@ -199,7 +199,7 @@ t.test('snapshots go both ways, and one that is cut off for too long aborts its 
     await world.run(20);
     t.ok(broken.chunks.length > 0, 'it was on its way');
     world.network.partition(1, 2);
-    // Longer than either side waits for the other to go on.
+    // Longer than either side waits for the transfer to resume.
     await world.run(snapshotParkedMs + handshakeTimeoutMs + 10_000);
     world.network.healAll();
     await world.run(2_000);
@@ -210,7 +210,7 @@ t.test('snapshots go both ways, and one that is cut off for too long aborts its 
   }
 });
 
-t.test('a host of another cluster is refused, and asks again only after a long wait', async (t) => {
+t.test('a host of another cluster is rejected and retries only after a long backoff', async (t) => {
   const world = new World(10);
   const a = await world.start(1, 1, 7);
   const b = await world.start(2, 1, 8);

@@ -19,7 +19,7 @@ t.test('an empty outbox has no frame', (t) => {
   t.end();
 });
 
-t.test('what gathers leaves in one frame, and the next one begins empty', (t) => {
+t.test('queued items are sent in one frame, which empties the outbox', (t) => {
   const outbox = new FrameQueue();
   t.ok(outbox.addMessage({ groupId: 1, message: appendMessage(1) }));
   t.ok(outbox.addForward('forwards', { id: 2, payload: Buffer.from('x') }));
@@ -38,7 +38,7 @@ t.test('what gathers leaves in one frame, and the next one begins empty', (t) =>
   t.end();
 });
 
-t.test('beats that wait together become one, with all rows and the newer sequence', (t) => {
+t.test('queued heartbeats are merged, keeping all rows and the newer sequence number', (t) => {
   const outbox = new FrameQueue();
   outbox.addBeat({ sequence: 1, syncAgeMs: 10, diskFull: false, heartbeats: [row], responses: [] });
   outbox.addBeat({
@@ -58,7 +58,7 @@ t.test('beats that wait together become one, with all rows and the newer sequenc
   t.end();
 });
 
-t.test('past the limit on messages nothing is taken until a frame leaves', (t) => {
+t.test('at the message limit, nothing is accepted until a frame is sent', (t) => {
   const outbox = new FrameQueue();
   const message = appendMessage(1);
   let taken = 0;
@@ -70,7 +70,7 @@ t.test('past the limit on messages nothing is taken until a frame leaves', (t) =
   t.end();
 });
 
-t.test('rows of beats count as messages', (t) => {
+t.test('the rows of a coalesced heartbeat count as messages', (t) => {
   const outbox = new FrameQueue();
   const heartbeats = Array.from({ length: outboxMessagesMax - 1 }, () => row);
   t.notOk(outbox.addBeat({ sequence: 1, syncAgeMs: 1, diskFull: false, heartbeats, responses: [row] }));
@@ -78,7 +78,7 @@ t.test('rows of beats count as messages', (t) => {
   t.end();
 });
 
-t.test('past the limit on bytes nothing is taken until a frame leaves', (t) => {
+t.test('at the byte limit, nothing is accepted until a frame is sent', (t) => {
   const outbox = new FrameQueue();
   const large = Buffer.alloc((outboxBytesMax / 8) * 5);
   t.ok(outbox.addMessage({ groupId: 1, message: appendMessage(1, large) }));

@@ -33,7 +33,7 @@ function call(client: Client, request: Buffer): Promise<Buffer | undefined> {
   });
 }
 
-/** Writes and waits until the kernel has it, then lets the other end read it before the next byte comes. */
+/** Writes one byte at a time and lets the peer read each byte before it sends the next. */
 async function writeSlowly(socket: Socket, bytes: Buffer): Promise<void> {
   for (const byte of bytes) {
     await new Promise((resolve) => socket.write(Buffer.of(byte), resolve));
@@ -80,7 +80,7 @@ t.test('a client whose first bytes come one by one is served', async (t) => {
   session.destroy();
 });
 
-t.test('connections that say too little are closed: at their end, in time, and when they are too many', async (t) => {
+t.test('unidentified connections are closed at EOF, after a timeout, and when there are too many', async (t) => {
   const clock = new VirtualClock();
   let accepted = 0;
   const nobody = (): void => {
@@ -105,7 +105,7 @@ t.test('connections that say too little are closed: at their end, in time, and w
   halfOpen.socket.end();
   await halfOpen.closed;
   const [silent, slow] = await Promise.all([dial(Buffer.alloc(0)), dial(half)]);
-  // All are accepted in order: once a later one is closed by its end, the earlier ones are known.
+  // Connections are accepted in order, so once a later one has closed, the earlier ones have been accepted.
   const last = await dial(Buffer.alloc(0));
   last.socket.end();
   await last.closed;
@@ -120,7 +120,7 @@ t.test('connections that say too little are closed: at their end, in time, and w
   for (const { socket } of others) socket.destroy();
 });
 
-t.test('closing ends connections of hosts when the grace is over', async (t) => {
+t.test('closing destroys the connections of hosts after the grace period', async (t) => {
   const accepted: Socket[] = [];
   const server = await start((socket) => {
     accepted.push(socket);
@@ -156,7 +156,7 @@ t.test('the listener of a server without hosts closes their connections', async 
   t.pass('closed');
 });
 
-t.test('a connection that the system cannot accept does not end the process', async (t) => {
+t.test('an accept error does not crash the process', async (t) => {
   const warnings: string[] = [];
   const logger = { ...silentLogger, warn: (_: object, text: string): void => void warnings.push(text) };
   const listener = new PortListener({ runtime: nodeRuntime(), logger });
@@ -169,7 +169,7 @@ t.test('a connection that the system cannot accept does not end the process', as
   await listener.close();
 });
 
-t.test('nor does it at a port with a protocol of its own, however often that happens', async (t) => {
+t.test('repeated accept errors do not crash a SocketServer either', async (t) => {
   const warnings: string[] = [];
   const logger = { ...silentLogger, warn: (_: object, text: string): void => void warnings.push(text) };
   const one = await SocketServer.start({ address: '127.0.0.1:0', tls: null, logger, accept: () => undefined });

@@ -7,7 +7,7 @@ import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import { KvService } from '../../src/gen/skerry/v1/kv.js';
 import { startGrpcServer } from '../../src/transport/port/grpc_server.js';
 
-/** The reflection service as any outsider knows it. */
+/** The standard definition of the reflection service. */
 const reflectionProto = join(
   dirname(fileURLToPath(import.meta.resolve('@grpc/reflection'))),
   '../proto/grpc/reflection/v1/reflection.proto',
@@ -35,7 +35,7 @@ async function ask(client: Client, request: object): Promise<Reply> {
   return reply;
 }
 
-t.test('an outsider lists the services and builds a client from what reflection says', async (t) => {
+t.test('a generic client lists the services and builds its calls by reflection', async (t) => {
   const server = await startGrpcServer({
     address: '127.0.0.1:0',
     services: [KvService, AdminService].map((definition) => ({ definition, implementation: {} })),

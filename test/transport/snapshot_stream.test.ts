@@ -18,7 +18,7 @@ function write(call: RawStream, ...frames: SnapshotFrame[]): void {
   call.write(...frames.map(encodeSnapshotFrame));
 }
 
-t.test('a sender that breaks the rules is told so, and its snapshot is thrown away', async (t) => {
+t.test('a sender that violates the protocol gets an error, and its snapshot is discarded', async (t) => {
   const b = await startHost({ hostId: 2 });
   t.teardown(() => b.stop());
   const broken: [SnapshotFrame[], RegExp][] = [
@@ -44,7 +44,7 @@ t.test('a sender that breaks the rules is told so, and its snapshot is thrown aw
   }
 });
 
-t.test('a sender that says that it gives up is taken at its word', async (t) => {
+t.test('a sender can abort its transfer', async (t) => {
   const b = await startHost({ hostId: 2 });
   t.teardown(() => b.stop());
   const sink = new ListSink();
@@ -59,7 +59,7 @@ t.test('a sender that says that it gives up is taken at its word', async (t) => 
   t.equal(sink.outcome, 'aborted');
 });
 
-t.test('a stream that breaks before its snapshot ends can be followed by another that brings the rest', async (t) => {
+t.test('an interrupted snapshot can resume on another stream', async (t) => {
   const b = await startHost({ hostId: 2 });
   t.teardown(() => b.stop());
   const begin = async (frame: SnapshotFrame) => {
@@ -81,7 +81,7 @@ t.test('a stream that breaks before its snapshot ends can be followed by another
   t.match(second.ack, { kind: 'ack', chunks: 1, done: false, failure: '' });
   write(second.call, chunk(1, 'more'));
   t.match(await nextFrame(second.call), { kind: 'ack', chunks: 2 });
-  // The sender is back before this side has noticed anything.
+  // The sender reconnects before the receiver has detected the interruption.
   const third = await begin(head);
   t.match(third.ack, { kind: 'ack', chunks: 2 });
   third.call.close();
@@ -113,7 +113,7 @@ t.test('streams with a wrong hello, or with none, are refused', async (t) => {
   }
 });
 
-t.test('a receiver that acknowledges what was not sent is given up', async (t) => {
+t.test('the transfer fails if the receiver acknowledges chunks that were not sent', async (t) => {
   const server = await startRawServer({
     exchange: (call) => {
       call.once('data', () => call.write(envelope({ hello: hello({ fromId: 2, toId: 1 }) })));

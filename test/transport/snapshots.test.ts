@@ -10,7 +10,7 @@ import type { SnapshotSink } from '../../src/transport/transport.js';
 import { ListSink, ListSource } from './support/two_hosts.js';
 import { World } from './support/world.js';
 
-/** Two hosts that met; `run` lets virtual time pass. */
+/** Creates two connected hosts. `run` advances virtual time. */
 async function pair(snapshotBytesPerSecond?: number) {
   const world = new World(1);
   const a = await world.start(1, 1, 7, snapshotBytesPerSecond);
@@ -26,7 +26,7 @@ function endless(bytes: number): ListSource {
   return source;
 }
 
-/** How a promise ended, or `pending`. */
+/** Tracks the outcome of a promise, which is `pending` until it settles. */
 function watch(promise: Promise<void>): { outcome: unknown } {
   const watched: { outcome: unknown } = { outcome: 'pending' };
   promise.then(
@@ -36,7 +36,7 @@ function watch(promise: Promise<void>): { outcome: unknown } {
   return watched;
 }
 
-t.test('the head arrives whole', async (t) => {
+t.test('the snapshot header arrives intact', async (t) => {
   const { world, a, b } = await pair();
   const heads: unknown[] = [];
   b.heard.onSnapshot = (from, head) => {
@@ -50,7 +50,7 @@ t.test('the head arrives whole', async (t) => {
   t.same(heads, [[1, source.head]]);
 });
 
-t.test('a sink that does not keep up holds the sender to the window', async (t) => {
+t.test('a slow sink limits the sender to the flow control window', async (t) => {
   const { world, a, b } = await pair(1e12);
   const sink = new ListSink();
   const writes: (() => void)[] = [];
@@ -83,7 +83,7 @@ t.test('a sink that does not keep up holds the sender to the window', async (t) 
   t.equal(sink.outcome, 'aborted');
 });
 
-t.test('the rate is that of all snapshots together', async (t) => {
+t.test('the rate limit applies to all snapshots combined', async (t) => {
   const { world, a, b } = await pair(1_000_000);
   const sinks: ListSink[] = [];
   b.heard.onSnapshot = () => {
@@ -99,7 +99,7 @@ t.test('the rate is that of all snapshots together', async (t) => {
   await a.transport.close();
 });
 
-t.test('a refusal reaches the sender in the words of the handler', async (t) => {
+t.test('the sender receives the reason why the handler rejected a snapshot', async (t) => {
   const { world, a, b } = await pair();
   for (const [from, to, hostId] of [
     [a, b, 2],
@@ -114,7 +114,7 @@ t.test('a refusal reaches the sender in the words of the handler', async (t) => 
   }
 });
 
-t.test('a sink that fails to write, or to finish, is aborted once and its words reach the sender', async (t) => {
+t.test('a sink that fails to write or finish is aborted once, and the sender receives its error', async (t) => {
   const { world, a, b } = await pair();
   for (const method of ['write', 'finish'] as const) {
     const sink: SnapshotSink & { ends: number } = new ListSink();
@@ -129,7 +129,7 @@ t.test('a sink that fails to write, or to finish, is aborted once and its words 
   }
 });
 
-t.test('a source that fails breaks the stream off and aborts the sink', async (t) => {
+t.test('a failing source closes the stream and aborts the sink', async (t) => {
   const { world, a, b } = await pair();
   const sink = new ListSink();
   b.heard.onSnapshot = () => Promise.resolve(sink);
@@ -157,7 +157,7 @@ t.test('a host that is not connected, or not known, is unreachable', async (t) =
   t.equal(source.closes, 1);
 });
 
-t.test('a receiver that stands still is given up after the idle timeout', async (t) => {
+t.test('a transfer to a stalled receiver fails after the idle timeout', async (t) => {
   const { world, a, b } = await pair();
   const sink = new ListSink();
   sink.write = () => new Promise(() => undefined);
@@ -174,7 +174,7 @@ function numbered(count: number): Buffer[] {
   return Array.from({ length: count }, (_, i) => Buffer.alloc(1_000, i));
 }
 
-t.test('a snapshot goes on where its stream broke, whichever side dialled', async (t) => {
+t.test('a snapshot resumes where it was interrupted, whichever side dialled', async (t) => {
   for (const dials of [true, false]) {
     const { world, a, b } = await pair(20_000);
     const [sender, receiver, to] = dials ? [a, b, 2] : [b, a, 1];
@@ -205,12 +205,12 @@ t.test('a snapshot goes on where its stream broke, whichever side dialled', asyn
   }
 });
 
-t.test('acknowledgements that were lost with the stream are made up for', async (t) => {
+t.test('a resumed transfer recovers from lost acknowledgements', async (t) => {
   const { world, a, b } = await pair(1e12);
   const sink = new ListSink();
   b.heard.onSnapshot = () => Promise.resolve(sink);
   const chunks = numbered(40);
-  // The receiver gets everything and its acks, all but the first, get nowhere.
+  // The receiver gets every chunk, but all acks except the first are lost.
   sink.write = (chunk) => {
     if (sink.chunks.length === 0) world.network.cut(2, 1);
     sink.chunks.push(Buffer.from(chunk));
@@ -235,7 +235,7 @@ t.test('acknowledgements that were lost with the stream are made up for', async 
   t.equal(sent.outcome, 'pending', 'until the sink has finished');
 });
 
-t.test('a receiver that has lost what it had taken makes the sender begin anew', async (t) => {
+t.test('a receiver that has lost its partial snapshot makes the sender restart', async (t) => {
   const { world, a, b } = await pair(20_000);
   const sinks: ListSink[] = [];
   const takes = (member: typeof b): void => {
@@ -258,7 +258,7 @@ t.test('a receiver that has lost what it had taken makes the sender begin anew',
   t.equal(sinks[1]?.outcome, 'aborted');
 });
 
-t.test('both sides give up some time after the other went away', async (t) => {
+t.test('both sides time out after a lasting disconnection', async (t) => {
   const { world, a, b } = await pair(20_000);
   const sink = new ListSink();
   b.heard.onSnapshot = () => Promise.resolve(sink);
@@ -277,7 +277,7 @@ t.test('both sides give up some time after the other went away', async (t) => {
   t.equal(sink.outcome, 'aborted');
 });
 
-t.test('a sender gives up when streams break again and again and carry nothing new', async (t) => {
+t.test('a sender aborts after repeated interruptions without progress', async (t) => {
   const { world, a, b } = await pair(1);
   const sinks: ListSink[] = [];
   b.heard.onSnapshot = () => {
@@ -304,7 +304,7 @@ t.test('a sender gives up when streams break again and again and carry nothing n
   t.equal(source.closes, 1);
 });
 
-t.test('another snapshot of the group, and too many others, throw half a snapshot away', async (t) => {
+t.test('a partial snapshot is discarded for another one of its group, or when there are too many', async (t) => {
   const { world, a, b } = await pair(20_000);
   const sinks = new Map<number, ListSink[]>();
   b.heard.onSnapshot = (_from, head) => {
@@ -315,7 +315,7 @@ t.test('another snapshot of the group, and too many others, throw half a snapsho
   const groups = Array.from({ length: snapshotsParkedMax + 1 }, (_, i) => i + 1);
   for (const groupId of groups) watch(a.transport.sendSnapshot(2, new ListSource(groupId, numbered(100))));
   await world.run(1_000);
-  // A sender that died: it does not come back, another process in its place does.
+  // The sender crashes, and a new process replaces it.
   await a.transport.close();
   await world.run(100);
   const outcomes = groups.map((groupId) => sinks.get(groupId)?.[0]?.outcome);

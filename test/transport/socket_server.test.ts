@@ -7,7 +7,7 @@ import { SocketServer } from '../../src/transport/port/socket_server.js';
 
 const table = '/proc/net/tcp';
 
-t.test('the system looks whether silent clients are still there', { skip: !existsSync(table) }, async (t) => {
+t.test('TCP keepalive is enabled for client connections', { skip: !existsSync(table) }, async (t) => {
   let accepted: () => void = () => undefined;
   const isAccepted = new Promise<void>((resolve) => (accepted = resolve));
   const server = await SocketServer.start({
@@ -19,7 +19,8 @@ t.test('the system looks whether silent clients are still there', { skip: !exist
   t.teardown(() => client.destroy());
   await Promise.all([once(client, 'connect'), isAccepted]);
   const port = server.port.toString(16).toUpperCase().padStart(4, '0');
-  // Address, the other's address, state 1 (connected), queues, and the timer: 2 is that of keepalive.
+  // The fields are the local and remote address, the state (1: established), the queues and the timer (2:
+  // keepalive).
   const line = new RegExp(`: \\w+:${port} \\w+:\\w+ 01 \\w+:\\w+ (\\d+):`);
   t.equal(line.exec(readFileSync(table, 'latin1'))?.[1], '02');
 });

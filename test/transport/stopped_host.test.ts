@@ -6,7 +6,7 @@ import { startHost } from './support/two_hosts.js';
 
 const hostProcess = fileURLToPath(import.meta.resolve('./support/host_process.js'));
 
-t.test('a stopped process is found on a connection that stays open, and met again once it goes on', async (t) => {
+t.test('a paused process is detected on an open connection, and reconnects when it resumes', async (t) => {
   const child = fork(hostProcess, ['5'], { stdio: ['ignore', 'ignore', 'inherit', 'ipc'] });
   t.teardown(() => child.kill('SIGKILL'));
   const [address] = (await once(child, 'message')) as [string];

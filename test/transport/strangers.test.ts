@@ -19,7 +19,7 @@ import { framed, MessageParser } from '../../src/rpc/grpc_format.js';
 import { flowControlWindowBytes, requestNumbersMax } from '../../src/transport/limits.js';
 import { type GrpcServer, startGrpcServer } from '../../src/transport/port/grpc_server.js';
 
-/** What a peer without any right may send to a gRPC server, and what the server keeps of it. */
+/** Tests the limits on the requests and the memory use of unauthenticated gRPC clients. */
 
 /** A server that hands each request to `heard`, and then ends the call as ABORTED. */
 async function serve(t: Tap, heard: (request: unknown) => void): Promise<GrpcServer> {
@@ -53,13 +53,13 @@ function send(t: Tap, { port }: GrpcServer, path: string, bytes: Buffer, options
 const batchWrite = '/skerry.v1.Kv/BatchWrite';
 const setPolicy = '/skerry.v1.Admin/SetKeyspacePolicy';
 
-/** A field with its content. */
+/** Encodes a length-delimited protobuf field. */
 function field(number: number, content: Buffer): Buffer {
   const length = [0, 7, 14, 21].map((shift) => ((content.length >> shift) & 0x7f) | (shift < 21 ? 0x80 : 0));
   return Buffer.concat([Buffer.from([number * 8 + 2, ...length]), content]);
 }
 
-t.test('a request with more elements than any needs is refused before it is decoded', async (t) => {
+t.test('a request with too many elements is rejected before it is fully decoded', async (t) => {
   let heard = 0;
   const server = await serve(t, () => heard++);
   const empty = (number: number): Buffer => Buffer.alloc(requestNumbersMax + 2, Buffer.from([number * 8 + 2, 0]));
@@ -96,7 +96,7 @@ t.test('compressed requests are refused: a few bytes could become many megabytes
   t.equal(heard, 0);
 });
 
-/** A call by hand. Its client takes no byte of an answer until its window opens. */
+/** Opens a raw HTTP/2 session that receives no response data until its window is opened. */
 async function open(t: Tap, { port }: GrpcServer): Promise<ClientHttp2Session> {
   const session = connect(`http://127.0.0.1:${port}`, { settings: { initialWindowSize: 0 } });
   t.teardown(() => session.destroy());
@@ -108,7 +108,7 @@ function call(session: ClientHttp2Session, path: string): ClientHttp2Stream {
   return session.request({ ':method': 'POST', ':path': path, 'content-type': 'application/grpc', te: 'trailers' });
 }
 
-t.test('calls that never end take a bounded part of memory with their requests', async (t) => {
+t.test('the requests of unfinished calls use bounded memory', async (t) => {
   const server = await serve(t, () => undefined);
   const session = await open(t, server);
   const large = framed(Buffer.alloc(requestNumbersMax - 2, Buffer.from([2 * 8 + 2, 0])));
@@ -127,7 +127,7 @@ t.test('calls that never end take a bounded part of memory with their requests',
   t.equal(await send(t, server, batchWrite, large.subarray(5)), status.ABORTED, 'calls that are over make room');
 });
 
-t.test('reflection reads no further while its answers are not taken', async (t) => {
+t.test('reflection stops reading requests while its responses are unread', async (t) => {
   const reflection: unknown = Reflect.get(new ReflectionService({}), 'v1');
   const prototype = Object.getPrototypeOf(reflection) as Record<'handleServerReflectionRequest', () => unknown>;
   const asked = t.capture(prototype, 'handleServerReflectionRequest', prototype.handleServerReflectionRequest);
@@ -135,7 +135,7 @@ t.test('reflection reads no further while its answers are not taken', async (t) 
   const questions = 1_000;
   const stream = call(session, '/grpc.reflection.v1.ServerReflection/ServerReflectionInfo');
   stream.end(Buffer.concat(Array.from({ length: questions }, () => framed(field(7, Buffer.alloc(0))))));
-  // These come after all the questions, and their answers have no content that would need a window.
+  // These calls follow all the requests, and their responses have no body that would need a window.
   for (let i = 0; i < 20; i++) await once(call(session, '/nothing').end(), 'response');
   const answered = asked().length;
   t.ok(answered > 0 && answered < 100, `${answered} answers wait`);
@@ -148,7 +148,7 @@ t.test('reflection reads no further while its answers are not taken', async (t) 
   t.equal(answers, questions, 'the others are answered later');
 });
 
-t.test('the health service remembers no names that strangers make up', async (t) => {
+t.test('the health service does not store unknown service names', async (t) => {
   const prototype = HealthImplementation.prototype as unknown as Record<'addWatcher', () => void>;
   const watched = t.capture(prototype, 'addWatcher', prototype.addWatcher);
   const { port } = await serve(t, () => undefined);

@@ -23,7 +23,7 @@ function loggerInto(lines: object[]): Logger {
   return logger;
 }
 
-t.test('a host of another cluster is refused with the reason on both sides, and not asked again at once', async (t) => {
+t.test('a host of another cluster is rejected, both sides log the reason, and the dialler backs off', async (t) => {
   const logged: object[] = [];
   const a = await startHost({ hostId: 1, clusterId: 7, logger: loggerInto(logged) });
   const b = await startHost({ hostId: 2, clusterId: 8, logger: loggerInto(logged) });
@@ -45,7 +45,7 @@ t.test('a host of another cluster is refused with the reason on both sides, and 
   t.same([...a.heard.events, ...b.heard.events], []);
 });
 
-t.test('the dialling side checks the answer it gets', async (t) => {
+t.test('the dialling side validates the hello that it receives', async (t) => {
   const answers = [
     hello({ clusterId: 9, fromId: 2, toId: 1 }),
     hello({ fromId: 3, toId: 1 }),
@@ -84,7 +84,7 @@ const garbageConnections = [
   Buffer.concat([encodePreamble('snapshot'), Buffer.alloc(10_000, 0xff)]),
 ];
 
-t.test('the accepting side refuses hellos that do not fit, and garbage, and goes on serving', async (t) => {
+t.test('the accepting side rejects mismatching hellos and garbage, and keeps serving', async (t) => {
   const a = await startHost({ hostId: 1 });
   const b = await startHost({ hostId: 2 });
   t.teardown(() => Promise.all([a.stop(), b.stop()]));
@@ -122,7 +122,7 @@ t.test('the accepting side refuses hellos that do not fit, and garbage, and goes
   t.equal(b.heard.count('peerDown'), 0);
 });
 
-t.test('garbage after the hello ends that stream only', async (t) => {
+t.test('garbage after the hello closes only that stream', async (t) => {
   const b = await startHost({ hostId: 2 });
   t.teardown(() => b.stop());
   const garbage = [frame(Buffer.alloc(50, 0xff)), Buffer.alloc(50, 0xff), encodeFrameHead('data', frameBytesMax + 1)];
@@ -136,7 +136,7 @@ t.test('garbage after the hello ends that stream only', async (t) => {
   }
 });
 
-t.test('a host that frames as of another version is told which one is understood here, and refused', async (t) => {
+t.test('a host with another framing version receives the local version and is rejected', async (t) => {
   const b = await startHost({ hostId: 2 });
   t.teardown(() => b.stop());
   const newer = Buffer.from(preamble);

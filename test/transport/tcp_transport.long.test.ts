@@ -18,7 +18,7 @@ function connectionsTo(port: number): number {
     .filter(([, local, , state]) => local?.endsWith(`:${hexPort}`) === true && state === established).length;
 }
 
-/** Waits for what the kernel does in its own time. */
+/** Polls for a condition that the kernel reaches asynchronously. */
 async function onceTrue(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise((resolve) => setImmediate(resolve));
 }
@@ -27,7 +27,7 @@ function framesSent(host: Host, peer: number): number {
   return host.transport.stats().find(({ hostId }) => hostId === peer)?.framesSent ?? 0;
 }
 
-t.test('many messages of one turn leave in one frame and arrive in order', async (t) => {
+t.test('the messages of one turn are sent in one frame and arrive in order', async (t) => {
   const a = await startHost({ hostId: 1, incarnation: 10 });
   const b = await startHost({ hostId: 2, incarnation: 20 });
   t.teardown(() => Promise.all([a.stop(), b.stop()]));
@@ -49,7 +49,7 @@ t.test('many messages of one turn leave in one frame and arrive in order', async
   );
 });
 
-t.test('everything that can be sent arrives as it was, both ways', async (t) => {
+t.test('every kind of item arrives unchanged in both directions', async (t) => {
   const a = await startHost({ hostId: 1 });
   const b = await startHost({ hostId: 2 });
   t.teardown(() => Promise.all([a.stop(), b.stop()]));
@@ -108,7 +108,7 @@ t.test('three hosts have exactly one connection per pair, and one more for a sna
   await onceTrue(() => connectionsTo(a.server.port) === 0);
 });
 
-t.test('a peer that restarts is met again under its new incarnation', async (t) => {
+t.test('a restarted peer reconnects with its new incarnation', async (t) => {
   const a = await startHost({ hostId: 1 });
   const b = await startHost({ hostId: 2, incarnation: 1 });
   t.teardown(() => a.stop());
@@ -128,7 +128,7 @@ t.test('a peer that restarts is met again under its new incarnation', async (t) 
   await again.heard.until('message');
 });
 
-t.test('a host that restarts on the dialling side takes the place of its old self', async (t) => {
+t.test('a restarted dialler replaces its old connection', async (t) => {
   const a = await startHost({ hostId: 1, incarnation: 1 });
   const b = await startHost({ hostId: 2 });
   t.teardown(() => b.stop());
@@ -142,7 +142,7 @@ t.test('a host that restarts on the dialling side takes the place of its old sel
   t.match(b.heard.events.at(-1), { type: 'peerUp', hostId: 1, incarnation: 2 });
 });
 
-t.test('an older incarnation does not push out the one that is connected', async (t) => {
+t.test('an older incarnation does not replace the connected one', async (t) => {
   const a = await startHost({ hostId: 1, incarnation: 5 });
   const b = await startHost({ hostId: 2 });
   t.teardown(() => Promise.all([a.stop(), b.stop()]));
@@ -154,7 +154,7 @@ t.test('an older incarnation does not push out the one that is connected', async
   t.equal(b.heard.count('peerDown'), 0);
 });
 
-t.test('a connection that goes silent is found and made anew', async (t) => {
+t.test('a silent connection is detected and re-established', async (t) => {
   const a = await startHost({ hostId: 1 });
   const b = await startHost({ hostId: 2 });
   const proxy = await Proxy.start(b.address);
@@ -197,7 +197,7 @@ t.test('a changed address drops the connection that was dialled to the old one',
   t.notOk(a.transport.isConnected(2));
 });
 
-t.test('while the peer does not read, things gather within bounds, and leave in few frames when it does', async (t) => {
+t.test('messages for a peer that does not read are queued within limits and later sent in few frames', async (t) => {
   const streams: RawStream[] = [];
   const server = await startRawServer({
     exchange: (stream) => {
@@ -216,7 +216,7 @@ t.test('while the peer does not read, things gather within bounds, and leave in 
   a.transport.setPeer(2, server.address);
   await a.heard.until('peerUp');
   const large = appendMessage(1, Buffer.alloc(4 * 1024 * 1024));
-  // What the kernel takes for a peer that does not read is its own affair; past that frames are held back.
+  // The kernel buffers an unspecified amount for a peer that does not read. After that, frames are held back.
   let sent = 0;
   for (let frames = -1; frames !== framesSent(a, 2); sent++) {
     frames = framesSent(a, 2);
@@ -253,7 +253,7 @@ t.test('while the peer does not read, things gather within bounds, and leave in 
   t.equal(a.heard.count('peerDown'), 0);
 });
 
-t.test('a host that takes connections and never answers costs one socket at a time', async (t) => {
+t.test('a host that accepts connections and never responds uses only one socket at a time', async (t) => {
   const open = new Set<Socket>();
   let connections = 0;
   let mostOpen = 0;

@@ -28,7 +28,7 @@ import { echoMethod, echoService } from './support/echo.js';
 
 const runtime = nodeRuntime();
 const directory = t.testdir();
-/** Certificates of one authority, of another one, and some that count no more. */
+/** The directories of trusted certificates, certificates from another CA, and expired certificates. */
 const [ours, strange, old] = ['ours', 'strange', 'old'].map((name) => join(directory, name)) as [
   string,
   string,
@@ -37,7 +37,7 @@ const [ours, strange, old] = ['ours', 'strange', 'old'].map((name) => join(direc
 const users = ['ada'];
 const hosts = ['localhost', '127.0.0.1'];
 await writeCertificates({ directory: ours, hosts, users, days: 1 });
-// Making keys is slow, so all use the same.
+// Key generation is slow, so all sets share the same keys.
 for (const other of [strange, old]) await cp(ours, other, { recursive: true });
 await writeCertificates({ directory: old, hosts, users, days: -1 });
 for (const name of ['ca.pem', 'ca-key.pem']) await rm(join(strange, name));
@@ -58,7 +58,7 @@ function dialler(sources: TlsSources | null): TlsDialler | null {
 
 interface Port {
   readonly address: string;
-  /** Whom the port took its callers for. */
+  /** The identities of the callers, as the port determined them. */
   readonly met: Identity[];
 }
 
@@ -66,7 +66,7 @@ interface Owner {
   teardown(fn: () => unknown): unknown;
 }
 
-/** Answers frames and calls with what they say. */
+/** Starts a port that echoes frames and gRPC calls. */
 async function listen(test: Owner, tls: TlsOfServer | null): Promise<Port> {
   const met: Identity[] = [];
   const server = await startGrpcServer({
@@ -85,7 +85,7 @@ async function listen(test: Owner, tls: TlsOfServer | null): Promise<Port> {
   return { address: `127.0.0.1:${server.port}`, met };
 }
 
-/** Sends a frame. Resolves with the answer, or with why there is none. */
+/** Sends a frame and resolves with the response or the reason for the failure. */
 function frameTo(address: string, sources: TlsSources | null, kind: StreamKind = 'client'): Promise<string> {
   return new Promise((resolve) => {
     const stream = new TcpStream(dial(address, dialler(sources)), kind, runtime);
@@ -102,7 +102,7 @@ function frameTo(address: string, sources: TlsSources | null, kind: StreamKind =
   });
 }
 
-/** The same with a gRPC call. */
+/** Makes a gRPC call and resolves with the response or the reason for the failure. */
 async function callTo(address: string, sources: TlsSources | null, method = echoMethod.any): Promise<string> {
   const channel = dialGrpc(runtime, dialler(sources))(address);
   try {
@@ -119,7 +119,7 @@ async function callTo(address: string, sources: TlsSources | null, method = echo
 const ada = { ca, ...filesOf(ours, 'user-ada') };
 const store = { ca, ...filesOf(ours, 'store') };
 
-t.test('with a certificate a caller is answered and known by its name', async (t) => {
+t.test('a caller with a certificate is served and identified by its name', async (t) => {
   const { address, met } = await listen(t, serverTls());
   t.equal(await frameTo(address, ada), 'hello');
   t.equal(await callTo(address, ada), 'hello');
@@ -127,7 +127,7 @@ t.test('with a certificate a caller is answered and known by its name', async (t
   t.equal(identityUri({ kind: 'user', name: 'ada' }), 'skerry://user/ada');
 });
 
-t.test('whoever has no certificate that counts gets only the reason', async (t) => {
+t.test('a caller without a valid certificate receives only the rejection reason', async (t) => {
   const { address, met } = await listen(t, serverTls());
   const refused: [string, TlsSources | null, RegExp][] = [
     ['no TLS', null, /this port requires TLS: connect with `tls`/],
@@ -144,7 +144,7 @@ t.test('whoever has no certificate that counts gets only the reason', async (t) 
   t.same(met, []);
 });
 
-t.test('only servers of the same role speak Raft, and only servers make the calls of servers', async (t) => {
+t.test('only servers of the same role can use Raft, and only servers can make server-only calls', async (t) => {
   const { address, met } = await listen(t, serverTls());
   const strangers = [ada, { ca, ...filesOf(ours, 'placement') }];
   for (const kind of ['exchange', 'snapshot'] as const) {
@@ -156,15 +156,15 @@ t.test('only servers of the same role speak Raft, and only servers make the call
   t.equal(await callTo(address, store, echoMethod.forServers), 'hello');
 });
 
-t.test('an authority for clients cannot make servers', async (t) => {
-  // The certificate is one of a store, from the authority that vouches for clients only.
+t.test('the client CA cannot issue server certificates', async (t) => {
+  // The store certificate is issued by the CA that is trusted only for clients.
   const { address } = await listen(t, serverTls({ clientCa: filesOf(strange, 'ca').cert }));
   t.equal(await frameTo(address, { ca, ...filesOf(strange, 'user-ada') }), 'hello');
   t.match(await frameTo(address, { ca, ...filesOf(strange, 'store') }), /cannot be issued by the client CA/);
   t.equal(await frameTo(address, store, 'exchange'), 'hello');
 });
 
-t.test('a client believes only a server whose certificate names the address that was dialled', async (t) => {
+t.test('a client accepts only a server whose certificate matches the dialled address', async (t) => {
   const right = await listen(t, serverTls());
   const elsewhere = join(directory, 'elsewhere');
   await cp(ours, elsewhere, { recursive: true });
@@ -187,7 +187,7 @@ t.test('a client believes only a server whose certificate names the address that
   for (const { met } of [wrongName, expired, asServer, plain]) t.same(met, []);
 });
 
-t.test('a server believes only a server with the role that it looks for', async (t) => {
+t.test('a server accepts only a server with the expected role', async (t) => {
   const { address } = await listen(t, serverTls());
   const connected = async (role: 'store' | 'placement'): Promise<string | null> => {
     const channel = dialGrpc(runtime, serverTls().dialling(role))(address);
@@ -198,7 +198,7 @@ t.test('a server believes only a server with the role that it looks for', async 
   t.match(await connected('placement'), /does not have the expected role .skerry:..placement/);
 });
 
-t.test('clients with tokens may come without a certificate where the configuration says so', async (t) => {
+t.test('clients with tokens can connect without a certificate if the configuration allows it', async (t) => {
   const { address, met } = await listen(t, serverTls({ requireCertificate: false }));
   t.equal(await frameTo(address, { ca }), 'hello');
   t.same(met, [{ kind: 'anonymous' }]);
@@ -248,10 +248,10 @@ t.test('a client without a certificate sends only small frames until its token i
   t.same(await heard(ada, [large]), ['4097 bytes'], 'with a certificate');
 });
 
-t.test('handshakes that never end are closed in time, and so is who says nothing after one', async (t) => {
+t.test('incomplete handshakes time out, as do clients that stay silent after the handshake', async (t) => {
   const clock = new VirtualClock();
   const virtual = new VirtualRuntime(clock, 1);
-  // Turns are real, so that a handshake begins.
+  // The event loop is real, so that handshakes start.
   const turning = { ...runtime, nowMs: () => virtual.nowMs(), after: virtual.after.bind(virtual) };
   const listener = new PortListener({ runtime: turning, logger: silentLogger, tls: serverTls().accepting });
   let accepted = 0;
@@ -263,7 +263,7 @@ t.test('handshakes that never end are closed in time, and so is who says nothing
   const address = `127.0.0.1:${listener.port}`;
   t.teardown(() => listener.close());
   const closed: Promise<unknown>[] = [];
-  // A record of 512 bytes begins, and never ends.
+  // The client starts a 512-byte record and never completes it.
   for (const begun of [[], [0x16], [0x16, 3, 1, 2, 0, 1]]) {
     const socket = dialRaw(address);
     closed.push(new Promise((resolve) => socket.once('close', resolve)));
@@ -279,7 +279,7 @@ t.test('handshakes that never end are closed in time, and so is who says nothing
   t.equal(accepted, 0);
 });
 
-t.test('a revoked key counts no more, in no certificate, and its open connections end', async (t) => {
+t.test('a revoked key is rejected in every certificate, and its open connections are closed', async (t) => {
   const revoked = join(directory, 'revoked.pem');
   await writeFile(revoked, '');
   const { address } = await listen(t, serverTls({ revoked }));
@@ -288,17 +288,17 @@ t.test('a revoked key counts no more, in no certificate, and its open connection
     open.listen({ frame: () => undefined, drained: () => undefined, closed: ({ reason }) => resolve(reason) });
   });
   t.equal(await frameTo(address, ada), 'hello');
-  // The same key in a certificate of another time.
+  // Revoke the same key through a certificate with another validity period.
   await appendFile(revoked, await readFile(filesOf(old, 'user-ada').cert));
   t.match(await ended, /closed|ended|reset/i);
   t.match(await frameTo(address, ada), /the key of this certificate was revoked/);
   t.equal(await frameTo(address, store), 'hello', 'others go on');
-  // The other way: a server whose key others have.
+  // In the other direction, a client rejects a server whose key is revoked.
   const wary = { ...ada, revoked: filesOf(ours, 'store').cert };
   t.match(await frameTo(address, wary), /its key was revoked/);
 });
 
-t.test('one handshake begins per turn, and who has waited too long for its own is closed', async (t) => {
+t.test('one handshake starts per event loop iteration, and connections that wait too long are closed', async (t) => {
   const turns: (() => void)[] = [];
   let nowMs = 0;
   const stepped = { ...runtime, nowMs: () => nowMs, nextTurn: (turn: () => void) => void turns.push(turn) };
@@ -329,7 +329,7 @@ t.test('one handshake begins per turn, and who has waited too long for its own i
   t.equal(turns.length, 0);
 });
 
-t.test('metrics are for whoever has a certificate', async (t) => {
+t.test('the metrics port requires a client certificate', async (t) => {
   const server = await startMetricsServer('127.0.0.1:0', new Registry(), silentLogger, serverTls().accepting);
   t.teardown(() => server.close());
   const ask = (sources: TlsSources): Promise<number | undefined> =>

@@ -14,19 +14,19 @@ import { boundCalls } from '../../src/transport/port/http2_sessions.js';
 
 const bytesMax = 1_000;
 
-/** A gRPC message, or its beginning. */
+/** Encodes a complete or truncated gRPC message. */
 function message(length: number, sent = length): Buffer {
   const head = Buffer.alloc(5);
   head.writeUInt32BE(length, 1);
   return Buffer.concat([head, Buffer.alloc(sent)]);
 }
 
-t.test('messages of calls that never end take a bounded part of memory', async (t) => {
+t.test('incomplete gRPC messages use bounded memory', async (t) => {
   const server = createServer();
   const unfinished = new UnfinishedBytes(bytesMax);
   server.on('session', (session) => {
     boundCalls(session, unfinished);
-    // Answers each piece that was not refused.
+    // The server responds to each chunk that was not rejected.
     session.on('stream', (stream: ServerHttp2Stream) => {
       stream.respond();
       stream.on('data', () => void setImmediate().then(() => stream.closed || stream.write('.')));
@@ -50,7 +50,7 @@ t.test('messages of calls that never end take a bounded part of memory', async (
     });
     stream.write(bytes);
     const result = await end;
-    // Node 20 may never return from the end of a call within an event of another one.
+    // Node 20 may hang if a call is closed from within an event of another call.
     await setImmediate();
     return result;
   };

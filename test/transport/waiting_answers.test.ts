@@ -8,7 +8,7 @@ import { boundOpenCalls, boundRequests } from '../../src/transport/port/request_
 const path = '/test/Ask';
 const answer = Buffer.alloc(2_000);
 
-t.test('while clients do not read their answers, others are refused before memory is short', async (t) => {
+t.test('new calls fail before unread responses can exhaust memory', async (t) => {
   const same = (bytes: Buffer): Buffer => bytes;
   const codecs = { requestSerialize: same, requestDeserialize: () => ({}), responseDeserialize: same };
   const method = { path, requestStream: false, responseStream: false, responseSerialize: () => answer, ...codecs };

@@ -5,10 +5,10 @@ import { Permission, type Grant } from '../../../src/gen/skerry/v1/access.js';
 import { SimWorld } from '../../client/support/sim_world.js';
 import { keyspaceName } from '../../sim/workload.js';
 
-/** A permission, the beginning of keys, and the keyspace if it is not the clients'. */
+/** A permission, a key prefix, and a keyspace if it differs from the one that the clients use. */
 export type GrantSpec = readonly [permission: Grant['permission'], prefix?: string | Buffer, keyspace?: string];
 
-/** A whole cluster that wants to know who asks, with its administrator. */
+/** A simulated cluster with authentication enabled, and its administrator. */
 export class GuardedWorld {
   readonly world: SimWorld;
   readonly admin: AdminClient;
@@ -31,7 +31,7 @@ export class GuardedWorld {
     this.adminToken = adminToken;
   }
 
-  /** Makes a user with a role of its own, and a token for it. */
+  /** Creates a user with its own role and a token. */
   async user(
     name: string,
     ...specs: readonly GrantSpec[]
@@ -53,13 +53,13 @@ export class GuardedWorld {
     return world.resolve(admin.createToken(name));
   }
 
-  /** A typed client. */
+  /** Connects a typed client. */
   connect(name: string, token: string): Promise<Kv> {
     const { world } = this;
     return world.resolve(connect({ ...world.options(world.newProcess(), name), token }));
   }
 
-  /** 'ok', or the code of the error. */
+  /** Returns 'ok' or the error code. */
   async outcome(attempt: () => Promise<unknown>): Promise<string> {
     try {
       await this.world.resolve(attempt());

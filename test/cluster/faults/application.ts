@@ -75,7 +75,7 @@ const activities = {
     await lock.release();
   },
   'call placement': () => admin.listStores(),
-  /** New connections meet the faults of the early stages, and are closed in every state. */
+  /** New connections hit the faults during connection setup, and are closed in every state. */
   async 'short-lived client'(): Promise<void> {
     const brief = await library.connect<number>({ ...options, connectTimeoutMs: pick(random, [300, 1_500, 5_000]) });
     const reads = Promise.allSettled([0, 1, 2, 3].map((index) => brief.get([name, 'plain', index])));

@@ -8,7 +8,7 @@ export interface Endpoint {
   readonly dial: string;
 }
 
-/** The place of one process in a faulty network. */
+/** The network location of one process in a faulty network. */
 export interface Host {
   /** The command that starts a process there. */
   readonly launcher: readonly string[];

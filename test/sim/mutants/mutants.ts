@@ -1,6 +1,6 @@
 /**
- * A bug to plant, as a change of one compiled file, which the simulator must find. The product has no switch
- * for it.
+ * A bug that the simulator must detect. It is injected by patching one compiled file, so the product needs no
+ * switch for it.
  */
 export interface SimMutant {
   readonly name: string;
@@ -16,9 +16,9 @@ export interface SimMutant {
     | 'transactions'
     | 'expiry'
     | 'locks';
-  /** Below the folder of compiled files. */
+  /** The path relative to the directory of compiled files. */
   readonly file: string;
-  /** Occurs exactly once in it. */
+  /** The text to replace, which must occur exactly once in the file. */
   readonly find: string;
   readonly replace: string;
   readonly about: string;
@@ -234,7 +234,7 @@ export const simMutants: readonly SimMutant[] = [
     replace: '',
     about: 'a holder writes after a later one',
   },
-  // Bugs that the simulator found, put back.
+  // These mutants reintroduce bugs that the simulator has found.
   {
     name: 'wait-for-a-store-that-is-down',
     area: 'membership',

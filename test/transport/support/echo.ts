@@ -22,7 +22,7 @@ function definitionOf({ path }: RpcMethod<Buffer, Buffer>): GrpcService['definit
 const answer = (call: { request: Buffer }, callback: (error: null, value: Buffer) => void): void =>
   callback(null, call.request);
 
-/** Answers with what it was sent. */
+/** A service that echoes its requests. */
 export const echoService: GrpcService = {
   definition: { echo: definitionOf(echoMethod.any), echoForServers: definitionOf(echoMethod.forServers) },
   implementation: { echo: answer, echoForServers: answer },

@@ -4,8 +4,8 @@ import { silentLogger } from '../../../src/base/logger.js';
 import { startGrpcServer } from '../../../src/transport/port/grpc_server.js';
 
 /**
- * A server that greets each connection with frames. It opens as many files as its parent asks for, and
- * answers how many it could open.
+ * A server that responds on each frame protocol connection. On request from its parent, it opens a number of
+ * files and reports how many it could open.
  */
 const server = await startGrpcServer({
   address: '127.0.0.1:0',

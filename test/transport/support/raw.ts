@@ -24,7 +24,7 @@ export function frame(payload: Buffer, kind: FrameKind = 'data'): Buffer {
   return Buffer.concat([encodeFrameHead(kind, payload.length), payload]);
 }
 
-/** Connects to an address with nothing said yet. */
+/** Connects to an address without sending anything. */
 export function dialRaw(address: string): Socket {
   const target = parseHostPort(address);
   if (target === null) throw new Error(`${address} is not host:port`);
@@ -32,18 +32,18 @@ export function dialRaw(address: string): Socket {
 }
 
 /**
- * One end of a stream that says whatever a test wants, and otherwise only that it lives. Emits 'data' with
- * each frame of data.
+ * One end of a stream that sends only keepalives and the frames that a test writes. It emits 'data' for each
+ * data frame.
  */
 export class RawStream extends EventEmitter {
   readonly socket: Socket;
-  /** How the other end let go. */
+  /** Resolves to how the peer closed the stream. */
   readonly over: Promise<RawEnd>;
   private refusal: string | null = null;
   /** Frames of data that next() has not returned; several may come in one read. */
   private readonly received: Buffer[] = [];
 
-  /** Of a socket that this end's preamble was written to. */
+  /** The local preamble must already have been written to the socket. */
   constructor(socket: Socket) {
     super();
     this.socket = socket;
@@ -99,14 +99,14 @@ export interface RawServer {
   stop(): void;
 }
 
-/** A host whose streams a test plays by hand. */
+/** Starts a host whose streams the test controls directly. */
 export async function startRawServer(
   handlers: Partial<Record<StreamKind, (stream: RawStream) => void>>,
 ): Promise<RawServer> {
   const sockets = new Set<Socket>();
   const server = createServer((socket) => {
     sockets.add(socket);
-    // Which stream it is must be known before the first frame that says that this end lives.
+    // The stream kind must be known before the first keepalive is sent.
     socket.once('data', (first) => {
       const kind = decodePreamble(first.subarray(0, preambleBytes));
       socket.pause();

@@ -28,7 +28,7 @@ export type Event =
     }
   | { readonly type: 'gone'; readonly from: number; readonly gone: GoneNotice };
 
-/** Handlers that write down what they hear, and let a test wait for it. */
+/** Handlers that record events and let a test wait for them. */
 export class Recorder implements TransportHandlers {
   readonly events: Event[] = [];
   onSnapshot: TransportHandlers['snapshot'] = () => Promise.reject(new Error('no snapshots here'));
@@ -70,7 +70,7 @@ export class Recorder implements TransportHandlers {
     return this.events.filter((event) => event.type === type).length;
   }
 
-  /** Waits until `type` was heard `count` times in all. */
+  /** Waits until `count` events of this type have been recorded in total. */
   async until(type: Event['type'], count = 1): Promise<void> {
     await this.untilTrue(() => this.count(type) >= count);
   }
@@ -129,7 +129,7 @@ export async function startHost(options: HostOptions): Promise<Host> {
   return { hostId: options.hostId, address: `127.0.0.1:${server.port}`, transport, server, heard, stop };
 }
 
-/** Tells both hosts of each other and waits until both say that the other is up. */
+/** Gives each host the other's address and waits until both report the connection as up. */
 export async function join(a: Host, b: Host): Promise<void> {
   const upFor = (host: Host, peer: number): Promise<void> =>
     host.heard.untilTrue(() => host.transport.isConnected(peer));
@@ -159,7 +159,7 @@ export function snapshotHead(groupId: number): SnapshotHeadInfo {
   };
 }
 
-/** A source of the given chunks that says whether it was closed. */
+/** A source that yields the given chunks and records whether it was closed. */
 export class ListSource implements SnapshotSource {
   readonly head: SnapshotHeadInfo;
   closes = 0;
@@ -180,7 +180,7 @@ export class ListSource implements SnapshotSource {
   }
 }
 
-/** A sink that keeps what it gets and lets a test wait for its end. */
+/** A sink that records its chunks and lets a test wait until it finishes or aborts. */
 export class ListSink implements SnapshotSink {
   readonly chunks: Buffer[] = [];
   readonly emitter = new EventEmitter();

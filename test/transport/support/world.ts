@@ -25,7 +25,7 @@ export class World {
     this.network = new MemoryNetwork({ runtime: this.runtime, policy });
   }
 
-  /** Starts a host that knows no other. */
+  /** Starts a host without any peers. */
   async lone(hostId: number, incarnation = 1, clusterId = 7, snapshotBytesPerSecond?: number): Promise<Member> {
     const transport = new MemoryTransport({
       hostId,
@@ -42,7 +42,7 @@ export class World {
     return member;
   }
 
-  /** Starts a host and introduces it to those that are there. */
+  /** Starts a host and makes it a peer of all existing hosts. */
   async start(hostId: number, incarnation = 1, clusterId = 7, snapshotBytesPerSecond?: number): Promise<Member> {
     const member = await this.lone(hostId, incarnation, clusterId, snapshotBytesPerSecond);
     const { transport } = member;
