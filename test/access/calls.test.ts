@@ -61,6 +61,7 @@ const calls: Readonly<Record<string, string>> = {
   'Admin.ListSchedules': 'UDDDD+++',
   'Admin.ListOperators': 'UDDDD+++',
   'Admin.CancelOperator': 'UDDDD+++',
+  'Admin.RepairTime': 'UDDDD+++',
   'Admin.VerifyShard': 'UDDDD+++',
   'Admin.WhyShard': 'UDDDD+++',
   'Admin.WhyStore': 'UDDDD+++',

@@ -139,7 +139,7 @@ t.test('a process that has not been added cannot join', async (t) => {
   group.onUnexpected = (error) => (refusal = error.message);
   stranger.boot();
   await group.clock.until(() => refusal !== '', 'it is refused');
-  t.match(refusal, /nobody has added/);
+  t.match(refusal, /has not been added/);
   const admin = await group.admin();
   t.equal(await group.clock.resolve(admin.addMember(stranger.name)), 2);
   t.equal(await group.clock.resolve(admin.addMember(stranger.name)), 2, 'twice is once');
