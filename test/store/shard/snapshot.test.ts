@@ -207,5 +207,5 @@ t.test('a snapshot that is truncated, has trailing data or holds foreign rows is
   await t.rejects(install(Buffer.concat([whole, whole])), SnapshotFormatError);
   await t.rejects(install(packedSnapshot(RowTag.data, [['z', '1']])), /shard 1: .*outside of its range/);
   await t.rejects(install(packedSnapshot(RowTag.session, [['z', '1']])), /outside of its range/);
-  await t.rejects(install(packedSnapshot(7, [['a', '1']])), /unknown kind/);
+  await t.rejects(install(packedSnapshot(7, [['a', '1']])), /unknown tag/);
 });
