@@ -196,6 +196,13 @@ export class PlacementServer {
       this.metrics = await startMetricsServer(config.metricsAddress, registry, logger, this.tls?.accepting);
     }
     this.dashboard = await this.startDashboard(member, handlers);
+    await this.introduceToGroup(member);
+  }
+
+  /** Registers this member's data directory with the other members, and starts voting once enough know it. */
+  private async introduceToGroup(member: PlacementMember): Promise<void> {
+    const { logger, fatal } = this.options;
+    const { memberId, members, transportId, directories } = member.options;
     const others = othersOf(members, memberId);
     const ask: Introduction['ask'] = (id, request) =>
       this.lines.unary(id, MembersService.meet, request, introductionMs);

@@ -153,7 +153,10 @@ export class KvReads {
     };
     const finish: ShardRead['finish'] = (found, timeUs) => {
       // A repair has set the time back during the read, so the rows may not match the time.
-      if (call.machine.timeUs < timeUs) return this.batcher.run(read);
+      if (call.machine.timeUs < timeUs) {
+        this.batcher.run(read);
+        return undefined;
+      }
       return answer(found, new ExpiryFilter(timeUs, leaderTimeMs), again);
     };
     const read = { call, engineKeys, finish };

@@ -162,6 +162,7 @@ export class ScriptedStore {
         return;
       case 'destroyReplica':
       case 'dropKeyspace':
+      case 'repairTime':
       case undefined:
         return;
     }

@@ -66,7 +66,7 @@ for (const errorMs of [hourMs, -hourMs, 2 * yearMs]) {
     t.ok(await has(kv, 'a/session'));
     const updated = await kv.update('c', () => 1, { expireIn: 5_000 });
     t.equal(updated.expiresAt, (await kv.get('c')).expiresAt);
-    await client.close();
+    client.close();
   });
 }
 
@@ -139,7 +139,7 @@ for (const withRestart of [false, true]) {
     t.ok((await kv.set('a/next', 1)) > before, 'revisions do not decrease');
     t.match(await client.write({ mutations: [atPoint] }), { ok: true });
     t.ok(await client.exists('a/redis'));
-    await client.close();
+    client.close();
     await world.pass(25_000);
     t.notOk(await has(kv, 'a/late'), 'an entry from the wrong time keeps its remaining lifetime');
   });
