@@ -80,7 +80,7 @@ void t.test('without nxtedition, servers select harper and keep it', async (t) =
     assertRefused(t, serversOf(cluster), packageRoot, /belongs to the RocksDB binding "harper".*is not installed/),
   );
   await t.test(`${release} refuses the member's directory`, requiresRelease(release), async (t) => {
-    const message = /not a placement member identity file that this version can read/;
+    const message = /not the identity of a placement member of this version/;
     await assertRefused(t, cluster.placements, await buildRelease(release), message);
   });
   t.equal(await valueAfterRestart(cluster, packageRoot), 'kept');

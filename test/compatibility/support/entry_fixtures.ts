@@ -172,7 +172,10 @@ export const entryFixtures: readonly Fixture[] = [
       const kv = await user.kv('ordered');
       await writeRows(kv);
       for (const i of [600, 200]) {
+        const { length } = await listShards(user, 'ordered');
         await user.command.text(`shard split ${await shardIdAt(user, 'ordered', 0)} --at ${rowKey(i)}`);
+        // The new shard is listed only after its leader has reported it.
+        for (let polls = 0; polls < 100; polls++) if ((await listShards(user, 'ordered')).length > length) break;
       }
       const [, middle, last] = (await listShards(user, 'ordered')).map(({ shardId }) => String(shardId));
       await user.command.text(['shard', 'merge', must(last, 'a shard'), '--into', must(middle, 'a shard')]);
