@@ -1,9 +1,10 @@
+import { replicaOn } from '../../src/base/shard_rules.js';
 import { type Replica, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { chooseSuccessor } from '../planning/choose_target.js';
 import type { ShardRecord } from '../state/state_records.js';
 import type { StoreLoads } from '../view/store_loads.js';
-import { replicaOn, type Step } from './step.js';
+import type { Step } from './step.js';
 
 /** Builds the steps of the changes that checkers, schedulers and administrators request. */
 

@@ -1,3 +1,4 @@
+import { isJointShard, replicaOn, unmetMergePrecondition } from '../../src/base/shard_rules.js';
 import { type Replica, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
@@ -74,14 +75,6 @@ export function isKnownStep({ kind }: Pick<Step, 'kind'>): boolean {
 
 function storeList(storeIds: readonly number[]): string {
   return storeIds.length === 0 ? 'none' : `store ${storeIds.join(', ')}`;
-}
-
-export function isJointShard(shard: ShardRecord): boolean {
-  return shard.replicas.some((r) => r.role !== ReplicaRole.VOTER && r.role !== ReplicaRole.LEARNER);
-}
-
-export function replicaOn(shard: ShardRecord, storeId: number): Replica | undefined {
-  return shard.replicas.find((r) => r.storeId === storeId);
 }
 
 /** Returns the shard's highest replica id, or 0 without a shard. Later replicas have higher ids (INV-43). */
@@ -232,18 +225,18 @@ function mergeShards(
 
 /** Returns why two shards cannot be merged in their current state, or null if they can. */
 export function mergeObstacle(shard: ShardRecord, target: ShardRecord): string | null {
-  const meets = (a: ShardRecord, b: ShardRecord): boolean => a.endKey.length > 0 && a.endKey.equals(b.startKey);
-  const { keyspaceId, shardId } = target;
-  if (shard.keyspaceId !== keyspaceId || shard.shardId === shardId || !(meets(shard, target) || meets(target, shard))) {
-    return `shard ${shardId} is not a neighbour of shard ${shard.shardId}`;
+  switch (unmetMergePrecondition(shard, target)) {
+    case 'notMerging':
+      return `shard ${(target.merge?.into === undefined ? shard : target).shardId} is already being merged`;
+    case 'neighbours':
+      return `shard ${target.shardId} is not a neighbour of shard ${shard.shardId}`;
+    case 'onlyVoters':
+      return 'a replica is not a voter';
+    case 'sameStores':
+      return 'the replicas are not on the same stores';
+    case null:
+      return null;
   }
-  if (target.merge?.into !== undefined) return `shard ${shardId} is being merged itself`;
-  const all = [...shard.replicas, ...target.replicas];
-  if (all.some((r) => r.role !== ReplicaRole.VOTER)) return 'a replica is not a voter';
-  const aligned =
-    shard.replicas.length === target.replicas.length &&
-    shard.replicas.every((r) => replicaOn(target, r.storeId) !== undefined);
-  return aligned ? null : 'the replicas are not on the same stores';
 }
 
 function transferTo({ shardId }: ShardRecord, successor: Replica): StepState {

@@ -6,6 +6,7 @@ import {
   type TypedError,
   undetermined,
 } from '../../src/base/wire_errors.js';
+import { isJointShard } from '../../src/base/shard_rules.js';
 import { EngineError, isDamage } from '../../src/engine/engine.js';
 import { type AdminCommand, ConfChangeContext } from '../../src/gen/skerry/v1/kv.js';
 import { type Shard, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
@@ -22,7 +23,7 @@ import type {
 } from '../../src/gen/skerry/v1/placement.js';
 import type { Group, ProposalOutcome } from '../../src/multiraft/host.js';
 import { type ConfChange, ConfChangeTransition, ConfChangeType } from '../../src/raft/confchange/conf_change.js';
-import { acceptableChange, epochOf, isJointShard, sameEpoch } from '../shard/descriptor.js';
+import { acceptableChange, epochOf, sameEpoch } from '../shard/descriptor.js';
 import { pendingEntries } from '../limits.js';
 import { type MergeRefusal, mergeRefusal } from '../shard/merge_rules.js';
 import type { MergeDriver } from '../replicas/merge_driver.js';

@@ -1,8 +1,9 @@
+import { replicaOn } from '../../src/base/shard_rules.js';
 import type { AdminCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { MergingInto } from '../../src/gen/skerry/v1/meta.js';
 import { chooseTransferTarget, type Group } from '../../src/multiraft/host.js';
 import type { MultiRaft } from '../../src/multiraft/multiraft.js';
-import { replicaOn, sameEpoch } from '../shard/descriptor.js';
+import { sameEpoch } from '../shard/descriptor.js';
 import { mergeBlindMs, mergeRollbackAfterMs } from '../limits.js';
 import { findMergeOutcome } from '../shard/merge_rules.js';
 import { proposeAdmin } from '../shard/own_proposals.js';

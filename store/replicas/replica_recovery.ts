@@ -1,5 +1,6 @@
 import { sleep } from '../../src/base/runtime.js';
 import { type TypedError, failedPrecondition, shardNotFound } from '../../src/base/wire_errors.js';
+import { replicaOn } from '../../src/base/shard_rules.js';
 import { replicaKey } from '../../src/engine/keys.js';
 import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
 import { type Epoch, type Shard, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
@@ -8,7 +9,7 @@ import type { MultiRaft } from '../../src/multiraft/multiraft.js';
 import { ConfChangeType, decodeConfChange } from '../../src/raft/confchange/conf_change.js';
 import { EntryType } from '../../src/raft/message.js';
 import type { GroupLog } from '../../src/raftlog/segmented_group.js';
-import { epochOf, replicaOn } from '../shard/descriptor.js';
+import { epochOf } from '../shard/descriptor.js';
 import { forceApplyMs, pollMs, suffixBytesMax, surveyPartMax } from '../limits.js';
 import { encodeReplicaRecord } from '../shard/replica_records.js';
 import type { Replicas } from './replicas.js';

@@ -1,6 +1,7 @@
 import pLimit from 'p-limit';
 import { rangesOverlap } from '../../src/base/encoded_key.js';
 import { failedPrecondition, type TypedError } from '../../src/base/wire_errors.js';
+import { replicaOn } from '../../src/base/shard_rules.js';
 import type { Engine } from '../../src/engine/engine.js';
 import { replicaKey } from '../../src/engine/keys.js';
 import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
@@ -11,7 +12,7 @@ import { ReplicaDataLostError } from '../../src/multiraft/replica/prepare_log.js
 import { type Message, MsgType } from '../../src/raft/message.js';
 import type { SnapshotHeadInfo } from '../../src/transport/transport.js';
 import type { ChecksumRequest } from '../shard/checksums.js';
-import { confStateOf, epochOf, replicaOn } from '../shard/descriptor.js';
+import { confStateOf, epochOf } from '../shard/descriptor.js';
 import {
   destroyedTooEarlyMs,
   mergedShardsMax,

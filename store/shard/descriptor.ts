@@ -1,3 +1,4 @@
+import { isJointShard } from '../../src/base/shard_rules.js';
 import { type Epoch, type Replica, ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { type ConfChange, ConfChangeTransition, ConfChangeType } from '../../src/raft/confchange/conf_change.js';
 import type { ConfState } from '../../src/raft/message.js';
@@ -14,11 +15,6 @@ export function epochOf(shard: Shard): Epoch {
 
 export function sameEpoch(a: Epoch | undefined, b: Epoch | undefined): boolean {
   return (a?.confVer ?? 0) === (b?.confVer ?? 0) && (a?.version ?? 0) === (b?.version ?? 0);
-}
-
-/** True while the shard is between entering and leaving a joint configuration. */
-export function isJointShard(shard: Shard): boolean {
-  return shard.replicas.some((r) => r.role !== ReplicaRole.VOTER && r.role !== ReplicaRole.LEARNER);
 }
 
 const noIds: readonly number[] = [];
@@ -81,8 +77,4 @@ export function acceptableChange(shard: Shard, change: ConfChange): boolean {
     const isVoter = shard.replicas.some((r) => r.replicaId === replicaId && r.role === ReplicaRole.VOTER);
     return isVoter !== (type === ConfChangeType.AddNode);
   });
-}
-
-export function replicaOn(shard: Shard, storeId: number): Replica | undefined {
-  return shard.replicas.find((r) => r.storeId === storeId);
 }

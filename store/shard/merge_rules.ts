@@ -1,5 +1,6 @@
+import { isLeftNeighbour, type MergePrecondition, unmetMergePrecondition } from '../../src/base/shard_rules.js';
 import type { CommitMergeCommand, PrepareMergeCommand } from '../../src/gen/skerry/v1/kv.js';
-import { type MergedShard, type MergingInto, ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { MergedShard, MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import { epochOf, sameEpoch } from './descriptor.js';
 import { mergedShardsMax } from '../limits.js';
 
@@ -72,11 +73,17 @@ export function prepareMerge(
   return { ...nextVersion(shard), merge: { into, merged: [...mergedOf(shard)] } };
 }
 
+const refusals: Readonly<Record<MergePrecondition, MergeRefusal>> = {
+  notMerging: 'merging',
+  neighbours: 'notNeighbours',
+  onlyVoters: 'notAligned',
+  sameStores: 'notAligned',
+};
+
 /** Returns the reason why two shards cannot be merged, or null. */
 export function mergeRefusal(source: Shard, target: Shard): MergeRefusal | null {
-  if (source.merge?.into !== undefined || target.merge?.into !== undefined) return 'merging';
-  if (!areNeighbours(source, target)) return 'notNeighbours';
-  return areAligned(source, target) ? null : 'notAligned';
+  const unmet = unmetMergePrecondition(source, target);
+  return unmet === null ? null : refusals[unmet];
 }
 
 /** Returns the descriptor of a target after it absorbs a prepared source. */
@@ -90,7 +97,7 @@ export function commitMerge(
   if (refusal !== null) return refusal;
   const { confVer, version: own } = epochOf(target);
   const version = Math.max(own, epochOf(source).version) + 1;
-  const below = isBelow(source, target);
+  const below = isLeftNeighbour(source, target);
   const merged = [...mergedOf(source), ...mergedOf(target), { shardId: source.shardId, version }];
   const shard: Shard = {
     ...target,
@@ -135,24 +142,6 @@ export function mergedOf(shard: Shard): readonly MergedShard[] {
 
 export function hasMerged(shard: Shard, sourceId: number): boolean {
   return mergedOf(shard).some(({ shardId }) => shardId === sourceId);
-}
-
-/** The source ends where the target begins. */
-export function isBelow(source: Shard, target: Shard): boolean {
-  return source.endKey.length > 0 && Buffer.compare(source.endKey, target.startKey) === 0;
-}
-
-function areNeighbours(a: Shard, b: Shard): boolean {
-  if (a.keyspaceId !== b.keyspaceId || a.shardId === b.shardId) return false;
-  return isBelow(a, b) || isBelow(b, a);
-}
-
-/** Both have replicas on the same stores, all of them voters. */
-function areAligned(a: Shard, b: Shard): boolean {
-  if (a.replicas.length !== b.replicas.length) return false;
-  const stores = new Set(b.replicas.map((r) => r.storeId));
-  const isVoter = ({ role }: Shard['replicas'][number]): boolean => role === ReplicaRole.VOTER;
-  return a.replicas.every((r) => isVoter(r) && stores.has(r.storeId)) && b.replicas.every(isVoter);
 }
 
 /** A new epoch: versions only grow (INV-42). */

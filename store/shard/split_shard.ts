@@ -1,12 +1,13 @@
 import { inRange, partitioningHash, tokenBytes } from '../../src/base/encoded_key.js';
 import { scanBytesMax } from '../../src/base/limits.js';
+import { isJointShard } from '../../src/base/shard_rules.js';
 import type { Engine } from '../../src/engine/engine.js';
 import { dataRange, encodedKeyOf } from '../../src/engine/keys.js';
 import { nextStart } from '../../src/engine/packed_rows.js';
 import type { SplitCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { pageRowsMax, splitSamplesMax } from '../limits.js';
-import { epochOf, isJointShard, sameEpoch } from './descriptor.js';
+import { epochOf, sameEpoch } from './descriptor.js';
 import type { WriteOutcome } from './write_outcome.js';
 
 /**

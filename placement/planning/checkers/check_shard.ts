@@ -1,3 +1,4 @@
+import { isJointShard } from '../../../src/base/shard_rules.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { PlanningContext } from '../planning_context.js';
 import { blocked, type Checker, type CheckResult, repair, sound } from './check_result.js';
@@ -6,7 +7,6 @@ import { checkLearnerRules, checkLearners } from './learner_checker.js';
 import { checkMerge } from './merge_checker.js';
 import { checkReplicas } from './replica_checker.js';
 import { checkSplit } from './split_checker.js';
-import { isJointShard } from '../../operators/step.js';
 
 /**
  * The checkers in order of priority. Learners are checked before voters, because an orphaned learner may

@@ -1,6 +1,6 @@
+import { replicaOn } from '../../../src/base/shard_rules.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import type { ShardStatus } from '../../view/cluster_view.js';
-import { replicaOn } from '../../operators/step.js';
 import type { BlockingReason } from '../blocking_reason.js';
 import { growingRestMs, type ShardSizes } from '../planning_settings.js';
 import type { ShardRecord } from '../../state/state_records.js';

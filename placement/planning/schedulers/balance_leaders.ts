@@ -1,9 +1,9 @@
+import { isJointShard } from '../../../src/base/shard_rules.js';
 import { leadersComparedMax } from '../../limits.js';
 import { leaderScore, leadersOf, findLowestScore, rankSuccessors } from '../choose_target.js';
 import type { BlockingReason } from '../blocking_reason.js';
 import { clusterTransfersReached, reached } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
-import { isJointShard } from '../../operators/step.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { StoreLoad } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';

@@ -1,3 +1,4 @@
+import { replicaOn } from '../../../src/base/shard_rules.js';
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { replicaScore, shardUse, useOf, voterHolders, holders } from '../choose_target.js';
 import type { BlockingReason, RejectionKind } from '../blocking_reason.js';
@@ -5,7 +6,6 @@ import { isApart } from '../isolation.js';
 import { clusterMovesReached, limitReached, reached } from '../move_limits.js';
 import { computePlanEffect, type OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
-import { replicaOn } from '../../operators/step.js';
 import { computeRuleFit, setback } from '../rules/fit.js';
 import { hasLabels } from '../rules/placement_rules.js';
 import type { ShardRecord } from '../../state/state_records.js';

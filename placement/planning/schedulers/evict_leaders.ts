@@ -1,9 +1,9 @@
+import { isJointShard } from '../../../src/base/shard_rules.js';
 import { chooseSuccessor } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
 import { operatorsPerRoundMax } from '../../limits.js';
 import { limitReached } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
-import { isJointShard } from '../../operators/step.js';
 import type { StoreRecord } from '../../state/state_records.js';
 import { addInFlight } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';

@@ -1,7 +1,7 @@
+import { isJointShard } from '../../../src/base/shard_rules.js';
 import { hotStoreWorkMin, hotTolerance } from '../../limits.js';
 import { limitReached } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
-import { isJointShard } from '../../operators/step.js';
 import type { StoreLoad } from '../../view/store_loads.js';
 import { rankSuccessors } from '../choose_target.js';
 import type { PlanningContext } from '../planning_context.js';

@@ -1,3 +1,4 @@
+import { replicaOn } from '../../../src/base/shard_rules.js';
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { replicaScore, shardUse, useOf } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
@@ -5,7 +6,6 @@ import { scatterTolerance } from '../../limits.js';
 import { limitReached } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
-import { replicaOn } from '../../operators/step.js';
 import type { KeyspaceRecord, ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
 import { movableObstacle, placeRejection } from './balance_replicas.js';
