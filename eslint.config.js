@@ -3,7 +3,12 @@ import tseslint from 'typescript-eslint';
 
 const pureFolders = ['src/base', 'src/raft', 'src/wire', 'placement/state', 'placement/planning'];
 /** Files in pure directories that are exempt, because they are the boundary to the environment. */
-const boundaryFiles = ['src/base/node_runtime.ts', 'src/base/real_time.ts', 'src/dashboard/vendor/*.d.ts'];
+const boundaryFiles = [
+  'src/base/node_runtime.ts',
+  'src/base/package_root.ts',
+  'src/base/real_time.ts',
+  'src/dashboard/vendor/*.d.ts',
+];
 
 const noIo = [
   {
@@ -179,7 +184,10 @@ export default tseslint.config(
     '^@grpc/',
     ...up('raft', 'raftlog', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement'),
   ]),
-  wall('src/transport', [...native, ...up('raftlog', 'engine', 'multiraft', 'client', 'cli', 'store', 'placement')]),
+  wall('src/transport', [
+    ...native,
+    ...up('raftlog', 'engine', 'multiraft', 'config', 'client', 'cli', 'store', 'placement'),
+  ]),
   wall('src/multiraft', ['^@grpc/', ...native, ...up('client', 'cli', 'store', 'placement')]),
   wall('src/client', [
     '^@grpc/',

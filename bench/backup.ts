@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { packageRoot } from '../src/config/package_root.js';
+import { packageRoot } from '../src/base/package_root.js';
 import { BenchCluster, keyspace } from './support/bench_cluster.js';
 import { figuresOf, keepRate, repeat } from './support/drive.js';
 import { workload } from './support/workload.js';

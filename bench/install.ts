@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { packageRoot } from '../src/config/package_root.js';
+import { packageRoot } from '../src/base/package_root.js';
 import type { startedCluster } from './support/parts/test_cluster_process.js';
 import { workload } from './support/workload.js';
 

@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { format, resolveConfig } from 'prettier';
-import { packageRoot } from '../src/config/package_root.js';
+import { packageRoot } from '../src/base/package_root.js';
 import { pageLinesMax } from './support/limits.js';
 import { readOptions, UsageError } from './support/workload.js';
 import { fillPage, result, type Result } from './support/page.js';

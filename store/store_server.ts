@@ -10,7 +10,7 @@ import { NodeDisk } from '../src/raftlog/node_disk.js';
 import { openRaftLog, type RaftLog } from '../src/raftlog/raft_log.js';
 import { openEngine, selectBinding } from '../src/engine/open_engine.js';
 import { forgetLostRows, readLostRows } from '../src/engine/rocksdb/rebuild.js';
-import { packageVersion } from '../src/config/package_root.js';
+import { packageVersion } from '../src/base/package_root.js';
 import type { OwnProcess } from '../src/config/run_server.js';
 import { requireName, tlsOfServer, type TlsOfServer } from '../src/config/tls_settings.js';
 import { dialGrpc } from '../src/rpc/grpc_channel.js';

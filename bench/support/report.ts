@@ -3,7 +3,7 @@ import { dirname } from 'node:path';
 import { loadavg } from 'node:os';
 import { machineShape } from './process_meters.js';
 import { execFileSync } from 'node:child_process';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 
 /** The measurements of one run, by name. The last word of a name is its unit. */
 export type Figures = Readonly<Record<string, number>>;

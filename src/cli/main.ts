@@ -12,7 +12,7 @@ import { operatorCommand } from './commands/operator_command.js';
 import { metaCommand } from './commands/meta_command.js';
 import { lockCommand } from './commands/lock_command.js';
 import { message, printAs } from './output.js';
-import { packageVersion } from '../config/package_root.js';
+import { packageVersion } from '../base/package_root.js';
 import { placementCommand } from './commands/placement_command.js';
 import { playgroundCommand } from './playground/command.js';
 import { recoverCommand } from './commands/recover_command.js';

@@ -10,7 +10,7 @@ import { messageOf } from '../base/thrown.js';
 import { EngineError } from '../engine/engine.js';
 import { AddressInUseError, BindError } from '../transport/port/host_port.js';
 import { addConfigFlags, loadConfig } from './load_config.js';
-import { packageVersion } from './package_root.js';
+import { packageVersion } from '../base/package_root.js';
 import { writeReadyFile } from './ready_file.js';
 
 /** The process exits after this time even if graceful shutdown has not finished. */

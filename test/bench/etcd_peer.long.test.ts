@@ -7,7 +7,7 @@ import { compareTargets } from '../../bench/support/peers/key_value.js';
 import { keyValueOptions, type Target, type WatchedTarget } from '../../bench/support/peers/target.js';
 import { etcdOnPath, startEtcdTarget } from '../../bench/support/peers/etcd_target.js';
 import { readOptions, UsageError, workload } from '../../bench/support/workload.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 
 // This timeout only guards against hangs. Processes start slowly on a busy machine.
 t.setTimeout(280_000);

@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t from 'tap';
 import { startRevisionTarget } from '../../bench/support/peers/revision_target.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 
 // This timeout only guards against hangs. Processes start slowly on a busy machine.
 t.setTimeout(280_000);

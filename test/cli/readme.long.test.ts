@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { startLocalCluster } from '../../src/cli/playground/local_cluster.js';
 import { placementPort } from '../../src/cli/playground/limits.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { blocks } from '../support/pages.js';
 import { type Ended, ended } from './support/run_skerry.js';
 

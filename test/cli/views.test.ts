@@ -9,7 +9,7 @@ import { bytesForPeople, nameOfValue, printable, table } from '../../src/cli/out
 import { rangeText, shardView } from '../../src/cli/commands/shard_view.js';
 import { SkerryError } from '../../src/client/index.js';
 import { verifyColumns, verifyView } from '../../src/cli/commands/shard_verify.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import {
   GetClusterStatusResponse,
   ReplicaCheckState,

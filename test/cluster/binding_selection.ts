@@ -7,7 +7,7 @@ import { versionHoldKey } from '../../src/base/cluster_version.js';
 import type { LocalCluster } from '../../src/cli/playground/local_cluster.js';
 import type { ServerProcess } from '../../src/cli/playground/server_process.js';
 import { connect } from '../../src/client/index.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { buildRelease, requiresRelease } from '../compatibility/support/releases.js';
 import { hidingPackages } from '../engine/hiding_packages.js';

@@ -6,7 +6,7 @@ import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
 import { parse } from 'yaml';
 import { filesOf, writeCertificates } from '../../src/cli/certificates.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { eventually } from './support.js';
 

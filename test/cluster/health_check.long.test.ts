@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import type { LocalClusterOptions } from '../../src/cli/playground/local_cluster.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { clusterFor } from './support.js';
 
 t.setTimeout(300_000);

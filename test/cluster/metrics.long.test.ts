@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { get } from 'node:http';
 import t from 'tap';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { clusterFor, eventually } from './support.js';
 

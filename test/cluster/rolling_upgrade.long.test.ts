@@ -2,7 +2,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { supportedVersions } from '../../src/base/cluster_version.js';
 import { connect } from '../../src/client/index.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { buildRelease, importEntry, requiresRelease } from '../compatibility/support/releases.js';
 import { UpgradeSteps } from '../compatibility/support/upgrade.js';
 import { clusterFor, eventually } from './support.js';

@@ -6,7 +6,7 @@ import { freePorts } from '../../src/cli/playground/free_ports.js';
 import type { LocalCluster } from '../../src/cli/playground/local_cluster.js';
 import { ServerProcess } from '../../src/cli/playground/server_process.js';
 import { connect } from '../../src/client/index.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { clusterFor } from '../cluster/support.js';
 import { collect } from './support/command.js';
 import { buildRelease, requiresRelease } from './support/releases.js';

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import t from 'tap';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { listExports, listTypes } from './support/library_surface.js';
 import { listAlerts, listCommands, listOutputs, listSettings } from './support/program_surface.js';
 import { buildRelease, readManifest, type Release, releases, requiresRelease } from './support/releases.js';

@@ -3,7 +3,7 @@ import { Client, credentials } from '@grpc/grpc-js';
 import t from 'tap';
 import { ownerOf } from '../../src/access/session_owner.js';
 import { SkerryClient } from '../../src/client/index.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import type { RpcMethod } from '../../src/rpc/channel.js';
 import { clusterFor } from '../cluster/support.js';

@@ -5,7 +5,7 @@ import t from 'tap';
 import { exitCodes } from '../../src/base/exit_codes.js';
 import { freePorts } from '../../src/cli/playground/free_ports.js';
 import { AdminClient } from '../../src/client/index.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { ended } from '../cli/support/run_skerry.js';
 
 // The timeout only detects hangs. It is generous because the machine may be busy.

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import t from 'tap';
 import { startLocalCluster } from '../../src/cli/playground/local_cluster.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { Projects } from '../packages/projects.js';
 
 /** Runs a program with the real Deno, installed from npm, against a cluster of real stores. */

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { parseAllDocuments } from 'yaml';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 
 const skipWithout = (tool: string): string | false =>
   spawnSync(tool, ['--help']).error === undefined ? false : `there is no ${tool} on the PATH`;

@@ -1,6 +1,6 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { runFile, withHarper } from '../support/harper_runs.js';
 
 // The other files of the engine suite do not open a production binding.

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { exitCodes } from '../../src/base/exit_codes.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { engineSelectionSchema, selectBinding } from '../../src/engine/open_engine.js';
 import { type BindingName, describeLoadFailure, loadBinding } from '../../src/engine/rocksdb/load_binding.js';
 import { hidingPackages } from './hiding_packages.js';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { clusterFor } from '../cluster/support.js';
 import { Projects } from './projects.js';
 import { checkExamples, connectExample, testingExample, writeExamples } from './readme_programs.js';

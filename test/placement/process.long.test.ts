@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t from 'tap';
 import { exitCodes } from '../../src/base/exit_codes.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 
 // This timeout only guards against hangs. It is generous because the machine may be busy.
 t.setTimeout(280_000);

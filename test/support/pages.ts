@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 
 /** Returns the code blocks of one language in a documentation page. */
 export function blocks(page: string, language: string): string[] {

@@ -35,7 +35,12 @@ const forbiddenImports: Readonly<Record<string, readonly string[]>> = {
   'src/rpc': ['@grpc/grpc-js', '../transport/transport.js', '../client/errors.js'],
   'src/raftlog': ['@grpc/grpc-js', '../engine/engine.js', '../multiraft/host.js'],
   'src/engine': ['@grpc/grpc-js', '../raftlog/raft_log.js', '../../store/store.js'],
-  'src/transport': ['@nxtedition/rocksdb', '../multiraft/host.js', '../../placement/limits.js'],
+  'src/transport': [
+    '@nxtedition/rocksdb',
+    '../multiraft/host.js',
+    '../config/run_server.js',
+    '../../placement/limits.js',
+  ],
   'src/multiraft': ['@nxtedition/rocksdb', '@grpc/grpc-js', '../../store/store.js'],
   'src/client': ['@grpc/grpc-js', '../raft/core.js', '../../store/store.js'],
   'src/testing': ['rocksdb'],

@@ -5,7 +5,7 @@ import t from 'tap';
 import { newToken } from '../../src/access/token.js';
 import { redactSecrets } from '../../src/base/redact.js';
 import { connect, type ConnectOptions } from '../../src/client/index.js';
-import { packageRoot } from '../../src/config/package_root.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { redisFor } from '../redis/support.js';
 
 const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });

@@ -20,7 +20,7 @@ import { frameBytesMax } from '../../base/limits.js';
 import { silentLogger } from '../../base/logger.js';
 import { nodeRuntime } from '../../base/node_runtime.js';
 import type { Runtime } from '../../base/runtime.js';
-import { packageRoot } from '../../config/package_root.js';
+import { packageRoot } from '../../base/package_root.js';
 import {
   concurrentStreamsMax,
   serverCloseGraceMs,

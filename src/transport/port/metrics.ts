@@ -9,7 +9,7 @@ import {
 } from 'prom-client';
 import type { BucketCounts } from '../../base/bucket_counts.js';
 import type { Logger } from '../../base/logger.js';
-import { packageVersion } from '../../config/package_root.js';
+import { packageVersion } from '../../base/package_root.js';
 import { metricsConnectionsMax } from '../limits.js';
 import { startHttpServer } from './http_server.js';
 import type { SocketServer } from './socket_server.js';

@@ -1,5 +1,5 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
-import { packageRoot } from '../../../src/config/package_root.js';
+import { packageRoot } from '../../../src/base/package_root.js';
 
 export interface Ended {
   readonly code: number | null;

@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { filesOf, writeCertificates } from '../../../src/cli/certificates.js';
-import { packageRoot } from '../../../src/config/package_root.js';
+import { packageRoot } from '../../../src/base/package_root.js';
 import type { Endpoint, FaultyNetwork, Host } from './network.js';
 import { openSockets } from './open_sockets.js';
 import { hangMs, TestProcess } from './test_process.js';

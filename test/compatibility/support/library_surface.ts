@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import ts from 'typescript';
 import { must } from '../../../src/base/assert.js';
-import { packageRoot } from '../../../src/config/package_root.js';
+import { packageRoot } from '../../../src/base/package_root.js';
 import { importEntry, readManifest } from './releases.js';
 
 /** The surface of the library at `root`, as one line for each thing that a program can depend on. */

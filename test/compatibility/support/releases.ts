@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import type * as Skerry from '../../../src/client/index.js';
-import { packageRoot } from '../../../src/config/package_root.js';
+import { packageRoot } from '../../../src/base/package_root.js';
 
 /**
  * Builds releases from the git history, for the tests that run them beside the current code.

@@ -1,6 +1,6 @@
 import type { LocalCluster } from '../../../src/cli/playground/local_cluster.js';
 import type { ServerProcess } from '../../../src/cli/playground/server_process.js';
-import { packageRoot } from '../../../src/config/package_root.js';
+import { packageRoot } from '../../../src/base/package_root.js';
 import { eventually } from '../../cluster/support.js';
 import { SkerryCommand } from './command.js';
 
