@@ -215,7 +215,8 @@ export default tseslint.config(
   ...['placement/state', 'placement/planning'].map((folder) =>
     wall(folder, up('client', 'cli', 'store', 'clock', 'group', 'leader', 'members', 'services')),
   ),
-  wall('src/testing', native),
+  wall('src/local_cluster', [...native, ...up('raft', 'raftlog', 'engine', 'multiraft', 'cli', 'store', 'placement')]),
+  wall('src/testing', [...native, ...up('cli')]),
   // Browsers load the dashboard without bundling, so it may import only its own files and vendor/.
   wall('src/dashboard', ['^[^.]', '^\\.\\.'], ['src/dashboard/**/*.{ts,tsx}']),
   {

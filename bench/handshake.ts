@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { nodeRuntime } from '../src/base/node_runtime.js';
-import { filesOf, loopbackNames, writeCertificates } from '../src/cli/certificates.js';
+import { filesOf, loopbackNames, writeCertificates } from '../src/local_cluster/certificates.js';
 import { TlsDialler } from '../src/tls/tls_dialler.js';
 import { TlsFiles } from '../src/tls/tls_files.js';
 import { dial } from '../src/transport/port/host_port.js';

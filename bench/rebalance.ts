@@ -4,7 +4,7 @@ import { keepRate, measureLoad } from './support/drive.js';
 import { placementRestMs, rebalanceMsMax, writableMsMax } from './support/limits.js';
 import { type OptionsOf, workload } from './support/workload.js';
 import { keyPerShard } from './support/shard_keys.js';
-import type { LocalCluster } from '../src/cli/playground/local_cluster.js';
+import type { LocalCluster } from '../src/local_cluster/local_cluster.js';
 import { scrape } from './support/prometheus_text.js';
 import { ReplicaRole, StoreState } from '../src/gen/skerry/v1/meta.js';
 

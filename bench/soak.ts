@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { Prng } from '../src/base/prng.js';
-import type { ServerProcess } from '../src/cli/playground/server_process.js';
+import type { ServerProcess } from '../src/local_cluster/server_process.js';
 import { BenchCluster, pause } from './support/bench_cluster.js';
 import { changeAgainAndAgain } from './support/changes.js';
 import { figuresOf, keepOutstanding, keepRate } from './support/drive.js';

@@ -1,5 +1,5 @@
-import { type LocalCluster, startLocalCluster } from '../../src/cli/playground/local_cluster.js';
-import type { ServerProcess } from '../../src/cli/playground/server_process.js';
+import { type LocalCluster, startLocalCluster } from '../../src/local_cluster/local_cluster.js';
+import type { ServerProcess } from '../../src/local_cluster/server_process.js';
 import { type CreateKeyspaceOptions, SkerryClient } from '../../src/client/index.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { TlsFiles } from '../../src/tls/tls_files.js';

@@ -1,5 +1,5 @@
-import { type LocalCluster, startLocalCluster } from '../cli/playground/local_cluster.js';
-import type { ServerProcess } from '../cli/playground/server_process.js';
+import { type LocalCluster, startLocalCluster } from '../local_cluster/local_cluster.js';
+import type { ServerProcess } from '../local_cluster/server_process.js';
 import { AdminClient, type ConnectOptions, type CreateKeyspaceOptions } from '../client/index.js';
 import { validatePositiveInteger } from '../client/arguments.js';
 import { Cluster, type ClusterStore } from './cluster.js';

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { openTarget } from '../../src/backup/open_target.js';
-import { freePorts } from '../../src/cli/playground/free_ports.js';
+import { freePorts } from '../../src/local_cluster/free_ports.js';
 import { eventually } from '../cluster/support.js';
 
 /** `rclone serve s3` (rclone 1.65 or later) is an S3 server that keeps objects as files. */

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import type { AuditEntry } from '../../placement/audit_log.js';
-import { filesOf, writeCertificates } from '../../src/cli/certificates.js';
+import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { exitCodes } from '../../src/cli/command_errors.js';
 import { clusterFor } from '../cluster/support.js';
 import { type Ended, runSkerry } from './support/run_skerry.js';

@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { exitCodes } from '../../src/base/exit_codes.js';
-import { freePorts } from '../../src/cli/playground/free_ports.js';
-import { startLocalCluster } from '../../src/cli/playground/local_cluster.js';
+import { freePorts } from '../../src/local_cluster/free_ports.js';
+import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { hidingPackages } from '../engine/hiding_packages.js';
 import { ended, runSkerry, skerryInShell, startSkerry } from './support/run_skerry.js';
 

@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import t from 'tap';
-import { startLocalCluster } from '../../src/cli/playground/local_cluster.js';
+import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { placementPort } from '../../src/cli/playground/limits.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { blocks } from '../support/pages.js';

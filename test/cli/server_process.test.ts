@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import { join } from 'node:path';
 import t from 'tap';
-import { ServerProcess } from '../../src/cli/playground/server_process.js';
+import { ServerProcess } from '../../src/local_cluster/server_process.js';
 
 t.test('a log file that cannot be written causes a warning and does not crash the parent', async (t) => {
   const script = `console.log('{"event":"ready","address":"127.0.0.1:1"}'); process.stdin.resume();`;

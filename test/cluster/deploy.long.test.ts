@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
 import { parse } from 'yaml';
-import { filesOf, writeCertificates } from '../../src/cli/certificates.js';
+import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { eventually } from './support.js';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { LocalCluster } from '../../src/cli/playground/local_cluster.js';
+import type { LocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { AdminClient, SkerryClient } from '../../src/client/index.js';
 import { parsePolicy } from '../../src/config/placement_policy.js';
 import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import t from 'tap';
-import { freePorts } from '../../src/cli/playground/free_ports.js';
-import { ServerProcess } from '../../src/cli/playground/server_process.js';
+import { freePorts } from '../../src/local_cluster/free_ports.js';
+import { ServerProcess } from '../../src/local_cluster/server_process.js';
 import { AdminClient, SkerryClient } from '../../src/client/index.js';
 import { RegisterLoad } from './register_load.js';
 import { clusterFor, eventually } from './support.js';

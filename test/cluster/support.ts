@@ -4,7 +4,7 @@ import {
   startLocalCluster,
   type LocalCluster,
   type LocalClusterOptions,
-} from '../../src/cli/playground/local_cluster.js';
+} from '../../src/local_cluster/local_cluster.js';
 import { type AdminClient, SkerryError } from '../../src/client/index.js';
 import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';
 

@@ -3,7 +3,7 @@ import { appendFile, cp, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { filesOf, loopbackNames, revokedIn, writeCertificates } from '../../src/cli/certificates.js';
+import { filesOf, loopbackNames, revokedIn, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { type ClientTls, SkerryClient, SkerryError } from '../../src/client/index.js';
 import { MembersService } from '../../src/gen/skerry/v1/members.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';

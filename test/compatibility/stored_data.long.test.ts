@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import type { LocalCluster } from '../../src/cli/playground/local_cluster.js';
+import type { LocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { clusterFor, eventually } from '../cluster/support.js';
 import { type Check, ClusterUser, type Fixture } from './support/cluster_user.js';

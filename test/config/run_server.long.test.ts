@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import t from 'tap';
 import { exitCodes } from '../../src/base/exit_codes.js';
-import { freePorts } from '../../src/cli/playground/free_ports.js';
+import { freePorts } from '../../src/local_cluster/free_ports.js';
 import { AdminClient } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { ended } from '../cli/support/run_skerry.js';

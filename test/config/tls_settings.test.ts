@@ -3,7 +3,7 @@ import t from 'tap';
 import { ConfigError } from '../../src/base/config_schema.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { filesOf, writeCertificates } from '../../src/cli/certificates.js';
+import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { isLoopback, requireName, securityProblems, tlsOfServer } from '../../src/config/tls_settings.js';
 
 const without = { requireCertificate: true, minVersion: '1.3' as const };

@@ -3,7 +3,7 @@ import { get, type RequestOptions } from 'node:https';
 import type { Locator, Page } from 'playwright-core';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { filesOf } from '../../src/cli/certificates.js';
+import { filesOf } from '../../src/local_cluster/certificates.js';
 import { AdminClient, SkerryClient } from '../../src/client/index.js';
 import { clusterFor } from '../cluster/support.js';
 import { findBrowser, startBrowser } from './support/browser.js';

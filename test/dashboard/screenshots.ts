@@ -1,7 +1,7 @@
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { BrowserContextOptions } from 'playwright-core';
-import { startLocalCluster } from '../../src/cli/playground/local_cluster.js';
+import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { sampleCities } from '../../src/cli/playground/sample_cities.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { findBrowser, startBrowser } from './support/browser.js';

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import t from 'tap';
-import { startLocalCluster } from '../../src/cli/playground/local_cluster.js';
+import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { Projects } from '../packages/projects.js';
 

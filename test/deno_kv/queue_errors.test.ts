@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import t from 'tap';
 import { openKv } from '../../src/adapters/deno_kv.js';
 import { grantsOf } from '../../src/cli/grant_text.js';
-import { startLocalCluster } from '../../src/cli/playground/local_cluster.js';
+import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { AdminClient } from '../../src/client/index.js';
 import { startCluster } from '../../src/testing/index.js';
 

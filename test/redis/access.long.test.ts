@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { Redis } from 'ioredis';
 import t from 'tap';
-import { filesOf } from '../../src/cli/certificates.js';
+import { filesOf } from '../../src/local_cluster/certificates.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { clusterFor } from '../cluster/support.js';
 import { until } from '../placement/support/running_members.js';

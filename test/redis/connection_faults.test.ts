@@ -5,7 +5,7 @@ import { connect } from 'node:tls';
 import t from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { filesOf, writeCertificates } from '../../src/cli/certificates.js';
+import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { tlsOfServer } from '../../src/config/tls_settings.js';
 import { Peers } from '../../src/redis/peers.js';
 import { startCluster } from '../../src/testing/index.js';

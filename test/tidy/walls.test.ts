@@ -43,7 +43,8 @@ const forbiddenImports: Readonly<Record<string, readonly string[]>> = {
   ],
   'src/multiraft': ['@nxtedition/rocksdb', '@grpc/grpc-js', '../../store/store.js'],
   'src/client': ['@grpc/grpc-js', '../raft/core.js', '../../store/store.js'],
-  'src/testing': ['rocksdb'],
+  'src/local_cluster': ['../cli/output.js', '../testing/index.js', '../../store/store.js'],
+  'src/testing': ['rocksdb', '../cli/playground/command.js'],
   'src/dashboard': ['preact', 'node:fs', '../base/assert.js', '../gen/skerry/v1/admin.js'],
   'src/cli': ['rocksdb', '../testing/index.js', '../engine/engine.js', '../../placement/state/commands.js'],
   store: ['@nxtedition/rocksdb', '../src/testing/index.js', '../src/client/index.js', '../placement/state/commands.js'],
@@ -89,7 +90,7 @@ t.test('code that runs in the process of a user cannot use what fake timers repl
     ...['process.nextTick', 'process.hrtime.bigint', 'globalThis.setTimeout'],
   ].map((name) => `${name}();`);
   faked.push("import { setTimeout } from 'node:timers/promises';", "import { nodeRuntime } from './node_runtime.js';");
-  for (const folder of ['src/client', 'src/rpc', 'src/adapters', 'src/testing', 'src/cli/playground', 'store/kv']) {
+  for (const folder of ['src/client', 'src/rpc', 'src/adapters', 'src/testing', 'src/local_cluster', 'store/kv']) {
     for (const code of faked) t.ok(broken(`${folder}/file.ts`, code).length > 0, `${folder}: ${code}`);
     t.same(broken(`${folder}/file.ts`, 'new Date(0);'), []);
   }

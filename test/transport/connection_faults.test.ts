@@ -7,7 +7,7 @@ import { connect as connectTls } from 'node:tls';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { filesOf, writeCertificates } from '../../src/cli/certificates.js';
+import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { tlsOfServer } from '../../src/config/tls_settings.js';
 import { dialGrpc } from '../../src/rpc/grpc_channel.js';
 import { TlsDialler } from '../../src/tls/tls_dialler.js';

@@ -8,7 +8,7 @@ import { text } from 'node:stream/consumers';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { filesOf, writeCertificates } from '../../src/cli/certificates.js';
+import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { tlsOfServer } from '../../src/config/tls_settings.js';
 import { type HttpExchange, startHttpExchanges } from '../../src/transport/port/http_server.js';
 import { identityOfSocket, refusalOn, type ServerTls } from '../../src/transport/port/tls_acceptor.js';

@@ -8,7 +8,7 @@ import t from 'tap';
 import { identityUri, type Identity } from '../../src/base/identity.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { filesOf, writeCertificates } from '../../src/cli/certificates.js';
+import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { tlsOfServer, type TlsOfServer } from '../../src/config/tls_settings.js';
 import { dialGrpc } from '../../src/rpc/grpc_channel.js';
 import { TlsDialler } from '../../src/tls/tls_dialler.js';

@@ -3,7 +3,7 @@ import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import { tlsOfServer } from '../../../src/config/tls_settings.js';
 import { must } from '../../../src/base/assert.js';
 import { PortListener } from '../../../src/transport/port/port_listener.js';
-import { filesOf } from '../../../src/cli/certificates.js';
+import { filesOf } from '../../../src/local_cluster/certificates.js';
 import { ownCpuMs } from '../process_meters.js';
 
 /** The CPU time used since the previous message, in milliseconds. */

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { userNamePattern } from '../../base/identity.js';
-import { filesOf, loopbackNames, writeCertificates } from '../certificates.js';
+import { filesOf, loopbackNames, writeCertificates } from '../../local_cluster/certificates.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { wholeNumber } from '../command_context.js';
 import { print } from '../output.js';

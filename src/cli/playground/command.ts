@@ -1,12 +1,13 @@
 import { once } from 'node:events';
 import { Command } from 'commander';
+import { stopGraceMs } from '../../local_cluster/limits.js';
 import { ChildCommand } from '../child_command.js';
 import { commonOptions, wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { message } from '../output.js';
 import { exitCodeOfSignal, onStopSignal } from '../stop_signals.js';
-import { placementPort, playgroundStoresMax, redisPort, stopGraceMs } from './limits.js';
-import { type LocalCluster, startLocalCluster } from './local_cluster.js';
+import { placementPort, playgroundStoresMax, redisPort } from './limits.js';
+import { type LocalCluster, startLocalCluster } from '../../local_cluster/local_cluster.js';
 import { tour } from './tour.js';
 
 /** Accept any engine, because the default one has no binary for some systems on which users try Skerry. */

@@ -5,7 +5,7 @@ import { clusterText, clusterView } from '../commands/cluster_command.js';
 import { ProgressBar, write } from '../output.js';
 import { shardView, type ShardView } from '../commands/shard_view.js';
 import { transferInFlightMax } from '../limits.js';
-import type { LocalCluster } from './local_cluster.js';
+import type { LocalCluster } from '../../local_cluster/local_cluster.js';
 import { keyOfCity, sampleCities } from './sample_cities.js';
 
 /** The tour imports sample data, reads some of it back, moves a replica, and suggests commands to try. */

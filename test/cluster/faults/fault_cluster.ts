@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { filesOf, writeCertificates } from '../../../src/cli/certificates.js';
+import { filesOf, writeCertificates } from '../../../src/local_cluster/certificates.js';
 import { packageRoot } from '../../../src/base/package_root.js';
 import type { Endpoint, FaultyNetwork, Host } from './network.js';
 import { openSockets } from './open_sockets.js';

@@ -1,7 +1,7 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { must } from '../../../src/base/assert.js';
-import { startLocalCluster } from '../../../src/cli/playground/local_cluster.js';
+import { startLocalCluster } from '../../../src/local_cluster/local_cluster.js';
 import { runNode, SkerryCommand } from './command.js';
 import { readManifest } from './releases.js';
 

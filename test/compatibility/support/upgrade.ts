@@ -1,5 +1,5 @@
-import type { LocalCluster } from '../../../src/cli/playground/local_cluster.js';
-import type { ServerProcess } from '../../../src/cli/playground/server_process.js';
+import type { LocalCluster } from '../../../src/local_cluster/local_cluster.js';
+import type { ServerProcess } from '../../../src/local_cluster/server_process.js';
 import { packageRoot } from '../../../src/base/package_root.js';
 import { eventually } from '../../cluster/support.js';
 import { SkerryCommand } from './command.js';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { AdminClient } from '../../../src/client/index.js';
 import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
-import { freePorts } from '../../../src/cli/playground/free_ports.js';
+import { freePorts } from '../../../src/local_cluster/free_ports.js';
 import { prepareDataDirectory } from '../../../placement/group/member_directory.js';
 import type { RunningMember } from '../support/running_members.js';
 import { call, raftOfSeveral, startMember, startMembers, until } from '../support/running_members.js';

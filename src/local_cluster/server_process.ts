@@ -2,9 +2,9 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { createWriteStream, type WriteStream } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { z } from 'zod';
-import { realTimers } from '../../base/real_time.js';
+import { realTimers } from '../base/real_time.js';
 import { outputLinesShown, readyMsMax, stopGraceMs } from './limits.js';
-import { packageRoot } from '../../base/package_root.js';
+import { packageRoot } from '../base/package_root.js';
 
 /** The JSON line that a server prints when it is ready. */
 const readyLine = z.object({
