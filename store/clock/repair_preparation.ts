@@ -5,7 +5,8 @@ import { EngineError, isDamage, type Row } from '../../src/engine/engine.js';
 import { nextStart } from '../../src/engine/packed_rows.js';
 import { isExpired, revisionOf } from '../../src/wire/row_codec.js';
 import { pageRowsMax } from '../limits.js';
-import type { RepairHost, ShardStateMachine } from '../shard/shard_state_machine.js';
+import type { RepairHost } from '../shard/shard_host.js';
+import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 import { repairRetryMs, repairRewriteBytesMax, repairsAtOnceMax } from './limits.js';
 
@@ -32,7 +33,7 @@ interface Preparation {
  * written under the wrong time, whose expiry the command then moves back. Those are the same on every
  * replica.
  */
-export class RepairPreparation implements RepairHost {
+export class RepairPreparation implements RepairHost<ShardStateMachine> {
   private readonly options: RepairPreparationOptions;
   private readonly preparations = new WeakMap<ShardStateMachine, Preparation>();
   private readonly running = new Set<Promise<void>>();
@@ -99,8 +100,7 @@ export class RepairPreparation implements RepairHost {
       batch.keep = false;
       for (const { key, value } of page.rows) {
         if (isExpired(value, machine.timeUs)) {
-          batch.delete(key);
-          machine.watcher?.gone(key, 'expire', machine.revision);
+          machine.changes.apply({ kind: 'expire', key, revision: machine.revision }, batch);
         } else if (expiresLate(value, machine.timeUs, timeMs * 1000)) {
           bytes += key.length + value.length;
           if (bytes > repairRewriteBytesMax) skipped++;

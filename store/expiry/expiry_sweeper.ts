@@ -10,11 +10,13 @@ import {
   secondOfHint,
 } from '../../src/engine/keys.js';
 import { nextStart } from '../../src/engine/packed_rows.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group } from '../../src/multiraft/host.js';
 import { overlayKey, readHeads } from '../../src/multiraft/turn/apply_pass.js';
 import { expiresAtMsOf, isExpired } from '../../src/wire/row_codec.js';
 import { expiryCheckMs, expiryPageRowsMax, expiryPauseMs, fetchBytesMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
+import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
 import { proposeWrite } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
@@ -128,12 +130,13 @@ export class ExpirySweeper {
 
   private async settle(due: readonly Due[]): Promise<void> {
     const { runtime, replicas } = this.options;
-    const machines = new Set<ShardStateMachine>();
+    const unchanged = new Map<ShardStateMachine, UnchangedKeys>();
     for (const { key, name } of due) {
       const machine = this.machineOf(key);
       if (machine === undefined) continue;
-      machines.add(machine);
-      (machine.unwritten ??= new Set()).add(name);
+      const keys = unchanged.get(machine) ?? new UnchangedKeys(machine);
+      unchanged.set(machine, keys);
+      keys.add(name);
     }
     try {
       const keys = due.map(({ key }) => key);
@@ -143,16 +146,21 @@ export class ExpirySweeper {
       for (const one of due) {
         const row = rows.get(one.name) ?? null;
         // A renewed entry may have two hints.
-        if (this.settleOne(one, row, batch)) rows.set(one.name, null);
+        if (this.settleOne(one, row, unchanged, batch)) rows.set(one.name, null);
       }
       if (batch.count > 0) await replicas.engine.write(batch);
     } finally {
-      for (const machine of machines) machine.unwritten = null;
+      for (const keys of unchanged.values()) keys.close();
     }
   }
 
   /** Returns whether the entry is removed. */
-  private settleOne({ hint, second, key, name }: Due, row: Buffer | null, batch: EngineBatch): boolean {
+  private settleOne(
+    { hint, second, key, name }: Due,
+    row: Buffer | null,
+    unchanged: ReadonlyMap<ShardStateMachine, UnchangedKeys>,
+    batch: EngineBatch,
+  ): boolean {
     const { replicas } = this.options;
     if (replicas.ranges.find(keyspaceIdOf(key), encodedKeyOf(key)) === undefined) {
       batch.delete(hint);
@@ -163,14 +171,13 @@ export class ExpirySweeper {
     const isOver = machine !== undefined && row !== null && isExpired(row, machine.timeUs);
     const isLater = expiresAtMs === 0 || hintSecondOf(expiresAtMs) > second;
     const mayGo = isOver ? machine.locks.inWayOfWriter(key, null) === null : isLater;
-    if (!mayGo || machine?.unwritten?.has(name) !== true) {
+    if (!mayGo || machine === undefined || unchanged.get(machine)?.has(name) !== true) {
       replicas.hints.scanFrom(second);
       return false;
     }
     batch.delete(hint);
     if (isOver) {
-      batch.delete(key);
-      machine.watcher?.gone(key, 'expire', machine.revision);
+      machine.changes.apply({ kind: 'expire', key, revision: machine.revision }, batch);
       if (replicas.group(machine.shardId)?.isLeader() === true) this.removed++;
     } else if (expiresAtMs > 0) replicas.hints.add(batch, key, expiresAtMs);
     return isOver;
@@ -182,5 +189,36 @@ export class ExpirySweeper {
     const range = replicas.ranges.find(keyspaceIdOf(key), encodedKeyOf(key));
     const machine = range === undefined ? undefined : replicas.machine(range.shardId);
     return machine?.phase === 'normal' ? machine : undefined;
+  }
+}
+
+/** Tracks which of some keys a replica has not written while the sweeper reads them outside the log order. */
+class UnchangedKeys implements ChangeListener {
+  readonly #machine: ShardStateMachine;
+  readonly #descriptor: Shard;
+  readonly #names = new Set<string>();
+
+  constructor(machine: ShardStateMachine) {
+    this.#machine = machine;
+    this.#descriptor = machine.shard;
+    machine.changes.subscribe(this);
+  }
+
+  add(name: string): void {
+    this.#names.add(name);
+  }
+
+  /** A new descriptor means that a snapshot, split or merge may have replaced any row. */
+  has(name: string): boolean {
+    return this.#machine.shard === this.#descriptor && this.#names.has(name);
+  }
+
+  changed(change: AppliedChange): void {
+    if (change.kind === 'deleteRange') this.#names.clear();
+    else if (change.kind === 'set' || change.kind === 'delete') this.#names.delete(overlayKey(change.key));
+  }
+
+  close(): void {
+    this.#machine.changes.unsubscribe(this);
   }
 }

@@ -5,6 +5,8 @@ import { nextStart } from '../../src/engine/packed_rows.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { expiresAtMsOf, mayExpire, rowHeadBytesMax } from '../../src/wire/row_codec.js';
 import { hintsPerLife, pageRowsMax } from '../limits.js';
+import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
+import type { SessionTable } from '../shard/session_table.js';
 
 const empty: Buffer = Buffer.alloc(0);
 
@@ -44,6 +46,27 @@ export class TtlIndex {
   /** Makes the next round start at this second or earlier. */
   scanFrom(second: number): void {
     this.earliestSecond = Math.min(this.earliestSecond, second);
+  }
+}
+
+/** Adds the hints for the entries that one replica writes (INV-50). */
+export class TtlIndexer implements ChangeListener {
+  readonly #index: TtlIndex;
+  readonly #shard: { readonly sessions: SessionTable };
+
+  constructor(index: TtlIndex, shard: { readonly sessions: SessionTable }) {
+    this.#index = index;
+    this.#shard = shard;
+  }
+
+  changed(change: AppliedChange, batch: EngineBatch): void {
+    if (change.kind !== 'set' || !mayExpire(change.head)) return;
+    const expiresAtMs = expiresAtMsOf(change.head);
+    const hasEarlierHint = change.previousExpiryMs > 0 && change.previousExpiryMs <= expiresAtMs;
+    if (hasEarlierHint) return;
+    const { sessions } = this.#shard;
+    sessions.noteExpiry();
+    this.#index.add(batch, change.key, expiresAtMs, expiresAtMs - sessions.clock.timeUs / 1000);
   }
 }
 

@@ -4,7 +4,8 @@ import type { Engine } from '../../src/engine/engine.js';
 import type { MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group, Readiness } from '../../src/multiraft/host.js';
 import { findMergeOutcome, hasMerged, mergedOf } from '../shard/merge_rules.js';
-import type { MergeHost, ShardStateMachine } from '../shard/shard_state_machine.js';
+import type { MergeHost } from '../shard/shard_host.js';
+import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 
 /**
  * The local state of a shard. `machine` is absent while the replica is being created, and for a tombstone.
@@ -29,7 +30,7 @@ interface MergeReplicas {
 }
 
 /** Coordinates the source and target replicas of merges on one store (merge_rules.ts, INV-46). */
-export class Merges implements MergeHost {
+export class Merges implements MergeHost<ShardStateMachine> {
   private readonly replicas: MergeReplicas;
   /** The ids of the source shards that are waiting for their merge. */
   private readonly waiting = new Set<number>();

@@ -26,7 +26,8 @@ import { HeldRanges } from './held_ranges.js';
 import { addReplica, dropReplica, encodeReplicaRecord, initialPosition } from '../shard/replica_records.js';
 import { SessionTable } from '../shard/session_table.js';
 import type { TimeSource } from '../clock/leader_clock.js';
-import { type RepairHost, type ShardHost, ShardStateMachine, type SplitChild } from '../shard/shard_state_machine.js';
+import type { RepairHost, ShardHost, SplitChild } from '../shard/shard_host.js';
+import { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 
 type ReplicaEntry =
@@ -70,7 +71,7 @@ interface Arrival {
 
 interface ReplicasOptions extends Pick<StoreParts, 'storeId' | 'engine' | 'runtime' | 'logger'> {
   readonly multi: MultiRaft;
-  readonly repairs: RepairHost;
+  readonly repairs: RepairHost<ShardStateMachine>;
   readonly time: TimeSource;
   /** Called when a shard's descriptor or leader changes, or its replica is created or destroyed. */
   readonly changed: (shardId: number) => void;
@@ -102,14 +103,14 @@ type ReplicaIds = Pick<ShardStateMachine, 'shardId' | 'replicaId'>;
  * anything. (The child of a split is an exception, because replaying the split recreates it.) A tombstone
  * keeps the replica's id, so that delayed messages cannot recreate it (INV-43).
  */
-export class Replicas implements ShardHost {
+export class Replicas implements ShardHost<ShardStateMachine> {
   readonly storeId: number;
   readonly engine: Engine;
   readonly ranges = new HeldRanges();
   readonly hints = new TtlIndex();
   readonly loading = pLimit(snapshotsLoadingMax);
   readonly merges = new Merges(this);
-  readonly repairs: RepairHost;
+  readonly repairs: RepairHost<ShardStateMachine>;
   readonly time: TimeSource;
   readonly fail: (error: unknown) => void;
   readonly takeChecksum: (request: ChecksumRequest) => void;

@@ -10,6 +10,7 @@ import { ReplicaChecksum } from '../../src/gen/skerry/v1/placement.js';
 import { isExpired } from '../../src/wire/row_codec.js';
 import { checksumPageBytesMax, checksumPageRowsMax, checksumsInFlightMax } from '../limits.js';
 import type { StoreParts } from '../store_parts.js';
+import type { AppliedChange, ChangeListener } from './applied_changes.js';
 import { epochOf } from './descriptor.js';
 import { decodeReplicaRecord } from './replica_records.js';
 
@@ -144,7 +145,7 @@ interface RowChange {
  * earlier entries, and one from after it includes the later ones. The checksum therefore overlays these
  * changes on the view from before the batch.
  */
-export class RowChanges {
+export class RowChanges implements ChangeListener {
   /** The shard's applied index before the batch. */
   readonly baseIndex: number;
   private readonly byKey: Map<string, RowChange>;
@@ -155,6 +156,12 @@ export class RowChanges {
     this.baseIndex = baseIndex;
     this.byKey = byKey;
     this.cleared = cleared;
+  }
+
+  changed(change: AppliedChange): void {
+    if (change.kind === 'deleteRange') this.noteRange(change.start, change.end);
+    else if (change.kind === 'set') this.note(change.key, Buffer.concat([change.head, change.value]));
+    else this.note(change.key, change.kind === 'internal' ? change.value : null);
   }
 
   note(key: Buffer, value: Buffer | null): void {

@@ -1,16 +1,9 @@
-import { assert, must } from '../../src/base/assert.js';
+import { assert } from '../../src/base/assert.js';
 import { describeVersionRange, supportedVersions } from '../../src/base/cluster_version.js';
-import type { Row } from '../../src/engine/engine.js';
-import { lockKey, replicaKey, type RowRange, sessionKey } from '../../src/engine/keys.js';
-import type {
-  ChecksumCommand,
-  CommitMergeCommand,
-  RepairTimeCommand,
-  SessionRecord,
-  SplitCommand,
-} from '../../src/gen/skerry/v1/kv.js';
+import { replicaKey, sessionKey } from '../../src/engine/keys.js';
+import type { ChecksumCommand, CommitMergeCommand, SessionRecord, SplitCommand } from '../../src/gen/skerry/v1/kv.js';
 import { ConfChangeContext, ReplicaState } from '../../src/gen/skerry/v1/kv.js';
-import { type MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
+import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type {
   ApplyContext,
   GroupSpec,
@@ -19,12 +12,17 @@ import type {
   StateMachine,
   StateSnapshot,
 } from '../../src/multiraft/host.js';
-import type { Command, EntryStamp } from '../../src/wire/entry_codec.js';
-import type { Finding } from '../../src/wire/kv_codec.js';
 import type { ConfChange } from '../../src/raft/confchange/conf_change.js';
 import type { ConfState, SnapshotMeta } from '../../src/raft/message.js';
-import { decodeRow, expiresAtMsOf, isExpired, mayExpire, rowHead } from '../../src/wire/row_codec.js';
-import { type ChecksumRequest, RowChanges } from './checksums.js';
+import type { Command, EntryStamp } from '../../src/wire/entry_codec.js';
+import { LeaderClock } from '../clock/leader_clock.js';
+import { TtlIndexer } from '../expiry/ttl_index.js';
+import { installShardSnapshot, openShardSnapshot, snapshotFormatVersion } from '../snapshots/shard_snapshot.js';
+import { LockTable } from '../transactions/lock_table.js';
+import { AppliedChanges } from './applied_changes.js';
+import { applyRepair, findRepair, isRepair } from './apply_repair.js';
+import { applyWrite, type WriteTarget } from './apply_write.js';
+import { RowChanges } from './checksums.js';
 import { acceptableChange, epochOf, replicasOf, sameEpoch } from './descriptor.js';
 import { commitMerge, forbidMerge, type MergeRefusal, prepareMerge, rollbackMerge } from './merge_rules.js';
 import { decodeAdmin, decoded } from './own_proposals.js';
@@ -32,28 +30,12 @@ import { addReplica, buryReplica, dropRows, initialPosition } from './replica_re
 import { encodeReplicaRecord, encodeSessionRecord, recordAt } from './replica_records.js';
 import { mergeSessions } from './session_merge.js';
 import { type SessionChange, SessionTable } from './session_table.js';
+import type { ShardHost } from './shard_host.js';
 import { ShardKeys } from './shard_keys.js';
-import {
-  addKeysToRead,
-  applyToRow,
-  highestStepRevision,
-  endsOrAsks,
-  checkConditions,
-  ShardWrite,
-} from './shard_write.js';
-import type { RowWatcher, RowWriter } from './shard_write.js';
-import { installShardSnapshot, openShardSnapshot, snapshotFormatVersion } from '../snapshots/shard_snapshot.js';
-import type { SnapshotHost } from '../snapshots/shard_snapshot.js';
+import { addKeysToRead, ShardWrite } from './shard_write.js';
 import { splitShard } from './split_shard.js';
-import { conclude, findWriteBlocker, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
-import { LockTable } from '../transactions/lock_table.js';
-import { LeaderClock, type TimeSource } from '../clock/leader_clock.js';
-import type { ShardInstant } from './shard_clock.js';
 import { UnknownCommandError } from './unknown_command.js';
-import { clockLeadUsMax, revisionLeadUsMax } from '../limits.js';
 import type { WriteOutcome } from './write_outcome.js';
-
-const noKey: Buffer = Buffer.alloc(0);
 
 /**
  *   uninitialized ──first snapshot──▶ installing ──▶ normal ──removed from the group──▶ removed
@@ -78,81 +60,27 @@ export interface ShardState {
   readonly locks?: LockTable;
 }
 
-/** What a shard needs from its store. */
-export interface ShardHost extends SnapshotHost {
-  readonly storeId: number;
-  /**
-   * Reserves the right-hand replica of a split until splitDone(). Returns false if this store has or had a
-   * later replica of that shard, in which case the caller drops the rows.
-   */
-  reserveChild(shardId: number, replicaId: number): boolean;
-  /** The batch with the child's record was handed to the engine. Starts the child's peer. */
-  splitDone(child: SplitChild): void;
-  readonly merges: MergeHost;
-  readonly repairs: RepairHost;
-  readonly time: TimeSource;
-  /** The shard has a new descriptor, and perhaps a new range. */
-  descriptorChanged(replica: ShardStateMachine): void;
-  leaderChanged(replica: ShardStateMachine, leaderId: number): void;
-  /** The shard's lock table has changed. */
-  locksChanged(shardId: number): void;
-  /** Requests a checksum as of this entry. Called before the current batch is handed to the engine. */
-  takeChecksum(request: ChecksumRequest): void;
-}
-
-/** What a shard needs from its store to merge (merge_rules.ts). */
-export interface MergeHost {
-  /** Whether the local replica of the source has applied enough of its log for the merge. */
-  readiness(source: Shard, into: MergingInto): Readiness;
-  /** Retires the replica of a source that is ready, and transfers its keys to the caller. */
-  takeSource(source: Shard, into: MergingInto): ShardStateMachine;
-  /** Called when the batch with the merged shard and the source's tombstone is in the engine. */
-  done(targetShardId: number, source: ShardStateMachine): void;
-  /**
-   * Retires and returns the local replicas that were merged into `shard`, whose snapshot contains their rows.
-   */
-  takeMerged(shard: Shard): readonly ShardStateMachine[];
-  /** The snapshot is installed, and with it the tombstones of these replicas. */
-  installed(taken: readonly ShardStateMachine[]): void;
-}
-
-/** What a shard needs from its store to set its time back (store/clock/repair_preparation.ts). */
-export interface RepairHost {
-  /**
-   * Whether the replica's expired rows are deleted. If not, this starts the work, and the entry is retried.
-   */
-  isPrepared(machine: ShardStateMachine, timeMs: number): boolean;
-  /** Returns the rows whose expiry must move back; null if the replica is not prepared. */
-  takeRows(machine: ShardStateMachine): readonly Row[] | null;
-}
-
-export interface SplitChild extends Required<Omit<ShardState, 'phase' | 'applied'>> {
-  readonly parentShardId: number;
-}
-
 /**
  * The replicated state machine of one shard, with its rows, sessions, locks and descriptor.
  *
  * All effects of a batch of entries go into one engine batch together with the applied position (INV-21), so
  * the two are always consistent after a crash. The in-memory state (`shard`, `sessions` and the position) may
  * be ahead of the engine by the batch that is being built, but is never behind it.
+ *
+ * This class owns the state and changes the descriptor. apply_write.ts applies the writes of clients, and
+ * apply_repair.ts sets the time back.
  */
-export class ShardStateMachine implements StateMachine {
+export class ShardStateMachine implements StateMachine, WriteTarget {
   readonly replicaId: number;
   readonly snapshotFormatVersion = snapshotFormatVersion;
   /** Reads served and writes applied since the start. */
   readsTaken = 0;
   writesTaken = 0;
-  /** Null if the shard has no watches. */
-  watcher: RowWatcher | null = null;
-  /**
-   * The engine keys, as strings, that the expiry sweeper is reading outside the log order. A write removes
-   * its key from the set. It is null if no such read is running or the descriptor has changed since.
-   */
-  unwritten: Set<string> | null = null;
+  /** Every change to this replica's rows passes through here. */
+  readonly changes = new AppliedChanges();
   /** True while the leader keeps new transactions out, so that it can repair the shard's time. */
   isAwaitingRepair = false;
-  private readonly host: ShardHost;
+  private readonly host: ShardHost<ShardStateMachine>;
   /** Null unless this replica is the leader. */
   private leaderClock: LeaderClock | null = null;
   private current: Shard;
@@ -160,25 +88,26 @@ export class ShardStateMachine implements StateMachine {
   private isMember: boolean;
   /** Created lazily. */
   private keysMade: ShardKeys | null = null;
-  private sessions: SessionTable;
+  private sessionTable: SessionTable;
   private lockTable: LockTable;
   /** The encoded replica record without its position. Created lazily. */
   private recordHead: Buffer | null = null;
   private appliedIndex = 0;
   private appliedTerm = 0;
   /** The current batch's changes to rows and sessions. Tracked only if the batch has a checksum command. */
-  private changes: RowChanges | null = null;
+  private batchChanges: RowChanges | null = null;
 
-  constructor(host: ShardHost, state: ShardState) {
+  constructor(host: ShardHost<ShardStateMachine>, state: ShardState) {
     this.host = host;
     this.replicaId = state.replicaId;
     // A copy, because a list made by the decoder has spare capacity.
     this.current = { ...state.shard, replicas: state.shard.replicas.slice() };
     this.currentPhase = state.phase;
     this.isMember = isMemberOf(state.shard, state.replicaId);
-    this.sessions = state.sessions;
+    this.sessionTable = state.sessions;
     this.lockTable = state.locks ?? new LockTable();
     this.moveTo(state.applied.index, state.applied.term);
+    this.changes.subscribe(new TtlIndexer(host.hints, this));
   }
 
   /** The descriptor as of the last applied entry. */
@@ -260,12 +189,17 @@ export class ShardStateMachine implements StateMachine {
     return this.lockTable;
   }
 
+  /** The shard's sessions and clock. Only the code that applies commands may change them. */
+  get sessions(): SessionTable {
+    return this.sessionTable;
+  }
+
   sessionRows(): IterableIterator<[sessionId: number, record: SessionRecord]> {
     return this.sessions.rows();
   }
 
   readiness(commands: readonly Command[]): Readiness {
-    const repair = this.repairIn(commands);
+    const repair = findRepair(this, commands);
     if (repair !== null && !this.host.repairs.isPrepared(this, repair.timeMs)) return 'later';
     for (const { kind, bytes } of commands) {
       const command = kind === 'admin' ? decodeAdmin(bytes) : undefined;
@@ -280,8 +214,7 @@ export class ShardStateMachine implements StateMachine {
   keysToRead(commands: readonly Command[], isWhole = false): readonly Buffer[] | null {
     const keys: Buffer[] = [];
     for (const command of commands) {
-      if (command.kind === 'admin' && decodeAdmin(command.bytes).$case === 'checksum')
-        this.changes ??= new RowChanges(this.appliedIndex);
+      if (command.kind === 'admin' && decodeAdmin(command.bytes).$case === 'checksum') this.trackBatchChanges();
       const write = ShardWrite.of(command, this.shardKeys);
       if (write !== null) addKeysToRead(write, keys, isWhole);
     }
@@ -297,11 +230,13 @@ export class ShardStateMachine implements StateMachine {
     }
     this.moveTo(index, term);
     // The repair goes first, because the rows were prepared for the state before this entry.
-    const repair = this.repairIn(commands);
-    if (repair !== null) this.repairTime(repair.timeMs, ctx);
+    const repair = findRepair(this, commands);
+    if (repair !== null) applyRepair(this, repair.timeMs, this.host.repairs.takeRows(this), ctx);
     return commands.map((command) => {
       const write = ShardWrite.of(command, this.shardKeys);
-      return write === null ? this.applyAdmin(command.bytes, ctx) : this.applyWrite(index, write, ctx);
+      if (write === null) return this.applyAdmin(command.bytes, ctx);
+      this.writesTaken++;
+      return applyWrite(this, index, write, ctx);
     });
   }
 
@@ -328,7 +263,7 @@ export class ShardStateMachine implements StateMachine {
     if (this.currentPhase === 'removed') return;
     assert(this.currentPhase === 'normal', 'entries are applied to an initialized replica only');
     this.writeSessions(ctx);
-    this.changes = null;
+    this.forgetBatchChanges();
     const { replicaId, current: shard } = this;
     this.recordHead ??= encodeReplicaRecord({ replicaId, state: ReplicaState.NORMAL, shard });
     ctx.batch.put(replicaKey(shard.shardId), recordAt(this.recordHead, this.appliedIndex, this.appliedTerm));
@@ -350,7 +285,7 @@ export class ShardStateMachine implements StateMachine {
     engine.writeHeld();
     const previous = this.currentPhase === 'uninitialized' ? null : this.current;
     this.currentPhase = 'installing';
-    this.changes = null;
+    this.forgetBatchChanges();
     this.setShard(Shard.decode(descriptor));
     const taken = merges.takeMerged(this.current);
     this.host.descriptorChanged(this);
@@ -360,7 +295,7 @@ export class ShardStateMachine implements StateMachine {
     merges.installed(taken);
     // Another part of the store may have destroyed the replica in the meantime.
     if (this.phase === 'removed') return;
-    this.sessions = SessionTable.load(sessions);
+    this.sessionTable = SessionTable.load(sessions);
     this.lockTable = LockTable.load(locks);
     this.moveTo(meta.index, meta.term);
     this.currentPhase = 'normal';
@@ -379,6 +314,10 @@ export class ShardStateMachine implements StateMachine {
     this.currentPhase = 'removed';
   }
 
+  locksChanged(): void {
+    this.host.locksChanged(this.shardId);
+  }
+
   trim(): void {
     this.keysMade = null;
     this.recordHead = null;
@@ -393,124 +332,25 @@ export class ShardStateMachine implements StateMachine {
   private setShard(shard: Shard): void {
     this.current = shard;
     this.isMember = isMemberOf(shard, this.replicaId);
-    this.unwritten = null;
     this.trim();
   }
 
-  /** Applies a write only if its keys are in the range (INV-45), and only once (INV-44). */
-  private applyWrite(index: number, write: ShardWrite, ctx: ApplyContext): WriteOutcome {
-    const { command, step } = write;
-    this.writesTaken++;
-    // The clock must not advance either, because stores absorb the shard at different log positions (INV-46).
-    if (this.isMerging) return { kind: 'keyNotInShard', key: noKey };
-    const { clock } = this.sessions;
-    clock.tick(ctx.stamp);
-    this.sessions.clockChanged();
-    const ranges = write.rangesIn(this.shardKeys);
-    if ('kind' in ranges) return ranges;
-    if (step !== null) {
-      clock.pass(highestStepRevision(step));
-      if (endsOrAsks(step)) return conclude(step, clock, ctx, this.stepTarget(ctx));
-    } else if (command.after !== undefined && mayPass(clock, command.after)) clock.pass(command.after);
-    const verdict = this.sessions.judge(command);
-    if (verdict === 'duplicate') return { kind: 'written', ...this.sessions.answerOf(command) };
-    if (verdict === 'expired') return { kind: 'sessionExpired', sessionId: command.sessionId };
-    if (step !== null || !this.lockTable.isEmpty) {
-      const blocker = findWriteBlocker(write, ranges, clock, this.lockTable, ctx);
-      if (blocker !== null) return blocker;
-    }
-    const refusal = checkConditions(write, clock.timeUs, ctx);
-    if (refusal !== null) {
-      this.sessions.record(command, index, null);
-      return refusal;
-    }
-    // The client may already have been told that this write failed.
-    if (verdict === 'refused') return { kind: 'sessionExpired', sessionId: command.sessionId };
-    const written = {
-      kind: 'written',
-      revision: clock.revision,
-      findings: this.takeEffect(write, ranges, ctx),
-    } as const;
-    this.sessions.record(command, index, written);
-    return written;
-  }
-
-  private takeEffect(write: ShardWrite, ranges: readonly RowRange[], ctx: ApplyContext): readonly Finding[] {
-    const { clock } = this.sessions;
-    const { revision } = clock;
-    const { mutations, step } = write;
-    if (step?.content.$case === 'prepare') return prepare(write, step.content.value, clock, ctx, this.stepTarget(ctx));
-    const { report = false } = write.command;
-    const findings: Finding[] = [];
-    const rows = this.rowWriter(revision, ctx);
-    let range = 0;
-    for (let at = 0; at < mutations.length; at++) {
-      const mutation = must(mutations[at], 'a mutation');
-      if (mutation.kind === 'deleteRange') this.deleteRows(must(ranges[range++], 'a range'), ctx);
-      else {
-        const finding = applyToRow(mutation, write.keyAt(at), clock, report, ctx, rows);
-        if (report) findings.push(finding);
-      }
-    }
-    if (step?.content.$case === 'commit')
-      recordCommit(step.content.value, must(step.keys[0], 'the primary key'), revision, this.stepTarget(ctx));
-    return findings;
-  }
-
-  private rowWriter(revision: number, ctx: ApplyContext): RowWriter {
-    return {
-      put: (key, value, head, earlierMs = 0) => {
-        this.writeRow(key, value, ctx, head);
-        if (mayExpire(head)) this.hint(key, expiresAtMsOf(head), earlierMs, ctx);
-        if (this.watcher === null) return;
-        // Report the expiry now. The clock may not advance before the sweep, and watchers would then ignore
-        // it.
-        if (isExpired(head, this.sessions.clock.hasOwnTime ? this.timeUs : revision))
-          this.watcher.gone(key, 'expire', revision);
-        else this.watcher.set(key, head, value, revision);
-      },
-      delete: (key) => {
-        this.writeRow(key, null, ctx);
-        if (this.watcher !== null) this.watcher.gone(key, 'delete', revision);
-      },
-    };
-  }
-
-  /** Adds a TTL index hint, unless the entry already has an earlier one (INV-50). */
-  private hint(key: Buffer, expiresAtMs: number, earlierMs: number, ctx: ApplyContext): void {
-    if (earlierMs > 0 && earlierMs <= expiresAtMs) return;
-    this.sessions.noteExpiry();
-    this.host.hints.add(ctx.batch, key, expiresAtMs, expiresAtMs - this.timeUs / 1000);
-  }
-
-  private stepTarget(ctx: ApplyContext): StepTarget {
-    return {
-      locks: this.lockTable,
-      rowsAt: (revision) => this.rowWriter(revision, ctx),
-      writeLocks: (key, row) => {
-        this.writeRow(lockKey(key), row, ctx);
-        this.host.locksChanged(this.shardId);
-      },
-    };
-  }
-
   private writeSessions(ctx: ApplyContext, changes: readonly SessionChange[] = this.sessions.takeChanges()): void {
-    for (const [sessionId, record] of changes)
-      this.writeRow(sessionKey(this.shardId, sessionId), record === null ? null : encodeSessionRecord(record), ctx);
+    for (const [sessionId, record] of changes) {
+      const value = record === null ? null : encodeSessionRecord(record);
+      this.changes.apply({ kind: 'internal', key: sessionKey(this.shardId, sessionId), value }, ctx.batch);
+    }
   }
 
-  private writeRow(key: Buffer, value: Buffer | null, ctx: ApplyContext, head?: Buffer): void {
-    if (value === null) ctx.batch.delete(key);
-    else ctx.batch.put(key, value, head);
-    this.unwritten?.delete(key.toString('latin1'));
-    this.changes?.note(key, value === null || head === undefined ? value : Buffer.concat([head, value]));
+  private trackBatchChanges(): void {
+    if (this.batchChanges !== null) return;
+    this.batchChanges = new RowChanges(this.appliedIndex);
+    this.changes.subscribe(this.batchChanges);
   }
 
-  private deleteRows({ start, end }: RowRange, ctx: ApplyContext): void {
-    ctx.batch.deleteRange(start, end);
-    this.unwritten?.clear();
-    this.changes?.noteRange(start, end);
-    this.watcher?.rangeGone(start, end);
+  private forgetBatchChanges(): void {
+    if (this.batchChanges !== null) this.changes.unsubscribe(this.batchChanges);
+    this.batchChanges = null;
   }
 
   private applyAdmin(bytes: Buffer, ctx: ApplyContext): WriteOutcome {
@@ -534,39 +374,12 @@ export class ShardStateMachine implements StateMachine {
   }
 
   /**
-   * Returns the repair among the commands of the next entry, if it has an effect. It has none while a
-   * transaction holds locks, because those depend on which entries were alive when they were taken.
+   * Writes the sessions now, so that `batchChanges` has them. The end of the batch would write them anyway.
    */
-  private repairIn(commands: readonly Command[]): RepairTimeCommand | null {
-    for (const { kind, bytes } of commands) {
-      const command = kind === 'admin' ? decodeAdmin(bytes) : undefined;
-      if (command?.$case !== 'repairTime') continue;
-      const { timeMs, timeEpoch } = command.value;
-      const { clock } = this.sessions;
-      const isAhead = timeEpoch === clock.epoch && timeMs > 0 && timeMs < clock.timeMs;
-      return isAhead && !this.isMerging && !this.lockTable.hasLocks ? command.value : null;
-    }
-    return null;
-  }
-
-  /** Sets the time back. Entries that were written under the wrong time keep their remaining lifetime. */
-  private repairTime(timeMs: number, ctx: ApplyContext): void {
-    const { clock } = this.sessions;
-    const leadMs = clock.timeMs - timeMs;
-    clock.setBack(timeMs);
-    this.sessions.clockChanged();
-    const rows = this.rowWriter(clock.revision, ctx);
-    for (const row of must(this.host.repairs.takeRows(this), 'a replica is prepared before it applies a repair')) {
-      const { tag, revision, expiresAtMs, value } = decodeRow(row.value);
-      rows.put(row.key, value, rowHead(tag, revision, expiresAtMs - leadMs));
-    }
-  }
-
-  /** Writes the sessions now, so that `changes` has them. The end of the batch would write them anyway. */
   private applyChecksum({ checkId, bytesPerSecond }: ChecksumCommand, ctx: ApplyContext): WriteOutcome {
     this.writeSessions(ctx);
     const { replicaId, current: shard, appliedIndex: index, timeUs } = this;
-    const changes = this.changes?.copy() ?? null;
+    const changes = this.batchChanges?.copy() ?? null;
     this.host.takeChecksum({ checkId, bytesPerSecond, shard, replicaId, index, timeUs, changes });
     return { kind: 'checksum' };
   }
@@ -587,7 +400,7 @@ export class ShardStateMachine implements StateMachine {
     const rows = mergeSessions(this.sessions.rows(), source.sessions.rows(), this.appliedIndex);
     const gone = [...this.sessions.rows()].filter(([sessionId]) => !rows.has(sessionId));
     this.writeSessions(ctx, [...gone.map(([sessionId]): SessionChange => [sessionId, null]), ...rows]);
-    this.sessions = SessionTable.load(rows);
+    this.sessionTable = SessionTable.load(rows);
     this.lockTable.take(source.locks);
     buryReplica(ctx.batch, source.shard, source.replicaId);
     ctx.after(() => this.host.merges.done(this.shardId, source));
@@ -612,15 +425,6 @@ export class ShardStateMachine implements StateMachine {
     this.host.descriptorChanged(this);
     return split;
   }
-}
-
-function isRepair({ kind, bytes }: Command): boolean {
-  return kind === 'admin' && decodeAdmin(bytes).$case === 'repairTime';
-}
-
-/** Whether a write may raise the shard's revision above `after`. */
-function mayPass({ revision, timeUs, hasOwnTime }: ShardInstant, after: number): boolean {
-  return after - revision <= clockLeadUsMax || (hasOwnTime && after - timeUs <= revisionLeadUsMax);
 }
 
 function isMemberOf(shard: Shard, replicaId: number): boolean {

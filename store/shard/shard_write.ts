@@ -8,7 +8,7 @@ import type { Command } from '../../src/wire/entry_codec.js';
 import type { Check, Finding, FoldMutation, Mutation, WriteCommand } from '../../src/wire/kv_codec.js';
 import { anyRevision, counterBytes, decodeWriteCommand, takesEntry, WireError } from '../../src/wire/kv_codec.js';
 import { decoded } from '../../src/wire/rare_messages.js';
-import { type Cause, decodeRow, expiresAtMsOf, isExpired, rowHead } from '../../src/wire/row_codec.js';
+import { decodeRow, expiresAtMsOf, isExpired, rowHead } from '../../src/wire/row_codec.js';
 import type { ShardKeys } from './shard_keys.js';
 import type { WriteOutcome } from './write_outcome.js';
 import type { ShardInstant } from './shard_clock.js';
@@ -141,15 +141,6 @@ export interface RowWriter {
   /** `earlierMs` is the previous expiry of the entry. It is omitted if that is unknown or there was none. */
   put(key: Buffer, value: Buffer, head: Buffer, earlierMs?: number): void;
   delete(key: Buffer): void;
-}
-
-/** Is notified of changes to entries as they are applied. Buffers are valid only during the call. */
-export interface RowWatcher {
-  /** `revision` is that of the write. If only the expiry changed, the header has an older revision. */
-  set(key: Buffer, head: Buffer, value: Buffer, revision: number): void;
-  /** Also called if the entry did not exist. */
-  gone(key: Buffer, cause: Cause, revision: number): void;
-  rangeGone(start: Buffer, end: Buffer): void;
 }
 
 /**

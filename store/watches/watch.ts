@@ -1,12 +1,12 @@
 import type { Rights } from '../../src/access/rights.js';
 import { keyAfter } from '../../src/engine/scan_options.js';
 import { type ScanOp, encodeWatchResult } from '../../src/wire/kv_codec.js';
-import { type Cause, encodeTombstone, revisionOf } from '../../src/wire/row_codec.js';
+import { encodeTombstone, isExpired, revisionOf } from '../../src/wire/row_codec.js';
 import type { Caller } from '../kv/kv_call.js';
 import { watchChangeBytes, watchedBytesMax, watchResultBytesMax } from '../limits.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import type { RowWatcher } from '../shard/shard_write.js';
+import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
 
 /** One applied change, shared by all watches that match it. */
 interface Change {
@@ -137,7 +137,7 @@ type Index = Map<string, Set<StoreWatch>>;
  * watched prefix length. Ranges without a prefix are filed under the keyspace's prefix, so every change is
  * compared with all of them.
  */
-export class ShardWatches implements RowWatcher {
+export class ShardWatches implements ChangeListener {
   readonly machine: ShardStateMachine;
   /** The version of the shard's epoch. The shard's range does not change while it is current. */
   readonly version: number;
@@ -180,17 +180,23 @@ export class ShardWatches implements RowWatcher {
     if (!isKey && index?.size === 0) this.byPrefix.delete(common.length);
   }
 
-  set(key: Buffer, head: Buffer, value: Buffer, revision: number): void {
-    // Only the expiry has changed, which watchers are not told about.
-    if (revisionOf(head) !== revision) return;
-    this.tell(key, () => Buffer.concat([head, value]));
+  changed(change: AppliedChange): void {
+    if (change.kind === 'internal') return;
+    const { revision } = change;
+    if (change.kind === 'deleteRange') this.rangeDeleted(change.start, change.end);
+    else if (change.kind !== 'set') this.notify(change.key, () => encodeTombstone(change.kind, revision));
+    else {
+      const { key, head, value } = change;
+      const { clock } = this.machine.sessions;
+      // Report the expiry now. The clock may not advance before the sweep, and watchers would then ignore it.
+      if (isExpired(head, clock.hasOwnTime ? clock.timeUs : revision))
+        this.notify(key, () => encodeTombstone('expire', revision));
+      // Otherwise only the expiry has changed, which watchers are not notified of.
+      else if (revisionOf(head) === revision) this.notify(key, () => Buffer.concat([head, value]));
+    }
   }
 
-  gone(key: Buffer, cause: Cause, revision: number): void {
-    this.tell(key, () => encodeTombstone(cause, revision));
-  }
-
-  rangeGone(start: Buffer, end: Buffer): void {
+  private rangeDeleted(start: Buffer, end: Buffer): void {
     for (const watch of this.all()) {
       if (watch.target.start.compare(end) >= 0 || watch.target.end.compare(start) <= 0) continue;
       watch.readAgain();
@@ -198,21 +204,21 @@ export class ShardWatches implements RowWatcher {
     }
   }
 
-  private tell(key: Buffer, rowOf: () => Buffer): void {
+  private notify(key: Buffer, rowOf: () => Buffer): void {
     const name = key.toString('latin1');
     const { shardKeys } = this.machine;
     let change: Change | null = null;
-    const tellOne = (watch: StoreWatch): void => {
+    const notifyOne = (watch: StoreWatch): void => {
       change ??= { key: shardKeys.userKey(key), row: rowOf(), alone: null };
       watch.note(name, change);
       this.markPending(watch);
     };
-    this.byKey.get(name)?.forEach(tellOne);
+    this.byKey.get(name)?.forEach(notifyOne);
     for (const [length, index] of this.byPrefix) {
       index.get(name.slice(0, length))?.forEach((watch) => {
         const { start, end, filter } = watch.target;
         const isWithin = key.compare(start) >= 0 && key.compare(end) < 0;
-        if (isWithin && name.startsWith(filter, shardKeys.userKeyAt)) tellOne(watch);
+        if (isWithin && name.startsWith(filter, shardKeys.userKeyAt)) notifyOne(watch);
       });
     }
   }

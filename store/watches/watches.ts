@@ -132,7 +132,7 @@ export class Watches {
     this.shardChanged(shardId);
     const watches = new ShardWatches(machine, version, (watch) => this.markPending(watch));
     this.shards.set(shardId, watches);
-    machine.watcher = watches;
+    machine.changes.subscribe(watches);
     return watches;
   }
 
@@ -148,7 +148,7 @@ export class Watches {
     watch.readAgain();
     if (!watches.isEmpty) return;
     this.shards.delete(watch.shardId);
-    watches.machine.watcher = null;
+    watches.machine.changes.unsubscribe(watches);
   }
 
   private markPending(watch: StoreWatch): void {

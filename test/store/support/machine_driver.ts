@@ -18,7 +18,7 @@ import { TtlIndex } from '../../../store/expiry/ttl_index.js';
 import type { ChecksumRequest } from '../../../store/shard/checksums.js';
 import { decodeReplicaRecord, initialPosition } from '../../../store/shard/replica_records.js';
 import { SessionTable } from '../../../store/shard/session_table.js';
-import type { MergeHost, ShardHost, SplitChild } from '../../../store/shard/shard_state_machine.js';
+import type { MergeHost, ShardHost, SplitChild } from '../../../store/shard/shard_host.js';
 import { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
 import { LockTable } from '../../../store/transactions/lock_table.js';
 import type { WriteOutcome } from '../../../store/shard/write_outcome.js';
@@ -38,7 +38,7 @@ export function testShard(change: Partial<Shard> = {}): Shard {
 }
 
 /** A fake store that records the state machine's callbacks. */
-export class TestShardHost implements ShardHost {
+export class TestShardHost implements ShardHost<ShardStateMachine> {
   readonly storeId = 1;
   readonly engine: Engine;
   readonly hints = new TtlIndex();
@@ -84,7 +84,7 @@ export class TestShardHost implements ShardHost {
 }
 
 /** Hands out the source that a test has put there. */
-export class TestMergeHost implements MergeHost {
+export class TestMergeHost implements MergeHost<ShardStateMachine> {
   source: ShardStateMachine | null = null;
   readonly ended: number[] = [];
 

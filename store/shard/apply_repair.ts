@@ -1,0 +1,41 @@
+import { must } from '../../src/base/assert.js';
+import type { Row } from '../../src/engine/engine.js';
+import type { RepairTimeCommand } from '../../src/gen/skerry/v1/kv.js';
+import type { ApplyContext } from '../../src/multiraft/host.js';
+import type { Command } from '../../src/wire/entry_codec.js';
+import { decodeRow, rowHead } from '../../src/wire/row_codec.js';
+import { rowWriter, type WriteTarget } from './apply_write.js';
+import { decodeAdmin } from './own_proposals.js';
+
+export function isRepair({ kind, bytes }: Command): boolean {
+  return kind === 'admin' && decodeAdmin(bytes).$case === 'repairTime';
+}
+
+/**
+ * Returns the time repair among the commands of the next entry, if it has an effect. It has none while a
+ * transaction holds locks, because those depend on which entries were alive when they were taken.
+ */
+export function findRepair(shard: WriteTarget, commands: readonly Command[]): RepairTimeCommand | null {
+  for (const { kind, bytes } of commands) {
+    const command = kind === 'admin' ? decodeAdmin(bytes) : undefined;
+    if (command?.$case !== 'repairTime') continue;
+    const { timeMs, timeEpoch } = command.value;
+    const { clock } = shard.sessions;
+    const isAhead = timeEpoch === clock.epoch && timeMs > 0 && timeMs < clock.timeMs;
+    return isAhead && !shard.isMerging && !shard.locks.hasLocks ? command.value : null;
+  }
+  return null;
+}
+
+/** Sets the time back. `rows` were written under the wrong time, and keep their remaining lifetime. */
+export function applyRepair(shard: WriteTarget, timeMs: number, rows: readonly Row[] | null, ctx: ApplyContext): void {
+  const { clock } = shard.sessions;
+  const leadMs = clock.timeMs - timeMs;
+  clock.setBack(timeMs);
+  shard.sessions.clockChanged();
+  const writer = rowWriter(shard.changes, clock.revision, ctx);
+  for (const row of must(rows, 'a replica is prepared before it applies a repair')) {
+    const { tag, revision, expiresAtMs, value } = decodeRow(row.value);
+    writer.put(row.key, value, rowHead(tag, revision, expiresAtMs - leadMs));
+  }
+}

@@ -1,0 +1,115 @@
+import { must } from '../../src/base/assert.js';
+import { lockKey, type RowRange } from '../../src/engine/keys.js';
+import type { ApplyContext } from '../../src/multiraft/host.js';
+import type { Finding } from '../../src/wire/kv_codec.js';
+import { clockLeadUsMax, revisionLeadUsMax } from '../limits.js';
+import { conclude, findWriteBlocker, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
+import type { LockTable } from '../transactions/lock_table.js';
+import type { AppliedChanges } from './applied_changes.js';
+import type { SessionTable } from './session_table.js';
+import type { ShardInstant } from './shard_clock.js';
+import type { ShardKeys } from './shard_keys.js';
+import type { RowWriter, ShardWrite } from './shard_write.js';
+import { applyToRow, checkConditions, endsOrAsks, highestStepRevision } from './shard_write.js';
+import type { WriteOutcome } from './write_outcome.js';
+
+const noKey: Buffer = Buffer.alloc(0);
+
+/** The state of a shard that a write reads and changes. */
+export interface WriteTarget {
+  readonly shardKeys: ShardKeys;
+  readonly isMerging: boolean;
+  readonly sessions: SessionTable;
+  readonly locks: LockTable;
+  readonly changes: AppliedChanges;
+  /** Called after the lock table has changed. */
+  locksChanged(): void;
+}
+
+/** Applies a client's write only if its keys are in the range (INV-45), and only once (INV-44). */
+export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite, ctx: ApplyContext): WriteOutcome {
+  const { command, step } = write;
+  const { sessions, locks } = shard;
+  // The clock must not advance either, because stores absorb the shard at different log positions (INV-46).
+  if (shard.isMerging) return { kind: 'keyNotInShard', key: noKey };
+  const { clock } = sessions;
+  clock.tick(ctx.stamp);
+  sessions.clockChanged();
+  const ranges = write.rangesIn(shard.shardKeys);
+  if ('kind' in ranges) return ranges;
+  if (step !== null) {
+    clock.pass(highestStepRevision(step));
+    if (endsOrAsks(step)) return conclude(step, clock, ctx, stepTarget(shard, ctx));
+  } else if (command.after !== undefined && mayPass(clock, command.after)) clock.pass(command.after);
+  const verdict = sessions.judge(command);
+  if (verdict === 'duplicate') return { kind: 'written', ...sessions.answerOf(command) };
+  if (verdict === 'expired') return { kind: 'sessionExpired', sessionId: command.sessionId };
+  if (step !== null || !locks.isEmpty) {
+    const blocker = findWriteBlocker(write, ranges, clock, locks, ctx);
+    if (blocker !== null) return blocker;
+  }
+  const rejection = checkConditions(write, clock.timeUs, ctx);
+  if (rejection !== null) {
+    sessions.record(command, index, null);
+    return rejection;
+  }
+  // The client may already have been told that this write failed.
+  if (verdict === 'refused') return { kind: 'sessionExpired', sessionId: command.sessionId };
+  const findings = applyMutations(shard, write, ranges, ctx);
+  const written = { kind: 'written', revision: clock.revision, findings } as const;
+  sessions.record(command, index, written);
+  return written;
+}
+
+function applyMutations(
+  shard: WriteTarget,
+  write: ShardWrite,
+  ranges: readonly RowRange[],
+  ctx: ApplyContext,
+): readonly Finding[] {
+  const { clock } = shard.sessions;
+  const { revision } = clock;
+  const { mutations, step } = write;
+  if (step?.content.$case === 'prepare') return prepare(write, step.content.value, clock, ctx, stepTarget(shard, ctx));
+  const { report = false } = write.command;
+  const findings: Finding[] = [];
+  const rows = rowWriter(shard.changes, revision, ctx);
+  let range = 0;
+  for (let at = 0; at < mutations.length; at++) {
+    const mutation = must(mutations[at], 'a mutation');
+    if (mutation.kind === 'deleteRange') {
+      shard.changes.apply({ kind: 'deleteRange', ...must(ranges[range++], 'a range'), revision }, ctx.batch);
+    } else {
+      const finding = applyToRow(mutation, write.keyAt(at), clock, report, ctx, rows);
+      if (report) findings.push(finding);
+    }
+  }
+  if (step?.content.$case === 'commit')
+    recordCommit(step.content.value, must(step.keys[0], 'the primary key'), revision, stepTarget(shard, ctx));
+  return findings;
+}
+
+/** Returns a writer that applies row changes with this revision. */
+export function rowWriter(changes: AppliedChanges, revision: number, { batch }: ApplyContext): RowWriter {
+  return {
+    put: (key, value, head, previousExpiryMs = 0) =>
+      changes.apply({ kind: 'set', key, head, value, revision, previousExpiryMs }, batch),
+    delete: (key) => changes.apply({ kind: 'delete', key, revision }, batch),
+  };
+}
+
+function stepTarget(shard: WriteTarget, ctx: ApplyContext): StepTarget {
+  return {
+    locks: shard.locks,
+    rowsAt: (revision) => rowWriter(shard.changes, revision, ctx),
+    writeLocks: (key, value) => {
+      shard.changes.apply({ kind: 'internal', key: lockKey(key), value }, ctx.batch);
+      shard.locksChanged();
+    },
+  };
+}
+
+/** Whether a write may raise the shard's revision above `after`. */
+function mayPass({ revision, timeUs, hasOwnTime }: ShardInstant, after: number): boolean {
+  return after - revision <= clockLeadUsMax || (hasOwnTime && after - timeUs <= revisionLeadUsMax);
+}

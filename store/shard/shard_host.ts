@@ -1,0 +1,64 @@
+import type { Row } from '../../src/engine/engine.js';
+import type { MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { Readiness } from '../../src/multiraft/host.js';
+import type { TimeSource } from '../clock/leader_clock.js';
+import type { SnapshotHost } from '../snapshots/shard_snapshot.js';
+import type { LockTable } from '../transactions/lock_table.js';
+import type { ChecksumRequest } from './checksums.js';
+import type { SessionTable } from './session_table.js';
+
+/** What a shard needs from its store. `Machine` is the state machine, whose module imports this one. */
+export interface ShardHost<Machine> extends SnapshotHost {
+  readonly storeId: number;
+  /**
+   * Reserves the right-hand replica of a split until splitDone(). Returns false if this store has or had a
+   * later replica of that shard, in which case the caller drops the rows.
+   */
+  reserveChild(shardId: number, replicaId: number): boolean;
+  /** The batch with the child's record was handed to the engine. Starts the child's peer. */
+  splitDone(child: SplitChild): void;
+  readonly merges: MergeHost<Machine>;
+  readonly repairs: RepairHost<Machine>;
+  readonly time: TimeSource;
+  /** The shard has a new descriptor, and perhaps a new range. */
+  descriptorChanged(replica: Machine): void;
+  leaderChanged(replica: Machine, leaderId: number): void;
+  /** The shard's lock table has changed. */
+  locksChanged(shardId: number): void;
+  /** Requests a checksum as of this entry. Called before the current batch is handed to the engine. */
+  takeChecksum(request: ChecksumRequest): void;
+}
+
+/** What a shard needs from its store to merge (merge_rules.ts). */
+export interface MergeHost<Machine> {
+  /** Whether the local replica of the source has applied enough of its log for the merge. */
+  readiness(source: Shard, into: MergingInto): Readiness;
+  /** Retires the replica of a source that is ready, and transfers its keys to the caller. */
+  takeSource(source: Shard, into: MergingInto): Machine;
+  /** Called when the batch with the merged shard and the source's tombstone is in the engine. */
+  done(targetShardId: number, source: Machine): void;
+  /**
+   * Retires and returns the local replicas that were merged into `shard`, whose snapshot contains their rows.
+   */
+  takeMerged(shard: Shard): readonly Machine[];
+  /** The snapshot is installed, and with it the tombstones of these replicas. */
+  installed(taken: readonly Machine[]): void;
+}
+
+/** What a shard needs from its store to set its time back (store/clock/repair_preparation.ts). */
+export interface RepairHost<Machine> {
+  /**
+   * Whether the replica's expired rows are deleted. If not, this starts the work, and the entry is retried.
+   */
+  isPrepared(machine: Machine, timeMs: number): boolean;
+  /** Returns the rows whose expiry must move back; null if the replica is not prepared. */
+  takeRows(machine: Machine): readonly Row[] | null;
+}
+
+export interface SplitChild {
+  readonly replicaId: number;
+  readonly shard: Shard;
+  readonly sessions: SessionTable;
+  readonly locks: LockTable;
+  readonly parentShardId: number;
+}
