@@ -50,6 +50,11 @@ export interface MemberList {
   nextMemberId: number;
   /** The id that the members use for their group. A new member needs it. */
   transportId: number;
+  /**
+   * Each recovery of the placement service starts a new generation of the group, which supersedes all
+   * earlier ones. Absent in the first generation, which is 0.
+   */
+  generation?: number | undefined;
 }
 
 /** MemberStatus is a member as the leader sees it. */
@@ -211,7 +216,7 @@ export const MemberAddress: MessageFns<MemberAddress> = {
 };
 
 function createBaseMemberList(): MemberList {
-  return { members: [], version: 0, nextMemberId: 0, transportId: 0 };
+  return { members: [], version: 0, nextMemberId: 0, transportId: 0, generation: undefined };
 }
 
 export const MemberList: MessageFns<MemberList> = {
@@ -227,6 +232,9 @@ export const MemberList: MessageFns<MemberList> = {
     }
     if (message.transportId !== 0) {
       writer.uint32(32).uint64(message.transportId);
+    }
+    if (message.generation !== undefined) {
+      writer.uint32(40).uint64(message.generation);
     }
     return writer;
   },
@@ -276,6 +284,14 @@ export const MemberList: MessageFns<MemberList> = {
             message.transportId = longToNumber(reader.uint64());
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.generation = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -297,6 +313,7 @@ export const MemberList: MessageFns<MemberList> = {
     message.version = object.version ?? 0;
     message.nextMemberId = object.nextMemberId ?? 0;
     message.transportId = object.transportId ?? 0;
+    message.generation = object.generation ?? undefined;
     return message;
   },
 };

@@ -81,6 +81,8 @@ export interface RegisterStoreRequest {
   raftTiming?: RaftTiming | undefined;
   /** Absent if the store is of version 1 or older. */
   supportedVersions: VersionRange | undefined;
+  /** The newest generation of the placement group that the store knows (see MemberList). */
+  generation?: number | undefined;
 }
 
 /** RegisterStoreResponse gives the id. */
@@ -211,6 +213,8 @@ export interface StoreSessionRequest {
   checksums: ReplicaChecksum[];
   /** Responses to SurveyReplicas commands. Each may have several parts. */
   surveys: ReplicaSurvey[];
+  /** The newest generation of the placement group that the store knows (see MemberList). */
+  generation?: number | undefined;
 }
 
 /** ReplicaSurvey lists a store's replicas of shards that may have lost their majority, in parts. */
@@ -417,6 +421,31 @@ export interface StoreSessionResponse {
   access: AccessRules | undefined;
   /** Sent in the first frame and after each change. */
   clusterVersion: ClusterVersion | undefined;
+  /** From cluster version 3: the whole catalog in the first frame, and its changes afterwards. */
+  catalog?: CatalogUpdate | undefined;
+}
+
+/**
+ * CatalogUpdate contains rows of the catalog, which is the part of the placement state that every store keeps
+ * for disaster recovery. Stores do not interpret the rows.
+ */
+export interface CatalogUpdate {
+  /** The generation of the placement group, and the position in its log as of which the rows are current. */
+  generation: number;
+  term: number;
+  index: number;
+  /** If true, the rows replace the whole catalog. */
+  full: boolean;
+  rows: CatalogRow[];
+  /** The number of rows in the catalog after this update. It reveals a copy that has lost rows. */
+  rowCount: number;
+}
+
+/** CatalogRow is one record of the placement state. */
+export interface CatalogRow {
+  key: Uint8Array;
+  /** Absent if the row was deleted. */
+  value?: Uint8Array | undefined;
 }
 
 /** AllocateIdsRequest asks for count ids. */
@@ -491,6 +520,8 @@ export interface GetShardByIdRequest {
    */
   keyspaceId: number;
   startKey: Uint8Array;
+  /** The newest generation of the placement group that the store knows (see MemberList). */
+  generation?: number | undefined;
 }
 
 /**
@@ -933,6 +964,7 @@ function createBaseRegisterStoreRequest(): RegisterStoreRequest {
     directoryId: '',
     raftTiming: undefined,
     supportedVersions: undefined,
+    generation: undefined,
   };
 }
 
@@ -964,6 +996,9 @@ export const RegisterStoreRequest: MessageFns<RegisterStoreRequest> = {
     }
     if (message.supportedVersions !== undefined) {
       VersionRange.encode(message.supportedVersions, writer.uint32(74).fork()).join();
+    }
+    if (message.generation !== undefined) {
+      writer.uint32(80).uint64(message.generation);
     }
     return writer;
   },
@@ -1053,6 +1088,14 @@ export const RegisterStoreRequest: MessageFns<RegisterStoreRequest> = {
             message.supportedVersions = VersionRange.decode(reader, reader.uint32());
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.generation = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1085,6 +1128,7 @@ export const RegisterStoreRequest: MessageFns<RegisterStoreRequest> = {
       object.supportedVersions !== undefined && object.supportedVersions !== null
         ? VersionRange.fromPartial(object.supportedVersions)
         : undefined;
+    message.generation = object.generation ?? undefined;
     return message;
   },
 };
@@ -2033,6 +2077,7 @@ function createBaseStoreSessionRequest(): StoreSessionRequest {
     held: [],
     checksums: [],
     surveys: [],
+    generation: undefined,
   };
 }
 
@@ -2068,6 +2113,9 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
     }
     for (const v of message.surveys) {
       ReplicaSurvey.encode(v!, writer.uint32(74).fork()).join();
+    }
+    if (message.generation !== undefined) {
+      writer.uint32(80).uint64(message.generation);
     }
     return writer;
   },
@@ -2167,6 +2215,14 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
             message.surveys.push(ReplicaSurvey.decode(reader, reader.uint32()));
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.generation = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2194,6 +2250,7 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
     message.held = object.held?.map((e) => HeldReplica.fromPartial(e)) || [];
     message.checksums = object.checksums?.map((e) => ReplicaChecksum.fromPartial(e)) || [];
     message.surveys = object.surveys?.map((e) => ReplicaSurvey.fromPartial(e)) || [];
+    message.generation = object.generation ?? undefined;
     return message;
   },
 };
@@ -4041,6 +4098,7 @@ function createBaseStoreSessionResponse(): StoreSessionResponse {
     memberList: undefined,
     access: undefined,
     clusterVersion: undefined,
+    catalog: undefined,
   };
 }
 
@@ -4066,6 +4124,9 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
     }
     if (message.clusterVersion !== undefined) {
       ClusterVersion.encode(message.clusterVersion, writer.uint32(58).fork()).join();
+    }
+    if (message.catalog !== undefined) {
+      CatalogUpdate.encode(message.catalog, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -4139,6 +4200,14 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
             message.clusterVersion = ClusterVersion.decode(reader, reader.uint32());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.catalog = CatalogUpdate.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4170,6 +4239,190 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
       object.clusterVersion !== undefined && object.clusterVersion !== null
         ? ClusterVersion.fromPartial(object.clusterVersion)
         : undefined;
+    message.catalog =
+      object.catalog !== undefined && object.catalog !== null ? CatalogUpdate.fromPartial(object.catalog) : undefined;
+    return message;
+  },
+};
+
+function createBaseCatalogUpdate(): CatalogUpdate {
+  return { generation: 0, term: 0, index: 0, full: false, rows: [], rowCount: 0 };
+}
+
+export const CatalogUpdate: MessageFns<CatalogUpdate> = {
+  encode(message: CatalogUpdate, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.generation !== 0) {
+      writer.uint32(8).uint64(message.generation);
+    }
+    if (message.term !== 0) {
+      writer.uint32(16).uint64(message.term);
+    }
+    if (message.index !== 0) {
+      writer.uint32(24).uint64(message.index);
+    }
+    if (message.full !== false) {
+      writer.uint32(32).bool(message.full);
+    }
+    for (const v of message.rows) {
+      CatalogRow.encode(v!, writer.uint32(42).fork()).join();
+    }
+    if (message.rowCount !== 0) {
+      writer.uint32(48).uint32(message.rowCount);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CatalogUpdate {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCatalogUpdate();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.generation = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.term = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.index = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.full = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.rows.push(CatalogRow.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.rowCount = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CatalogUpdate>): CatalogUpdate {
+    return CatalogUpdate.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CatalogUpdate>): CatalogUpdate {
+    const message = createBaseCatalogUpdate();
+    message.generation = object.generation ?? 0;
+    message.term = object.term ?? 0;
+    message.index = object.index ?? 0;
+    message.full = object.full ?? false;
+    message.rows = object.rows?.map((e) => CatalogRow.fromPartial(e)) || [];
+    message.rowCount = object.rowCount ?? 0;
+    return message;
+  },
+};
+
+function createBaseCatalogRow(): CatalogRow {
+  return { key: new Uint8Array(0), value: undefined };
+}
+
+export const CatalogRow: MessageFns<CatalogRow> = {
+  encode(message: CatalogRow, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key.length !== 0) {
+      writer.uint32(10).bytes(message.key);
+    }
+    if (message.value !== undefined) {
+      writer.uint32(18).bytes(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CatalogRow {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCatalogRow();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CatalogRow>): CatalogRow {
+    return CatalogRow.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CatalogRow>): CatalogRow {
+    const message = createBaseCatalogRow();
+    message.key = object.key ?? new Uint8Array(0);
+    message.value = object.value ?? undefined;
     return message;
   },
 };
@@ -4821,7 +5074,7 @@ export const ListRoutesResponse: MessageFns<ListRoutesResponse> = {
 };
 
 function createBaseGetShardByIdRequest(): GetShardByIdRequest {
-  return { clusterId: 0, shardId: 0, keyspaceId: 0, startKey: new Uint8Array(0) };
+  return { clusterId: 0, shardId: 0, keyspaceId: 0, startKey: new Uint8Array(0), generation: undefined };
 }
 
 export const GetShardByIdRequest: MessageFns<GetShardByIdRequest> = {
@@ -4837,6 +5090,9 @@ export const GetShardByIdRequest: MessageFns<GetShardByIdRequest> = {
     }
     if (message.startKey.length !== 0) {
       writer.uint32(34).bytes(message.startKey);
+    }
+    if (message.generation !== undefined) {
+      writer.uint32(40).uint64(message.generation);
     }
     return writer;
   },
@@ -4886,6 +5142,14 @@ export const GetShardByIdRequest: MessageFns<GetShardByIdRequest> = {
             message.startKey = reader.bytes();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.generation = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4907,6 +5171,7 @@ export const GetShardByIdRequest: MessageFns<GetShardByIdRequest> = {
     message.shardId = object.shardId ?? 0;
     message.keyspaceId = object.keyspaceId ?? 0;
     message.startKey = object.startKey ?? new Uint8Array(0);
+    message.generation = object.generation ?? undefined;
     return message;
   },
 };
