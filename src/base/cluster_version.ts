@@ -6,6 +6,7 @@
  *   0  data directory format 1; it cannot run beside later servers
  *   1  revisions, expiry, transactions and access control
  *   2  expiry time is separate from revisions; log entries carry their cluster version
+ *   3  range locks and large transactions
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -26,10 +27,13 @@ export interface ClusterVersion {
 }
 
 /** The cluster versions that this binary supports. */
-export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 2 });
+export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 3 });
 
 /** The first version in which a shard's expiry time is separate from its revisions. */
 export const shardTimeVersion = 2;
+
+/** The first version with range locks, exclusive locks and large transactions. */
+export const interactiveTransactionVersion = 3;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -72,5 +72,5 @@ await t.test('the command line reports and repairs shards that a year-ahead clus
   t.ok(lifetimeMs > 3_000_000 && lifetimeMs <= 3_601_000, `the entry has ${lifetimeMs} ms left`);
   t.ok((await kv.set('brief', 1, { expireIn: 200 })) > revision);
   await until(async () => (await kv.get('brief')).value === null);
-  t.match(await skerry('cluster', 'version'), { failed: false, output: /cluster version 2/ });
+  t.match(await skerry('cluster', 'version'), { failed: false, output: /cluster version [2-9]/ });
 });

@@ -10,6 +10,8 @@ import { PlacementGroup } from './support/placement_group.js';
 import { reasonOf, ScriptedCluster } from './support/scripted_cluster.js';
 import { ScriptedStore } from './support/scripted_stores.js';
 
+const latest = { active: supportedVersions.max, required: supportedVersions.max };
+
 const raftTiming = { tickMs: 100, electionTicks: 10, leases: true };
 
 const status = (cluster: ScriptedCluster) => cluster.call(AdminService.getClusterStatus, {});
@@ -47,20 +49,20 @@ t.test('a new cluster reaches the latest version and keeps it across restarts', 
   const cluster = await ScriptedCluster.start(2, {}, 3);
   const { group } = cluster;
   await group.clock.advance(3_000);
-  t.same(cluster.store(1).clusterVersion, { active: 2, required: 2 });
+  t.same(cluster.store(1).clusterVersion, latest);
   for (const machine of group.machines) machine.kill();
   for (const machine of group.machines) machine.boot();
   await group.untilLed();
-  t.same((await status(cluster)).clusterVersion, { active: 2, required: 2 });
+  t.same((await status(cluster)).clusterVersion, latest);
   const [applied] = await group.clock.resolve(group.leader.engine.getMany([appliedKey]));
-  t.match(JSON.parse(String(applied)), { format: 2 }, 'a binary of version 1 refuses these rows');
+  t.match(JSON.parse(String(applied)), { format: latest.required }, 'a binary of version 1 refuses these rows');
 });
 
 t.test('a held version rises only after its release', async (t) => {
   const { cluster, release } = await heldCluster();
   t.match(await status(cluster), { clusterVersion: { active: 1, required: 1 }, versionHeld: true });
   await release();
-  t.match(await status(cluster), { clusterVersion: { active: 2, required: 2 }, versionHeld: false });
+  t.match(await status(cluster), { clusterVersion: latest, versionHeld: false });
 });
 
 t.test('an old store blocks the version until it is upgraded', async (t) => {
@@ -72,7 +74,7 @@ t.test('an old store blocks the version until it is upgraded', async (t) => {
   t.same(blocked.versionBlockers, ['store 1 supports only cluster version 1']);
   store.supportedVersions = supportedVersions;
   await group.clock.advance(5_000);
-  t.same((await status(cluster)).clusterVersion, { active: 2, required: 2 });
+  t.same((await status(cluster)).clusterVersion, latest);
 });
 
 t.test('a placement member that is down blocks the version', async (t) => {
@@ -94,18 +96,18 @@ t.test('a version becomes active only after every store has recorded it', async 
   const waiting = await status(cluster);
   t.same(waiting.clusterVersion, { active: 1, required: 2 });
   t.same(waiting.versionBlockers, ['store 1 has not recorded cluster version 2 yet']);
-  store.clusterVersion = { active: 1, required: 2 };
+  Object.assign(store, { clusterVersion: { active: 1, required: 2 }, recordsVersion: true });
   await group.clock.advance(3_000);
-  t.same((await status(cluster)).clusterVersion, { active: 2, required: 2 });
+  t.same((await status(cluster)).clusterVersion, latest);
 });
 
 t.test('servers that are too old or too new are rejected with both versions', async (t) => {
   const cluster = await ScriptedCluster.start(0);
   await cluster.group.clock.advance(3_000);
   const cases = [
-    [{}, /supports cluster version 0, but the cluster has version 2: upgrade/],
-    [{ raftTiming }, /supports cluster version 1, but the cluster has version 2: upgrade/],
-    [{ supportedVersions: { min: 3, max: 4 } }, /supports cluster versions 3 to 4, but the cluster has version 2/],
+    [{}, /supports cluster version 0, but the cluster has version 3: upgrade/],
+    [{ raftTiming }, /supports cluster version 1, but the cluster has version 3: upgrade/],
+    [{ supportedVersions: { min: 4, max: 5 } }, /supports cluster versions 4 to 5, but the cluster has version 3/],
   ] as const;
   for (const [part, message] of cases) {
     const { error } = await cluster.call(PlacementService.registerStore, { address: 'a:1', directoryId: 'a', ...part });
@@ -114,7 +116,7 @@ t.test('servers that are too old or too new are rejected with both versions', as
   }
   const { transportId } = cluster.group.memberOf(cluster.group.leader).options;
   const { error } = await cluster.call(MembersService.meet, { transportId, memberId: 2, directoryId: 'b' });
-  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 2/);
+  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 3/);
 });
 
 t.test('a store that was rolled back gets no session', async (t) => {

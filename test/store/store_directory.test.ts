@@ -64,8 +64,8 @@ t.test(
     first.close();
     const second = StoreDirectory.open(path);
     t.match(second.identity, { formatVersion: 4, clusterVersion: { active: 1, required: 2 } });
-    second.recordClusterVersion({ active: 3, required: 3 });
+    second.recordClusterVersion({ active: 4, required: 4 });
     second.close();
-    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 2, but the cluster has version 3/);
+    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 3, but the cluster has version 4/);
   },
 );
