@@ -21,8 +21,9 @@ export interface BackupTarget {
  *     DAMAGED     files of the backup are missing or corrupt
  *     RUNNING     another backup is in progress at the same location
  *     CLOCK       the cluster's clock is behind the backup
+ *     KEY         the encryption key is missing, invalid or wrong
  */
-type BackupErrorCode = 'PLACE' | 'NOT_FOUND' | 'DAMAGED' | 'RUNNING' | 'CLOCK';
+type BackupErrorCode = 'PLACE' | 'NOT_FOUND' | 'DAMAGED' | 'RUNNING' | 'CLOCK' | 'KEY';
 
 export class BackupError extends Error {
   override readonly name = 'BackupError';

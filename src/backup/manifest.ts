@@ -76,7 +76,7 @@ export type SavedShard = z.output<typeof shardSchema>;
 export type SavedKeyspace = z.output<typeof keyspaceSchema>;
 export type Manifest = z.output<typeof manifestSchema>;
 
-const folder = 'backups';
+export const manifestFolder = 'backups';
 const draftEnd = '.part.json';
 const wholeEnd = '.json';
 
@@ -104,7 +104,7 @@ export function newBackupName(nowMs: number, random: number, last = ''): string 
  * instead.
  */
 export async function backupNames(target: BackupTarget, drafts = false): Promise<string[]> {
-  const files = (await target.list(folder)).map((name) => name.slice(folder.length + 1));
+  const files = (await target.list(manifestFolder)).map((name) => name.slice(manifestFolder.length + 1));
   const end = drafts ? draftEnd : wholeEnd;
   const wanted = files.filter((name) => name.endsWith(end) && name.endsWith(draftEnd) === drafts);
   return wanted.map((name) => name.slice(0, -end.length));
@@ -112,7 +112,7 @@ export async function backupNames(target: BackupTarget, drafts = false): Promise
 
 /** @throws BackupError NOT_FOUND, DAMAGED */
 export async function readManifest(target: BackupTarget, name: string, draft = false): Promise<Manifest> {
-  const file = `${folder}/${name}${draft ? draftEnd : wholeEnd}`;
+  const file = `${manifestFolder}/${name}${draft ? draftEnd : wholeEnd}`;
   const bytes = await target.get(file);
   if (bytes === null)
     throw new BackupError(
@@ -139,7 +139,7 @@ export async function writeManifest(
   draft = false,
 ): Promise<void> {
   const file: z.output<typeof fileSchema> = { format: 3, sha256: hashOf(JSON.stringify(manifest)), manifest };
-  await target.put(`${folder}/${name}${draft ? draftEnd : wholeEnd}`, Buffer.from(JSON.stringify(file)));
+  await target.put(`${manifestFolder}/${name}${draft ? draftEnd : wholeEnd}`, Buffer.from(JSON.stringify(file)));
 }
 
 function hashOf(text: string): string {
@@ -147,7 +147,7 @@ function hashOf(text: string): string {
 }
 
 export async function removeManifest(target: BackupTarget, name: string, draft = false): Promise<void> {
-  await target.remove(`${folder}/${name}${draft ? draftEnd : wholeEnd}`);
+  await target.remove(`${manifestFolder}/${name}${draft ? draftEnd : wholeEnd}`);
 }
 
 /** Yields all chunks that a backup refers to. */

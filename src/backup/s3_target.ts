@@ -1,114 +1,171 @@
-import { AwsClient } from 'aws4fetch';
 import { redactSecrets } from '../base/redact.js';
 import { messageOf } from '../base/thrown.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
+import { type LoadedS3, loadS3, type S3Settings } from './s3_client.js';
 
-/** The retries of one request, with exponential backoff from 50 ms. After that, the backup fails. */
-const retriesMax = 6;
+export const serverSideEncryptions = ['AES256', 'aws:kms', 'aws:kms:dsse'] as const;
+
+export interface S3Options {
+  /** The server-side encryption of new objects. By default, the bucket's setting applies. */
+  readonly sse?: (typeof serverSideEncryptions)[number] | undefined;
+  /** The KMS key for server-side encryption. It implies `aws:kms`. */
+  readonly sseKmsKeyId?: string | undefined;
+}
+
+/** An error message quotes at most this many characters of the service's response. */
+const quotedCharactersMax = 300;
 
 /**
- * Stores backups under a prefix in an S3 bucket or an S3-compatible service. The credentials, region and
- * endpoint come from the standard AWS environment variables.
+ * Stores backups under a prefix in an S3 bucket or an S3-compatible service. The AWS SDK finds the
+ * credentials, retries failed requests, and sends and verifies checksums.
  */
 export class S3Target implements BackupTarget {
-  private readonly client: AwsClient;
-  /** The URL of the bucket, without a trailing slash. */
-  private readonly url: string;
-  private readonly prefix: string;
+  readonly #bucket: string;
+  /** Empty, or ends with a slash. */
+  readonly #prefix: string;
+  readonly #settings: S3Settings;
+  readonly #options: S3Options;
+  #loaded: Promise<LoadedS3> | null = null;
 
-  private constructor(client: AwsClient, url: string, prefix: string) {
-    this.client = client;
-    this.url = url;
-    this.prefix = prefix;
+  private constructor(bucket: string, prefix: string, settings: S3Settings, options: S3Options) {
+    this.#bucket = bucket;
+    this.#prefix = prefix;
+    this.#settings = settings;
+    this.#options = options;
   }
 
-  /** Opens a location of the form s3://bucket/prefix. @throws BackupError */
-  static open(place: string, environment: NodeJS.ProcessEnv): S3Target {
-    const [bucket = '', ...folders] = place
+  /**
+   * Opens a location of the form s3://bucket/prefix. As in the AWS CLI, the prefix is literal text and is not
+   * percent-decoded.
+   * @throws BackupError
+   */
+  static open(location: string, environment: NodeJS.ProcessEnv, options: S3Options = {}): S3Target {
+    const [bucket = '', ...folders] = location
       .slice('s3://'.length)
       .split('/')
       .filter((part) => part !== '');
-    const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } = environment;
     if (bucket === '') throw new BackupError('PLACE', 'specify a bucket: s3://bucket/prefix');
-    if (accessKeyId === undefined || secretAccessKey === undefined) {
-      throw new BackupError('PLACE', 'set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to reach the bucket');
+    if (options.sse === 'AES256' && options.sseKmsKeyId !== undefined) {
+      throw new BackupError('PLACE', 'a KMS key cannot be used with AES256: specify --sse aws:kms');
     }
-    const region = environment['AWS_REGION'] ?? environment['AWS_DEFAULT_REGION'] ?? 'us-east-1';
-    const endpoint = environment['AWS_ENDPOINT_URL_S3'] ?? environment['AWS_ENDPOINT_URL'];
-    const sessionToken = environment['AWS_SESSION_TOKEN'];
-    // The errors of fetch() would quote these values.
-    if (![accessKeyId, sessionToken ?? ''].every((text) => /^[\x20-\x7e]*$/.test(text.trim()))) {
-      throw new BackupError('PLACE', 'AWS_ACCESS_KEY_ID and AWS_SESSION_TOKEN must each be one line of ASCII text');
-    }
-    if (endpoint?.includes('@') === true) {
-      throw new BackupError(
-        'PLACE',
-        'the S3 endpoint must not contain credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY',
-      );
-    }
-    const client = new AwsClient({
-      accessKeyId,
-      secretAccessKey,
-      ...(sessionToken === undefined ? {} : { sessionToken }),
-      service: 's3',
-      region,
-      retries: retriesMax,
-    });
-    const url =
-      endpoint === undefined
-        ? `https://${bucket}.s3.${region}.amazonaws.com`
-        : `${endpoint.replace(/\/+$/, '')}/${bucket}`;
-    return new S3Target(client, url, folders.map((folder) => `${folder}/`).join(''));
+    return new S3Target(bucket, folders.map((folder) => `${folder}/`).join(''), readSettings(environment), options);
   }
 
   async put(name: string, content: Buffer): Promise<void> {
-    const response = await this.fetch('PUT', this.urlOf(name), content);
-    if (response === null) throw new BackupError('PLACE', `there is no bucket at ${this.url}`);
+    const { sseKmsKeyId, sse = sseKmsKeyId === undefined ? undefined : 'aws:kms' } = this.#options;
+    const input = { ...this.#object(name), Body: content, ServerSideEncryption: sse, SSEKMSKeyId: sseKmsKeyId };
+    await this.#request('writing', name, ({ sdk, client }) => client.send(new sdk.PutObjectCommand(input)));
   }
 
-  async get(name: string): Promise<Buffer | null> {
-    const response = await this.fetch('GET', this.urlOf(name));
-    return response === null ? null : Buffer.from(await response.arrayBuffer());
+  get(name: string): Promise<Buffer | null> {
+    return this.#request('reading', name, async ({ sdk, client }) => {
+      try {
+        const { Body } = await client.send(new sdk.GetObjectCommand(this.#object(name)));
+        const bytes = (await Body?.transformToByteArray()) ?? new Uint8Array();
+        return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+      } catch (error) {
+        if (isMissingObject(error)) return null;
+        throw error;
+      }
+    });
   }
 
-  async list(folder: string): Promise<string[]> {
-    const names: string[] = [];
-    for (let next: string | null = ''; next !== null;) {
-      const query = new URLSearchParams({ 'list-type': '2', prefix: `${this.prefix}${folder}/` });
-      if (next !== '') query.set('continuation-token', next);
-      const page = await (await this.fetch('GET', `${this.url}?${query.toString()}`))?.text();
-      if (page === undefined) throw new BackupError('PLACE', `there is no bucket at ${this.url}`);
-      // Backup file names contain no characters that XML escapes.
-      for (const [, key = ''] of page.matchAll(/<Key>([^<]*)<\/Key>/g)) names.push(key.slice(this.prefix.length));
-      next = /<NextContinuationToken>([^<]*)</.exec(page)?.[1]?.replaceAll('&amp;', '&') ?? null;
-    }
-    return names.sort();
+  list(folder: string): Promise<string[]> {
+    return this.#request('listing', folder, async ({ sdk, client }) => {
+      const names: string[] = [];
+      const input = { Bucket: this.#bucket, Prefix: `${this.#prefix}${folder}/` };
+      for await (const { Contents = [] } of sdk.paginateListObjectsV2({ client }, input)) {
+        // Some tools represent a folder as an empty object whose key ends with a slash.
+        for (const { Key = '/' } of Contents) if (!Key.endsWith('/')) names.push(Key.slice(this.#prefix.length));
+      }
+      return names.sort();
+    });
   }
 
-  async remove(name: string): Promise<void> {
-    await this.fetch('DELETE', this.urlOf(name));
+  remove(name: string): Promise<void> {
+    return this.#request('removing', name, async ({ sdk, client }) => {
+      try {
+        await client.send(new sdk.DeleteObjectCommand(this.#object(name)));
+      } catch (error) {
+        if (!isMissingObject(error)) throw error;
+      }
+    });
   }
 
-  private urlOf(name: string): string {
-    return `${this.url}/${this.prefix}${name}`;
+  #object(name: string): { readonly Bucket: string; readonly Key: string } {
+    return { Bucket: this.#bucket, Key: `${this.#prefix}${name}` };
   }
 
-  /** Sends a request. Returns null for status 404. */
-  private async fetch(method: string, url: string, body?: Buffer): Promise<Response | null> {
-    let response: Response;
+  async #request<T>(action: string, name: string, send: (s3: LoadedS3) => Promise<T>): Promise<T> {
+    const s3 = await (this.#loaded ??= loadS3(this.#settings));
     try {
-      response = await this.client.fetch(url, { method, ...(body === undefined ? {} : { body }) });
+      return await send(s3);
     } catch (error) {
-      const cause = error instanceof Error && error.cause instanceof Error ? error.cause : error;
-      throw new BackupError('PLACE', `${url} cannot be reached: ${messageOf(cause)}`, error);
+      // The SDK's error is not attached as the cause, because it can hold the signed request.
+      const what = `${action} s3://${this.#bucket}/${this.#prefix}${name}`;
+      throw new BackupError('PLACE', await this.#describeFailure(s3, what, error));
     }
-    if (response.status === 404) return null;
-    if (response.ok) return response;
-    // S3 quotes the rejected token, or the signed request that contains it.
-    const secrets = [this.client.secretAccessKey, this.client.sessionToken?.trim() ?? ''];
-    const answer = redactSecrets(await response.text(), secrets)
-      .replace(/\s+/g, ' ')
-      .slice(0, 300);
-    throw new BackupError('PLACE', `${method} ${url} was refused with ${response.status}: ${answer}`);
   }
+
+  async #describeFailure({ client }: LoadedS3, what: string, error: unknown): Promise<string> {
+    const name = error instanceof Error ? error.name : '';
+    if (name === 'NoSuchBucket') return `there is no bucket ${this.#bucket}: create it, or correct the location`;
+    if (name === 'CredentialsProviderError') {
+      const remedy = 'set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or attach a role';
+      return `found no AWS credentials (${redactSecrets(messageOf(error))}): ${remedy}`;
+    }
+    // S3 can quote the rejected token. If the credentials cannot be resolved, none were sent.
+    const sent = await client.config.credentials().catch(() => null);
+    const secrets = [sent?.secretAccessKey ?? '', sent?.sessionToken ?? ''];
+    const text = redactSecrets(messageOf(error), secrets).replace(/\s+/g, ' ').slice(0, quotedCharactersMax);
+    const status = httpStatus(error) ?? 0;
+    if (status >= 300) return `${what} was refused with ${status}: ${name}: ${text}`;
+    // A failure to connect to a host with several addresses has a code but no message.
+    return `${what} failed: ${text === '' ? String((error as NodeJS.ErrnoException).code) : text}`;
+  }
+}
+
+function httpStatus(error: unknown): number | undefined {
+  return (error as { $metadata?: { httpStatusCode?: number } } | null)?.$metadata?.httpStatusCode;
+}
+
+function isMissingObject(error: unknown): boolean {
+  return httpStatus(error) === 404 && error instanceof Error && error.name !== 'NoSuchBucket';
+}
+
+/** Reads the AWS variables. An empty variable counts as unset. @throws BackupError */
+function readSettings(environment: NodeJS.ProcessEnv): S3Settings {
+  const read = (name: string): string | undefined => {
+    const value = environment[name]?.trim();
+    return value === '' ? undefined : value;
+  };
+  const accessKeyId = read('AWS_ACCESS_KEY_ID');
+  const secretAccessKey = read('AWS_SECRET_ACCESS_KEY');
+  const sessionToken = read('AWS_SESSION_TOKEN');
+  const endpoint = read('AWS_ENDPOINT_URL_S3') ?? read('AWS_ENDPOINT_URL');
+  if ((accessKeyId === undefined) !== (secretAccessKey === undefined)) {
+    throw new BackupError('PLACE', 'set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither');
+  }
+  if (![accessKeyId, sessionToken].every((text = '') => /^[\x20-\x7e]*$/.test(text))) {
+    throw new BackupError('PLACE', 'AWS_ACCESS_KEY_ID and AWS_SESSION_TOKEN must each be one line of ASCII text');
+  }
+  if (endpoint?.includes('@') === true) {
+    throw new BackupError(
+      'PLACE',
+      'the S3 endpoint must not contain credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY',
+    );
+  }
+  if (endpoint !== undefined && !(/^https?:\/\//i.test(endpoint) && URL.canParse(endpoint))) {
+    throw new BackupError('PLACE', 'the S3 endpoint must be a URL that begins with https:// or http://');
+  }
+  return {
+    credentials:
+      accessKeyId === undefined || secretAccessKey === undefined
+        ? undefined
+        : { accessKeyId, secretAccessKey, ...(sessionToken === undefined ? {} : { sessionToken }) },
+    profile: read('AWS_PROFILE'),
+    region: read('AWS_REGION') ?? read('AWS_DEFAULT_REGION'),
+    endpoint,
+    attempts: read('AWS_MAX_ATTEMPTS'),
+  };
 }

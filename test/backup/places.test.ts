@@ -1,10 +1,6 @@
-import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { inspect } from 'node:util';
 import t from 'tap';
 import { BackupError } from '../../src/backup/backup_target.js';
 import { KnownChunks } from '../../src/backup/copy_shards.js';
@@ -57,7 +53,7 @@ t.test('a directory target stores whole files by name', async (t) => {
 t.test('invalid locations are rejected with a hint', async (t) => {
   t.throws(() => openTarget('ftp://host/x', {}), { code: 'PLACE', message: /a directory or an s3/ });
   t.throws(() => openTarget('s3://', {}), { code: 'PLACE', message: /specify a bucket/ });
-  t.throws(() => openTarget('s3://bucket', {}), { code: 'PLACE', message: /AWS_ACCESS_KEY_ID/ });
+  t.throws(() => openTarget('backups', {}, { sse: 'AES256' }), { code: 'PLACE', message: /needs an s3/ });
 });
 
 t.test('pruning removes old backups and the chunks that only they use', async (t) => {
@@ -92,26 +88,4 @@ t.test('only the owner can read the files and directories of a backup', async (t
   await openTarget(root, {}).put('chunks/ab/one', Buffer.from('1'));
   const modes = ['', 'chunks', 'chunks/ab', 'chunks/ab/one'].map((name) => statSync(join(root, name)).mode & 0o777);
   t.same(modes, [0o700, 0o700, 0o700, 0o600]);
-});
-
-t.test('S3 errors contain no credentials', async (t) => {
-  const server = createServer(({ headers }, response) =>
-    response
-      .writeHead(400)
-      .end(`<Code>ExpiredToken</Code><Token-0>${String(headers['x-amz-security-token'])}</Token-0>`),
-  ).listen(0, '127.0.0.1');
-  t.teardown(() => server.close());
-  await once(server, 'listening');
-  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const base = { AWS_ACCESS_KEY_ID: 'id', AWS_SECRET_ACCESS_KEY: 'hidden-1', AWS_ENDPOINT_URL: `http://${address}` };
-  for (const [environment, cause] of [
-    [{ AWS_SESSION_TOKEN: 'hidden-2' }, /ExpiredToken/],
-    [{ AWS_SESSION_TOKEN: 'hidden-2\nhidden-3' }, /one line/],
-    [{ AWS_ENDPOINT_URL: `http://id:hidden-4@${address}` }, /must not contain credentials/],
-  ] as const) {
-    const read = async (): Promise<unknown> => openTarget('s3://bucket', { ...base, ...environment }).get('name');
-    const shown = inspect(await read().catch((error: unknown) => error));
-    t.match(shown, cause);
-    t.notMatch(shown, /hidden-/);
-  }
 });

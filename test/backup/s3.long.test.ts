@@ -1,5 +1,6 @@
 import { spawn, spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -7,6 +8,9 @@ import t from 'tap';
 import { openTarget } from '../../src/backup/open_target.js';
 import { freePorts } from '../../src/local_cluster/free_ports.js';
 import { eventually } from '../cluster/support.js';
+import { isolateAws } from './support/aws_environment.js';
+
+isolateAws(t);
 
 /** `rclone serve s3` (rclone 1.65 or later) is an S3 server that keeps objects as files. */
 const help = spawnSync('rclone', ['serve', 's3', '--help'], { encoding: 'utf8' });
@@ -35,7 +39,7 @@ t.test('an S3 target stores whole files by name', { skip }, async (t) => {
     rmSync(directory, { recursive: true, force: true });
   });
   await eventually('the server accepts connections', () => accepts(port));
-  const keys = { AWS_ACCESS_KEY_ID: 'user', AWS_SECRET_ACCESS_KEY: 'secret' };
+  const keys = { AWS_ACCESS_KEY_ID: 'user', AWS_SECRET_ACCESS_KEY: 'secret', AWS_EC2_METADATA_DISABLED: 'true' };
   const environment = { ...keys, AWS_ENDPOINT_URL: `http://127.0.0.1:${port}/` };
   const target = openTarget('s3://bucket/some/folder', environment);
   t.same(await target.list('chunks'), []);
@@ -49,6 +53,16 @@ t.test('an S3 target stores whole files by name', { skip }, async (t) => {
   await target.remove('chunks/ab/00007');
   await target.remove('chunks/ab/00007');
   t.equal(await target.get('chunks/ab/00007'), null);
+  for (const prefix of ['a b', 'a+b&c=d', '100%', 'a%20b', 'what?#', "größe/<it's>", '日本']) {
+    const special = openTarget(`s3://bucket/${prefix}`, environment);
+    await special.put('chunks/ab/one', Buffer.from(prefix));
+    t.same(await special.list('chunks'), ['chunks/ab/one'], prefix);
+    t.same(await special.get('chunks/ab/one'), Buffer.from(prefix));
+    t.equal(readFileSync(join(directory, 'bucket', prefix, 'chunks/ab/one'), 'utf8'), prefix, 'the key is literal');
+  }
+  const large = randomBytes(9 * 1024 * 1024);
+  await target.put('chunks/ab/large', large);
+  t.ok((await target.get('chunks/ab/large'))?.equals(large));
   const stranger = openTarget('s3://bucket', { ...environment, AWS_SECRET_ACCESS_KEY: 'wrong' });
   await t.rejects(stranger.put('x', Buffer.alloc(1)), { code: 'PLACE', message: /was refused with 403/ });
   await t.rejects(openTarget('s3://missing', environment).list('chunks'), { code: 'PLACE' });

@@ -1,12 +1,13 @@
 import { resolve } from 'node:path';
-import { Command, InvalidArgumentError } from 'commander';
+import { Command, InvalidArgumentError, Option } from 'commander';
 import { schedule } from 'node-cron';
 import { cronProblem } from '../../../placement/clock/cron.js';
 import { createBackup, type BackupCluster } from '../../backup/create_backup.js';
 import type { BackupTarget } from '../../backup/backup_target.js';
 import { readChunk } from '../../backup/chunk.js';
 import { backupNames, chunksOf, type Manifest, readManifest } from '../../backup/manifest.js';
-import { openTarget } from '../../backup/open_target.js';
+import { type LocationOptions, openLocation } from '../../backup/open_target.js';
+import { serverSideEncryptions } from '../../backup/s3_target.js';
 import { restoreBackup } from '../../backup/restore_backup.js';
 import { restoreAccess, restoreMetadata } from '../../backup/saved_settings.js';
 import { verifyBackup } from '../../backup/verify_backup.js';
@@ -40,7 +41,7 @@ const columns: readonly Column<BackupView>[] = [
   { title: 'SIZE', value: (b) => bytesForPeople(b.bytes) },
 ];
 
-interface CreateFlags {
+interface CreateFlags extends LocationOptions {
   readonly to: string;
   readonly keyspaces: readonly string[];
   readonly incremental?: boolean;
@@ -48,6 +49,15 @@ interface CreateFlags {
   readonly bytesPerSecond?: number;
   readonly keep?: number;
   readonly schedule?: string;
+}
+
+interface SourceFlags extends LocationOptions {
+  readonly from: string;
+}
+
+function keyFileOption(): Option {
+  const description = 'file with the 256-bit key that encrypts the backups at this location';
+  return new Option('--encryption-key-file <file>', description).env('SKERRY_BACKUP_KEY_FILE');
 }
 
 /** Reads the named backup, or the latest one. */
@@ -58,7 +68,7 @@ async function chosen(target: BackupTarget, name: string | undefined): Promise<{
 }
 
 async function create(cluster: BackupCluster, flags: CreateFlags): Promise<BackupView> {
-  const target = openTarget(flags.to, process.env);
+  const target = await openLocation(flags.to, process.env, flags);
   const progress = new ProgressBar('bytes read', 0);
   const { bytesPerSecond = Infinity, incremental = false, keyspaces, parallel, keep } = flags;
   const options = { keyspaces, incremental, parallel, bytesPerSecond, keep };
@@ -111,6 +121,9 @@ function createCommand(): Command {
   return new Command('create')
     .description('back up a running cluster: all entries, users, policies and the metadata table')
     .requiredOption('--to <location>', 'a directory, or s3://bucket/prefix')
+    .addOption(keyFileOption())
+    .addOption(new Option('--sse <algorithm>', 'server-side encryption in S3').choices(serverSideEncryptions))
+    .option('--sse-kms-key-id <key>', 'KMS key for server-side encryption; implies --sse aws:kms')
     .option('--keyspace <name>', 'only this keyspace; may be repeated', names, [])
     .option('--incremental', 'skip data that has not changed since the last backup at this location')
     .option(
@@ -136,8 +149,9 @@ function listCommand(): Command {
   return new Command('list')
     .description('list the backups at a location')
     .requiredOption('--from <location>', 'a directory, or s3://bucket/prefix')
-    .action(async (flags: { from: string }) => {
-      const target = openTarget(flags.from, process.env);
+    .addOption(keyFileOption())
+    .action(async (flags: SourceFlags) => {
+      const target = await openLocation(flags.from, process.env, flags);
       const names = await backupNames(target);
       const views = names.map(async (name) => viewOf(name, await readManifest(target, name)));
       await printRows(await Promise.all(views), columns);
@@ -149,8 +163,9 @@ function verifyCommand(): Command {
     .description('read a whole backup and verify its entry counts and checksums')
     .argument('[backup]', 'backup name (default: the latest)')
     .requiredOption('--from <location>', 'a directory, or s3://bucket/prefix')
-    .action(async (name: string | undefined, flags: { from: string }) => {
-      const target = openTarget(flags.from, process.env);
+    .addOption(keyFileOption())
+    .action(async (name: string | undefined, flags: SourceFlags) => {
+      const target = await openLocation(flags.from, process.env, flags);
       const backup = await chosen(target, name);
       const progress = new ProgressBar('bytes read', viewOf('', backup.manifest).bytes);
       const result = await verifyBackup(target, backup.manifest, (bytes) => progress.add(bytes)).finally(() =>
@@ -165,8 +180,7 @@ function verifyCommand(): Command {
     });
 }
 
-interface RestoreFlags {
-  readonly from: string;
+interface RestoreFlags extends SourceFlags {
   readonly keyspace?: string;
   readonly as?: string;
   readonly entries: boolean;
@@ -211,6 +225,7 @@ function restoreCommand(): Command {
     .description('restore the entries of a backup into new keyspaces')
     .argument('[backup]', 'backup name (default: the latest)')
     .requiredOption('--from <location>', 'a directory, or s3://bucket/prefix')
+    .addOption(keyFileOption())
     .option('--keyspace <name>', 'only this keyspace')
     .option('--as <name>', 'restore that keyspace under this name')
     .option('--policies', 'also restore the placement policies of the keyspaces')
@@ -218,7 +233,7 @@ function restoreCommand(): Command {
     .option('--metadata', 'restore entries of the metadata table that this cluster does not have')
     .option('--no-entries', 'restore only what the other options select')
     .action(async (name: string | undefined, flags: RestoreFlags, command: Command) => {
-      const target = openTarget(flags.from, process.env);
+      const target = await openLocation(flags.from, process.env, flags);
       const { manifest } = await chosen(target, name);
       const names = namesOf(manifest, flags);
       const progress = new ProgressBar('bytes restored', viewOf('', manifest).bytes);

@@ -1,0 +1,76 @@
+import { Readable } from 'node:stream';
+import type { S3Client } from '@aws-sdk/client-s3';
+import { s3AttemptsDefault, s3ConnectTimeoutMs, s3IdleTimeoutMs } from './limits.js';
+
+/** The settings that environment variables give explicitly. The AWS SDK looks up all others. */
+export interface S3Settings {
+  readonly credentials: { accessKeyId: string; secretAccessKey: string; sessionToken?: string } | undefined;
+  readonly profile: string | undefined;
+  readonly region: string | undefined;
+  readonly endpoint: string | undefined;
+  readonly attempts: string | undefined;
+}
+
+export interface LoadedS3 {
+  readonly sdk: typeof import('@aws-sdk/client-s3');
+  readonly client: S3Client;
+}
+
+/** Loads the AWS SDK and creates a client. The SDK is large, so only commands that use S3 load it. */
+export async function loadS3(settings: S3Settings): Promise<LoadedS3> {
+  // The notice concerns future versions of the SDK, which users of Skerry do not choose.
+  process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
+  const [sdk, { loadConfig }] = await Promise.all([import('@aws-sdk/client-s3'), import('@smithy/core/config')]);
+  const { credentials, profile } = settings;
+  const ofProfile = profile === undefined ? {} : { profile };
+  const readProfile = async (name: string): Promise<string | undefined> => {
+    const selectors = {
+      environmentVariableSelector: () => undefined,
+      configFileSelector: (section: Record<string, string | undefined>) => section[name],
+      default: '',
+    };
+    const value = await loadConfig(selectors, ofProfile)();
+    return value === '' ? undefined : value;
+  };
+  const endpoint = settings.endpoint ?? (await readProfile('endpoint_url'));
+  const attempts = Number(settings.attempts ?? (await readProfile('max_attempts')));
+  const client = new sdk.S3Client({
+    ...ofProfile,
+    ...(credentials === undefined ? {} : { credentials }),
+    ...(settings.endpoint === undefined ? {} : { endpoint: settings.endpoint }),
+    // S3-compatible services rarely have a DNS name for each bucket.
+    forcePathStyle: endpoint !== undefined,
+    // Without a region, the SDK would query the instance metadata service, and fail on other machines.
+    region: settings.region ?? (await readProfile('region')) ?? 'us-east-1',
+    followRegionRedirects: true,
+    maxAttempts: attempts >= 1 ? attempts : s3AttemptsDefault,
+    requestHandler: { connectionTimeout: s3ConnectTimeoutMs, socketTimeout: s3IdleTimeoutMs },
+  });
+  // The SDK does not retry a download that fails after its headers. Reading the body within the attempt
+  // makes such a failure subject to the same retries as any other.
+  client.middlewareStack.add(
+    (next) => async (args) => {
+      const result = await next(args);
+      const response = result.response as { body: Readable };
+      response.body = Readable.from([await readBody(response.body)], { objectMode: false });
+      return result;
+    },
+    { step: 'deserialize', priority: 'low', name: 'readBodyWithinAttempt' },
+  );
+  return { sdk, client };
+}
+
+async function readBody(body: Readable): Promise<Buffer> {
+  const stalled = Object.assign(new Error('the response has stalled'), { code: 'ETIMEDOUT' });
+  const timer = setTimeout(() => body.destroy(stalled), s3IdleTimeoutMs);
+  try {
+    const parts: Buffer[] = [];
+    for await (const part of body as AsyncIterable<Buffer>) {
+      parts.push(part);
+      timer.refresh();
+    }
+    return Buffer.concat(parts);
+  } finally {
+    clearTimeout(timer);
+  }
+}
