@@ -97,10 +97,21 @@ export function nameOfValue(values: Readonly<Record<string, number>>, value: num
   return name === undefined ? `unknown-${value}` : name.toLowerCase().replaceAll('_', '-');
 }
 
-const redrawMs = 100;
-const barWidth = 30;
+/** Formats a duration in its two largest units, such as `45 s`, `3 min 20 s` or `2 h 5 min`. */
+export function formatDuration(ms: number): string {
+  const seconds = Math.ceil(ms / 1000);
+  if (seconds < 60) return `${seconds} s`;
+  const minutes = Math.floor(seconds / 60);
+  return minutes < 60 ? `${minutes} min ${seconds % 60} s` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
+}
 
-/** Shows progress on standard error: a live bar on a terminal, and otherwise only the final line. */
+const redrawMs = 100;
+const barWidth = 20;
+
+/**
+ * Shows progress on standard error: a live bar with the estimated time left on a terminal, and otherwise only
+ * the final line.
+ */
 export class ProgressBar {
   readonly #what: string;
   readonly #total: number;
@@ -121,14 +132,21 @@ export class ProgressBar {
     const nowMs = performance.now();
     if (nowMs - this.#drawnMs < redrawMs) return;
     this.#drawnMs = nowMs;
-    process.stderr.write(`\r${this.#line(fraction ?? (this.#total > 0 ? this.#done / this.#total : null))}\u001b[K`);
+    const line = this.#line(fraction ?? (this.#total > 0 ? this.#done / this.#total : null));
+    // A line that wraps cannot be overwritten. A terminal of unknown size reports 0 columns.
+    const { columns } = process.stderr;
+    process.stderr.write(`\r${columns > 0 ? line.slice(0, columns - 1) : line}\u001b[K`);
   }
 
   #line(fraction: number | null): string {
-    const rate = Math.round(this.#done / Math.max(0.001, (performance.now() - this.#startMs) / 1000));
-    const filled = fraction === null ? 0 : Math.round(Math.min(1, fraction) * barWidth);
-    const bar = fraction === null ? '' : `[${'#'.repeat(filled)}${' '.repeat(barWidth - filled)}] `;
-    return `${bar}${this.#done.toLocaleString('en')} ${this.#what}, ${rate.toLocaleString('en')}/s`;
+    const elapsedMs = Math.max(1, performance.now() - this.#startMs);
+    const rate = Math.round((this.#done * 1000) / elapsedMs);
+    const counts = `${this.#done.toLocaleString('en')} ${this.#what}, ${rate.toLocaleString('en')}/s`;
+    if (fraction === null) return counts;
+    const share = Math.min(1, fraction);
+    const bar = '#'.repeat(Math.round(share * barWidth)).padEnd(barWidth);
+    const left = share > 0 && share < 1 ? ` ${formatDuration((elapsedMs * (1 - share)) / share)} left,` : '';
+    return `[${bar}] ${Math.floor(share * 100)}%,${left} ${counts}`;
   }
 
   finish(): void {
