@@ -85,6 +85,11 @@ export interface ScanOptions extends ReadOptions, UserKeyRange {
   readonly pageSize?: number | undefined;
 }
 
+export interface CountOptions extends ReadOptions, UserKeyRange {
+  /** Counts only the keys below this one. Unlike `end`, it also works in a hash keyspace, as a filter. */
+  readonly below?: KeyLike | undefined;
+}
+
 export interface WatchOptions {
   /** The watch fails if a part of its range is unreachable for this many milliseconds. Default: no limit. */
   readonly timeoutMs?: number | undefined;
@@ -103,6 +108,7 @@ export const setOptionNames: ReadonlySet<string> = new Set([...operationOptions,
 export const batchWriteOptionNames: ReadonlySet<string> = new Set([...operationOptions, 'atomic']);
 export const watchOptionNames: ReadonlySet<string> = new Set(['timeoutMs', 'signal', 'sinceRevision']);
 export const rangeOptionNames: ReadonlySet<string> = new Set(['prefix', 'start', 'end', 'fullScan']);
+export const countOptionNames: ReadonlySet<string> = new Set([...readOptionNames, ...rangeOptionNames, 'below']);
 export const scanOptionNames: ReadonlySet<string> = new Set([
   ...readOptionNames,
   ...rangeOptionNames,

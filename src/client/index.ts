@@ -51,6 +51,7 @@ export { AdminClient, type AdminOptions, type CreateKeyspaceOptions } from './ad
 export type {
   BatchWriteOptions,
   ConsistencyName,
+  CountOptions,
   KeyLike,
   UserKeyRange,
   OperationOptions,

@@ -109,6 +109,8 @@ export const metadataPageMax = 256;
 export const adminWaitMsMax = 10 * 60 * 1000;
 /** The default page size of a scan, about one frame of small rows. */
 export const scanPageRowsDefault = 1_000;
+/** The number of shards that one count() reads concurrently. */
+export const countedShardsMax = 8;
 /** The results that a store may send ahead of a watch's consumer. Each has up to 256 KiB, or one change. */
 export const watchWindow = 8;
 /** How many parts of a watch may scan concurrently. Each holds a page until the consumer takes it. */

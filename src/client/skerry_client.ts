@@ -1,3 +1,4 @@
+import { partitioningHash } from '../base/encoded_key.js';
 import { scanRowsMax } from '../base/limits.js';
 import {
   anyRevision,
@@ -10,6 +11,7 @@ import {
 import { decodeRow, type DecodedRow } from '../wire/row_codec.js';
 import type {
   BatchWriteOptions,
+  CountOptions,
   KeyLike,
   UserKeyRange,
   OperationOptions,
@@ -30,6 +32,7 @@ import { noKeys, type OperationInit, WriteOperation } from './router/operation.j
 import { copyOperation, existsOperation, getOperation } from './router/repeatable_operations.js';
 import { deleteRange } from './delete_range.js';
 import { bytesOfMutation, looks, wireMutation, type ClientMutation } from './mutations.js';
+import { countRows } from './router/range_count.js';
 import { scanRows } from './router/range_scan.js';
 import { subjectOf, Watch } from './watch/watch.js';
 import { type KeyChange, nameOf } from './watch/watch_part.js';
@@ -161,6 +164,11 @@ export class SkerryClient {
   /** The keyspace's id. A keyspace that is dropped and recreated gets a new id. */
   get keyspaceId(): number {
     return this.#core.keyspace.keyspaceId;
+  }
+
+  /** Whether the keyspace is ordered. A hash keyspace is not, and does not support `start` or `end`. */
+  get isOrdered(): boolean {
+    return this.#core.keyspace.partitioning !== partitioningHash;
   }
 
   /** Returns counters since connect(), for benchmarks and tests. */
@@ -400,6 +408,22 @@ export class SkerryClient {
       signal: options.signal,
     });
     for await (const { key, row } of rows) yield { key, ...decodeRow(row) };
+  }
+
+  /**
+   * Counts the keys that scan() would return. The stores count them, in pages of bounded size. `timeoutMs`
+   * applies to each page, and `deadline` to the whole count.
+   */
+  async count(options: CountOptions = noOptions): Promise<number> {
+    check.checkOptionNames(options, check.countOptionNames);
+    return countRows(this.#core, {
+      ...check.boundsOf(options),
+      fullScan: options.fullScan ?? true,
+      below: check.keyBytesOf(options.below ?? '', 'below'),
+      consistency: check.consistencyOf(options.consistency),
+      time: this.#timeLimits(options),
+      signal: options.signal,
+    });
   }
 
   /** Returns the cached shards of the keyspace, in key order. */

@@ -14,7 +14,7 @@ export const rangesMax = 10;
 export const rangeEntriesMax = 1_000;
 /** The batch size of list() in openKv(). */
 export const listBatchDefault = 100;
-export const listBatchMax = 500;
+export const listBatchMax = rangeEntriesMax;
 export const checksMax = 100;
 /** The mutations and messages in one write, and the total size of their keys and values. */
 export const mutationsMax = 1_000;

@@ -36,6 +36,12 @@ export abstract class Cluster implements AsyncDisposable {
    */
   abstract get connection(): ConnectOptions;
 
+  /**
+   * Returns the time of the cluster in milliseconds since the Unix epoch. Compare `expiresAt` with this
+   * instead of `Date.now()`, which does not follow `advance()`.
+   */
+  abstract now(): number;
+
   /** Stops the cluster and closes the clients that `connect()` created. `await using` calls this method. */
   abstract stop(): Promise<void>;
 

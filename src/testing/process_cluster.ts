@@ -1,3 +1,4 @@
+import { realWallMs } from '../base/real_time.js';
 import { type LocalCluster, startLocalCluster } from '../local_cluster/local_cluster.js';
 import type { ServerProcess } from '../local_cluster/server_process.js';
 import { AdminClient, type ConnectOptions, type CreateKeyspaceOptions } from '../client/index.js';
@@ -47,6 +48,10 @@ export class ProcessCluster extends Cluster {
 
   get connection(): ConnectOptions {
     return this.#cluster.connection;
+  }
+
+  now(): number {
+    return realWallMs();
   }
 
   async stop(): Promise<void> {

@@ -89,6 +89,10 @@ export class TestCluster extends Cluster {
     };
   }
 
+  now(): number {
+    return this.#clients.wallMs();
+  }
+
   /**
    * Cuts the network between the groups: `partition([1], [2, 3])` isolates store 1 from stores 2 and 3. A
    * member that is in no group can still reach all others, so name `'clients'` or `'placement'` to put them

@@ -34,6 +34,7 @@ export const ResultKind = Object.freeze({
   rows: 6,
   watch: 7,
   copy: 8,
+  run: 9,
 } as const);
 export type ResultKind = (typeof ResultKind)[keyof typeof ResultKind];
 
@@ -65,7 +66,7 @@ export function contentBytesOf({ body, followingWrites }: WireOp): number {
 export interface WireResult {
   readonly id: number;
   readonly kind: ResultKind;
-  /** Error, WriteResult, ValueResult, a bool as a varint, RowsResult, WatchResult or CopyPage. */
+  /** Error, WriteResult, ValueResult, a bool as a varint, RowsResult, WatchResult, CopyPage or RunResult. */
   readonly body: Buffer;
 }
 
@@ -269,6 +270,16 @@ function checkResponseVersion(version: number): void {
   if (version === 0 || version === currentWireVersion) return;
   const remedy = version > currentWireVersion ? 'upgrade the client' : 'upgrade the store';
   throw new WireError(`the store uses wire version ${version}, this client version ${currentWireVersion}: ${remedy}`);
+}
+
+/** Encodes a RunResult, which has the layout of a BatchResponse. The ids of the results must be 0. */
+export function encodeRunResult(results: readonly WireResult[]): Buffer {
+  return encodeBatchResponse(results);
+}
+
+/** @throws WireError */
+export function decodeRunResult(body: Buffer): WireResult[] {
+  return decodeBatchResponse(body);
 }
 
 /** Encodes a single BatchResult, as the response to a forwarded operation. */

@@ -17,6 +17,10 @@ export interface ScanOp {
   readonly reverse: boolean;
   readonly keysOnly: boolean;
   readonly prefix: Buffer;
+  /** If true, the rows of the page are counted instead of returned. */
+  readonly countOnly?: boolean;
+  /** With countOnly: unless it is empty, only user keys below this one are counted. */
+  readonly countBelow?: Buffer;
 }
 
 export interface KeyRow {
@@ -30,6 +34,13 @@ export interface RowsResult {
   /** True if more rows follow from nextKey. */
   readonly more: boolean;
   readonly nextKey: Buffer;
+  /** The number of rows that were counted instead of returned. */
+  readonly count?: number;
+}
+
+/** Returns the number of rows whose user key is below `below`. An empty bound excludes none. */
+export function countRowsBelow(rows: readonly KeyRow[], below: Buffer = emptyBytes): number {
+  return below.length === 0 ? rows.length : rows.filter(({ key }) => key.compare(below) < 0).length;
 }
 
 const valueTag = (1 << 3) | 2;
@@ -98,15 +109,20 @@ const scanLimitTag = (3 << 3) | 0;
 const scanReverseTag = (4 << 3) | 0;
 const scanKeysOnlyTag = (5 << 3) | 0;
 const scanPrefixTag = (6 << 3) | 2;
+const scanCountOnlyTag = (7 << 3) | 0;
+const scanCountBelowTag = (8 << 3) | 2;
 
 export function encodeScanOp(scan: ScanOp): Buffer {
+  const { countOnly = false, countBelow = emptyBytes } = scan;
   const writer = new Writer(
     plainBytesFieldSize(scan.startKey) +
       plainBytesFieldSize(scan.endKey) +
       numberFieldSize(scan.limit) +
       (scan.reverse ? 2 : 0) +
       (scan.keysOnly ? 2 : 0) +
-      plainBytesFieldSize(scan.prefix),
+      plainBytesFieldSize(scan.prefix) +
+      (countOnly ? 2 : 0) +
+      plainBytesFieldSize(countBelow),
   );
   writer.plainBytesField(scanStartTag, scan.startKey);
   writer.plainBytesField(scanEndTag, scan.endKey);
@@ -114,6 +130,8 @@ export function encodeScanOp(scan: ScanOp): Buffer {
   writer.boolField(scanReverseTag, scan.reverse);
   writer.boolField(scanKeysOnlyTag, scan.keysOnly);
   writer.plainBytesField(scanPrefixTag, scan.prefix);
+  writer.boolField(scanCountOnlyTag, countOnly);
+  writer.plainBytesField(scanCountBelowTag, countBelow);
   return writer.finish();
 }
 
@@ -126,6 +144,8 @@ export function decodeScanOp(body: Buffer): ScanOp {
   let reverse = false;
   let keysOnly = false;
   let prefix = emptyBytes;
+  let countOnly = false;
+  let countBelow = emptyBytes;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === scanStartTag) startKey = reader.bytes();
@@ -134,14 +154,17 @@ export function decodeScanOp(body: Buffer): ScanOp {
     else if (tag === scanReverseTag) reverse = reader.bool();
     else if (tag === scanKeysOnlyTag) keysOnly = reader.bool();
     else if (tag === scanPrefixTag) prefix = reader.bytes();
+    else if (tag === scanCountOnlyTag) countOnly = reader.bool();
+    else if (tag === scanCountBelowTag) countBelow = reader.bytes();
     else reader.skip(tag);
   }
-  return { startKey, endKey, limit, reverse, keysOnly, prefix };
+  return { startKey, endKey, limit, reverse, keysOnly, prefix, countOnly, countBelow };
 }
 
 const rowsTag = (1 << 3) | 2;
 const rowsMoreTag = (2 << 3) | 0;
 const rowsNextKeyTag = (3 << 3) | 2;
+const rowsCountTag = (4 << 3) | 0;
 const rowKeyTag = (1 << 3) | 2;
 const rowValueTag = (2 << 3) | 2;
 
@@ -165,10 +188,14 @@ export function writeKeyRows(writer: Writer, rows: readonly KeyRow[]): void {
 }
 
 export function encodeRowsResult(result: RowsResult): Buffer {
-  const writer = new Writer(keyRowsSize(result.rows) + (result.more ? 2 : 0) + plainBytesFieldSize(result.nextKey));
+  const { count = 0 } = result;
+  const writer = new Writer(
+    keyRowsSize(result.rows) + (result.more ? 2 : 0) + plainBytesFieldSize(result.nextKey) + numberFieldSize(count),
+  );
   writeKeyRows(writer, result.rows);
   writer.boolField(rowsMoreTag, result.more);
   writer.plainBytesField(rowsNextKeyTag, result.nextKey);
+  writer.numberField(rowsCountTag, count);
   return writer.finish();
 }
 
@@ -178,14 +205,16 @@ export function decodeRowsResult(body: Buffer): RowsResult {
   const rows: KeyRow[] = [];
   let more = false;
   let nextKey = emptyBytes;
+  let count = 0;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === rowsTag) rows.push(reader.nested(readKeyRow));
     else if (tag === rowsMoreTag) more = reader.bool();
     else if (tag === rowsNextKeyTag) nextKey = reader.bytes();
+    else if (tag === rowsCountTag) count = reader.uint32();
     else reader.skip(tag);
   }
-  return { rows, more, nextKey };
+  return count === 0 ? { rows, more, nextKey } : { rows, more, nextKey, count };
 }
 
 export function readKeyRow(reader: Reader): KeyRow {

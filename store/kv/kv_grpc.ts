@@ -136,7 +136,8 @@ function unaryHandlers(service: KvService): UnaryHandlers {
       const { startKey, endKey, reverse } = request;
       // A reverse scan starts in the shard just below its end key.
       const find = (): number => kv.shardFrom(reverse ? endKey : startKey, reverse);
-      return pageOf(await kv.execute(OpKind.scan, encodeRare(ScanOp, request), find, decodeRowsResult));
+      const scan = encodeRare(ScanOp, ScanOp.create(request));
+      return pageOf(await kv.execute(OpKind.scan, scan, find, decodeRowsResult));
     }),
     batchGet: unary(service, async (kv, request) => {
       const [first] = request.keys;

@@ -4,6 +4,7 @@ import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import type { Group } from '../../src/multiraft/host.js';
 import type { CopyOp, RowsResult, ScanOp, WireOp } from '../../src/wire/kv_codec.js';
 import {
+  countRowsBelow,
   encodeExistsResult,
   encodeRowsResult,
   encodeValueResult,
@@ -112,7 +113,7 @@ export class KvReads {
       const result = unchanged() ? await scanShard(this.replicas.engine, shard, judge, scan, locks) : null;
       if (judge.isClockBehind) again();
       else if (result === null || !unchanged()) call.fail(epochError(this.replicas, machine));
-      else if ('rows' in result) call.settle(ResultKind.rows, encodeRowsResult(result));
+      else if ('rows' in result) call.settle(ResultKind.rows, encodeRowsResult(countIfRequested(scan, result)));
       else again(result);
     });
   }
@@ -200,6 +201,11 @@ export class KvReads {
 /** Returns the leader's clock for reads that require the leader, and null for other reads. */
 function leaderTimeFor(op: OpDemand, machine: ShardStateMachine): (() => number) | null {
   return needsLeader(op) ? () => machine.nextTimeMs() : null;
+}
+
+/** Replaces the rows of a page by their number if the scan only counts. */
+function countIfRequested({ countOnly = false, countBelow }: ScanOp, page: RowsResult): RowsResult {
+  return countOnly ? { ...page, rows: [], count: countRowsBelow(page.rows, countBelow) } : page;
 }
 
 /** Builds the result from the rows that were read, which may cover only the first keys. */

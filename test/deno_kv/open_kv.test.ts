@@ -68,7 +68,12 @@ t.test('a list continues from its cursor, in batches', async (t) => {
     ],
   );
   t.throws(() => kv.list({ prefix: ['list'], start: ['other'] }), { name: 'TypeError' });
-  t.throws(() => kv.list({ prefix: ['list'] }, { batchSize: 501 }), { name: 'TypeError' });
+  t.throws(() => kv.list({ prefix: ['list'] }, { batchSize: 1_001 }), { name: 'TypeError' });
+  const resumed = kv.list<number>({ prefix: ['list'] }, { batchSize: 1_000, limit: 3 });
+  const seen: number[] = [];
+  for await (const { value } of resumed) if (seen.push(value) === 1) break;
+  for await (const { value } of resumed) seen.push(value);
+  t.equal(new Set(seen).size, 3, 'a list continues after a loop over it was left');
 });
 
 t.test('an exhausted list has an empty cursor, and an empty cursor starts at the beginning', async (t) => {

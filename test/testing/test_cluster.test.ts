@@ -30,6 +30,19 @@ async function leaderOf(cluster: TestCluster): Promise<number> {
   throw new Error('the keyspace has no shard');
 }
 
+t.test('now() follows advance() and agrees with expiry times', async (t) => {
+  const cluster = await clusterFor(t);
+  const kv = await cluster.connect();
+  const hourMs = 3_600_000;
+  const startMs = cluster.now();
+  await cluster.advance(hourMs);
+  const beforeMs = cluster.now();
+  t.ok(beforeMs >= startMs + hourMs);
+  await kv.set('key', 1, { expireIn: hourMs });
+  const writtenMs = ((await kv.get('key')).expiresAt ?? 0) - hourMs;
+  t.ok(writtenMs > beforeMs - 1_000 && writtenMs < cluster.now() + 1_000);
+});
+
 t.test('time advances by itself and can be skipped', async (t) => {
   const cluster = await clusterFor(t);
   const kv = await cluster.connect();

@@ -105,13 +105,15 @@ function toGenCommand(c: wire.WriteCommand): gen.WriteCommand {
   };
 }
 
-const scan: fc.Arbitrary<wire.ScanOp> = record({
+const scan: fc.Arbitrary<Required<wire.ScanOp>> = record({
   startKey: bytes,
   endKey: bytes,
   limit: uint32,
   reverse: flag,
   keysOnly: flag,
   prefix: bytes,
+  countOnly: flag,
+  countBelow: bytes,
 });
 
 type GenOp = NonNullable<gen.BatchOp['op']>;
@@ -213,7 +215,12 @@ t.test('write commands, key lists and scans read back as they were written', (t)
 });
 
 const row = record({ key: bytes, row: bytes });
-const rows: fc.Arbitrary<wire.RowsResult> = record({ rows: fc.array(row), more: flag, nextKey: bytes });
+const rows: fc.Arbitrary<wire.RowsResult> = record({
+  rows: fc.array(row),
+  more: flag,
+  nextKey: bytes,
+  count: uint32,
+}).map(({ count, ...rest }) => (count === 0 ? rest : { ...rest, count }));
 const watchResult: fc.Arbitrary<wire.WatchResult> = record({ changes: fc.array(row), sinceRevision: id });
 const writeResult: fc.Arbitrary<wire.WriteResult> = record({
   applied: flag,
@@ -275,7 +282,7 @@ const result = record({
     rows.map((value) => ({
       kind: wire.ResultKind.rows,
       body: wire.encodeRowsResult(value),
-      result: { $case: 'rows' as const, value: { ...value, rows: [...value.rows] } },
+      result: { $case: 'rows' as const, value: { ...value, rows: [...value.rows], count: value.count ?? 0 } },
     })),
     watchResult.map((value) => ({
       kind: wire.ResultKind.watch,

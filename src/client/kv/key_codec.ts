@@ -127,6 +127,11 @@ export class KeyCodec {
     return this.#root.length > 0 || (encoded[0] ?? 0) < lockMark;
   }
 
+  /** The bound below which has() is true, or undefined if all keys in this codec's ranges belong to it. */
+  get ownKeysEnd(): Buffer | undefined {
+    return this.#root.length > 0 ? undefined : Buffer.of(lockMark);
+  }
+
   /** The subspace of the keys that begin with these parts. */
   at(parts: readonly KeyPart[]): KeyCodec {
     return new KeyCodec(written(this.#write(parts)));

@@ -6,6 +6,7 @@ import {
   checkOptionNames,
   computeDeadlineMs,
   noOptions,
+  readOptionNames,
   resolveTimeLimits,
   unboundedError,
   writeOptionNames,
@@ -225,6 +226,17 @@ export class Kv<V = unknown> implements AsyncDisposable {
   /** Lists the entries of a range in key order. `{}` selects all. Pages are fetched as you iterate. */
   list<T extends V = V>(range: KeyRange, options: ListOptions = {}): List<T> {
     return new List(this.#scope, range, options);
+  }
+
+  /**
+   * Counts the entries of a range on the stores, without transferring them. `{}` selects all. Like a list,
+   * the count is not a snapshot if the range changes meanwhile. `timeoutMs` applies to each request.
+   */
+  async count(range: KeyRange, options: ReadOptions = noOptions): Promise<number> {
+    checkOptionNames(options, readOptionNames);
+    const { raw, keys } = this.#scope;
+    const encoded = keys.encodeRange(range);
+    return raw.count({ ...options, ...encoded, fullScan: encoded.fullScan ?? false, below: keys.ownKeysEnd });
   }
 
   /**

@@ -26,6 +26,7 @@ export class List<T> implements AsyncIterable<Entry<T>> {
   readonly #range: KeyRange;
   readonly #options: ListOptions;
   #cursor: string | undefined;
+  #hasMore = true;
 
   constructor(scope: Scope, range: KeyRange, options: ListOptions) {
     this.#scope = scope;
@@ -37,6 +38,14 @@ export class List<T> implements AsyncIterable<Entry<T>> {
   /** A URL-safe cursor for the last entry returned. Pass it as `after` to continue from there. */
   get cursor(): string | undefined {
     return this.#cursor;
+  }
+
+  /**
+   * Whether another page exists. Read it after the loop: it is true if the list stopped at its `limit` and
+   * more entries follow `cursor`. It is also true if you left the loop early.
+   */
+  get hasMore(): boolean {
+    return this.#hasMore;
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Entry<T>, void, undefined> {
@@ -54,17 +63,22 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     const { keys, raw } = this.#scope;
     const range = keys.encodeRange(this.#range);
     let left = limit === undefined ? Infinity : validatePositiveInteger(limit, 'limit');
-    // An unbounded scan also returns lock keys, which must not count towards the limit.
-    const isBounded = range.prefix.length > 0 || range.end !== undefined;
-    const most = isBounded ? { limit } : { pageSize: Math.min(left, scanPageRowsDefault) };
+    // One entry beyond the limit shows whether another page exists.
+    const wanted = Math.min(left + 1, Number.MAX_SAFE_INTEGER);
+    const end = range.end ?? (raw.isOrdered && range.prefix.length === 0 ? keys.ownKeysEnd : undefined);
+    // An unbounded scan also returns internal keys, which must not count towards the limit.
+    const isBounded = range.prefix.length > 0 || end !== undefined;
+    const most = isBounded ? { limit: wanted } : { pageSize: Math.min(wanted, scanPageRowsDefault) };
     const fullScan = range.fullScan ?? false;
-    const scan = { ...options, ...range, ...most, keysOnly, fullScan, after: keyOfCursor(after) };
+    const scan = { ...options, ...range, end, ...most, keysOnly, fullScan, after: keyOfCursor(after) };
+    this.#hasMore = true;
     for await (const row of raw.scan(scan)) {
       if (!keys.has(row.key)) continue;
+      if (left-- === 0) return;
       this.#cursor = row.key.toString('base64url');
       yield row;
-      if (--left === 0) return;
     }
+    this.#hasMore = false;
   }
 }
 

@@ -93,7 +93,10 @@ export function hasHashTag(prefix: Buffer): boolean {
 }
 
 /** The parameters that all pages of a scan share. */
-type PageRequest = Omit<ScanRequest, 'start' | 'end' | 'fullScan' | 'limit' | 'after'>;
+interface PageRequest extends Omit<ScanRequest, 'start' | 'end' | 'fullScan' | 'limit' | 'after'> {
+  /** If this is given, the store counts the rows instead of returning them. See ScanOp. */
+  readonly countBelow?: Buffer;
+}
 
 export function fetchPage(
   core: ClientCore,
@@ -101,8 +104,9 @@ export function fetchPage(
   range: KeySpan,
   remaining: number,
 ): Promise<ScanPage> {
-  const { prefix, reverse, keysOnly, pageSize, consistency, time, signal } = request;
-  const bounds = { ...range, prefix, reverse, keysOnly, limit: Math.min(pageSize, remaining) };
+  const { prefix, reverse, keysOnly, pageSize, consistency, time, signal, countBelow } = request;
+  const counting = countBelow === undefined ? {} : { countOnly: true, countBelow };
+  const bounds = { ...range, ...counting, prefix, reverse, keysOnly, limit: Math.min(pageSize, remaining) };
   const key = reverse ? noKey : range.startKey;
   const bytes = range.startKey.length + range.endKey.length;
   return new Promise((resolve, reject) => {

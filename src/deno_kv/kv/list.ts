@@ -47,7 +47,10 @@ function boundsOf({ prefix, start, end }: { readonly [name in 'prefix' | 'start'
   };
 }
 
-/** Reads a range in batches. Each batch is one readSnapshot() call. */
+/**
+ * Reads a range in batches. Each batch is one readSnapshot() call. As in Deno, the iterator has no return(),
+ * so a list continues after a loop over it was left early.
+ */
 export class KvList<T> implements KvListIterator<T> {
   readonly #rows: AsyncGenerator<KeyEntry, boolean, undefined>;
   readonly #entryOf: (row: KeyEntry) => KvEntry<T>;
@@ -91,11 +94,6 @@ export class KvList<T> implements KvListIterator<T> {
     this.#last = next.value.key;
     return { done: false, value: this.#entryOf(next.value) };
   }
-
-  async return(): Promise<IteratorResult<KvEntry<T>, undefined>> {
-    await this.#rows.return(false);
-    return { done: true, value: undefined };
-  }
 }
 
 /** Returns true on completion. If the caller continues after an error, the return value is undefined. */
@@ -108,7 +106,7 @@ async function* rowsOf(
   const { batchSize } = options;
   const reverse = options.reverse === true;
   const read = consistencyOf(options);
-  const goOn = (last: Buffer): void => {
+  const resumeAfter = (last: Buffer): void => {
     if (reverse) end = last;
     else start = Buffer.concat([last, Buffer.of(0)]);
   };
@@ -116,7 +114,7 @@ async function* rowsOf(
     if (decodeKey(after).length === 0 || after.compare(start) < 0 || after.compare(end) >= 0) {
       throw new DenoKvError('the cursor belongs to a different list selector');
     }
-    goOn(after);
+    resumeAfter(after);
   }
   for (let left = options.limit; left > 0 && start.compare(end) < 0;) {
     const limit = Math.min(batchSize, left);
@@ -125,7 +123,7 @@ async function* rowsOf(
     const last = rows.at(-1);
     if (rows.length < limit || last === undefined) return true;
     left -= rows.length;
-    goOn(last.key);
+    resumeAfter(last.key);
   }
   return true;
 }

@@ -348,7 +348,10 @@ export class FakeCluster {
           return row === undefined ? [] : [{ key, row }];
         });
         const nextKey = keys[this.#pageRows];
-        return { $case: 'rows', value: { rows, more: nextKey !== undefined, nextKey: nextKey ?? Buffer.alloc(0) } };
+        return {
+          $case: 'rows',
+          value: { rows, more: nextKey !== undefined, nextKey: nextKey ?? Buffer.alloc(0), count: 0 },
+        };
       }
       case 'scan':
         return this.#scan(kind.value, shard);
@@ -431,6 +434,8 @@ export class FakeCluster {
     return {
       $case: 'rows',
       value: {
+        // Like a store of release 4643a14e, the fake ignores count_only and returns the rows.
+        count: 0,
         rows: page.map(({ encoded, value }) => ({
           key: encoded.subarray(tokenBytes),
           row: must(rowOf(value), 'a row'),

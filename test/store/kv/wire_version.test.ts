@@ -82,7 +82,12 @@ t.test('version 1 distinguishes an empty value from a missing key', async (t) =>
 
 t.test('version 1 gets partial results for a scan, and an error for a partial batch read', async (t) => {
   const partial = wire.encodeRowsResult({ rows: [{ key, row: expiringRow }], more: true, nextKey: key });
-  const scan = await exchange(version1, { $case: 'scan', value: span }, wire.ResultKind.rows, partial);
+  const scan = await exchange(
+    version1,
+    { $case: 'scan', value: { ...span, countOnly: false, countBelow: Buffer.alloc(0) } },
+    wire.ResultKind.rows,
+    partial,
+  );
   t.same(scan.result?.value, { rows: [{ key, row: value }], more: true, nextKey: key });
   const batch = await exchange(version1, { $case: 'batchGet', value: { keys: [key] } }, wire.ResultKind.rows, partial);
   t.match(batch.result?.value, { message: /upgrade the client/, detail: { value: { reason: 'RESULT_TOO_LARGE' } } });
@@ -101,7 +106,12 @@ t.test('version 1 gets only errors that it knows', async (t) => {
 });
 
 t.test('version 1 cannot open a watch', async (t) => {
-  const { result } = await exchange(version1, { $case: 'watch', value: span }, wire.ResultKind.watch, Buffer.alloc(0));
+  const { result } = await exchange(
+    version1,
+    { $case: 'watch', value: { ...span, countOnly: false, countBelow: Buffer.alloc(0) } },
+    wire.ResultKind.watch,
+    Buffer.alloc(0),
+  );
   t.match(result?.value, { message: /upgrade the client/, detail: { value: { reason: 'CLIENT_TOO_OLD' } } });
 });
 

@@ -393,6 +393,7 @@ function readResult(kind: ResultKind, body: Buffer): OpResult {
     case ResultKind.copy:
       return { page: decodeCopyPage(body) };
     case ResultKind.watch:
+    case ResultKind.run:
     case ResultKind.unknown:
       throw new Error('a result that no single operation has');
   }

@@ -124,6 +124,8 @@ export interface FailedPrecondition {
   reason: string;
   /** The stores that cause the failure, if any. */
   storeIds: number[];
+  /** For NOT_A_COUNTER and COUNTER_OVERFLOW, the user key of the entry. */
+  key?: Uint8Array | undefined;
 }
 
 /** PlacementUnavailable means that this member cannot serve the request now. Retry at another member. */
@@ -1394,7 +1396,7 @@ export const AlreadyExists: MessageFns<AlreadyExists> = {
 };
 
 function createBaseFailedPrecondition(): FailedPrecondition {
-  return { reason: '', storeIds: [] };
+  return { reason: '', storeIds: [], key: undefined };
 }
 
 export const FailedPrecondition: MessageFns<FailedPrecondition> = {
@@ -1408,6 +1410,9 @@ export const FailedPrecondition: MessageFns<FailedPrecondition> = {
         writer.uint64(v);
       }
       writer.join();
+    }
+    if (message.key !== undefined) {
+      writer.uint32(26).bytes(message.key);
     }
     return writer;
   },
@@ -1451,6 +1456,14 @@ export const FailedPrecondition: MessageFns<FailedPrecondition> = {
 
             break;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1470,6 +1483,7 @@ export const FailedPrecondition: MessageFns<FailedPrecondition> = {
     const message = createBaseFailedPrecondition();
     message.reason = object.reason ?? '';
     message.storeIds = object.storeIds?.map((e) => e) || [];
+    message.key = object.key ?? undefined;
     return message;
   },
 };

@@ -223,7 +223,9 @@ export interface Mutation {
      * Sets the entry's expiry without changing its value or revision. If no time is given, it removes the
      * expiry. It has no effect on a missing entry.
      */
-    | { $case: 'touch'; value: boolean }
+    | { $case: 'touch'; value: boolean } //
+    /** Like fold, but expire_in_ms applies only if the counter is created. It needs cluster version 3. */
+    | { $case: 'foldKeepingExpiry'; value: Fold }
     | undefined;
   /** The TTL of the written entry in milliseconds, or 0 for none. */
   expireInMs: number;
@@ -716,6 +718,13 @@ export interface ScanOp {
   reverse: boolean;
   keysOnly: boolean;
   prefix: Uint8Array;
+  /**
+   * If true, the rows of the page are counted instead of returned. A store that does not know this field
+   * returns them.
+   */
+  countOnly: boolean;
+  /** With count_only: if not empty, only user keys below this one are counted. */
+  countBelow: Uint8Array;
 }
 
 /** BatchResponse is one frame of the batch stream, store to client. */
@@ -736,7 +745,17 @@ export interface BatchResult {
     | { $case: 'rows'; value: RowsResult }
     | { $case: 'watch'; value: WatchResult }
     | { $case: 'copy'; value: CopyPage }
+    | { $case: 'run'; value: RunResult }
     | undefined;
+}
+
+/** RunResult answers a write run that contains more than plain sets and deletes. See docs/protocol.md. */
+export interface RunResult {
+  /**
+   * An error or a WriteResult for each of the leading writes of the run, in order and without ids. This
+   * attempt did not apply the remaining writes.
+   */
+  results: BatchResult[];
 }
 
 /** CopyPage holds all entries from the start key up to next_key. */
@@ -792,6 +811,8 @@ export interface RowsResult {
   rows: KeyRow[];
   more: boolean;
   nextKey: Uint8Array;
+  /** For a scan with count_only, the number of rows that were counted instead of returned. */
+  count: number;
 }
 
 /** KeyRow is a user key with its row (see ValueResult). A keys-only scan returns only the row header. */
@@ -2145,6 +2166,9 @@ export const Mutation: MessageFns<Mutation> = {
       case 'touch':
         writer.uint32(56).bool(message.op.value);
         break;
+      case 'foldKeepingExpiry':
+        Fold.encode(message.op.value, writer.uint32(90).fork()).join();
+        break;
     }
     if (message.expireInMs !== 0) {
       writer.uint32(64).uint64(message.expireInMs);
@@ -2227,6 +2251,14 @@ export const Mutation: MessageFns<Mutation> = {
             message.op = { $case: 'touch', value: reader.bool() };
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.op = { $case: 'foldKeepingExpiry', value: Fold.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 8: {
             if (tag !== 64) {
               break;
@@ -2303,6 +2335,12 @@ export const Mutation: MessageFns<Mutation> = {
       case 'touch': {
         if (object.op?.value !== undefined && object.op?.value !== null) {
           message.op = { $case: 'touch', value: object.op.value };
+        }
+        break;
+      }
+      case 'foldKeepingExpiry': {
+        if (object.op?.value !== undefined && object.op?.value !== null) {
+          message.op = { $case: 'foldKeepingExpiry', value: Fold.fromPartial(object.op.value) };
         }
         break;
       }
@@ -5999,6 +6037,8 @@ function createBaseScanOp(): ScanOp {
     reverse: false,
     keysOnly: false,
     prefix: new Uint8Array(0),
+    countOnly: false,
+    countBelow: new Uint8Array(0),
   };
 }
 
@@ -6021,6 +6061,12 @@ export const ScanOp: MessageFns<ScanOp> = {
     }
     if (message.prefix.length !== 0) {
       writer.uint32(50).bytes(message.prefix);
+    }
+    if (message.countOnly !== false) {
+      writer.uint32(56).bool(message.countOnly);
+    }
+    if (message.countBelow.length !== 0) {
+      writer.uint32(66).bytes(message.countBelow);
     }
     return writer;
   },
@@ -6086,6 +6132,22 @@ export const ScanOp: MessageFns<ScanOp> = {
             message.prefix = reader.bytes();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.countOnly = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.countBelow = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6109,6 +6171,8 @@ export const ScanOp: MessageFns<ScanOp> = {
     message.reverse = object.reverse ?? false;
     message.keysOnly = object.keysOnly ?? false;
     message.prefix = object.prefix ?? new Uint8Array(0);
+    message.countOnly = object.countOnly ?? false;
+    message.countBelow = object.countBelow ?? new Uint8Array(0);
     return message;
   },
 };
@@ -6211,6 +6275,9 @@ export const BatchResult: MessageFns<BatchResult> = {
       case 'copy':
         CopyPage.encode(message.result.value, writer.uint32(66).fork()).join();
         break;
+      case 'run':
+        RunResult.encode(message.result.value, writer.uint32(74).fork()).join();
+        break;
     }
     return writer;
   },
@@ -6292,6 +6359,14 @@ export const BatchResult: MessageFns<BatchResult> = {
             message.result = { $case: 'copy', value: CopyPage.decode(reader, reader.uint32()) };
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.result = { $case: 'run', value: RunResult.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6353,7 +6428,68 @@ export const BatchResult: MessageFns<BatchResult> = {
         }
         break;
       }
+      case 'run': {
+        if (object.result?.value !== undefined && object.result?.value !== null) {
+          message.result = { $case: 'run', value: RunResult.fromPartial(object.result.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBaseRunResult(): RunResult {
+  return { results: [] };
+}
+
+export const RunResult: MessageFns<RunResult> = {
+  encode(message: RunResult, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.results) {
+      BatchResult.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RunResult {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRunResult();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.results.push(BatchResult.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RunResult>): RunResult {
+    return RunResult.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RunResult>): RunResult {
+    const message = createBaseRunResult();
+    message.results = object.results?.map((e) => BatchResult.fromPartial(e)) || [];
     return message;
   },
 };
@@ -6699,7 +6835,7 @@ export const ValueResult: MessageFns<ValueResult> = {
 };
 
 function createBaseRowsResult(): RowsResult {
-  return { rows: [], more: false, nextKey: new Uint8Array(0) };
+  return { rows: [], more: false, nextKey: new Uint8Array(0), count: 0 };
 }
 
 export const RowsResult: MessageFns<RowsResult> = {
@@ -6712,6 +6848,9 @@ export const RowsResult: MessageFns<RowsResult> = {
     }
     if (message.nextKey.length !== 0) {
       writer.uint32(26).bytes(message.nextKey);
+    }
+    if (message.count !== 0) {
+      writer.uint32(32).uint32(message.count);
     }
     return writer;
   },
@@ -6753,6 +6892,14 @@ export const RowsResult: MessageFns<RowsResult> = {
             message.nextKey = reader.bytes();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.count = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6773,6 +6920,7 @@ export const RowsResult: MessageFns<RowsResult> = {
     message.rows = object.rows?.map((e) => KeyRow.fromPartial(e)) || [];
     message.more = object.more ?? false;
     message.nextKey = object.nextKey ?? new Uint8Array(0);
+    message.count = object.count ?? 0;
     return message;
   },
 };
