@@ -1,7 +1,19 @@
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { assert } from '../../src/base/assert.js';
+import { hasCode } from '../../src/base/thrown.js';
+import { eventually } from './support.js';
 
 /**
  * EXT4_IOC_SHUTDOWN, _IOR('X', 125, __u32), and EXT4_GOING_FLAGS_NOLOGFLUSH: nothing more reaches the disk,
@@ -11,15 +23,27 @@ const shutdownRequest = 0x8004587d;
 const noLogFlush = 2;
 
 /**
- * Node.js has no ioctl, but these programs do. Their arguments are the directory, the request and the flags.
+ * Node.js has no ioctl, but these programs do. Their arguments are the directory, the request, the flags, and
+ * the processes to kill immediately before the call.
  */
 const ioctlPrograms: readonly (readonly [string, ...string[]])[] = [
   [
     'python3',
     '-c',
-    'import fcntl,os,struct,sys; fcntl.ioctl(os.open(sys.argv[1],os.O_RDONLY),int(sys.argv[2]),struct.pack("I",int(sys.argv[3])))',
+    `import fcntl, os, struct, sys
+directory = os.open(sys.argv[1], os.O_RDONLY)
+for pid in sys.argv[4:]: os.kill(int(pid), 9)
+fcntl.ioctl(directory, int(sys.argv[2]), struct.pack("I", int(sys.argv[3])))`,
   ],
-  ['perl', '-e', 'sysopen(D,$ARGV[0],0) or die; my $f=pack("I",$ARGV[2]); defined(ioctl(D,$ARGV[1]+0,$f)) or die "$!"'],
+  [
+    'perl',
+    '-e',
+    `my ($path, $request, $flags, @pids) = @ARGV;
+sysopen(D, $path, 0) or die "$!";
+kill(9, @pids) == @pids or die "$!";
+my $packed = pack("I", $flags);
+defined(ioctl(D, $request + 0, $packed)) or die "$!"`,
+  ],
 ];
 
 /** This machine cannot create a loop disk. The message gives the reason. */
@@ -38,9 +62,37 @@ function ioctlProgram(): readonly [string, ...string[]] {
   return found;
 }
 
+/** A server that is not running has the id 0, and a signal to that id would go to the whole process group. */
+function checked(pids: readonly number[]): readonly number[] {
+  assert(
+    pids.every((pid) => pid > 0),
+    'every writer is running',
+  );
+  return pids;
+}
+
+function signalAll(pids: readonly number[], signal: NodeJS.Signals): void {
+  for (const pid of checked(pids)) process.kill(pid, signal);
+}
+
+/** A thread that receives SIGSTOP during a sync stops only after the sync has returned. */
+function areAllThreadsStopped(pid: number): boolean {
+  try {
+    const threads = readdirSync(`/proc/${pid}/task`);
+    return threads.every((id) => /^State:\s+T/m.test(readFileSync(`/proc/${pid}/task/${id}/status`, 'utf8')));
+  } catch (error) {
+    // A thread has exited since the listing.
+    if (hasCode(error, 'ENOENT') || hasCode(error, 'ESRCH')) return false;
+    throw error;
+  }
+}
+
 /**
  * An ext4 file system in an image file that simulates power failures. A power cut loses all unsynced data, as
  * it would on a disk that honours fsync.
+ *
+ * A sync that is in progress while ext4 shuts down can report success although its data is lost. No writer
+ * may see such a result, so both kinds of failure take the ids of the processes that write to the disk.
  */
 export class LoopDisk {
   readonly path: string;
@@ -77,10 +129,25 @@ export class LoopDisk {
     return disk;
   }
 
-  /** From this moment every write and sync fails, and what was not synced is lost. */
-  cutPower(): void {
+  /** Kills the writers, possibly in the middle of a sync, and discards everything that was not synced. */
+  cutPower(writers: readonly number[]): void {
+    this.shutDown(writers);
+  }
+
+  /** Discards everything that was not synced. The writers keep running, and their writes and syncs fail. */
+  async disconnect(writers: readonly number[]): Promise<void> {
+    signalAll(writers, 'SIGSTOP');
+    try {
+      await eventually('the writers have stopped', () => writers.every(areAllThreadsStopped) || null);
+      this.shutDown([]);
+    } finally {
+      signalAll(writers, 'SIGCONT');
+    }
+  }
+
+  private shutDown(pidsToKill: readonly number[]): void {
     const [command, ...args] = this.program;
-    run(command, ...args, this.path, String(shutdownRequest), String(noLogFlush));
+    run(command, ...args, this.path, ...[shutdownRequest, noLogFlush, ...checked(pidsToKill)].map(String));
   }
 
   /** Remounts the disk. No process may have a file open on it. */

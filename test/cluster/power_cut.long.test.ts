@@ -55,9 +55,11 @@ async function powerCuts(t: Test, disk: LoopDisk): Promise<void> {
     const target = load.acked + 2_000;
     await eventually('there are acknowledged writes', () => (load.acked >= target ? true : null));
     writeFileSync(witness, `cut ${cut}`);
-    disk.cutPower();
-    // The stores are not signalled and exit when a sync fails. Any write acknowledged until then must
-    // survive.
+    const pids = cluster.stores.map((store) => store.pid);
+    // Every second time only the disk loses power. The stores must then exit when a sync fails, and any write
+    // that they acknowledge until then must survive.
+    if (cut % 2 === 1) disk.cutPower(pids);
+    else await disk.disconnect(pids);
     await eventually('all stores end', () => (cluster.stores.some((store) => store.running) ? null : true));
     await load.stop();
     disk.restorePower();

@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { must } from '../../src/base/assert.js';
 import type { Engine } from '../../src/engine/engine.js';
 import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
 import { LoopDisk, NoLoopDiskError } from '../cluster/loop_disk.js';
@@ -63,9 +64,7 @@ testOnDisk('a power cut keeps every synced batch, and batches with ranges whole'
     let synced = 0;
     for await (const n of linesOf(child)) {
       synced = Number(n);
-      if (synced !== cutAfter) continue;
-      disk.cutPower();
-      child.kill('SIGKILL');
+      if (synced === cutAfter) disk.cutPower([must(child.pid, 'a process')]);
     }
     await exited(child);
     t.ok(synced >= cutAfter, 'the writer ran until the cut');
