@@ -1,21 +1,7 @@
-import { existsSync } from 'node:fs';
-import { basename, dirname, join, resolve } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { basename, dirname, join } from 'node:path';
 import t from 'tap';
-import { must } from '../../src/base/assert.js';
+import { packageRoot } from '../../src/base/package_root.js';
 import { runFile, scriptFiles } from './run_files.js';
-
-/** Resolves a path relative to the repository root, regardless of where this file was compiled to. */
-function findFolder(path: string): string | null {
-  const starts = [process.cwd(), dirname(fileURLToPath(import.meta.url))];
-  for (const start of starts) {
-    for (let at = start; at !== dirname(at); at = dirname(at)) {
-      const folder = resolve(at, path);
-      if (existsSync(join(at, 'package.json')) && existsSync(folder)) return folder;
-    }
-  }
-  return null;
-}
 
 function runAll(folder: string): void {
   const files = scriptFiles(folder);
@@ -26,13 +12,8 @@ function runAll(folder: string): void {
   }
 }
 
-runAll(must(findFolder('test/conformance/cases'), 'the own cases'));
+runAll(join(packageRoot, 'test/conformance/cases'));
 
-// Optional test cases from another project, in a directory next to the repository.
-const folder = findFolder('../shared/raft-conformance');
-
-if (folder === null) {
-  t.pass("a peer project's cases", { skip: 'there is no folder raft-conformance beside this checkout' });
-} else {
-  runAll(folder);
-}
+// CONFORMANCE_CASES names a directory of additional cases, such as those of another Raft implementation.
+const additional = process.env['CONFORMANCE_CASES'] ?? '';
+if (additional !== '') runAll(additional);
