@@ -1,42 +1,61 @@
 // Runs the static checks: formatting, protos, types, lint, packaging and generated code.
-import { spawnSync } from 'node:child_process';
-import { cpSync, mkdtempSync, rmSync } from 'node:fs';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-const steps = [
-  ['format', 'npx', ['prettier', '--check', '--log-level', 'warn', '.']],
-  ['protos', 'npx', ['buf', 'lint']],
-  ['types', 'npx', ['tsc', '-p', 'tsconfig.json', '--noEmit', '--incremental', 'false']],
-  ['types of the dashboard', 'npx', ['tsc', '-p', 'src/dashboard/tsconfig.json', '--noEmit', '--incremental', 'false']],
-  ['lint', 'npx', ['eslint', '--max-warnings', '0', '.']],
-  ['packages', 'npm', ['run', '--silent', 'pack']],
-  ...['skerry', 'skerry-client'].flatMap((name) => [
-    [`${name} can be installed`, 'npx', ['publint', '--strict', `.build/packages/${name}`]],
-    // The packages are ESM only. docs/client.md explains how to use them from CommonJS.
-    [`${name} has its types`, 'npx', ['attw', '--quiet', '--profile', 'esm-only', '--pack', `.build/packages/${name}`]],
-  ]),
-];
-
 let passed = 0;
 let failed = 0;
-function report(name, ok) {
-  console.log(`${ok ? 'ok    ' : 'FAILED'} ${name}`);
+
+/** Runs the commands until one fails. Their output is printed at the end, so that checks do not mix it. */
+async function check(name, ...commands) {
+  const begin = performance.now();
+  const output = [];
+  let ok = true;
+  for (const [command, ...args] of commands) {
+    const child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe'] });
+    for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => output.push(chunk));
+    const [code] = await once(child, 'close');
+    ok = code === 0;
+    if (!ok) break;
+  }
+  process.stdout.write(Buffer.concat(output));
+  console.log(`${ok ? 'ok    ' : 'FAILED'} ${((performance.now() - begin) / 1000).toFixed(1).padStart(6)} s  ${name}`);
   if (ok) passed++;
   else failed++;
 }
 
-for (const [name, command, args] of steps) {
-  report(name, spawnSync(command, args, { stdio: 'inherit' }).status === 0);
+async function checkGeneratedCode() {
+  const directory = mkdtempSync(join(tmpdir(), 'skerry-gen-'));
+  const generated = join(directory, 'src/gen');
+  await check(
+    'generated code is up to date',
+    ['npx', 'buf', 'generate', '--output', directory],
+    ['npx', 'prettier', '--write', '--log-level', 'warn', '--config', '.prettierrc.json', generated],
+    ['diff', '-r', 'src/gen', generated],
+  );
+  rmSync(directory, { recursive: true });
 }
 
-// Regenerate the generated code and compare it with a copy of the existing files.
-const saved = mkdtempSync(join(tmpdir(), 'skerry-gen-'));
-cpSync('src/gen', saved, { recursive: true });
-const generated = spawnSync('npm', ['run', '--silent', 'gen'], { stdio: 'inherit' }).status === 0;
-const same = generated && spawnSync('diff', ['-r', saved, 'src/gen'], { stdio: 'inherit' }).status === 0;
-rmSync(saved, { recursive: true });
-report('generated code is up to date', same);
+async function checkAllButLint() {
+  await check('format', ['npx', 'prettier', '--check', '--log-level', 'warn', '.']);
+  await check('protos', ['npx', 'buf', 'lint']);
+  // The compiler reuses the results of the last build for the files that have not changed.
+  await check('types', ['npx', 'tsc', '-p', 'tsconfig.json', '--noEmit']);
+  await check('types of the dashboard', ['npx', 'tsc', '-p', 'src/dashboard/tsconfig.json', '--noEmit']);
+  await check('packages', ['npm', 'run', '--silent', 'pack']);
+  for (const name of ['skerry', 'skerry-client']) {
+    const directory = `.build/packages/${name}`;
+    await check(`${name} can be installed`, ['npx', 'publint', '--strict', directory]);
+    // The packages are ESM only. docs/client.md explains how to use them from CommonJS.
+    await check(`${name} has its types`, ['npx', 'attw', '--quiet', '--profile', 'esm-only', '--pack', directory]);
+  }
+  await checkGeneratedCode();
+}
+
+// The linter is the slowest check, and reads nothing that the others write.
+await Promise.all([check('lint', ['npx', 'eslint', '--max-warnings', '0', '.']), checkAllButLint()]);
 
 console.log(`${passed} passed, ${failed} failed`);
 process.exitCode = failed === 0 ? 0 : 1;

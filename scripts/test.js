@@ -4,12 +4,14 @@
 //   node scripts/test.js --all      both tiers, the quick tier first
 //   node scripts/test.js --long     only the long tier
 //   node scripts/test.js raft kv    the files of both tiers whose path contains one of the words
-// Files whose names end in .long.test.ts form the long tier.
+// Files whose names end in .long.test.ts form the long tier. JOBS=N runs a fixed number of files at a time.
 import { spawn } from 'node:child_process';
 import { existsSync, readdirSync } from 'node:fs';
+import { cpus } from 'node:os';
 import { join } from 'node:path';
 import { Parser } from 'tap-parser';
 import { stringify } from 'yaml';
+import { idleCoreMeter, runFiles } from './test_scheduler.js';
 
 const root = 'dist/test';
 /**
@@ -33,12 +35,22 @@ const totals = { passed: 0, failed: 0 };
 const skips = [];
 const failures = [];
 const durations = [];
-const failedFiles = new Set();
 
-function fail(title, details) {
+/**
+ * Node.js parses all root certificates at startup if NODE_EXTRA_CA_CERTS is set, and the tests start thousands
+ * of processes. Only package installs need the variable, so test/support/registry_env.ts restores it for them.
+ */
+const testEnv = {
+  ...process.env,
+  NODE_EXTRA_CA_CERTS: undefined,
+  REGISTRY_CA_CERTS: process.env.NODE_EXTRA_CA_CERTS,
+  TAP_TIMEOUT: String(fileSecondsMax),
+};
+
+/** `path` holds the name of the file and those of the nested tests. */
+function fail(path, details) {
   totals.failed++;
-  failedFiles.add(title.split(' > ')[0]);
-  failures.push(`${title}\n${details.split('\n').slice(0, linesShownMax).join('\n')}`);
+  failures.push({ file: path[0], title: path.join(' > '), details: details.split('\n').slice(0, linesShownMax) });
 }
 
 /** Counts the tests. A test is a subtest with its own assertions, or a file with top-level assertions. */
@@ -62,7 +74,7 @@ function count(parser, path) {
     // A violated plan produces no failed assertion. At file level, the process's exit and output explain
     // more.
     for (const { tapError } of path.length > 1 ? all : []) if (tapError) wrong.push(String(tapError));
-    if (wrong.length > 0) fail(path.join(' > '), wrong.join('\n'));
+    if (wrong.length > 0) fail(path, wrong.join('\n'));
     else if (assertions > 0) totals.passed++;
   });
 }
@@ -75,7 +87,7 @@ function run(file) {
     count(parser, [name]);
     const child = spawn(process.execPath, ['--import', './scripts/test_setup.js', file], {
       stdio: ['ignore', 'pipe', 'pipe'],
-      env: { ...process.env, TAP_TIMEOUT: String(fileSecondsMax) },
+      env: testEnv,
     });
     const timer = setTimeout(() => child.kill('SIGKILL'), killSecondsMax * 1000);
     let output = '';
@@ -86,30 +98,28 @@ function run(file) {
       clearTimeout(timer);
       const seconds = (performance.now() - begin) / 1000;
       durations.push([seconds, name]);
+      const ownFailures = () => failures.filter((failure) => failure.file === name);
       // The file failed without a failed test: it crashed, was killed, or produced incomplete TAP output.
-      if ((code !== 0 || !parser.ok) && !failedFiles.has(name)) {
+      if ((code !== 0 || !parser.ok) && ownFailures().length === 0) {
         fail(
-          name,
+          [name],
           `it ended with ${signal ?? `exit code ${code}`}:\n${output.split('\n').slice(-linesShownMax).join('\n')}`,
         );
       }
-      console.log(`${failedFiles.has(name) ? 'FAILED' : 'ok    '} ${seconds.toFixed(1).padStart(6)} s  ${name}`);
+      console.log(`${ownFailures().length > 0 ? 'FAILED' : 'ok    '} ${seconds.toFixed(1).padStart(6)} s  ${name}`);
+      for (const { title, details } of ownFailures()) console.log(`\nFAILED: ${title}\n${details.join('\n')}\n`);
       resolve();
     });
   });
 }
 
-async function runAll(files, jobs) {
-  const queue = [...files];
-  const worker = async () => {
-    for (let file = queue.shift(); file !== undefined; file = queue.shift()) await run(file);
-  };
-  await Promise.all(Array.from({ length: jobs }, worker));
-}
-
 const isLong = (path) => path.endsWith('.long.test.js');
-/** These tests start servers and use two cores, so they run one at a time. */
-const startsServers = (path) => /^dist\/test\/(cluster|cli|compatibility|examples)\//.test(path);
+
+const jobs = process.env.JOBS ? Number(process.env.JOBS) : undefined;
+if (jobs !== undefined && !(Number.isInteger(jobs) && jobs > 0)) {
+  console.error(`JOBS must be a positive integer, not "${process.env.JOBS}"`);
+  process.exit(2);
+}
 
 const words = process.argv.slice(2).filter((word) => !['--all', '--long'].includes(word));
 function isWanted(path) {
@@ -127,14 +137,13 @@ for (const [name, tier] of [
   ['quick tier', wanted.filter((path) => !isLong(path))],
   ['long tests', wanted.filter(isLong)],
 ]) {
+  if (tier.length === 0) continue;
   const tierBegin = performance.now();
-  await runAll(
-    tier.filter((path) => !startsServers(path)),
-    2,
-  );
-  await runAll(tier.filter(startsServers), 1);
-  if (tier.length > 0)
-    console.log(`== ${name}: ${tier.length} files in ${((performance.now() - tierBegin) / 1000).toFixed(0)} s\n`);
+  const measureIdleCores = idleCoreMeter();
+  await runFiles(tier, run, { jobs });
+  const seconds = ((performance.now() - tierBegin) / 1000).toFixed(0);
+  const idle = `${measureIdleCores().toFixed(1)} of ${cpus().length} cores were idle`;
+  console.log(`== ${name}: ${tier.length} files in ${seconds} s; on average, ${idle}\n`);
 }
 
 console.log(`\nThe slowest files of ${wanted.length}:`);
@@ -142,7 +151,7 @@ durations.sort(([a], [b]) => b - a);
 for (const [seconds, name] of durations.slice(0, slowestShown))
   console.log(`${seconds.toFixed(1).padStart(6)} s  ${name}`);
 for (const skip of skips) console.log(`SKIPPED: ${skip}`);
-for (const failure of failures) console.log(`\nFAILED: ${failure}`);
+for (const { title } of failures) console.log(`FAILED: ${title}`);
 console.log(`${totals.passed} passed, ${totals.failed} failed`);
 // Unlike process.exit(), this lets a slow pipe receive all output.
 process.exitCode = totals.failed === 0 ? 0 : 1;

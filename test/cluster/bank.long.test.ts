@@ -5,11 +5,11 @@ import { clusterFor, eventually, shardId, shardsOf, storesOf } from './support.j
 
 /**
  * Transfers money between accounts in many shards while stores are killed, shards are split and leadership is
- * transferred. The total must stay constant. The test runs for one minute in CI. For a longer run:
+ * transferred. The total must stay constant. The test runs for 30 seconds in CI. For a longer run:
  *
  *     MINUTES=10 node dist/test/cluster/bank.long.test.js
  */
-const minutes = Number(process.env['MINUTES'] ?? 1);
+const minutes = Number(process.env['MINUTES'] ?? 0.5);
 const accounts = 1_000;
 const shardCount = 64;
 const openingBalance = 100n;

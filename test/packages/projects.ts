@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import type { Test } from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import { ended, type Ended } from '../cli/support/run_skerry.js';
+import { registryEnv } from '../support/registry_env.js';
 
 /** Creates empty projects and installs the packages into them as a user would. */
 export class Projects {
@@ -47,7 +48,7 @@ export class Projects {
 
   run(cwd: string, command: string, args: readonly string[], env: Record<string, string> = {}): Promise<Ended> {
     // Child processes must not inherit the settings of the test runner.
-    const clean = { ...process.env, NODE_OPTIONS: undefined, TAP: undefined, NODE_TEST_CONTEXT: undefined, ...env };
+    const clean = { ...registryEnv, NODE_OPTIONS: undefined, TAP: undefined, NODE_TEST_CONTEXT: undefined, ...env };
     return ended(spawn(command, args, { cwd, env: clean, stdio: ['ignore', 'pipe', 'pipe'] }));
   }
 

@@ -1,46 +1,77 @@
 import { execFile, spawn } from 'node:child_process';
+import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { copyFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
+import { harperPackage } from '../../src/engine/rocksdb/harper_module.js';
+import { registryEnv } from './registry_env.js';
 
 /*
  * Runs test files a second time, on the harper binding. npm does not install that binding under Node.js 20,
- * so importing this module installs a newer Node.js and the locked dependencies in a temporary directory.
- * Only the child processes of runFile() use them.
+ * so importing this module installs a newer Node.js and the locked dependencies in .build/harper, where later
+ * runs reuse them. Only the child processes of runFile() use them.
  */
 const nodeVersion = '24.24.0';
 const run = promisify(execFile);
 
 t.setTimeout(600_000);
 
-const directory = mkdtempSync(join(tmpdir(), 'skerry-harper-'));
-t.teardown(() => rmSync(directory, { recursive: true }));
+const nodePath = 'node/node_modules/node/bin/node';
 
-async function installNode(): Promise<string> {
+async function installNode(directory: string): Promise<void> {
   const cwd = join(directory, 'node');
   mkdirSync(cwd);
   const manifest = { private: true, dependencies: { node: nodeVersion }, allowScripts: { node: true } };
   writeFileSync(join(cwd, 'package.json'), JSON.stringify(manifest));
-  await run('npm', ['install', '--no-audit', '--prefer-offline'], { cwd });
-  return join(cwd, 'node_modules/node/bin/node');
+  await run('npm', ['install', '--no-audit', '--prefer-offline'], { cwd, env: registryEnv });
 }
 
 /** npm runs under the `node` on its PATH, and selects the optional dependencies for that version. */
-async function installDependencies(node: string): Promise<string> {
+async function installDependencies(directory: string): Promise<void> {
   const cwd = join(directory, 'dependencies');
   mkdirSync(cwd);
   for (const name of ['package.json', 'package-lock.json']) copyFileSync(join(packageRoot, name), join(cwd, name));
-  const env = { ...process.env, PATH: `${dirname(node)}${delimiter}${process.env['PATH'] ?? ''}` };
+  const path = `${dirname(join(directory, nodePath))}${delimiter}${process.env['PATH'] ?? ''}`;
+  const env = { ...registryEnv, PATH: path };
   await run('npm', ['ci', '--omit=dev', '--ignore-scripts', '--no-audit', '--prefer-offline'], { cwd, env });
-  return join(cwd, 'node_modules');
+  // npm does not fail if the download of an optional dependency does.
+  if (!existsSync(join(cwd, 'node_modules', harperPackage))) throw new Error(`npm did not install ${harperPackage}`);
 }
 
-const node = await installNode();
-export const withBothBindings = { ...process.env, NODE_PATH: await installDependencies(node) };
+/** Returns the directory of the installation. */
+async function install(): Promise<string> {
+  const lock = readFileSync(join(packageRoot, 'package-lock.json'));
+  const cache = join(packageRoot, '.build', 'harper');
+  const directory = join(cache, `${nodeVersion}-${createHash('sha256').update(lock).digest('hex').slice(0, 8)}`);
+  if (existsSync(directory)) return directory;
+  mkdirSync(cache, { recursive: true });
+  // The installation is renamed when it is complete, so that an interrupted one is never used.
+  const staging = mkdtempSync(join(cache, 'staging-'));
+  try {
+    await installNode(staging);
+    await installDependencies(staging);
+    if (!existsSync(directory)) renameSync(staging, directory);
+    return directory;
+  } finally {
+    rmSync(staging, { recursive: true, force: true });
+  }
+}
+
+const installation = await install();
+const node = join(installation, nodePath);
+export const withBothBindings = { ...process.env, NODE_PATH: join(installation, 'dependencies/node_modules') };
 // With these settings nothing falls back to the other binding.
 export const withHarper = {
   ...withBothBindings,

@@ -51,6 +51,11 @@ for (const [title, changed, total] of cases) {
   });
 }
 
+t.test('CI starts the tests only after their programs are installed', async (t) => {
+  const { lines } = runCi(t, { tools: 'sleep 0.5; touch installed', test: `[ -e installed ] && ${passing.test}` });
+  t.equal(lines.at(-1), '112 passed, 0 failed');
+});
+
 t.test('CI repeats all skips at the end', async (t) => {
   const { status, lines } = runCi(t, { tools: 'echo "SKIPPED: helm"', test: `echo "SKIPPED: chart"; ${passing.test}` });
   t.equal(status, 0);
