@@ -1,4 +1,3 @@
-import { LuaApi } from 'wasmoon-lua5.1';
 import { LuaError, type LuaFunction, type LuaTable, type LuaValue, shownOf } from './lua_value.js';
 import { sandbox } from './sandbox.js';
 
@@ -118,6 +117,8 @@ export class LuaMachine {
   }
 
   static async create(libraries: LuaLibraries, limits: LuaLimits): Promise<LuaMachine> {
+    // The package is large, and most stores never run a script.
+    const { LuaApi } = await import('wasmoon-lua5.1');
     const { module } = (await LuaApi.initialize()) as unknown as { readonly module: Lua51 };
     return new LuaMachine(module, libraries, limits);
   }
