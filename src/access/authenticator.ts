@@ -35,53 +35,54 @@ interface KnownUser {
  * which decides from its local copy of the access rules.
  */
 export class Authenticator {
-  private present = AccessRules.create();
-  private tokens = new Map<string, Token>();
-  private readonly users = new Map<string, KnownUser>();
+  #present = AccessRules.create();
+  #tokens = new Map<string, Token>();
+  readonly #users = new Map<string, KnownUser>();
 
   get rules(): AccessRules {
-    return this.present;
+    return this.#present;
   }
 
   take(rules: AccessRules): void {
-    this.present = rules;
-    this.tokens = new Map(rules.tokens.map((token) => [nameOf(token.hash), token]));
-    for (const name of this.users.keys()) if (!rules.users.some((user) => user.name === name)) this.users.delete(name);
+    this.#present = rules;
+    this.#tokens = new Map(rules.tokens.map((token) => [nameOf(token.hash), token]));
+    for (const name of this.#users.keys())
+      if (!rules.users.some((user) => user.name === name)) this.#users.delete(name);
   }
 
   admit({ identity, tokenHash }: Credentials, wallMs: number): Admission {
-    if (!this.present.required) return everybody;
+    if (!this.#present.required) return everybody;
     if (tokenHash !== null) {
       const token = this.tokenOf(tokenHash);
       if (token === undefined) return { error: unauthenticated('TOKEN_UNKNOWN') };
       if (hasExpired(token, wallMs)) return { error: unauthenticated('TOKEN_EXPIRED') };
-      return { rights: this.rightsOf(token.user) };
+      return { rights: this.#rightsOf(token.user) };
     }
     switch (identity.kind) {
       case 'server':
         return everybody;
       case 'user':
-        return { rights: this.rightsOf(identity.name) };
+        return { rights: this.#rightsOf(identity.name) };
       case 'anonymous':
         return { error: unauthenticated('MISSING') };
     }
   }
 
   tokenOf(hash: Buffer): Token | undefined {
-    return this.tokens.get(nameOf(hash));
+    return this.#tokens.get(nameOf(hash));
   }
 
   /** Returns the Unix time in milliseconds at which the next token expires, or Infinity if none will. */
   nextExpiryMs(wallMs: number): number {
-    const times = this.present.tokens.filter((token) => token.expiresAtMs > 0 && !hasExpired(token, wallMs));
+    const times = this.#present.tokens.filter((token) => token.expiresAtMs > 0 && !hasExpired(token, wallMs));
     return times.reduce((first, { expiresAtMs }) => Math.min(first, expiresAtMs), Infinity);
   }
 
   /** Returns a user's permissions. The object stays identical until those permissions change. */
-  private rightsOf(name: string): Rights {
-    const known = this.users.get(name);
-    if (known?.asOf === this.present) return known.rights;
-    const { users, roles } = this.present;
+  #rightsOf(name: string): Rights {
+    const known = this.#users.get(name);
+    if (known?.asOf === this.#present) return known.rights;
+    const { users, roles } = this.#present;
     const user = users.find((one) => one.name === name) ?? { name, roles: [], number: 0 };
     const names = user.roles;
     const own = roles.filter((role) => names.includes(role.name));
@@ -89,7 +90,7 @@ export class Authenticator {
     const isSame = known?.text === text;
     const grants = own.flatMap((role) => role.grants);
     const rights = isSame ? known.rights : new Rights(user, grants, names.includes(adminRole));
-    this.users.set(name, { asOf: this.present, text, rights });
+    this.#users.set(name, { asOf: this.#present, text, rights });
     return rights;
   }
 }

@@ -14,35 +14,35 @@ export class Rights {
   readonly userNumber: number;
   /** True if the user has the `admin` role, which allows everything. */
   readonly isAdmin: boolean;
-  private readonly general = new Set<Permission>();
-  private readonly inAll: KeyspaceRights;
-  private readonly byKeyspace = new Map<number, KeyspaceRights>();
+  readonly #general = new Set<Permission>();
+  readonly #inAll: KeyspaceRights;
+  readonly #byKeyspace = new Map<number, KeyspaceRights>();
 
   constructor({ name, number }: Pick<User, 'name' | 'number'>, grants: readonly Grant[], isAdmin = false) {
     this.user = name;
     this.userNumber = number;
     this.isAdmin = isAdmin;
     for (const { permission } of grants) {
-      this.general.add(permission);
+      this.#general.add(permission);
       const weaker = implied.get(permission);
-      if (weaker !== undefined) this.general.add(weaker);
+      if (weaker !== undefined) this.#general.add(weaker);
     }
     const everywhere = grants.filter(({ keyspaceId }) => keyspaceId === 0);
-    this.inAll = new KeyspaceRights(isAdmin ? [everything] : everywhere);
+    this.#inAll = new KeyspaceRights(isAdmin ? [everything] : everywhere);
     for (const id of new Set(grants.map(({ keyspaceId }) => keyspaceId))) {
       if (id === 0 || isAdmin) continue;
       const grantsThere = grants.filter(({ keyspaceId }) => keyspaceId === id);
-      this.byKeyspace.set(id, new KeyspaceRights([...everywhere, ...grantsThere]));
+      this.#byKeyspace.set(id, new KeyspaceRights([...everywhere, ...grantsThere]));
     }
   }
 
   /** Checks a permission that is not tied to a keyspace. */
   has(permission: Permission): boolean {
-    return this.isAdmin || this.general.has(permission);
+    return this.isAdmin || this.#general.has(permission);
   }
 
   in(keyspaceId: number): KeyspaceRights {
-    return this.byKeyspace.get(keyspaceId) ?? this.inAll;
+    return this.#byKeyspace.get(keyspaceId) ?? this.#inAll;
   }
 }
 
@@ -79,7 +79,7 @@ export class KeyspaceRights {
 export class Reach {
   readonly isAll: boolean;
   /** The prefixes in sorted order. None is a prefix of another. */
-  private readonly prefixes: readonly Buffer[];
+  readonly #prefixes: readonly Buffer[];
 
   constructor(prefixes: readonly Buffer[]) {
     this.isAll = prefixes.some(({ length }) => length === 0);
@@ -88,31 +88,31 @@ export class Reach {
       const last = kept.at(-1);
       if (last === undefined || !hasPrefix(prefix, last)) kept.push(prefix);
     }
-    this.prefixes = this.isAll ? [] : kept;
+    this.#prefixes = this.isAll ? [] : kept;
   }
 
   get isEmpty(): boolean {
-    return !this.isAll && this.prefixes.length === 0;
+    return !this.isAll && this.#prefixes.length === 0;
   }
 
   /** Returns whether the key is covered. If it is, so are all keys that start with it. */
   has(userKey: Buffer): boolean {
-    return this.isAll || this.prefixOf(userKey) !== null;
+    return this.isAll || this.#prefixOf(userKey) !== null;
   }
 
   /** Returns whether a single prefix covers all of [start, end). An empty `end` means unbounded. */
   hasRange(start: Buffer, end: Buffer): boolean {
     if (this.isAll) return true;
-    const prefix = this.prefixOf(start);
+    const prefix = this.#prefixOf(start);
     if (prefix === null) return false;
     const past = endOfPrefix(prefix);
     return past.length === 0 || (end.length > 0 && end.compare(past) <= 0);
   }
 
   /** Returns the prefix that covers a key. The only candidate is the greatest prefix at or before the key. */
-  private prefixOf(key: Buffer): Buffer | null {
-    const after = firstIndex(this.prefixes.length, (at) => must(this.prefixes[at], 'a prefix').compare(key) > 0);
-    const candidate = this.prefixes[after - 1];
+  #prefixOf(key: Buffer): Buffer | null {
+    const after = firstIndex(this.#prefixes.length, (at) => must(this.#prefixes[at], 'a prefix').compare(key) > 0);
+    const candidate = this.#prefixes[after - 1];
     return candidate !== undefined && hasPrefix(key, candidate) ? candidate : null;
   }
 }

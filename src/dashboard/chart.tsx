@@ -25,41 +25,41 @@ const minutes = [60, 120, 300, 600];
 const dark = matchMedia('(prefers-color-scheme: dark)');
 
 export class Chart extends Component<ChartProps> {
-  private readonly place = createRef<HTMLDivElement>();
-  private plot: uPlot | null = null;
-  private readonly sizes = new ResizeObserver(() => this.fit());
-  private readonly redraw = (): void => this.draw();
+  readonly #place = createRef<HTMLDivElement>();
+  #plot: uPlot | null = null;
+  readonly #sizes = new ResizeObserver(() => this.#fit());
+  readonly #redraw = (): void => this.#draw();
 
   override componentDidMount(): void {
-    this.draw();
-    if (this.place.current !== null) this.sizes.observe(this.place.current);
-    dark.addEventListener('change', this.redraw);
+    this.#draw();
+    if (this.#place.current !== null) this.#sizes.observe(this.#place.current);
+    dark.addEventListener('change', this.#redraw);
   }
 
   override componentDidUpdate(): void {
-    this.plot?.setData(this.data());
+    this.#plot?.setData(this.#data());
   }
 
   override componentWillUnmount(): void {
-    this.sizes.disconnect();
-    dark.removeEventListener('change', this.redraw);
-    this.plot?.destroy();
+    this.#sizes.disconnect();
+    dark.removeEventListener('change', this.#redraw);
+    this.#plot?.destroy();
   }
 
-  private data(): uPlot.AlignedData {
+  #data(): uPlot.AlignedData {
     const { times, lines } = this.props;
     return [[...times], ...lines.map(({ values }) => [...values])];
   }
 
-  private fit(): void {
-    const width = this.place.current?.clientWidth ?? 0;
-    if (width > 0 && width !== this.plot?.width) this.plot?.setSize({ width, height: heightPx });
+  #fit(): void {
+    const width = this.#place.current?.clientWidth ?? 0;
+    if (width > 0 && width !== this.#plot?.width) this.#plot?.setSize({ width, height: heightPx });
   }
 
-  private draw(): void {
-    const place = this.place.current;
+  #draw(): void {
+    const place = this.#place.current;
     if (place === null) return;
-    this.plot?.destroy();
+    this.#plot?.destroy();
     const style = getComputedStyle(place);
     const colour = (name: string): string => style.getPropertyValue(name);
     const { lines, format } = this.props;
@@ -69,7 +69,7 @@ export class Chart extends Component<ChartProps> {
       grid: { stroke: colour('--line'), width: 1 },
       ticks: { show: false },
     };
-    this.plot = new uPlot(
+    this.#plot = new uPlot(
       {
         width: Math.max(1, place.clientWidth),
         height: heightPx,
@@ -101,7 +101,7 @@ export class Chart extends Component<ChartProps> {
           })),
         ],
       },
-      this.data(),
+      this.#data(),
       place,
     );
   }
@@ -111,7 +111,7 @@ export class Chart extends Component<ChartProps> {
     return (
       <figure class="chart">
         <figcaption>{title}</figcaption>
-        <div ref={this.place} role="img" aria-label={`${title} over the last minutes; now: ${last}`} />
+        <div ref={this.#place} role="img" aria-label={`${title} over the last minutes; now: ${last}`} />
       </figure>
     );
   }

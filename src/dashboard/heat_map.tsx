@@ -35,40 +35,40 @@ const gapPx = 10;
  */
 export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
   override state: { at: Cell | null } = { at: null };
-  private readonly canvas = createRef<HTMLCanvasElement>();
+  readonly #canvas = createRef<HTMLCanvasElement>();
   /** The width of the labels, with the gap. */
-  private labelsPx = 0;
-  private readonly sizes = new ResizeObserver(() => this.draw());
-  private readonly redraw = (): void => this.draw();
+  #labelsPx = 0;
+  readonly #sizes = new ResizeObserver(() => this.#draw());
+  readonly #redraw = (): void => this.#draw();
 
   override componentDidMount(): void {
-    if (this.canvas.current !== null) this.sizes.observe(this.canvas.current);
-    dark.addEventListener('change', this.redraw);
+    if (this.#canvas.current !== null) this.#sizes.observe(this.#canvas.current);
+    dark.addEventListener('change', this.#redraw);
   }
 
   override componentDidUpdate(): void {
-    this.draw();
+    this.#draw();
   }
 
   override componentWillUnmount(): void {
-    this.sizes.disconnect();
-    dark.removeEventListener('change', this.redraw);
+    this.#sizes.disconnect();
+    dark.removeEventListener('change', this.#redraw);
   }
 
-  private get most(): number {
+  get #most(): number {
     return Math.max(1, ...this.props.map.rows.map(({ values }) => Math.max(0, ...values)));
   }
 
   /** Returns the rectangle of a cell. The newest column is at the right edge. */
-  private placeOf({ row, column }: Cell, width: number, height: number): [x: number, y: number, w: number, h: number] {
+  #placeOf({ row, column }: Cell, width: number, height: number): [x: number, y: number, w: number, h: number] {
     const { rows, columnsAtS } = this.props.map;
-    const w = (width - this.labelsPx) / Math.max(columnsMin, columnsAtS.length);
+    const w = (width - this.#labelsPx) / Math.max(columnsMin, columnsAtS.length);
     const h = height / rows.length;
     return [width - (columnsAtS.length - column) * w, row * h, w, h];
   }
 
-  private draw(): void {
-    const canvas = this.canvas.current;
+  #draw(): void {
+    const canvas = this.#canvas.current;
     const context = canvas?.getContext('2d') ?? null;
     if (canvas === null || context === null) return;
     const { clientWidth: width, clientHeight } = canvas;
@@ -83,65 +83,65 @@ export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
     const style = getComputedStyle(canvas);
     context.font = `11px ${style.fontFamily}`;
     const widest = Math.max(0, ...rows.map(({ start }) => context.measureText(keyText(start, isHash)).width));
-    this.labelsPx = Math.ceil(Math.min(widest, width * labelsShareMax)) + gapPx;
+    this.#labelsPx = Math.ceil(Math.min(widest, width * labelsShareMax)) + gapPx;
     const ramp = style.getPropertyValue('--ramp').match(/#\w{6}/g) ?? [];
-    const { most } = this;
+    const most = this.#most;
     context.fillStyle = ramp[0] ?? '';
-    context.fillRect(this.labelsPx, 0, width, height);
+    context.fillRect(this.#labelsPx, 0, width, height);
     rows.forEach(({ values }, row) =>
       values.forEach((value, column) => {
         if (value === 0) return;
-        const [x, y, w, h] = this.placeOf({ row, column }, width, height);
+        const [x, y, w, h] = this.#placeOf({ row, column }, width, height);
         context.fillStyle = colourAt(ramp, Math.log1p(value) / Math.log1p(most));
         const [left, top] = [snapped(x), snapped(y)];
         context.fillRect(left, top, snapped(x + w) - left, snapped(y + h) - top);
       }),
     );
     context.fillStyle = style.getPropertyValue('--quiet');
-    this.drawKeys(context, width, height);
-    this.drawTimes(context, width, height, columnsAtS);
+    this.#drawKeys(context, width, height);
+    this.#drawTimes(context, width, height, columnsAtS);
     const { at } = this.state;
     if (at === null) return;
-    const [x, y, w, h] = this.placeOf(at, width, height);
+    const [x, y, w, h] = this.#placeOf(at, width, height);
     context.strokeStyle = style.getPropertyValue('--ink');
     context.lineWidth = 2;
     context.strokeRect(x, y, w, h);
   }
 
-  private drawKeys(context: CanvasRenderingContext2D, width: number, height: number): void {
+  #drawKeys(context: CanvasRenderingContext2D, width: number, height: number): void {
     const { rows, isHash } = this.props.map;
     context.textAlign = 'left';
     context.direction = 'ltr';
     let free = 0;
     rows.forEach(({ start }, row) => {
-      const [, y] = this.placeOf({ row, column: 0 }, width, height);
+      const [, y] = this.#placeOf({ row, column: 0 }, width, height);
       if (y < free) return;
-      context.fillText(fitting(context, keyText(start, isHash), this.labelsPx - gapPx + 1), 0, y + 11);
+      context.fillText(fitting(context, keyText(start, isHash), this.#labelsPx - gapPx + 1), 0, y + 11);
       free = y + labelPx;
     });
   }
 
-  private drawTimes(context: CanvasRenderingContext2D, width: number, height: number, times: readonly number[]): void {
+  #drawTimes(context: CanvasRenderingContext2D, width: number, height: number, times: readonly number[]): void {
     context.textAlign = 'right';
     let free = width;
     for (let column = times.length - 1; column >= 0; column--) {
-      const [x, , w] = this.placeOf({ row: 0, column }, width, height);
-      if (x + w > free || x + w < this.labelsPx + 50) continue;
+      const [x, , w] = this.#placeOf({ row: 0, column }, width, height);
+      if (x + w > free || x + w < this.#labelsPx + 50) continue;
       context.fillText(timeOfDay(times[column] ?? 0), x + w, height + 15);
       free = x + w - 130;
     }
   }
 
-  private readonly point = (event: PointerEvent): void => {
+  readonly #point = (event: PointerEvent): void => {
     const { rows, columnsAtS } = this.props.map;
     const { clientWidth, clientHeight } = event.currentTarget as HTMLCanvasElement;
-    const [, , columnPx] = this.placeOf({ row: 0, column: 0 }, clientWidth, 1);
+    const [, , columnPx] = this.#placeOf({ row: 0, column: 0 }, clientWidth, 1);
     const column = columnsAtS.length - 1 - Math.floor((clientWidth - event.offsetX) / columnPx);
     const row = Math.floor((event.offsetY / (clientHeight - axisPx)) * rows.length);
     this.setState({ at: column < 0 || row >= rows.length ? null : { row, column } });
   };
 
-  private readonly press = (event: KeyboardEvent): void => {
+  readonly #press = (event: KeyboardEvent): void => {
     const { rows, columnsAtS } = this.props.map;
     const { at } = this.state;
     const step = steps[event.key];
@@ -150,20 +150,20 @@ export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
       const row = at === null ? 0 : Math.min(last.row, Math.max(0, at.row + step.row));
       const column = at === null ? last.column : Math.min(last.column, Math.max(0, at.column + step.column));
       this.setState({ at: { row, column } });
-    } else if (event.key === 'Enter') this.open();
+    } else if (event.key === 'Enter') this.#open();
     else return;
     event.preventDefault();
   };
 
-  private readonly open = (): void => {
+  readonly #open = (): void => {
     const row = this.props.map.rows[this.state.at?.row ?? -1];
     if (row !== undefined) location.hash = linkTo('shard', { shard: row.hottestShardId });
   };
 
-  private readonly leave = (): void => this.setState({ at: null });
+  readonly #leave = (): void => this.setState({ at: null });
 
   /** A description of the selected cell. */
-  private get words(): string {
+  get #words(): string {
     const { map, format } = this.props;
     const { at } = this.state;
     const row = map.rows[at?.row ?? -1];
@@ -178,24 +178,24 @@ export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
     return (
       <figure class="map">
         <canvas
-          ref={this.canvas}
+          ref={this.#canvas}
           style={{ height: `${height}px` }}
           tabIndex={0}
           role="application"
           aria-label={`${name} by key and time. Arrow keys move, Enter opens the shard.`}
-          onPointerMove={this.point}
-          onPointerDown={this.point}
-          onPointerLeave={this.leave}
-          onClick={this.open}
-          onKeyDown={this.press}
-          onBlur={this.leave}
+          onPointerMove={this.#point}
+          onPointerDown={this.#point}
+          onPointerLeave={this.#leave}
+          onClick={this.#open}
+          onKeyDown={this.#press}
+          onBlur={this.#leave}
         />
         <figcaption>
-          <output>{this.words}</output>
+          <output>{this.#words}</output>
           <span class="legend">
             {format(0)}
             <span class="ramp" />
-            {format(this.most)}
+            {format(this.#most)}
           </span>
         </figcaption>
       </figure>

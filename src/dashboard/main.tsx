@@ -48,31 +48,31 @@ interface State {
 
 class Dashboard extends Component<object, State> {
   override state: State = { hash: location.hash, shown: null, shownAtS: 0, trouble: '', wantsToken: false };
-  private timer = 0;
+  #timer = 0;
   /** Aborts a request whose response is no longer needed. */
-  private asking = new AbortController();
+  #asking = new AbortController();
 
   override componentDidMount(): void {
-    addEventListener('hashchange', () => this.go());
+    addEventListener('hashchange', () => this.#go());
     // A hidden tab does not poll.
-    document.addEventListener('visibilitychange', () => this.go());
-    this.go();
+    document.addEventListener('visibilitychange', () => this.#go());
+    this.#go();
   }
 
-  private readonly go = (): void => {
+  readonly #go = (): void => {
     const { hash } = location;
     const { page } = placeOf(hash);
     document.title = `${views[page].title} – Skerry`;
     if (page !== placeOf(this.state.hash).page) scrollTo(0, 0);
     this.setState({ hash });
-    this.asking.abort();
-    clearTimeout(this.timer);
+    this.#asking.abort();
+    clearTimeout(this.#timer);
     if (document.hidden) return;
-    this.asking = new AbortController();
-    void this.ask(hash, this.asking.signal);
+    this.#asking = new AbortController();
+    void this.#ask(hash, this.#asking.signal);
   };
 
-  private async ask(hash: string, signal: AbortSignal): Promise<void> {
+  async #ask(hash: string, signal: AbortSignal): Promise<void> {
     const { page, about } = placeOf(hash);
     const token = sessionStorage.getItem(tokenKey);
     try {
@@ -90,20 +90,20 @@ class Dashboard extends Component<object, State> {
       if (signal.aborted) return;
       this.setState({ trouble: `No response from placement (${String(error)}).`, wantsToken: false });
     }
-    this.timer = setTimeout(this.go, views[page].everyMs);
+    this.#timer = setTimeout(this.#go, views[page].everyMs);
   }
 
-  private readonly signIn = (event: SubmitEvent): void => {
+  readonly #signIn = (event: SubmitEvent): void => {
     event.preventDefault();
     const given = new FormData(event.currentTarget as HTMLFormElement).get('token');
     if (typeof given === 'string') sessionStorage.setItem(tokenKey, given.trim());
-    this.go();
+    this.#go();
   };
 
-  private readonly signOut = (): void => {
+  readonly #signOut = (): void => {
     sessionStorage.removeItem(tokenKey);
     this.setState({ shown: null });
-    this.go();
+    this.#go();
   };
 
   override render(_props: object, { hash, shown, shownAtS, trouble, wantsToken }: State): VNode {
@@ -124,7 +124,7 @@ class Dashboard extends Component<object, State> {
             ))}
           </nav>
           {sessionStorage.getItem(tokenKey) !== null && (
-            <button type="button" onClick={this.signOut}>
+            <button type="button" onClick={this.#signOut}>
               Sign out
             </button>
           )}
@@ -137,7 +137,7 @@ class Dashboard extends Component<object, State> {
               {shown?.page === page && !wantsToken && ` The data below is from ${timeOfDay(shownAtS)}.`}
             </p>
           )}
-          {wantsToken ? <SignIn signIn={this.signIn} /> : shown?.page === page && contentOf(shown)}
+          {wantsToken ? <SignIn signIn={this.#signIn} /> : shown?.page === page && contentOf(shown)}
         </main>
       </div>
     );

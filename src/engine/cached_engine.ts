@@ -33,140 +33,141 @@ interface Held {
  * closed, the cache serves nothing. Scans and views bypass the cache.
  */
 export class CachedEngine implements Engine {
-  private readonly inner: Engine;
-  private readonly cache: ValueCache;
-  private readonly loading = new Set<readonly LoadTarget[]>();
-  private held: Held | null = null;
+  readonly #inner: Engine;
+  readonly #cache: ValueCache;
+  readonly #loading = new Set<readonly LoadTarget[]>();
+  #held: Held | null = null;
   /** The number of operations at which a held batch is written. */
-  private heldOperations = heldOperationsMin;
-  private hits = 0;
-  private misses = 0;
+  #heldOperations = heldOperationsMin;
+  #hits = 0;
+  #misses = 0;
 
   /** `cacheBytes` is the cache's total memory, and must be at least cacheBytesMin. */
   constructor(inner: Engine, cacheBytes: number) {
-    this.inner = inner;
-    this.cache = new ValueCache(cacheBytes);
+    this.#inner = inner;
+    this.#cache = new ValueCache(cacheBytes);
   }
 
   get usable(): boolean {
-    return this.inner.usable;
+    return this.#inner.usable;
   }
 
   get cacheStats(): CacheStats {
-    const { hits, misses } = this;
-    return { hits, misses, entries: this.cache.size, bytes: this.cache.bytes };
+    const hits = this.#hits;
+    const misses = this.#misses;
+    return { hits, misses, entries: this.#cache.size, bytes: this.#cache.bytes };
   }
 
   get writeBacklogBytes(): number {
-    return this.inner.writeBacklogBytes;
+    return this.#inner.writeBacklogBytes;
   }
 
   newBatch(): EngineBatch {
-    return this.inner.newBatch();
+    return this.#inner.newBatch();
   }
 
   write(batch: EngineBatch): Promise<void> {
     assert(batch instanceof OpBatch, 'the batch is of this engine');
-    if (this.held?.batch !== batch) this.writeHeld();
-    this.held = null;
-    batch.visitNew(this.note);
-    return this.inner.write(batch);
+    if (this.#held?.batch !== batch) this.writeHeld();
+    this.#held = null;
+    batch.visitNew(this.#note);
+    return this.#inner.write(batch);
   }
 
   hold(batch: EngineBatch, complete: () => void): void {
     assert(batch instanceof OpBatch, 'the batch is of this engine');
-    assert(this.held === null || this.held.batch === batch, 'one batch is held at a time');
-    const since = this.held?.since ?? this.cache.stamp;
-    batch.visitNew(this.note);
-    this.held = { batch, since, complete };
-    if (batch.count < this.heldOperations && batch.bytes < heldBytesMax) return;
-    this.heldOperations = Math.min(2 * this.heldOperations, heldOperationsMax);
+    assert(this.#held === null || this.#held.batch === batch, 'one batch is held at a time');
+    const since = this.#held?.since ?? this.#cache.stamp;
+    batch.visitNew(this.#note);
+    this.#held = { batch, since, complete };
+    if (batch.count < this.#heldOperations && batch.bytes < heldBytesMax) return;
+    this.#heldOperations = Math.min(2 * this.#heldOperations, heldOperationsMax);
     this.writeHeld();
   }
 
   /** Makes the holder complete its batch and write it atomically (INV-21). */
   writeHeld(): void {
-    const { held } = this;
+    const held = this.#held;
     if (held === null) return;
     held.complete();
-    assert(this.held !== held, 'the holder of a batch writes it when it is asked to');
+    assert(this.#held !== held, 'the holder of a batch writes it when it is asked to');
   }
 
   sync(): Promise<void> {
     this.writeHeld();
-    return this.inner.sync();
+    return this.#inner.sync();
   }
 
   getNow(keys: readonly Buffer[], bytesMax = getManyBytesMax): (Buffer | null)[] | null {
-    if (!this.inner.usable) return null;
+    if (!this.#inner.usable) return null;
     const values = new Array<Buffer | null>(keys.length);
     let bytes = 0;
     for (let i = 0; i < keys.length; i++) {
-      const value = this.cache.get(must(keys[i], 'a key for each position'));
+      const value = this.#cache.get(must(keys[i], 'a key for each position'));
       if (value === undefined) return null;
       values[i] = value;
       bytes += value === null ? 0 : value.length;
     }
     if (bytes > bytesMax) return null;
-    this.hits += keys.length;
+    this.#hits += keys.length;
     return values;
   }
 
   getMany(keys: readonly Buffer[], bytesMax = getManyBytesMax): Promise<(Buffer | null)[]> {
     assert(keys.length <= getManyKeysMax, 'a getMany is bounded');
-    if (!this.inner.usable) return this.inner.getMany(keys, bytesMax);
+    if (!this.#inner.usable) return this.#inner.getMany(keys, bytesMax);
     const values = keys.map((key) => {
-      const value = this.cache.get(key);
+      const value = this.#cache.get(key);
       // Copy the value, because the view may be overwritten before the promise settles.
       return value instanceof Buffer ? Buffer.from(value) : value;
     });
     const missing = keys.filter((_, i) => values[i] === undefined);
-    this.misses += missing.length;
-    this.hits += keys.length - missing.length;
-    return this.complete(values, missing, bytesMax);
+    this.#misses += missing.length;
+    this.#hits += keys.length - missing.length;
+    return this.#complete(values, missing, bytesMax);
   }
 
   /** Reads the missing values from the engine and caches them. The read is issued synchronously. */
-  private async complete(
+  async #complete(
     values: readonly (Buffer | null | undefined)[],
     missing: readonly Buffer[],
     bytesMax: number,
   ): Promise<(Buffer | null)[]> {
-    if (missing.length > 0) this.heldOperations = heldOperationsMin;
-    const since = this.held?.since ?? Infinity;
-    if (missing.some((key) => this.cache.mayHaveChanged(key, since))) this.writeHeld();
-    const { stamp } = this.cache;
+    if (missing.length > 0) this.#heldOperations = heldOperationsMin;
+    const since = this.#held?.since ?? Infinity;
+    if (missing.some((key) => this.#cache.mayHaveChanged(key, since))) this.writeHeld();
+    const { stamp } = this.#cache;
     // The caller may reuse its buffers after the call, so copy the keys.
     const kept = missing.map((key) => Buffer.from(key));
-    const found = missing.length === 0 ? [] : await this.inner.getMany(missing, bytesMax);
+    const found = missing.length === 0 ? [] : await this.#inner.getMany(missing, bytesMax);
     let next = 0;
     const all = values.map((known) => (known === undefined ? (found[next++] ?? null) : known));
     refuseLarge(all, bytesMax);
     kept.forEach((key, i) => {
-      if (!this.isLoading(key)) this.cache.fill(key, found[i] ?? null, stamp);
+      if (!this.#isLoading(key)) this.#cache.fill(key, found[i] ?? null, stamp);
     });
     return all;
   }
 
   scan(options: RangeScan): Promise<RangePage> {
-    this.heldOperations = heldOperationsMin;
+    this.#heldOperations = heldOperationsMin;
     this.writeHeld();
-    return this.inner.scan(options);
+    return this.#inner.scan(options);
   }
 
   openView(): Promise<EngineView> {
     this.writeHeld();
-    return this.inner.openView();
+    return this.#inner.openView();
   }
 
   /** A loader's rows bypass the cache, so nothing in its ranges is cached while it is open. */
   async openLoader(targets: readonly LoadTarget[]): Promise<EngineLoader> {
     this.writeHeld();
-    const loader = await this.inner.openLoader(targets);
-    for (const { start, end } of targets) this.cache.dropRange(start, end);
-    this.loading.add(targets);
+    const loader = await this.#inner.openLoader(targets);
+    for (const { start, end } of targets) this.#cache.dropRange(start, end);
+    this.#loading.add(targets);
     const over = (): void => {
-      if (this.loading.delete(targets)) this.cache.refuseFills();
+      if (this.#loading.delete(targets)) this.#cache.refuseFills();
     };
     return {
       write: (chunk) => loader.write(chunk),
@@ -179,32 +180,32 @@ export class CachedEngine implements Engine {
   }
 
   approximateSize(start: Buffer, end: Buffer): Promise<RangeSize> {
-    return this.inner.approximateSize(start, end);
+    return this.#inner.approximateSize(start, end);
   }
 
   diskBytes(): Promise<number> {
-    return this.inner.diskBytes();
+    return this.#inner.diskBytes();
   }
 
   reclaimSpace(scarce: boolean): Promise<void> {
-    return this.inner.reclaimSpace(scarce);
+    return this.#inner.reclaimSpace(scarce);
   }
 
   close(): Promise<void> {
     this.writeHeld();
-    return this.inner.close();
+    return this.#inner.close();
   }
 
-  private isLoading(key: Buffer): boolean {
-    for (const targets of this.loading) {
+  #isLoading(key: Buffer): boolean {
+    for (const targets of this.#loading) {
       for (const { start, end } of targets) if (inRange(key, start, end)) return true;
     }
     return false;
   }
 
-  private readonly note = (kind: number, key: Buffer, value: Buffer, isKept: boolean): void => {
-    if (kind === deleteRangeOp) this.cache.dropRange(key, value);
-    else if (!isKept || this.isLoading(key)) this.cache.forget(key);
-    else this.cache.put(key, kind === putOp ? value : null);
+  readonly #note = (kind: number, key: Buffer, value: Buffer, isKept: boolean): void => {
+    if (kind === deleteRangeOp) this.#cache.dropRange(key, value);
+    else if (!isKept || this.#isLoading(key)) this.#cache.forget(key);
+    else this.#cache.put(key, kind === putOp ? value : null);
   };
 }

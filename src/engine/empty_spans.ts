@@ -37,42 +37,42 @@ export class EmptySpans {
   /** The progress of all paused scans. */
   readonly passages = new Set<Passage>();
   /** The empty spans, sorted and disjoint. */
-  private stretches: EmptySpan[] = [];
+  #stretches: EmptySpan[] = [];
   /**
    * The gap between spans that contained the last put. Puts are nearly sorted, so the next one often does
    * too.
    */
-  private gap: RowRange | null = null;
-  private fences: Buffer[] = [];
-  private readonly suspects = new Set<string>();
-  private readonly prng = new Prng(1);
-  private untilFence = 1;
-  private nextVictim = 0;
+  #gap: RowRange | null = null;
+  #fences: Buffer[] = [];
+  readonly #suspects = new Set<string>();
+  readonly #prng = new Prng(1);
+  #untilFence = 1;
+  #nextVictim = 0;
 
   get count(): number {
-    return this.stretches.length;
+    return this.#stretches.length;
   }
 
   get fenceCount(): number {
-    return this.fences.length;
+    return this.#fences.length;
   }
 
   /** Returns a copy of the current spans, for a view that reads the current data later. */
   copy(): EmptySpans {
     const copy = new EmptySpans();
-    copy.stretches = this.stretches.slice();
+    copy.#stretches = this.#stretches.slice();
     return copy;
   }
 
   notePut(key: Buffer): void {
     for (const passage of this.passages) takeBack(passage, key);
-    if (this.stretches.length === 0) return;
-    const { gap } = this;
+    if (this.#stretches.length === 0) return;
+    const gap = this.#gap;
     if (gap !== null && Buffer.compare(key, gap.end) < 0 && Buffer.compare(key, gap.start) >= 0) return;
-    const at = this.spanAt(key);
-    const stretch = this.stretches[at];
+    const at = this.#spanAt(key);
+    const stretch = this.#stretches[at];
     if (stretch === undefined || Buffer.compare(key, stretch.end) >= 0) {
-      this.gap = { start: stretch?.end ?? firstKey, end: this.stretches[at + 1]?.start ?? pastEveryKey };
+      this.#gap = { start: stretch?.end ?? firstKey, end: this.#stretches[at + 1]?.start ?? pastEveryKey };
       return;
     }
     const worth = stretch.worth >> 1;
@@ -81,44 +81,44 @@ export class EmptySpans {
       { start: stretch.start, end: own, worth },
       { start: keyAfter(own), end: stretch.end, worth },
     ];
-    this.stretches.splice(at, 1, ...parts.filter((part) => this.isWorthWhile(part)));
-    this.bound();
+    this.#stretches.splice(at, 1, ...parts.filter((part) => this.#isWorthWhile(part)));
+    this.#bound();
   }
 
   noteDelete(key: Buffer): void {
-    if (--this.untilFence > 0) return;
+    if (--this.#untilFence > 0) return;
     // Sample at random intervals, so that a regular pattern of deletes cannot bias the sample.
-    this.untilFence = this.prng.int(1, 2 * fenceStride - 1);
-    const at = countUpTo(this.fences, key, same);
-    if (this.fences[at - 1]?.equals(key) === true) return;
-    this.fences.splice(at, 0, Buffer.from(key));
-    if (this.fences.length > fencesMax) this.fences = this.fences.filter((_, i) => i % 2 === 0);
+    this.#untilFence = this.#prng.int(1, 2 * fenceStride - 1);
+    const at = countUpTo(this.#fences, key, same);
+    if (this.#fences[at - 1]?.equals(key) === true) return;
+    this.#fences.splice(at, 0, Buffer.from(key));
+    if (this.#fences.length > fencesMax) this.#fences = this.#fences.filter((_, i) => i % 2 === 0);
   }
 
   /** Returns the first key at or after `key` that may have a row. */
   skipUp(key: Buffer): Buffer {
-    const stretch = this.stretches[this.spanAt(key)];
+    const stretch = this.#stretches[this.#spanAt(key)];
     return stretch !== undefined && Buffer.compare(key, stretch.end) < 0 ? stretch.end : key;
   }
 
   /** Returns the exclusive upper bound of the keys before `key` that may have a row. */
   skipDown(key: Buffer): Buffer {
-    const at = countUpTo(this.stretches, key, startOf) - 1;
-    const stretch = this.stretches[this.stretches[at]?.start.equals(key) === true ? at - 1 : at];
+    const at = countUpTo(this.#stretches, key, startOf) - 1;
+    const stretch = this.#stretches[this.#stretches[at]?.start.equals(key) === true ? at - 1 : at];
     return stretch !== undefined && Buffer.compare(key, stretch.end) <= 0 ? stretch.start : key;
   }
 
   /** Returns where one step of a forward scan stops: at the next fence or span after `start`, or at `end`. */
   stopUp(start: Buffer, end: Buffer): Buffer {
-    const fence = this.fences[countUpTo(this.fences, start, same)];
-    const stretch = this.stretches[countUpTo(this.stretches, start, startOf)]?.start;
+    const fence = this.#fences[countUpTo(this.#fences, start, same)];
+    const stretch = this.#stretches[countUpTo(this.#stretches, start, startOf)]?.start;
     return [fence, stretch].reduce<Buffer>((a, b) => (b !== undefined && Buffer.compare(b, a) < 0 ? b : a), end);
   }
 
   /** Like stopUp(), for a reverse scan from `end`. */
   stopDown(start: Buffer, end: Buffer): Buffer {
-    const fence = this.fences[countBelow(this.fences, end, same) - 1];
-    const stretch = this.stretches[countBelow(this.stretches, end, endOf) - 1]?.end;
+    const fence = this.#fences[countBelow(this.#fences, end, same) - 1];
+    const stretch = this.#stretches[countBelow(this.#stretches, end, endOf) - 1]?.end;
     return [fence, stretch].reduce<Buffer>((a, b) => (b !== undefined && Buffer.compare(b, a) > 0 ? b : a), start);
   }
 
@@ -127,55 +127,55 @@ export class EmptySpans {
     if (hasFence && tookMs < worthMs) {
       // The range has too few tombstones to need fences. Also drop the fence at the end, which may precede a
       // row.
-      const first = countBelow(this.fences, start, same);
-      this.fences.splice(first, countUpTo(this.fences, end, same) - first);
+      const first = countBelow(this.#fences, start, same);
+      this.#fences.splice(first, countUpTo(this.#fences, end, same) - first);
       return;
     }
-    const worth = tookMs >= slowStepMs && !hasFence && this.isSuspect(start) ? slowWorth : 0;
+    const worth = tookMs >= slowStepMs && !hasFence && this.#isSuspect(start) ? slowWorth : 0;
     this.noteRange(start, end, worth);
   }
 
   /** Records that [start, end) is empty, after a range delete or a scan. Merges it with adjacent spans. */
   noteRange(start: Buffer, end: Buffer, worth = slowWorth): void {
-    if (!this.isWorthWhile({ start, end, worth })) return;
-    this.gap = null;
-    const first = countBelow(this.stretches, start, endOf);
-    const last = countUpTo(this.stretches, end, startOf);
-    const touched = this.stretches.slice(first, last);
+    if (!this.#isWorthWhile({ start, end, worth })) return;
+    this.#gap = null;
+    const first = countBelow(this.#stretches, start, endOf);
+    const last = countUpTo(this.#stretches, end, startOf);
+    const touched = this.#stretches.slice(first, last);
     for (const other of touched) worth += other.worth;
     const low = touched[0]?.start ?? start;
     const high = touched.at(-1)?.end ?? end;
-    this.stretches.splice(first, touched.length, {
+    this.#stretches.splice(first, touched.length, {
       start: Buffer.compare(low, start) < 0 ? low : Buffer.from(start),
       end: Buffer.compare(high, end) > 0 ? high : Buffer.from(end),
       worth,
     });
-    this.bound();
+    this.#bound();
   }
 
   /** Returns true if this step was slow before. A single slow step may be caused by CPU scheduling. */
-  private isSuspect(start: Buffer): boolean {
+  #isSuspect(start: Buffer): boolean {
     const name = start.toString('latin1');
-    if (this.suspects.delete(name)) return true;
-    if (this.suspects.size >= suspectsMax) this.suspects.clear();
-    this.suspects.add(name);
+    if (this.#suspects.delete(name)) return true;
+    if (this.#suspects.size >= suspectsMax) this.#suspects.clear();
+    this.#suspects.add(name);
     return false;
   }
 
-  private isWorthWhile({ start, end, worth }: EmptySpan): boolean {
+  #isWorthWhile({ start, end, worth }: EmptySpan): boolean {
     if (Buffer.compare(start, end) >= 0) return false;
-    return worth > 0 || countBelow(this.fences, end, same) > countBelow(this.fences, start, same);
+    return worth > 0 || countBelow(this.#fences, end, same) > countBelow(this.#fences, start, same);
   }
 
-  private bound(): void {
-    if (this.stretches.length <= emptySpansMax) return;
-    this.nextVictim = (this.nextVictim + 1) % this.stretches.length;
-    this.stretches.splice(this.nextVictim, 1);
+  #bound(): void {
+    if (this.#stretches.length <= emptySpansMax) return;
+    this.#nextVictim = (this.#nextVictim + 1) % this.#stretches.length;
+    this.#stretches.splice(this.#nextVictim, 1);
   }
 
   /** Returns the index of the last span that starts at or before `key`. */
-  private spanAt(key: Buffer): number {
-    return countUpTo(this.stretches, key, startOf) - 1;
+  #spanAt(key: Buffer): number {
+    return countUpTo(this.#stretches, key, startOf) - 1;
   }
 }
 

@@ -34,31 +34,31 @@ export class OpBatch implements EngineBatch {
   bytes = 0;
   hasRanges = false;
   keep = true;
-  private readonly slabs: RowSlabs;
-  private last: SlabPart | null = null;
+  readonly #slabs: RowSlabs;
+  #last: SlabPart | null = null;
   /** The number of parts that visitNew() has finished. */
-  private seenParts = 0;
-  private sealed = false;
+  #seenParts = 0;
+  #sealed = false;
 
   constructor(slabs: RowSlabs) {
-    this.slabs = slabs;
+    this.#slabs = slabs;
   }
 
   put(key: Buffer, value: Buffer, head: Buffer = none): void {
     assertKey(key);
     assert(head.length + value.length <= engineValueBytesMax, 'an engine value is at most 64 MiB');
-    this.add(putOp, key, value, head);
+    this.#add(putOp, key, value, head);
   }
 
   delete(key: Buffer): void {
     assertKey(key);
-    this.add(deleteOp, key, none);
+    this.#add(deleteOp, key, none);
   }
 
   deleteRange(start: Buffer, end: Buffer): void {
     assert(start.length <= engineKeyBytesMax && end.length <= engineKeyBytesMax, 'range bounds are engine keys');
     this.hasRanges = true;
-    this.add(deleteRangeOp, start, end);
+    this.#add(deleteRangeOp, start, end);
   }
 
   /** Views of the packed operations. */
@@ -68,27 +68,27 @@ export class OpBatch implements EngineBatch {
 
   /** Visits the operations added since the last call, in order, like visitOps() with `keptOnly`. */
   visitNew(visit: VisitOp): void {
-    for (let part = this.parts[this.seenParts]; part !== undefined; part = this.parts[++this.seenParts]) {
+    for (let part = this.parts[this.#seenParts]; part !== undefined; part = this.parts[++this.#seenParts]) {
       visitOps(part.slab.bytes, part.seen, part.end, visit, true);
       part.seen = part.end;
-      if (part === this.last) return;
+      if (part === this.#last) return;
     }
   }
 
   /** Called by write() to transfer ownership of the batch to the engine. */
   seal(): void {
-    assert(!this.sealed, 'a batch is written once');
-    this.sealed = true;
+    assert(!this.#sealed, 'a batch is written once');
+    this.#sealed = true;
   }
 
   release(): void {
-    this.slabs.release(this.parts);
+    this.#slabs.release(this.parts);
   }
 
-  private add(kind: number, key: Buffer, value: Buffer, head: Buffer = none): void {
-    assert(!this.sealed, 'a batch is not touched after write()');
+  #add(kind: number, key: Buffer, value: Buffer, head: Buffer = none): void {
+    assert(!this.#sealed, 'a batch is not touched after write()');
     const bytes = key.length + head.length + value.length;
-    const { slab, end } = this.reserve(headBytes + bytes);
+    const { slab, end } = this.#reserve(headBytes + bytes);
     let at = end - headBytes - bytes;
     slab.bytes[at] = this.keep ? kind : kind | unkept;
     slab.view.setUint32(at + 1, key.length, true);
@@ -103,11 +103,11 @@ export class OpBatch implements EngineBatch {
   }
 
   /** Reserves space for the next operation at the end of the returned part. */
-  private reserve(bytes: number): SlabPart {
-    if (this.last !== null && this.slabs.extend(this.last, bytes)) return this.last;
-    this.last = this.slabs.begin(bytes);
-    this.parts.push(this.last);
-    return this.last;
+  #reserve(bytes: number): SlabPart {
+    if (this.#last !== null && this.#slabs.extend(this.#last, bytes)) return this.#last;
+    this.#last = this.#slabs.begin(bytes);
+    this.parts.push(this.#last);
+    return this.#last;
   }
 }
 
@@ -227,59 +227,62 @@ export interface SlabPart {
  * same slab, so a small batch needs no buffer of its own.
  */
 export class RowSlabs {
-  private readonly slabBytes: number;
-  private readonly isShared: boolean;
-  private slab: Slab;
+  readonly #slabBytes: number;
+  readonly #isShared: boolean;
+  #slab: Slab;
   /** The bytes used in the current slab. */
-  private used = 0;
-  private readonly free: Slab[] = [];
+  #used = 0;
+  readonly #free: Slab[] = [];
 
   /** With `isShared`, the slabs use shared memory so that another thread can read them in place. */
   constructor(slabBytes: number, isShared: boolean) {
-    this.slabBytes = slabBytes;
-    this.isShared = isShared;
-    this.slab = this.newSlab();
+    this.#slabBytes = slabBytes;
+    this.#isShared = isShared;
+    this.#slab = this.#newSlab();
   }
 
   /** Extends the part if the space directly after it is free. */
   extend(part: SlabPart, bytes: number): boolean {
-    const { used } = this;
-    if (part.slab !== this.slab || part.end !== used || used + bytes > this.slabBytes) return false;
-    this.used = part.end = used + bytes;
+    const used = this.#used;
+    if (part.slab !== this.#slab || part.end !== used || used + bytes > this.#slabBytes) return false;
+    this.#used = part.end = used + bytes;
     return true;
   }
 
   /** Allocates a part. A large part gets its own buffer, which can be transferred and is not reused. */
   begin(bytes: number): SlabPart {
-    if (bytes > this.slabBytes / 4) return partOf(slabOf(Buffer.allocUnsafeSlow(bytes), 1), 0, bytes);
-    if (this.used + bytes > this.slabBytes) {
-      const full = this.slab;
-      this.slab = this.free.pop() ?? this.newSlab();
-      this.used = 0;
-      this.giveBack(full);
+    if (bytes > this.#slabBytes / 4) return partOf(slabOf(Buffer.allocUnsafeSlow(bytes), 1), 0, bytes);
+    if (this.#used + bytes > this.#slabBytes) {
+      const full = this.#slab;
+      this.#slab = this.#free.pop() ?? this.#newSlab();
+      this.#used = 0;
+      this.#giveBack(full);
     }
-    const start = this.used;
-    this.used += bytes;
-    this.slab.users++;
-    return partOf(this.slab, start, this.used);
+    const start = this.#used;
+    this.#used += bytes;
+    this.#slab.users++;
+    return partOf(this.#slab, start, this.#used);
   }
 
   release(parts: readonly SlabPart[]): void {
     for (const { slab } of parts) {
       slab.users--;
-      this.giveBack(slab);
+      this.#giveBack(slab);
     }
   }
 
-  private giveBack(slab: Slab): void {
+  #giveBack(slab: Slab): void {
     if (slab.users > 0) return;
-    if (slab === this.slab) this.used = 0;
-    else if (slab.bytes.length === this.slabBytes && this.free.length < freeSlabsMax) this.free.push(slab);
+    if (slab === this.#slab) this.#used = 0;
+    else if (slab.bytes.length === this.#slabBytes && this.#free.length < freeSlabsMax) this.#free.push(slab);
   }
 
-  private newSlab(): Slab {
-    const { slabBytes } = this;
-    return slabOf(this.isShared ? Buffer.from(new SharedArrayBuffer(slabBytes)) : Buffer.allocUnsafeSlow(slabBytes), 0);
+  #newSlab(): Slab {
+    const slabBytes = this.#slabBytes;
+    return slabOf(
+      this.#isShared ? Buffer.from(new SharedArrayBuffer(slabBytes)) : Buffer.allocUnsafeSlow(slabBytes),
+      0,
+    );
   }
 }
 

@@ -63,28 +63,28 @@ type TakeRow = (tag: number, bytes: Buffer, at: number, keyLength: number, value
 
 /** Parses rows from chunks that may be split at any byte. It buffers at most one incomplete row. */
 export class RowUnpacker {
-  private readonly take: TakeRow;
+  readonly #take: TakeRow;
   /** The bytes of an incomplete row so far. `neededBytes` is the size of its header or of the whole row. */
-  private begun: Buffer[] = [];
-  private begunBytes = 0;
-  private neededBytes = headBytes;
-  private rows = 0;
-  private ended = false;
+  #begun: Buffer[] = [];
+  #begunBytes = 0;
+  #neededBytes = headBytes;
+  #rows = 0;
+  #ended = false;
 
   constructor(take: TakeRow) {
-    this.take = take;
+    this.#take = take;
   }
 
   /** @throws EngineError `corruption` on malformed bytes */
   push(chunk: Buffer): void {
-    let at = this.begunBytes === 0 ? 0 : this.complete(chunk);
+    let at = this.#begunBytes === 0 ? 0 : this.#complete(chunk);
     while (chunk.length - at >= headBytes) {
       const length = rowBytes(chunk, at);
       if (chunk.length - at < length) break;
-      this.row(chunk, at);
+      this.#row(chunk, at);
       at += length;
     }
-    if (at < chunk.length) this.begin(chunk.subarray(at));
+    if (at < chunk.length) this.#begin(chunk.subarray(at));
   }
 
   /**
@@ -92,51 +92,51 @@ export class RowUnpacker {
    * @throws EngineError `corruption` if the closing count is missing or wrong
    */
   finish(): number {
-    if (!this.ended || this.begunBytes > 0) throw malformed('the packed rows are truncated');
-    return this.rows;
+    if (!this.#ended || this.#begunBytes > 0) throw malformed('the packed rows are truncated');
+    return this.#rows;
   }
 
-  private begin(part: Buffer): void {
-    this.begun = [part];
-    this.begunBytes = part.length;
-    this.neededBytes = part.length < headBytes ? headBytes : rowBytes(part, 0);
+  #begin(part: Buffer): void {
+    this.#begun = [part];
+    this.#begunBytes = part.length;
+    this.#neededBytes = part.length < headBytes ? headBytes : rowBytes(part, 0);
   }
 
   /** Continues the incomplete row. Returns how many bytes of the chunk it used. */
-  private complete(chunk: Buffer): number {
+  #complete(chunk: Buffer): number {
     let at = 0;
-    while (at < chunk.length && this.begunBytes > 0) {
-      const part = chunk.subarray(at, at + this.neededBytes - this.begunBytes);
-      this.begun.push(part);
-      this.begunBytes += part.length;
+    while (at < chunk.length && this.#begunBytes > 0) {
+      const part = chunk.subarray(at, at + this.#neededBytes - this.#begunBytes);
+      this.#begun.push(part);
+      this.#begunBytes += part.length;
       at += part.length;
-      if (this.begunBytes < this.neededBytes) continue;
-      const bytes = Buffer.concat(this.begun);
+      if (this.#begunBytes < this.#neededBytes) continue;
+      const bytes = Buffer.concat(this.#begun);
       const length = rowBytes(bytes, 0);
       if (length > bytes.length) {
-        this.begin(bytes);
+        this.#begin(bytes);
       } else {
-        this.begun = [];
-        this.begunBytes = 0;
-        this.row(bytes, 0);
+        this.#begun = [];
+        this.#begunBytes = 0;
+        this.#row(bytes, 0);
       }
     }
     return at;
   }
 
-  private row(bytes: Buffer, at: number): void {
-    if (this.ended) throw malformed('the packed rows continue after their end marker');
+  #row(bytes: Buffer, at: number): void {
+    if (this.#ended) throw malformed('the packed rows continue after their end marker');
     const tag = bytes[at] ?? 0;
     const keyLength = bytes.readUInt32BE(at + 1);
     if (tag !== endTag) {
-      this.take(tag, bytes, at, keyLength, bytes.readUInt32BE(at + 5));
-      this.rows++;
+      this.#take(tag, bytes, at, keyLength, bytes.readUInt32BE(at + 5));
+      this.#rows++;
       return;
     }
-    if (keyLength !== countBytes || Number(bytes.readBigUInt64BE(at + headBytes)) !== this.rows) {
-      throw malformed(`the count of packed rows is not ${this.rows}`);
+    if (keyLength !== countBytes || Number(bytes.readBigUInt64BE(at + headBytes)) !== this.#rows) {
+      throw malformed(`the count of packed rows is not ${this.#rows}`);
     }
-    this.ended = true;
+    this.#ended = true;
   }
 }
 

@@ -35,30 +35,30 @@ export async function valueIn(view: Pick<EngineView, 'scan'>, key: Buffer): Prom
 /** Collects the rows of one page, up to the limits in its options. */
 export class PageRows {
   readonly rows: Row[] = [];
-  private readonly options: RangeScan;
-  private readonly valueBytesMax: number;
-  private bytes = 0;
-  private cutBytes = 0;
+  readonly #options: RangeScan;
+  readonly #valueBytesMax: number;
+  #bytes = 0;
+  #cutBytes = 0;
 
   constructor(options: RangeScan) {
-    this.options = options;
-    this.valueBytesMax = options.valueBytesMax ?? Infinity;
+    this.#options = options;
+    this.#valueBytesMax = options.valueBytesMax ?? Infinity;
   }
 
   get isFull(): boolean {
-    const { limit, maxBytes } = this.options;
-    return this.rows.length >= limit || this.bytes >= maxBytes || this.cutBytes >= cutPageBytesMax;
+    const { limit, maxBytes } = this.#options;
+    return this.rows.length >= limit || this.#bytes >= maxBytes || this.#cutBytes >= cutPageBytesMax;
   }
 
   add(key: Buffer, whole: Buffer): void {
     let value = whole;
-    if (whole.length > this.valueBytesMax) {
+    if (whole.length > this.#valueBytesMax) {
       // Copy the prefix, so that the page does not keep the whole value in memory.
-      value = Buffer.from(whole.subarray(0, this.valueBytesMax));
-      if (this.valueBytesMax > 0) this.cutBytes += whole.length;
+      value = Buffer.from(whole.subarray(0, this.#valueBytesMax));
+      if (this.#valueBytesMax > 0) this.#cutBytes += whole.length;
     }
     this.rows.push({ key, value });
-    this.bytes += key.length + value.length;
+    this.#bytes += key.length + value.length;
   }
 }
 

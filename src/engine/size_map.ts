@@ -81,68 +81,68 @@ const lessonPutsMin = 256;
  * A counted range without writes costs nothing, and one whose keys are only overwritten costs little.
  */
 export class SizeMap {
-  private buckets: Bucket[] = [emptyBucket(none, 'unseen')];
-  private readonly countSlice: CountSlice;
-  private newShare = 1;
-  private readonly prng = new Prng(1);
-  private untilNote = 1;
-  private writes = 0;
+  #buckets: Bucket[] = [emptyBucket(none, 'unseen')];
+  readonly #countSlice: CountSlice;
+  #newShare = 1;
+  readonly #prng = new Prng(1);
+  #untilNote = 1;
+  #writes = 0;
 
   constructor(countSlice: CountSlice) {
-    this.countSlice = countSlice;
+    this.#countSlice = countSlice;
   }
 
   get bucketCount(): number {
-    return this.buckets.length;
+    return this.#buckets.length;
   }
 
   notePut(key: Buffer, value: Buffer): void {
-    this.writes++;
-    if (!this.isNoted()) return;
-    const bucket = this.bucketOf(key);
+    this.#writes++;
+    if (!this.#isNoted()) return;
+    const bucket = this.#bucketOf(key);
     bucket.putKeys += sizeNoteStride;
     bucket.putBytes += sizeNoteStride * (key.length + value.length);
   }
 
   noteDelete(key: Buffer): void {
-    this.writes++;
-    if (!this.isNoted()) return;
-    this.bucketOf(key).deletedKeys += sizeNoteStride;
+    this.#writes++;
+    if (!this.#isNoted()) return;
+    this.#bucketOf(key).deletedKeys += sizeNoteStride;
   }
 
   /** Records that [start, end) was deleted. An empty `end` means unbounded. */
   noteRange(start: Buffer, end: Buffer): void {
     if (end.length > 0 && Buffer.compare(start, end) >= 0) return;
     // Enforce the bucket limit here too, because estimate() may never be called.
-    if (this.buckets.length >= sizeBucketsMax) this.coarsen();
-    const { first, last } = this.cutOut(start, end);
+    if (this.#buckets.length >= sizeBucketsMax) this.#coarsen();
+    const { first, last } = this.#cutOut(start, end);
     if (first >= last) return;
-    this.writes++;
-    const { start: from } = must(this.buckets[first], 'a bucket');
-    this.buckets.splice(first, last - first, { ...emptyBucket(from, 'counted'), writesThen: this.writes });
+    this.#writes++;
+    const { start: from } = must(this.#buckets[first], 'a bucket');
+    this.#buckets.splice(first, last - first, { ...emptyBucket(from, 'counted'), writesThen: this.#writes });
   }
 
   estimate(start: Buffer, end: Buffer): RangeSize {
     if (end.length > 0 && Buffer.compare(start, end) >= 0) return { bytes: 0, keys: 0, complete: true };
-    let small = this.recountWorst(start, end, Infinity) ? sizeSmallBucketsMax : 0;
-    while (small > 0 && this.recountWorst(start, end, sizeSmallKeys)) small--;
-    this.recheckSmall(start, end);
-    const { first, last } = this.cutOut(start, end);
+    let small = this.#recountWorst(start, end, Infinity) ? sizeSmallBucketsMax : 0;
+    while (small > 0 && this.#recountWorst(start, end, sizeSmallKeys)) small--;
+    this.#recheckSmall(start, end);
+    const { first, last } = this.#cutOut(start, end);
     let bytes = 0;
     let keys = 0;
     let complete = true;
     for (let i = first; i < last; i++) {
-      const bucket = must(this.buckets[i], 'a bucket');
-      bytes += this.bytesOf(bucket);
-      keys += this.keysOf(bucket);
+      const bucket = must(this.#buckets[i], 'a bucket');
+      bytes += this.#bytesOf(bucket);
+      keys += this.#keysOf(bucket);
       if (bucket.knowledge === 'unseen') complete = false;
     }
     return { bytes: Math.round(bytes), keys: Math.round(keys), complete };
   }
 
-  private isNoted(): boolean {
-    if (--this.untilNote > 0) return false;
-    this.untilNote = this.prng.int(1, 2 * sizeNoteStride - 1);
+  #isNoted(): boolean {
+    if (--this.#untilNote > 0) return false;
+    this.#untilNote = this.#prng.int(1, 2 * sizeNoteStride - 1);
     return true;
   }
 
@@ -150,13 +150,13 @@ export class SizeMap {
    * Counts a slice of the least certain bucket in [start, end). A finite `keysMax` restricts this to buckets
    * that had at most that many keys at their last count. Returns false if nothing was counted.
    */
-  private recountWorst(start: Buffer, end: Buffer, keysMax: number): boolean {
-    const { first, last } = this.cutOut(start, end);
+  #recountWorst(start: Buffer, end: Buffer, keysMax: number): boolean {
+    const { first, last } = this.#cutOut(start, end);
     let worst = -1;
     let worstScore = 0;
     for (let i = first; i < last; i++) {
-      const bucket = must(this.buckets[i], 'a bucket');
-      const score = this.doubtOf(bucket);
+      const bucket = must(this.#buckets[i], 'a bucket');
+      const score = this.#doubtOf(bucket);
       const isEligible = keysMax === Infinity || (bucket.knowledge === 'counted' && bucket.keys <= keysMax);
       if (isEligible && score > worstScore) {
         worst = i;
@@ -164,98 +164,98 @@ export class SizeMap {
       }
     }
     if (worst < 0) return false;
-    if (this.buckets.length >= sizeBucketsMax) {
-      this.coarsen();
+    if (this.#buckets.length >= sizeBucketsMax) {
+      this.#coarsen();
       return false;
     }
     // Include the following uncounted buckets, as far as the slice reaches.
     let to = worst + 1;
-    if (this.buckets[worst]?.knowledge !== 'counted') {
-      while (to < last && this.buckets[to]?.knowledge !== 'counted') to++;
+    if (this.#buckets[worst]?.knowledge !== 'counted') {
+      while (to < last && this.#buckets[to]?.knowledge !== 'counted') to++;
     }
-    this.recount(worst, to);
+    this.#recount(worst, to);
     return true;
   }
 
   /** Recounts one small bucket if one is due, because its few samples may have missed large changes. */
-  private recheckSmall(start: Buffer, end: Buffer): void {
-    const { first, last } = this.cutOut(start, end);
+  #recheckSmall(start: Buffer, end: Buffer): void {
+    const { first, last } = this.#cutOut(start, end);
     let due = -1;
     for (let i = first; i < last; i++) {
-      const bucket = must(this.buckets[i], 'a bucket');
-      if (bucket.knowledge !== 'counted' || bucket.keys > sizeRecheckKeys || bucket.writesThen === this.writes)
+      const bucket = must(this.#buckets[i], 'a bucket');
+      if (bucket.knowledge !== 'counted' || bucket.keys > sizeRecheckKeys || bucket.writesThen === this.#writes)
         continue;
       if (++bucket.questions >= bucket.patience && due < 0) due = i;
     }
-    if (due >= 0) this.recount(due, due + 1);
+    if (due >= 0) this.#recount(due, due + 1);
   }
 
   /** Returns the priority of recounting a bucket, or 0 if its estimate is good enough. */
-  private doubtOf(bucket: Bucket): number {
+  #doubtOf(bucket: Bucket): number {
     if (bucket.knowledge === 'unseen') return Number.MAX_VALUE;
-    if (bucket.knowledge === 'guessed') return Number.MAX_SAFE_INTEGER + this.bytesOf(bucket);
+    if (bucket.knowledge === 'guessed') return Number.MAX_SAFE_INTEGER + this.#bytesOf(bucket);
     const rowBytes = bucket.keys === 0 ? 0 : bucket.bytes / bucket.keys;
     const churn = bucket.putBytes + bucket.deletedKeys * rowBytes;
     return churn > bucket.bytes * churnShareMax * bucket.trust ? churn : 0;
   }
 
   /** Counts a slice of buckets [first, last) and replaces the covered part with one counted bucket. */
-  private recount(first: number, last: number): void {
-    const { start, knowledge } = must(this.buckets[first], 'a bucket');
-    const slice = this.countSlice(start, this.endOf(last - 1), knowledge === 'counted' ? 2 : 1);
-    const covered = this.buckets.slice(first, slice.next === null ? last : this.indexOf(slice.next) + 1);
-    if (knowledge === 'counted') this.learn(must(covered[0], 'a bucket'), slice);
-    const trust = knowledge === 'counted' && slice.next === null ? this.trustIn(covered, slice) : 1;
+  #recount(first: number, last: number): void {
+    const { start, knowledge } = must(this.#buckets[first], 'a bucket');
+    const slice = this.#countSlice(start, this.#endOf(last - 1), knowledge === 'counted' ? 2 : 1);
+    const covered = this.#buckets.slice(first, slice.next === null ? last : this.#indexOf(slice.next) + 1);
+    if (knowledge === 'counted') this.#learn(must(covered[0], 'a bucket'), slice);
+    const trust = knowledge === 'counted' && slice.next === null ? this.#trustIn(covered, slice) : 1;
     const patience = trust === 1 ? 1 : Math.min(sizeRecheckQuestionsMax, 2 * must(covered[0], 'a bucket').patience);
-    const exact = { keys: slice.keys, bytes: slice.bytes, writesThen: this.writes };
+    const exact = { keys: slice.keys, bytes: slice.bytes, writesThen: this.#writes };
     const counted = { ...emptyBucket(start, 'counted'), ...exact, trust, patience };
-    this.buckets.splice(first, covered.length, counted);
+    this.#buckets.splice(first, covered.length, counted);
     if (slice.next === null) return;
     // Estimate the rest of the last bucket as the expected total minus what was counted.
     const rest = emptyBucket(slice.next, covered.at(-1)?.knowledge === 'unseen' ? 'unseen' : 'guessed');
-    rest.keys = Math.max(0, covered.reduce((sum, bucket) => sum + this.keysOf(bucket), 0) - slice.keys);
-    rest.bytes = Math.max(0, covered.reduce((sum, bucket) => sum + this.bytesOf(bucket), 0) - slice.bytes);
-    this.buckets.splice(first + 1, 0, rest);
+    rest.keys = Math.max(0, covered.reduce((sum, bucket) => sum + this.#keysOf(bucket), 0) - slice.keys);
+    rest.bytes = Math.max(0, covered.reduce((sum, bucket) => sum + this.#bytesOf(bucket), 0) - slice.bytes);
+    this.#buckets.splice(first + 1, 0, rest);
   }
 
   /** Returns the delay factor for the next recount, based on the accuracy of the last estimate. */
-  private trustIn([bucket, ...others]: readonly Bucket[], { bytes }: CountedSlice): number {
+  #trustIn([bucket, ...others]: readonly Bucket[], { bytes }: CountedSlice): number {
     if (bucket === undefined || others.length > 0) return 1;
-    const isSurprise = Math.abs(this.bytesOf(bucket) - bytes) > surpriseMin * bytes;
+    const isSurprise = Math.abs(this.#bytesOf(bucket) - bytes) > surpriseMin * bytes;
     return isSurprise ? 1 : Math.min(trustMax, bucket.trust * 2);
   }
 
-  private learn(bucket: Bucket, slice: CountedSlice): void {
+  #learn(bucket: Bucket, slice: CountedSlice): void {
     if (bucket.putKeys < lessonPutsMin || bucket.keys === 0) return;
     const share = Math.min(1, Math.max(0, (slice.keys - bucket.keys + bucket.deletedKeys) / bucket.putKeys));
     // A slice that ended early missed some new keys, so it can only raise the estimated fraction.
-    if (slice.next === null || share > this.newShare) this.newShare += (share - this.newShare) / 8;
+    if (slice.next === null || share > this.#newShare) this.#newShare += (share - this.#newShare) / 8;
   }
 
-  private keysOf(bucket: Bucket): number {
-    return Math.max(0, bucket.keys + this.shareOf(bucket) * bucket.putKeys - bucket.deletedKeys);
+  #keysOf(bucket: Bucket): number {
+    return Math.max(0, bucket.keys + this.#shareOf(bucket) * bucket.putKeys - bucket.deletedKeys);
   }
 
-  private bytesOf(bucket: Bucket): number {
+  #bytesOf(bucket: Bucket): number {
     const keys = bucket.keys + bucket.putKeys;
     const rowBytes = keys === 0 ? 0 : (bucket.bytes + bucket.putBytes) / keys;
-    return Math.max(0, bucket.bytes + this.shareOf(bucket) * bucket.putBytes - bucket.deletedKeys * rowBytes);
+    return Math.max(0, bucket.bytes + this.#shareOf(bucket) * bucket.putBytes - bucket.deletedKeys * rowBytes);
   }
 
-  private shareOf(bucket: Bucket): number {
-    return bucket.keys === 0 ? 1 : this.newShare;
+  #shareOf(bucket: Bucket): number {
+    return bucket.keys === 0 ? 1 : this.#newShare;
   }
 
   /** Returns the buckets that cover exactly [start, end), splitting those that cross its bounds. */
-  private cutOut(start: Buffer, end: Buffer): { first: number; last: number } {
-    const first = this.cutAt(start);
-    return { first, last: end.length === 0 ? this.buckets.length : this.cutAt(end) };
+  #cutOut(start: Buffer, end: Buffer): { first: number; last: number } {
+    const first = this.#cutAt(start);
+    return { first, last: end.length === 0 ? this.#buckets.length : this.#cutAt(end) };
   }
 
   /** Ensures that a bucket starts at `key` and returns its index. A split halves the bucket's totals. */
-  private cutAt(key: Buffer): number {
-    const at = this.indexOf(key);
-    const bucket = must(this.buckets[at], 'a bucket');
+  #cutAt(key: Buffer): number {
+    const at = this.#indexOf(key);
+    const bucket = must(this.#buckets[at], 'a bucket');
     if (bucket.start.equals(key)) return at;
     const knowledge = bucket.knowledge === 'unseen' ? 'unseen' : 'guessed';
     const right = emptyBucket(Buffer.from(key), knowledge);
@@ -264,37 +264,39 @@ export class SizeMap {
       bucket[field] /= 2;
     }
     bucket.knowledge = knowledge;
-    this.buckets.splice(at + 1, 0, right);
+    this.#buckets.splice(at + 1, 0, right);
     return at + 1;
   }
 
   /** Merges adjacent pairs of buckets, which halves their number and preserves the totals. */
-  private coarsen(): void {
+  #coarsen(): void {
     const joined: Bucket[] = [];
-    for (let i = 0; i < this.buckets.length; i += 2) {
-      const left = must(this.buckets[i], 'a bucket');
-      const right = this.buckets[i + 1];
+    for (let i = 0; i < this.#buckets.length; i += 2) {
+      const left = must(this.#buckets[i], 'a bucket');
+      const right = this.#buckets[i + 1];
       joined.push(left);
       if (right === undefined) continue;
       for (const field of ['keys', 'bytes', 'putKeys', 'putBytes', 'deletedKeys'] as const) left[field] += right[field];
       if (right.knowledge === 'unseen') left.knowledge = 'unseen';
       else if (right.knowledge === 'guessed' && left.knowledge === 'counted') left.knowledge = 'guessed';
     }
-    assert(joined.length < this.buckets.length, 'fewer buckets than before');
-    this.buckets = joined;
+    assert(joined.length < this.#buckets.length, 'fewer buckets than before');
+    this.#buckets = joined;
   }
 
-  private endOf(at: number): Buffer {
-    return this.buckets[at + 1]?.start ?? none;
+  #endOf(at: number): Buffer {
+    return this.#buckets[at + 1]?.start ?? none;
   }
 
-  private bucketOf(key: Buffer): Bucket {
-    return must(this.buckets[this.indexOf(key)], 'a bucket');
+  #bucketOf(key: Buffer): Bucket {
+    return must(this.#buckets[this.#indexOf(key)], 'a bucket');
   }
 
   /** Returns the index of the bucket that contains `key`. */
-  private indexOf(key: Buffer): number {
-    return firstIndex(this.buckets.length, (i) => Buffer.compare(must(this.buckets[i], 'a bucket').start, key) > 0) - 1;
+  #indexOf(key: Buffer): number {
+    return (
+      firstIndex(this.#buckets.length, (i) => Buffer.compare(must(this.#buckets[i], 'a bucket').start, key) > 0) - 1
+    );
   }
 }
 

@@ -20,68 +20,68 @@ type FillBinding = Pick<RocksdbBinding, 'batch_init' | 'batch_put' | 'batch_writ
  *   deletions immediately, and the rest together with later files.
  */
 export class SpaceReclaimer {
-  private readonly binding: FillBinding;
-  private readonly db: Database;
-  private readonly applier: Pick<BatchApplier, 'largeRanges'>;
-  private readonly freeBytes: () => number;
-  private readonly raw: RawBatch;
-  private readonly filling = Buffer.alloc(reclaimFillBytes / fillRows);
+  readonly #binding: FillBinding;
+  readonly #db: Database;
+  readonly #applier: Pick<BatchApplier, 'largeRanges'>;
+  readonly #freeBytes: () => number;
+  readonly #raw: RawBatch;
+  readonly #filling = Buffer.alloc(reclaimFillBytes / fillRows);
   /** The size of the write buffer after the last fill step, or null if no fill is in progress. */
-  private buffered: number | null = null;
-  private pushesLeft = 0;
+  #buffered: number | null = null;
+  #pushesLeft = 0;
   /** The value of applier.largeRanges at the last fill. `restCalls` is the cooldown until the next one. */
-  private seenRanges = 0;
-  private restCalls = 0;
+  #seenRanges = 0;
+  #restCalls = 0;
 
   constructor(binding: FillBinding, db: Database, applier: Pick<BatchApplier, 'largeRanges'>, freeBytes: () => number) {
-    this.binding = binding;
-    this.db = db;
-    this.applier = applier;
-    this.freeBytes = freeBytes;
-    this.raw = binding.batch_init();
+    this.#binding = binding;
+    this.#db = db;
+    this.#applier = applier;
+    this.#freeBytes = freeBytes;
+    this.#raw = binding.batch_init();
   }
 
   /** Runs one fill step of a few milliseconds, if needed. Returns true if more steps are needed. */
   step(scarce: boolean): boolean {
-    if (this.buffered === null && !this.isWanted(scarce)) return false;
-    if (this.freeBytes() < reclaimRoomBytes) {
-      this.buffered = null;
+    if (this.#buffered === null && !this.#isWanted(scarce)) return false;
+    if (this.#freeBytes() < reclaimRoomBytes) {
+      this.#buffered = null;
       return false;
     }
-    const before = this.buffered ?? this.property('cur-size-active-mem-table');
+    const before = this.#buffered ?? this.#property('cur-size-active-mem-table');
     for (let row = 0; row < fillRows; row++) {
-      this.binding.batch_put(this.raw, fillKey, this.filling, null);
-      this.binding.batch_write(this.db, this.raw, null);
-      this.binding.batch_clear(this.raw);
+      this.#binding.batch_put(this.#raw, fillKey, this.#filling, null);
+      this.#binding.batch_write(this.#db, this.#raw, null);
+      this.#binding.batch_clear(this.#raw);
     }
-    const after = this.property('cur-size-active-mem-table');
+    const after = this.#property('cur-size-active-mem-table');
     // If the buffer shrank, RocksDB has switched to a new one and is flushing the old one.
-    this.buffered = after < before ? null : after;
-    return this.buffered !== null;
+    this.#buffered = after < before ? null : after;
+    return this.#buffered !== null;
   }
 
-  private isWanted(scarce: boolean): boolean {
-    if (this.restCalls > 0) this.restCalls--;
+  #isWanted(scarce: boolean): boolean {
+    if (this.#restCalls > 0) this.#restCalls--;
     // A flush or compaction is under way. It may be enough, and another full buffer would stall writes.
-    if (busySigns.some((name) => this.property(name) > 0)) return false;
-    const { largeRanges } = this.applier;
+    if (busySigns.some((name) => this.#property(name) > 0)) return false;
+    const { largeRanges } = this.#applier;
     if (!scarce) {
-      if (largeRanges === this.seenRanges || this.restCalls > 0) return false;
-      this.seenRanges = largeRanges;
-      this.restCalls = reclaimRestCalls;
+      if (largeRanges === this.#seenRanges || this.#restCalls > 0) return false;
+      this.#seenRanges = largeRanges;
+      this.#restCalls = reclaimRestCalls;
       return true;
     }
     // This count covers range deletes too, because each also writes a point delete (batch_applier.ts).
-    const deletes = this.property('num-deletes-active-mem-table') + this.property('num-deletes-imm-mem-tables');
-    if (deletes > 0) this.pushesLeft = reclaimPushesMax;
-    else if (this.property('num-files-at-level0') === 0) this.pushesLeft = 0;
-    if (this.pushesLeft === 0) return false;
-    this.pushesLeft--;
+    const deletes = this.#property('num-deletes-active-mem-table') + this.#property('num-deletes-imm-mem-tables');
+    if (deletes > 0) this.#pushesLeft = reclaimPushesMax;
+    else if (this.#property('num-files-at-level0') === 0) this.#pushesLeft = 0;
+    if (this.#pushesLeft === 0) return false;
+    this.#pushesLeft--;
     return true;
   }
 
-  private property(name: string): number {
-    return Number(this.binding.db_get_property(this.db, `rocksdb.${name}`));
+  #property(name: string): number {
+    return Number(this.#binding.db_get_property(this.#db, `rocksdb.${name}`));
   }
 }
 

@@ -19,15 +19,15 @@ export abstract class UncachedEngine {
   /** The first fatal failure: every later call is rejected with it (INV-24). */
   protected failure: EngineError | null = null;
   protected closing: Promise<void> | null = null;
-  private readonly slabs: RowSlabs;
-  private readonly onFatal: (error: Error) => void;
+  readonly #slabs: RowSlabs;
+  readonly #onFatal: (error: Error) => void;
 
   /**
    * `slabBytes` and `isShared` are passed to RowSlabs. `onFatal` is called once, with the first fatal error.
    */
   constructor(slabBytes: number, isShared: boolean, onFatal: (error: Error) => void) {
-    this.slabs = new RowSlabs(slabBytes, isShared);
-    this.onFatal = onFatal;
+    this.#slabs = new RowSlabs(slabBytes, isShared);
+    this.#onFatal = onFatal;
   }
 
   get usable(): boolean {
@@ -35,7 +35,7 @@ export abstract class UncachedEngine {
   }
 
   newBatch(): EngineBatch {
-    return new OpBatch(this.slabs);
+    return new OpBatch(this.#slabs);
   }
 
   /** Without a cache, reads cannot see a held batch, so it must be written immediately. */
@@ -66,7 +66,7 @@ export abstract class UncachedEngine {
   protected latch(error: EngineError): void {
     if (this.failure !== null) return;
     this.failure = error;
-    this.onFatal(error);
+    this.#onFatal(error);
   }
 }
 
@@ -74,7 +74,7 @@ export abstract class UncachedEngine {
 export abstract class LocalEngine<View> extends UncachedEngine {
   protected readonly views = new Set<View>();
   /** The open loaders. */
-  private readonly loaders = new Set<RowUnpacker>();
+  readonly #loaders = new Set<RowUnpacker>();
 
   abstract write(batch: EngineBatch): Promise<void>;
   abstract getMany(keys: readonly Buffer[]): Promise<(Buffer | null)[]>;
@@ -95,14 +95,14 @@ export abstract class LocalEngine<View> extends UncachedEngine {
       }
       const view = this.newView();
       this.views.add(view);
-      return this.readerOf(view);
+      return this.#readerOf(view);
     });
   }
 
   openLoader(targets: readonly LoadTarget[]): Promise<EngineLoader> {
     return this.read(() => {
-      if (this.loaders.size >= openLoadersMax) throw new EngineError('busy', `${openLoadersMax} loaders are open`);
-      return this.newLoader(targets);
+      if (this.#loaders.size >= openLoadersMax) throw new EngineError('busy', `${openLoadersMax} loaders are open`);
+      return this.#newLoader(targets);
     });
   }
 
@@ -116,12 +116,12 @@ export abstract class LocalEngine<View> extends UncachedEngine {
   }
 
   /** Creates a loader that writes one batch per chunk. */
-  private newLoader(targets: readonly LoadTarget[]): EngineLoader {
+  #newLoader(targets: readonly LoadTarget[]): EngineLoader {
     let batch = this.newBatch();
     const loader = rowLoader(targets, (key, value) => batch.put(key, value));
-    this.loaders.add(loader);
+    this.#loaders.add(loader);
     const take = (): void => {
-      if (!this.loaders.delete(loader)) throw new EngineError('closed', 'the loader is closed');
+      if (!this.#loaders.delete(loader)) throw new EngineError('closed', 'the loader is closed');
     };
     return {
       write: async (chunk) => {
@@ -129,7 +129,7 @@ export abstract class LocalEngine<View> extends UncachedEngine {
         batch = this.newBatch();
         // Copy the caller's chunk, because the loader modifies it. Malformed data closes the loader.
         loader.push(Buffer.from(chunk));
-        this.loaders.add(loader);
+        this.#loaders.add(loader);
         await this.write(batch);
       },
       finish: async () => {
@@ -140,13 +140,13 @@ export abstract class LocalEngine<View> extends UncachedEngine {
         return rows;
       },
       close: () => {
-        this.loaders.delete(loader);
+        this.#loaders.delete(loader);
         return Promise.resolve();
       },
     };
   }
 
-  private readerOf(view: View): EngineView {
+  #readerOf(view: View): EngineView {
     let closed: Promise<void> | null = null;
     const scan: EngineView['scan'] = (options) =>
       closed === null

@@ -52,47 +52,47 @@ interface DroppedRange extends RowRange {
 
 export class ValueCache {
   readonly entryBytesMax: number;
-  private readonly slabBytes: number;
-  private readonly slabs: (Slab | null)[];
+  readonly #slabBytes: number;
+  readonly #slabs: (Slab | null)[];
   /** Bytes used of each slab. */
-  private readonly ends: number[];
-  private head = 0;
+  readonly #ends: number[];
+  #head = 0;
   /** Indexed by slot. A place is 1 + the entry's offset across all slabs in 8-byte units, or 0 if free. */
-  private readonly hashes: Uint32Array;
-  private readonly places: Uint32Array;
-  private readonly bucketMask: number;
+  readonly #hashes: Uint32Array;
+  readonly #places: Uint32Array;
+  readonly #bucketMask: number;
   /** The number of entries in the table. */
   size = 0;
   /** A write counter. Read it when starting an engine read, and pass it to fill() with the result. */
   stamp = 0;
   /** The stamp of the last write, indexed by key hash. */
-  private readonly lastWrites: Float64Array;
-  private lastRangeSequence = 0;
-  private epoch = 0;
+  readonly #lastWrites: Float64Array;
+  #lastRangeSequence = 0;
+  #epoch = 0;
   /** Entries from earlier epochs are invalid. */
-  private oldestEpoch = 0;
-  private ranges: DroppedRange[] = [];
+  #oldestEpoch = 0;
+  #ranges: DroppedRange[] = [];
 
   constructor(bytes: number) {
     assert(bytes >= cacheBytesMin, `a cache has at least ${cacheBytesMin} bytes`);
     const slots = powerOfTwoUpTo(bytes / cacheBytesPerSlot);
     const guards = Math.min(slots, cacheGuardsMax);
     const tableBytes = 8 * slots + 8 * guards;
-    this.slabBytes = Math.min(cacheSlabBytesMax, powerOfTwoUpTo((bytes - tableBytes) / cacheSlabsMin));
-    const slabCount = Math.floor((bytes - tableBytes) / this.slabBytes);
+    this.#slabBytes = Math.min(cacheSlabBytesMax, powerOfTwoUpTo((bytes - tableBytes) / cacheSlabsMin));
+    const slabCount = Math.floor((bytes - tableBytes) / this.#slabBytes);
     assert(slabCount >= cacheSlabsMin, 'a cache has a few slabs');
-    assert((slabCount * this.slabBytes) / 8 < absent, 'every cache position fits an index slot');
-    this.entryBytesMax = this.slabBytes / 4;
-    this.slabs = new Array<Slab | null>(slabCount).fill(null);
-    this.ends = new Array<number>(slabCount).fill(0);
-    this.hashes = new Uint32Array(slots);
-    this.places = new Uint32Array(slots);
-    this.bucketMask = slots / ways - 1;
-    this.lastWrites = new Float64Array(guards);
+    assert((slabCount * this.#slabBytes) / 8 < absent, 'every cache position fits an index slot');
+    this.entryBytesMax = this.#slabBytes / 4;
+    this.#slabs = new Array<Slab | null>(slabCount).fill(null);
+    this.#ends = new Array<number>(slabCount).fill(0);
+    this.#hashes = new Uint32Array(slots);
+    this.#places = new Uint32Array(slots);
+    this.#bucketMask = slots / ways - 1;
+    this.#lastWrites = new Float64Array(guards);
   }
 
   get bytes(): number {
-    return this.slabs.filter((slab) => slab !== null).length * this.slabBytes;
+    return this.#slabs.filter((slab) => slab !== null).length * this.#slabBytes;
   }
 
   /**
@@ -100,17 +100,17 @@ export class ValueCache {
    * that is valid until the cache next changes.
    */
   get(key: Buffer): Buffer | null | undefined {
-    const slot = this.find(hashOf(key), key);
+    const slot = this.#find(hashOf(key), key);
     if (slot < 0) return undefined;
-    const { slab, at } = this.entryAt(slot);
+    const { slab, at } = this.#entryAt(slot);
     const { words } = slab;
     const word = at >>> 2;
-    if (words[word + 1] !== this.epoch) {
-      if (!this.outlived(words[word + 1] ?? 0, key)) {
-        this.remove(slot);
+    if (words[word + 1] !== this.#epoch) {
+      if (!this.#outlived(words[word + 1] ?? 0, key)) {
+        this.#remove(slot);
         return undefined;
       }
-      words[word + 1] = this.epoch;
+      words[word + 1] = this.#epoch;
     }
     const keyLength = words[word + 2] ?? 0;
     words[word + 2] = keyLength | mark;
@@ -123,84 +123,84 @@ export class ValueCache {
   /** Records a write of the key. A null value is a delete. */
   put(key: Buffer, value: Buffer | null): void {
     const hash = hashOf(key);
-    this.noteWrite(hash);
-    this.insert(hash, key, value);
+    this.#noteWrite(hash);
+    this.#insert(hash, key, value);
   }
 
   /** Records a write of the key without caching its value. */
   forget(key: Buffer): void {
     const hash = hashOf(key);
-    this.noteWrite(hash);
-    const slot = this.find(hash, key);
-    if (slot >= 0) this.remove(slot);
+    this.#noteWrite(hash);
+    const slot = this.#find(hash, key);
+    if (slot >= 0) this.#remove(slot);
   }
 
   /** Caches the result of a read that started at `stamp`, unless it may be stale. */
   fill(key: Buffer, value: Buffer | null, stamp: number): void {
-    if (!this.mayHaveChanged(key, stamp) && this.get(key) === undefined) this.insert(hashOf(key), key, value);
+    if (!this.mayHaveChanged(key, stamp) && this.get(key) === undefined) this.#insert(hashOf(key), key, value);
   }
 
   /** Returns true if the key may have been written since `stamp`. False positives are possible. */
   mayHaveChanged(key: Buffer, stamp: number): boolean {
-    const lastWrite = this.lastWrites[hashOf(key) & (this.lastWrites.length - 1)] ?? 0;
-    return this.lastRangeSequence > stamp || lastWrite > stamp;
+    const lastWrite = this.#lastWrites[hashOf(key) & (this.#lastWrites.length - 1)] ?? 0;
+    return this.#lastRangeSequence > stamp || lastWrite > stamp;
   }
 
   /** Invalidates all keys in [start, end). An empty `end` means unbounded. */
   dropRange(start: Buffer, end: Buffer): void {
-    this.lastRangeSequence = ++this.stamp;
-    this.ranges.push({ start: Buffer.from(start), end: Buffer.from(end), epoch: ++this.epoch });
-    if (this.ranges.length > cachedRangesMax) this.oldestEpoch = must(this.ranges.shift(), 'a range').epoch;
+    this.#lastRangeSequence = ++this.stamp;
+    this.#ranges.push({ start: Buffer.from(start), end: Buffer.from(end), epoch: ++this.#epoch });
+    if (this.#ranges.length > cachedRangesMax) this.#oldestEpoch = must(this.#ranges.shift(), 'a range').epoch;
   }
 
   /** Prevents the results of all reads in progress from being cached, after writes to unknown keys. */
   refuseFills(): void {
-    this.lastRangeSequence = ++this.stamp;
+    this.#lastRangeSequence = ++this.stamp;
   }
 
-  private noteWrite(hash: number): void {
-    this.lastWrites[hash & (this.lastWrites.length - 1)] = ++this.stamp;
+  #noteWrite(hash: number): void {
+    this.#lastWrites[hash & (this.#lastWrites.length - 1)] = ++this.stamp;
   }
 
   /** Returns true if no range invalidated since `epoch` contains the key. */
-  private outlived(epoch: number, key: Buffer): boolean {
-    if (epoch < this.oldestEpoch) return false;
-    return !this.ranges.some((range) => range.epoch > epoch && inRange(key, range.start, range.end));
+  #outlived(epoch: number, key: Buffer): boolean {
+    if (epoch < this.#oldestEpoch) return false;
+    return !this.#ranges.some((range) => range.epoch > epoch && inRange(key, range.start, range.end));
   }
 
-  private insert(hash: number, key: Buffer, value: Buffer | null): void {
+  #insert(hash: number, key: Buffer, value: Buffer | null): void {
     const bytes = sizeOf(key.length, value === null ? 0 : value.length);
     if (bytes > this.entryBytesMax) {
-      const old = this.find(hash, key);
-      if (old >= 0) this.remove(old);
+      const old = this.#find(hash, key);
+      if (old >= 0) this.#remove(old);
       return;
     }
-    const at = this.reserve(bytes);
+    const at = this.#reserve(bytes);
     // Look up the old entry only now, because reserve() may have moved or evicted it.
-    const old = this.find(hash, key);
-    const slot = old >= 0 ? old : this.freeSlot(hash);
-    const slab = must(this.slabs[this.head], 'the slab that is being filled');
+    const old = this.#find(hash, key);
+    const slot = old >= 0 ? old : this.#freeSlot(hash);
+    const slab = must(this.#slabs[this.#head], 'the slab that is being filled');
     const word = at >>> 2;
     slab.words[word] = hash;
-    slab.words[word + 1] = this.epoch;
+    slab.words[word + 1] = this.#epoch;
     slab.words[word + 2] = key.length;
     slab.words[word + 3] = value === null ? absent : value.length;
     slab.bytes.set(key, at + headBytes);
     if (value !== null) slab.bytes.set(value, at + headBytes + key.length);
-    this.hashes[slot] = hash;
-    this.places[slot] = this.placeOf(this.head, at);
+    this.#hashes[slot] = hash;
+    this.#places[slot] = this.#placeOf(this.#head, at);
   }
 
-  private find(hash: number, key: Buffer): number {
-    const first = (hash & this.bucketMask) * ways;
+  #find(hash: number, key: Buffer): number {
+    const first = (hash & this.#bucketMask) * ways;
     for (let slot = first; slot < first + ways; slot++) {
-      if (this.hashes[slot] === hash && this.places[slot] !== 0 && this.hasKey(slot, key)) return slot;
+      if (this.#hashes[slot] === hash && this.#places[slot] !== 0 && this.#hasKey(slot, key)) return slot;
     }
     return -1;
   }
 
-  private hasKey(slot: number, key: Buffer): boolean {
-    const { slab, at } = this.entryAt(slot);
+  #hasKey(slot: number, key: Buffer): boolean {
+    const { slab, at } = this.#entryAt(slot);
     const length = (slab.words[(at >>> 2) + 2] ?? 0) & keyLengthMask;
     if (length !== key.length) return false;
     const { bytes } = slab;
@@ -210,74 +210,74 @@ export class ValueCache {
   }
 
   /** Returns a free slot in the bucket. If it is full, evicts an entry, preferably one not read recently. */
-  private freeSlot(hash: number): number {
-    const first = (hash & this.bucketMask) * ways;
+  #freeSlot(hash: number): number {
+    const first = (hash & this.#bucketMask) * ways;
     let victim = first + (hash >>> 29);
     for (let slot = first; slot < first + ways; slot++) {
-      if (this.places[slot] === 0) {
+      if (this.#places[slot] === 0) {
         this.size++;
         return slot;
       }
-      const { slab, at } = this.entryAt(slot);
+      const { slab, at } = this.#entryAt(slot);
       if (((slab.words[(at >>> 2) + 2] ?? 0) & mark) === 0) victim = slot;
     }
     return victim;
   }
 
-  private remove(slot: number): void {
-    this.places[slot] = 0;
+  #remove(slot: number): void {
+    this.#places[slot] = 0;
     this.size--;
   }
 
-  private entryAt(slot: number): { slab: Slab; at: number } {
-    const position = ((this.places[slot] ?? 0) - 1) * 8;
-    const index = Math.floor(position / this.slabBytes);
-    return { slab: must(this.slabs[index] ?? null, 'an entry lies in a slab'), at: position % this.slabBytes };
+  #entryAt(slot: number): { slab: Slab; at: number } {
+    const position = ((this.#places[slot] ?? 0) - 1) * 8;
+    const index = Math.floor(position / this.#slabBytes);
+    return { slab: must(this.#slabs[index] ?? null, 'an entry lies in a slab'), at: position % this.#slabBytes };
   }
 
-  private placeOf(slab: number, at: number): number {
-    return 1 + (slab * this.slabBytes + at) / 8;
+  #placeOf(slab: number, at: number): number {
+    return 1 + (slab * this.#slabBytes + at) / 8;
   }
 
   /** Reserves space for an entry in the head slab and returns its offset. */
-  private reserve(bytes: number): number {
-    if (this.slabs[this.head] === null) this.slabs[this.head] = newSlab(this.slabBytes);
-    else if ((this.ends[this.head] ?? 0) + bytes > this.slabBytes) this.advance();
-    const at = this.ends[this.head] ?? 0;
-    this.ends[this.head] = at + bytes;
+  #reserve(bytes: number): number {
+    if (this.#slabs[this.#head] === null) this.#slabs[this.#head] = newSlab(this.#slabBytes);
+    else if ((this.#ends[this.#head] ?? 0) + bytes > this.#slabBytes) this.#advance();
+    const at = this.#ends[this.#head] ?? 0;
+    this.#ends[this.#head] = at + bytes;
     return at;
   }
 
   /** Reuses the oldest slab of the ring as the new head, and moves its surviving entries to its start. */
-  private advance(): void {
-    this.head = (this.head + 1) % this.slabs.length;
-    const { bytes: content, words } = (this.slabs[this.head] ??= newSlab(this.slabBytes));
-    const end = this.ends[this.head] ?? 0;
+  #advance(): void {
+    this.#head = (this.#head + 1) % this.#slabs.length;
+    const { bytes: content, words } = (this.#slabs[this.#head] ??= newSlab(this.#slabBytes));
+    const end = this.#ends[this.#head] ?? 0;
     let kept = 0;
     for (let at = 0; at < end;) {
       const word = at >>> 2;
       const keyLength = words[word + 2] ?? 0;
       const valueLength = words[word + 3] ?? 0;
       const bytes = sizeOf(keyLength & keyLengthMask, valueLength === absent ? 0 : valueLength);
-      const slot = this.slotOf(words[word] ?? 0, this.placeOf(this.head, at));
-      if (slot >= 0 && (keyLength & mark) !== 0 && kept + bytes <= this.slabBytes / 2) {
+      const slot = this.#slotOf(words[word] ?? 0, this.#placeOf(this.#head, at));
+      if (slot >= 0 && (keyLength & mark) !== 0 && kept + bytes <= this.#slabBytes / 2) {
         words[word + 2] = keyLength & keyLengthMask;
         content.copyWithin(kept, at, at + bytes);
-        this.places[slot] = this.placeOf(this.head, kept);
+        this.#places[slot] = this.#placeOf(this.#head, kept);
         kept += bytes;
       } else if (slot >= 0) {
-        this.remove(slot);
+        this.#remove(slot);
       }
       at += bytes;
     }
     content.fill(0, kept, end);
-    this.ends[this.head] = kept;
+    this.#ends[this.#head] = kept;
   }
 
   /** Returns the slot that points to this place, or -1 if the entry was overwritten or removed. */
-  private slotOf(hash: number, place: number): number {
-    const first = (hash & this.bucketMask) * ways;
-    for (let slot = first; slot < first + ways; slot++) if (this.places[slot] === place) return slot;
+  #slotOf(hash: number, place: number): number {
+    const first = (hash & this.#bucketMask) * ways;
+    for (let slot = first; slot < first + ways; slot++) if (this.#places[slot] === place) return slot;
     return -1;
   }
 }

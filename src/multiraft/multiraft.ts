@@ -27,70 +27,70 @@ import { TurnWriter } from './turn/turn_writer.js';
 /** A Multi-Raft host. It connects the host's components and owns its groups. See index.ts for an overview. */
 export class MultiRaft {
   readonly hostId: number;
-  private readonly host: HostContext;
-  private readonly peers = new Map<number, Peer>();
-  private readonly parts: PeerParts;
-  private readonly campaigns: EarlyCampaigns;
-  private readonly forwarding: Forwarding;
-  private readonly compactor: Compactor;
-  private readonly inbound: Inbound;
+  readonly #host: HostContext;
+  readonly #peers = new Map<number, Peer>();
+  readonly #parts: PeerParts;
+  readonly #campaigns: EarlyCampaigns;
+  readonly #forwarding: Forwarding;
+  readonly #compactor: Compactor;
+  readonly #inbound: Inbound;
   /** The components that run on every tick. */
-  private readonly ticking: readonly { tick(): void }[];
-  private timer: TimerHandle | null = null;
+  readonly #ticking: readonly { tick(): void }[];
+  #timer: TimerHandle | null = null;
   /** Groups whose log is being dropped. */
-  private readonly removing = new Map<number, Promise<void>>();
-  private closing: Promise<void> | null = null;
+  readonly #removing = new Map<number, Promise<void>>();
+  #closing: Promise<void> | null = null;
 
   constructor(config: MultiRaftConfig) {
     this.hostId = config.hostId;
-    const host = (this.host = this.makeContext(config));
+    const host = (this.#host = this.#makeContext(config));
     const writer = new TurnWriter(host);
     const apply = new ApplyLoop(host);
     const sender = new SnapshotSender(host);
-    const receiver = new SnapshotReceiver(host, this.peerFor);
+    const receiver = new SnapshotReceiver(host, this.#peerFor);
     const nextReadContext = readContexts(config.runtime);
     const liveness = new HostLiveness(
       host,
       (hostId) => {
-        for (const peer of this.peers.values()) peer.hostLost(hostId);
-        this.campaigns.hostLost(hostId);
+        for (const peer of this.#peers.values()) peer.hostLost(hostId);
+        this.#campaigns.hostLost(hostId);
       },
-      (hostId) => this.campaigns.hostBack(hostId),
+      (hostId) => this.#campaigns.hostBack(hostId),
     );
     const outbox = new Outbox(host, liveness);
     const turn = new Turn(host, writer, outbox, apply);
     const awake = new Set<Replica>();
     const settings = coreSettings(host, () => config.runtime.random());
-    this.parts = { host, settings, turn, writer, outbox, apply, sender, receiver, awake, liveness, nextReadContext };
-    const unfitDisk = new UnfitDisk(host, writer, this.peers, liveness);
-    const campaigns = (this.campaigns = new EarlyCampaigns(host, liveness, this.peers));
-    const forwarding = (this.forwarding = new Forwarding(host));
-    this.compactor = new Compactor(host, liveness, this.peers);
-    this.ticking = [writer, apply, liveness, unfitDisk, campaigns, forwarding, this.compactor, outbox];
-    this.inbound = new Inbound({ ...this.parts, campaigns, forwarding, peers: this.peers, peerFor: this.peerFor });
+    this.#parts = { host, settings, turn, writer, outbox, apply, sender, receiver, awake, liveness, nextReadContext };
+    const unfitDisk = new UnfitDisk(host, writer, this.#peers, liveness);
+    const campaigns = (this.#campaigns = new EarlyCampaigns(host, liveness, this.#peers));
+    const forwarding = (this.#forwarding = new Forwarding(host));
+    this.#compactor = new Compactor(host, liveness, this.#peers);
+    this.#ticking = [writer, apply, liveness, unfitDisk, campaigns, forwarding, this.#compactor, outbox];
+    this.#inbound = new Inbound({ ...this.#parts, campaigns, forwarding, peers: this.#peers, peerFor: this.#peerFor });
   }
 
   /** Starts the timer and the transport. Add the groups that exist on disk first. */
   start(): void {
-    this.host.transport.start(this.inbound);
-    if (!isRunning(this.host)) return;
-    this.parts.turn.start();
-    this.timer = this.host.runtime.every(this.host.options.tickMs, () => this.tick());
+    this.#host.transport.start(this.#inbound);
+    if (!isRunning(this.#host)) return;
+    this.#parts.turn.start();
+    this.#timer = this.#host.runtime.every(this.#host.options.tickMs, () => this.#tick());
   }
 
   /**
    * Ticks every awake group exactly once, however late the timer fires. After an event loop stall, the groups
    * must first process their queued messages instead of mistaking the stall for a leader failure.
    */
-  private tick(): void {
-    if (!isRunning(this.host)) return;
+  #tick(): void {
+    if (!isRunning(this.#host)) return;
     try {
-      this.host.tick++;
-      this.host.leaseClock.tickBegins();
-      for (const peer of this.parts.awake) peer.tick();
-      for (const part of this.ticking) part.tick();
+      this.#host.tick++;
+      this.#host.leaseClock.tickBegins();
+      for (const peer of this.#parts.awake) peer.tick();
+      for (const part of this.#ticking) part.tick();
     } catch (error) {
-      this.host.fail(error);
+      this.#host.fail(error);
     }
   }
 
@@ -111,65 +111,65 @@ export class MultiRaft {
     const { groupId, bootstrap } = spec;
     // If the old log is being dropped, wait so that the new peer's writes come after that. Otherwise create
     // the peer synchronously, so that an incoming message cannot create another one first.
-    const removing = this.removing.get(groupId);
+    const removing = this.#removing.get(groupId);
     if (removing !== undefined) await removing;
-    const running = this.peers.get(groupId);
+    const running = this.#peers.get(groupId);
     if (running !== undefined) {
       const fits = bootstrap !== undefined && !running.isInitialized && running.replicaId === spec.replicaId;
       assert(fits && !running.storage.isInstalling, `group ${String(groupId)} is already here`);
       void this.stopGroup(groupId);
     }
-    assert(!this.host.closed, 'no group is added to a closed host');
-    const isNew = this.host.log.group(groupId) === undefined;
+    assert(!this.#host.closed, 'no group is added to a closed host');
+    const isNew = this.#host.log.group(groupId) === undefined;
     const placed = { ...spec, applied: spec.applied.index > 0 ? spec.applied : (bootstrap ?? spec.applied) };
-    const { log, synced } = prepareLog(this.host.log, placed);
-    const peer = new Peer(this.parts, placed, log, isNew);
-    this.peers.set(groupId, peer);
-    if (spec.campaign === true) this.campaigns.first(peer);
+    const { log, synced } = prepareLog(this.#host.log, placed);
+    const peer = new Peer(this.#parts, placed, log, isNew);
+    this.#peers.set(groupId, peer);
+    if (spec.campaign === true) this.#campaigns.first(peer);
     await synced;
     return peer;
   }
 
   group(groupId: number): Group | undefined {
-    return this.peers.get(groupId);
+    return this.#peers.get(groupId);
   }
 
   groups(): IterableIterator<Group> {
-    return this.peers.values();
+    return this.#peers.values();
   }
 
   get groupCount(): number {
-    return this.peers.size;
+    return this.#peers.size;
   }
 
   /** Stops the peer, if any, and drops its log. The engine must already have the tombstone. */
   async removeGroup(groupId: number): Promise<void> {
-    if (!this.peers.has(groupId)) {
-      const removing = this.removing.get(groupId);
-      if (removing !== undefined || this.host.log.group(groupId) === undefined) return removing;
+    if (!this.#peers.has(groupId)) {
+      const removing = this.#removing.get(groupId);
+      if (removing !== undefined || this.#host.log.group(groupId) === undefined) return removing;
     }
-    const done = this.dropLog(groupId).finally(() => this.removing.delete(groupId));
-    this.removing.set(groupId, done);
+    const done = this.#dropLog(groupId).finally(() => this.#removing.delete(groupId));
+    this.#removing.set(groupId, done);
     return done;
   }
 
   /** Stops the peer but keeps its log, so that the caller can add the group again at another position. */
   async stopGroup(groupId: number): Promise<void> {
-    const peer = this.peers.get(groupId);
+    const peer = this.#peers.get(groupId);
     if (peer === undefined) return;
-    this.peers.delete(groupId);
-    if (peer.isLeader()) this.parts.outbox.leaderStopped(peer);
+    this.#peers.delete(groupId);
+    if (peer.isLeader()) this.#parts.outbox.leaderStopped(peer);
     await peer.stop();
   }
 
   /** Forwards a request to another host, at most once. Rejects with ForwardError if no response arrives. */
   forward(hostId: number, payload: Buffer, timeoutMs: number): Promise<Buffer> {
-    return this.forwarding.send(hostId, payload, timeoutMs);
+    return this.#forwarding.send(hostId, payload, timeoutMs);
   }
 
   /** Retries the groups whose next entry was not ready to apply (StateMachine.readiness). */
   retryHeld(): void {
-    this.parts.apply.retryHeld();
+    this.#parts.apply.retryHeld();
   }
 
   /**
@@ -178,77 +178,77 @@ export class MultiRaft {
    * heartbeats and locally led groups continue to work.
    */
   setDiskSpaceLevel(room: DiskSpaceLevel): void {
-    this.host.diskSpaceLevel = room;
+    this.#host.diskSpaceLevel = room;
   }
 
   /** The number of local leaders. Computing it scans every group. */
   get leaderCount(): number {
     let leaders = 0;
-    for (const peer of this.peers.values()) if (peer.isLeader()) leaders++;
+    for (const peer of this.#peers.values()) if (peer.isLeader()) leaders++;
     return leaders;
   }
 
   stats(): MultiRaftStats {
-    const { counters, syncAgeMs, diskStalled } = this.host;
-    const { stalls: leaseStalls } = this.host.leaseClock;
-    const groups = this.peers.size;
-    const hibernating = groups - this.parts.awake.size;
+    const { counters, syncAgeMs, diskStalled } = this.#host;
+    const { stalls: leaseStalls } = this.#host.leaseClock;
+    const groups = this.#peers.size;
+    const hibernating = groups - this.#parts.awake.size;
     return { ...counters, groups, hibernating, leaseStalls, syncAgeMs, diskStalled };
   }
 
   /** Stops the groups, the transport and the log, in that order. Pending proposals become `undetermined`. */
   close(): Promise<void> {
-    return (this.closing ??= this.closeAll());
+    return (this.#closing ??= this.#closeAll());
   }
 
   /**
    * Returns the peer that a message is addressed to, or notifies the store if there is none. Replica ids
    * increase and are never reused (INV-43), so a higher id means that the local replica is stale.
    */
-  private readonly peerFor = (fromHost: number, groupId: number, message: Message): Peer | null => {
+  readonly #peerFor = (fromHost: number, groupId: number, message: Message): Peer | null => {
     const { type, to } = message;
-    const existing = this.peers.get(groupId);
+    const existing = this.#peers.get(groupId);
     if (existing?.replicaId === to) return existing;
     if (existing !== undefined && to < existing.replicaId) return null;
     if (type !== MsgType.MsgApp && type !== MsgType.MsgHeartbeat && type !== MsgType.MsgSnap) return null;
-    if (this.removing.has(groupId)) return null;
-    this.host.callbacks.unknownGroup(fromHost, groupId, message);
-    const added = this.peers.get(groupId);
+    if (this.#removing.has(groupId)) return null;
+    this.#host.callbacks.unknownGroup(fromHost, groupId, message);
+    const added = this.#peers.get(groupId);
     return added?.replicaId === to ? added : null;
   };
 
   /** Stops a group that lost data in the log or the engine. A damage mark in the log is preserved. */
-  private quarantine(groupId: number): void {
-    const peer = this.peers.get(groupId);
+  #quarantine(groupId: number): void {
+    const peer = this.#peers.get(groupId);
     if (peer === undefined) return;
-    this.host.logger.error({ groupId }, 'the data of a group is corrupt; stopping its replica');
+    this.#host.logger.error({ groupId }, 'the data of a group is corrupt; stopping its replica');
     void this.stopGroup(groupId);
-    this.host.callbacks.dataLost?.(groupId, peer.replicaId);
+    this.#host.callbacks.dataLost?.(groupId, peer.replicaId);
   }
 
-  private async dropLog(groupId: number): Promise<void> {
+  async #dropLog(groupId: number): Promise<void> {
     await this.stopGroup(groupId);
-    if (!isRunning(this.host)) return;
-    await this.host.log.write([{ kind: 'drop', groupId }]);
+    if (!isRunning(this.#host)) return;
+    await this.#host.log.write([{ kind: 'drop', groupId }]);
   }
 
-  private async closeAll(): Promise<void> {
-    this.timer?.cancel();
-    this.host.closed = true;
-    this.forwarding.stop();
-    await Promise.all([...this.peers.values()].map((peer) => peer.stop()));
-    await Promise.all(this.removing.values());
-    await this.host.transport.close();
-    await Promise.all([this.parts.sender.close(), this.compactor.close(), this.parts.receiver.close()]);
+  async #closeAll(): Promise<void> {
+    this.#timer?.cancel();
+    this.#host.closed = true;
+    this.#forwarding.stop();
+    await Promise.all([...this.#peers.values()].map((peer) => peer.stop()));
+    await Promise.all(this.#removing.values());
+    await this.#host.transport.close();
+    await Promise.all([this.#parts.sender.close(), this.#compactor.close(), this.#parts.receiver.close()]);
     try {
-      await this.host.log.close();
+      await this.#host.log.close();
     } catch (error) {
       // A log failure was already reported as fatal.
-      if (!this.host.failed) throw error;
+      if (!this.#host.failed) throw error;
     }
   }
 
-  private makeContext(config: MultiRaftConfig): HostContext {
+  #makeContext(config: MultiRaftConfig): HostContext {
     const { runtime } = config;
     const options = completeOptions(config.options ?? {});
     const host: HostContext = {
@@ -263,15 +263,15 @@ export class MultiRaft {
       diskSpaceLevel: 'enough',
       failed: false,
       closed: false,
-      quarantine: (groupId) => this.quarantine(groupId),
-      wake: () => this.parts.turn.wake(),
+      quarantine: (groupId) => this.#quarantine(groupId),
+      wake: () => this.#parts.turn.wake(),
       fail: (error) => {
         if (host.failed || host.closed) {
           host.logger.warn({ err: error }, 'an error occurred after the host had already failed or closed');
           return;
         }
         host.failed = true;
-        this.timer?.cancel();
+        this.#timer?.cancel();
         host.callbacks.fatal(toError(error));
       },
     };

@@ -22,67 +22,67 @@ const noReadStates: readonly ReadState[] = [];
 
 /** The public interface of one peer of a Raft group. It is not reentrant. */
 export class RawNode {
-  private readonly core: Core;
+  readonly #core: Core;
   /** The state reported by the last Ready. */
-  private readyLeaderId: number;
-  private readyRole: Role;
-  private readyState: HardState;
+  #readyLeaderId: number;
+  #readyRole: Role;
+  #readyState: HardState;
 
   constructor(settings: RaftSettings, start: ReplicaStart, storage: RaftStorage) {
     checkConfig(settings, start);
     const core = new Core(settings, start, storage);
-    this.core = core;
-    this.readyLeaderId = core.leaderId;
-    this.readyRole = core.role;
-    this.readyState = { term: core.term, vote: core.vote, commit: core.log.commit };
+    this.#core = core;
+    this.#readyLeaderId = core.leaderId;
+    this.#readyRole = core.role;
+    this.#readyState = { term: core.term, vote: core.vote, commit: core.log.commit };
   }
 
   get role(): Role {
-    return this.core.role;
+    return this.#core.role;
   }
 
   get term(): number {
-    return this.core.term;
+    return this.#core.term;
   }
 
   /** The leader's replica id, or 0 if it is unknown. */
   get leaderId(): number {
-    return this.core.leaderId;
+    return this.#core.leaderId;
   }
 
   get commit(): number {
-    return this.core.log.commit;
+    return this.#core.log.commit;
   }
 
   /** The index of the last entry, durable or not. */
   get lastIndex(): number {
-    return this.core.log.lastIndex();
+    return this.#core.log.lastIndex();
   }
 
   /** The configuration of the last applied change. */
   get confState(): ConfState {
-    return this.core.conf;
+    return this.#core.conf;
   }
 
   /** Returns true if a log that ends with this entry is up to date enough to get a vote (Raft §5.4.1). */
   isUpToDate(index: number, term: number): boolean {
-    return this.core.log.isUpToDate(index, term);
+    return this.#core.log.isUpToDate(index, term);
   }
 
   /** Commits up to an entry that is known to be committed, if this log contains it (INV-3). */
   learnCommit(index: number, term: number): void {
-    this.core.log.maybeCommit(index, term);
+    this.#core.log.maybeCommit(index, term);
   }
 
   /** Advances time by one tick. Returns true if a timer fired, in which case there may be a Ready. */
   tick(): boolean {
-    return tick(this.core);
+    return tick(this.#core);
   }
 
   /** Campaigns as if the election timer had fired, under the same preconditions. */
   campaign(): void {
-    this.core.electionElapsed = 0;
-    maybeCampaign(this.core, false);
+    this.#core.electionElapsed = 0;
+    maybeCampaign(this.#core, false);
   }
 
   /**
@@ -91,7 +91,7 @@ export class RawNode {
    * its leader.
    */
   isDeaf(): boolean {
-    const { core } = this;
+    const core = this.#core;
     if (core.leaderId === none || core.electionElapsed < 2 * core.config.electionTick) return false;
     return core.leadership === null && !core.isPromotable();
   }
@@ -101,15 +101,15 @@ export class RawNode {
    * stored by every member for which `isAway` is false (INV-64).
    */
   isSettled(isAway: (replicaId: number) => boolean): boolean {
-    const { log, conf, role, leadership } = this.core;
+    const { log, conf, role, leadership } = this.#core;
     const last = log.lastIndex();
     if (log.commit !== last || log.applied !== last || log.stableIndex !== last || isJoint(conf)) return false;
-    if (this.core.deferred.length > 0 || this.core.readStates.length > 0) return false;
-    if (leadership === null) return role === 'follower' && this.core.forwardedReads === null;
+    if (this.#core.deferred.length > 0 || this.#core.readStates.length > 0) return false;
+    if (leadership === null) return role === 'follower' && this.#core.forwardedReads === null;
     const { peers, reads, transferee, ownTermCommitted } = leadership;
     if (!ownTermCommitted || transferee !== none || reads.hasWaiting) return false;
     const isLevel = (peer: Progress): boolean => peer.match === last && peer.recentActive && peer.state === 'replicate';
-    return peers.all.every((peer) => peer.id === this.core.id || isAway(peer.id) || isLevel(peer));
+    return peers.all.every((peer) => peer.id === this.#core.id || isAway(peer.id) || isLevel(peer));
   }
 
   /**
@@ -117,7 +117,7 @@ export class RawNode {
    * notifies its leader if `tellLeader` is true.
    */
   wake(tellLeader: boolean): void {
-    const { core } = this;
+    const core = this.#core;
     core.electionElapsed = 0;
     // The old timeout may have been computed with a different election priority.
     if (core.role === 'follower') core.drawElectionTimeout();
@@ -130,44 +130,44 @@ export class RawNode {
   }
 
   forgetLeader(): void {
-    if (this.core.role === 'follower') forgetLeader(this.core);
+    if (this.#core.role === 'follower') forgetLeader(this.#core);
   }
 
   /** Asks the leader, which may be this replica, to transfer leadership to `to`. */
   transferLeader(to: number): void {
-    step(this.core, newMessage(MsgType.MsgTransferLeader, to, this.core.id));
+    step(this.#core, newMessage(MsgType.MsgTransferLeader, to, this.#core.id));
   }
 
   /** Proposes an entry. The caller must not modify `data` afterwards. */
   propose(data: Buffer): ProposeResult {
-    const { core } = this;
-    if (core.leadership === null) return this.forward(EntryType.EntryNormal, data);
-    return this.proposed(proposeDataAsLeader(core, core.leadership, data));
+    const core = this.#core;
+    if (core.leadership === null) return this.#forward(EntryType.EntryNormal, data);
+    return this.#proposed(proposeDataAsLeader(core, core.leadership, data));
   }
 
   /** Proposes a membership change. If confChangeRefusal() rejects it, the leader appends an empty entry. */
   proposeConfChange(change: ConfChange, form: 'v1' | 'v2' = 'v2'): ProposeResult {
     const type = form === 'v1' ? EntryType.EntryConfChange : EntryType.EntryConfChangeV2;
     const data = encodeConfChange(change);
-    const { core } = this;
-    if (core.leadership === null) return this.forward(type, data);
-    return this.proposed(proposeAsLeader(core, core.leadership, [{ type, data }]));
+    const core = this.#core;
+    if (core.leadership === null) return this.#forward(type, data);
+    return this.#proposed(proposeAsLeader(core, core.leadership, [{ type, data }]));
   }
 
   /** Returns why this leader would reject the change, or null if it would not or is not the leader. */
   confChangeRefusal(change: ConfChange): ConfChangeRefusal | null {
-    const { leadership } = this.core;
-    return leadership === null ? null : confChangeRefusal(this.core, leadership, change);
+    const { leadership } = this.#core;
+    return leadership === null ? null : confChangeRefusal(this.#core, leadership, change);
   }
 
-  private proposed(refusal: ProposalRefusal | null): ProposeResult {
-    const { log, term } = this.core;
+  #proposed(refusal: ProposalRefusal | null): ProposeResult {
+    const { log, term } = this.#core;
     return refusal === null ? { ok: true, index: log.lastIndex(), term } : { ok: false, reason: refusal };
   }
 
   /** Forwards a proposal to the leader, if a leader is known and forwarding is enabled. */
-  private forward(type: EntryType, data: Buffer): ProposeResult {
-    const { core } = this;
+  #forward(type: EntryType, data: Buffer): ProposeResult {
+    const core = this.#core;
     const m = newMessage(MsgType.MsgProp, core.id, core.id);
     // The leader assigns the term and index.
     m.entries = [{ term: 0, index: 0, type, data }];
@@ -176,7 +176,7 @@ export class RawNode {
 
   /** Processes a message from another replica, or a self-addressed message. */
   step(m: Message): StepResult {
-    return receive(this.core, m);
+    return receive(this.#core, m);
   }
 
   /**
@@ -185,7 +185,7 @@ export class RawNode {
    * step() the heartbeat.
    */
   hearAgain(from: number, term: number, commit: number): boolean {
-    const { core } = this;
+    const core = this.#core;
     const isSame = core.leaderId === from && core.term === term && core.role === 'follower';
     if (!isSame || commit > core.log.commit) return false;
     hearLeader(core, from);
@@ -197,13 +197,13 @@ export class RawNode {
    * false, the caller must step() the response.
    */
   answeredAgain(from: number, term: number, round: number): boolean {
-    const { leadership, log } = this.core;
-    if (leadership === null || this.core.term !== term || leadership.reads.hasWaiting) return false;
+    const { leadership, log } = this.#core;
+    if (leadership === null || this.#core.term !== term || leadership.reads.hasWaiting) return false;
     const peer = leadership.peers.find(from);
     if (peer?.state !== 'replicate' || peer.match < log.lastIndex()) return false;
     peer.recentActive = true;
     peer.flowPaused = false;
-    roundAnswered(this.core, leadership, from, round);
+    roundAnswered(this.#core, leadership, from, round);
     return true;
   }
 
@@ -212,7 +212,7 @@ export class RawNode {
    * `context` must be positive and unique. Returns true if the read was served under a lease.
    */
   readIndex(context: number): boolean {
-    return readIndex(this.core, context);
+    return readIndex(this.#core, context);
   }
 
   /**
@@ -220,43 +220,43 @@ export class RawNode {
    * linearizable read that arrived before this call, once it has applied up to `commit`.
    */
   answersReadsAlone(): boolean {
-    const { leadership } = this.core;
-    return leadership !== null && answersAlone(this.core, leadership);
+    const { leadership } = this.#core;
+    return leadership !== null && answersAlone(this.#core, leadership);
   }
 
   /** The target of the leadership transfer in progress, or 0. */
   get transferee(): number {
-    return this.core.leadership?.transferee ?? none;
+    return this.#core.leadership?.transferee ?? none;
   }
 
   /** True while reads on this leader are waiting for heartbeat responses. */
   get readsWait(): boolean {
-    return this.core.leadership?.reads.hasWaiting === true;
+    return this.#core.leadership?.reads.hasWaiting === true;
   }
 
   /** The lease time for which this replica must still withhold its vote, or 0. */
   get promiseLeft(): number {
-    return promiseLeft(this.core);
+    return promiseLeft(this.#core);
   }
 
   /** Applies a committed membership change. Returns the new configuration. */
   applyConfChange(change: ConfChange): ConfState {
-    return applyConfChange(this.core, change);
+    return applyConfChange(this.#core, change);
   }
 
   reportUnreachable(id: number): void {
-    const { core } = this;
+    const core = this.#core;
     if (core.leadership !== null) memberUnreachable(core, core.leadership, id);
   }
 
   /** Reports that the transfer of a snapshot to replica `id` succeeded or failed. */
   reportSnapshot(id: number, ok: boolean): void {
-    if (this.core.leadership !== null) snapshotEnded(this.core.leadership, id, ok);
+    if (this.#core.leadership !== null) snapshotEnded(this.#core.leadership, id, ok);
   }
 
   /** Reports that the entries for which storage returned `pending` are now in memory. */
   entriesLoaded(): void {
-    const { core } = this;
+    const core = this.#core;
     core.log.entriesLoaded();
     if (core.leadership === null) return;
     for (const peer of core.leadership.peers.all) peer.loading = false;
@@ -265,12 +265,12 @@ export class RawNode {
 
   /** Invalidates the read lease until the next round, for example after an event loop stall. */
   voidLease(): void {
-    this.core.leadership?.reads.voidLease();
+    this.#core.leadership?.reads.voidLease();
   }
 
   /** Resets ReplicaStart.electionPriority to 0, effective from the next role change. */
   dropElectionPriority(): void {
-    this.core.electionPriority = 0;
+    this.#core.electionPriority = 0;
   }
 
   /**
@@ -278,7 +278,7 @@ export class RawNode {
    * for that time.
    */
   postponeElection(ticks: number): void {
-    const { core } = this;
+    const core = this.#core;
     core.electionElapsed = 0;
     core.drawElectionTimeout();
     core.electionTimeout += ticks;
@@ -286,15 +286,15 @@ export class RawNode {
 
   /** Sets the election timeout until the next role change. Used to suppress campaigns, and by tests. */
   overrideElectionTimeout(ticks: number): void {
-    this.core.electionTimeout = ticks;
+    this.#core.electionTimeout = ticks;
   }
 
   status(): RaftStatus {
-    return statusOf(this.core);
+    return statusOf(this.#core);
   }
 
   hasReady(): boolean {
-    return this.core.outbox.length > 0 || this.hasWork();
+    return this.#core.outbox.length > 0 || this.#hasWork();
   }
 
   /**
@@ -303,16 +303,16 @@ export class RawNode {
    * work, in which case the caller must call ready().
    */
   takeMessages(): readonly Message[] | null {
-    if (this.hasWork()) return null;
-    const messages = this.core.outbox;
+    if (this.#hasWork()) return null;
+    const messages = this.#core.outbox;
     // An empty list is replaced rather than appended to (short_list.ts), so it is safe to share.
-    if (messages.length > 0) this.core.outbox = [];
+    if (messages.length > 0) this.#core.outbox = [];
     return messages;
   }
 
   /** Returns true if the next Ready contains more than messages that can be sent immediately. */
-  private hasWork(): boolean {
-    const { core } = this;
+  #hasWork(): boolean {
+    const core = this.#core;
     const { log, leadership } = core;
     return (
       core.deferred.length > 0 ||
@@ -320,21 +320,21 @@ export class RawNode {
       log.hasNextEntries() ||
       log.nextSnapshot() !== null ||
       log.hasNextCommitted() ||
-      core.leaderId !== this.readyLeaderId ||
-      core.role !== this.readyRole ||
-      this.hardStateChanged() ||
+      core.leaderId !== this.#readyLeaderId ||
+      core.role !== this.#readyRole ||
+      this.#hardStateChanged() ||
       (leadership !== null && (leadership.appendsDue || readsDue(leadership)))
     );
   }
 
   /** Returns the pending work. Each item is delivered exactly once. */
   ready(): Ready {
-    const { core } = this;
-    this.makeDueMessages();
+    const core = this.#core;
+    this.#makeDueMessages();
     const { log } = core;
-    this.readyLeaderId = core.leaderId;
-    this.readyRole = core.role;
-    const hardState = this.takeHardState();
+    this.#readyLeaderId = core.leaderId;
+    this.#readyRole = core.role;
+    const hardState = this.#takeHardState();
     const entries = log.nextEntries();
     const snapshot = log.nextSnapshot();
     const committedEntries = log.takeCommitted();
@@ -345,13 +345,13 @@ export class RawNode {
     const { deferred } = core;
     if (deferred.length > 0) core.deferred = [];
     log.acceptInProgress();
-    this.countCommitted(committedEntries);
+    this.#countCommitted(committedEntries);
     const writes = entries.length > 0 || hardState !== null || snapshot !== null || deferred.length > 0;
     return {
       hardState,
       entries,
       snapshot,
-      mark: writes ? this.unconfirmed(snapshot) : null,
+      mark: writes ? this.#unconfirmed(snapshot) : null,
       committedEntries,
       readStates,
       messages,
@@ -364,7 +364,7 @@ export class RawNode {
    * `messagesAfterSync` must not be sent or stepped before then.
    */
   storedTo({ term, index, logTerm, snapshot }: StoredMark): void {
-    const { core } = this;
+    const core = this.#core;
     const { log } = core;
     // Ignore the entries in a report from an earlier term (INV-16). They may have been replaced and then
     // appended again without being written (the ABA problem). The report of a later write covers all entries
@@ -380,13 +380,13 @@ export class RawNode {
 
   /** Reports that entries up to `index` are applied. `bytes` is their size according to entriesBytes(). */
   appliedTo(index: number, bytes: number): void {
-    const { log } = this.core;
+    const { log } = this.#core;
     log.appliedTo(Math.max(index, log.applied), bytes);
-    onApplied(this.core);
+    onApplied(this.#core);
   }
 
-  private makeDueMessages(): void {
-    const { core } = this;
+  #makeDueMessages(): void {
+    const core = this.#core;
     const { leadership } = core;
     if (leadership === null) return;
     if (leadership.appendsDue) {
@@ -396,20 +396,20 @@ export class RawNode {
     if (readsDue(leadership)) startReadRound(core, leadership);
   }
 
-  private hardStateChanged(): boolean {
-    const { term, vote, commit } = this.readyState;
-    return this.core.term !== term || this.core.vote !== vote || this.core.log.commit !== commit;
+  #hardStateChanged(): boolean {
+    const { term, vote, commit } = this.#readyState;
+    return this.#core.term !== term || this.#core.vote !== vote || this.#core.log.commit !== commit;
   }
 
-  private takeHardState(): HardState | null {
-    if (!this.hardStateChanged()) return null;
-    const { term, vote, log } = this.core;
-    return (this.readyState = { term, vote, commit: log.commit });
+  #takeHardState(): HardState | null {
+    if (!this.#hardStateChanged()) return null;
+    const { term, vote, log } = this.#core;
+    return (this.#readyState = { term, vote, commit: log.commit });
   }
 
   /** Committed entries no longer count against the limit on a leader's uncommitted bytes. */
-  private countCommitted(entries: readonly Entry[]): void {
-    const { leadership } = this.core;
+  #countCommitted(entries: readonly Entry[]): void {
+    const { leadership } = this.#core;
     if (leadership === null) return;
     for (const entry of entries) {
       if (entry.index >= leadership.firstOwnIndex) leadership.uncommittedBytes -= entry.data.length;
@@ -417,8 +417,8 @@ export class RawNode {
   }
 
   /** Returns the mark for this Ready's write, which covers everything not yet confirmed as durable. */
-  private unconfirmed(snapshot: SnapshotMeta | null): StoredMark | null {
-    const { log, term } = this.core;
+  #unconfirmed(snapshot: SnapshotMeta | null): StoredMark | null {
+    const { log, term } = this.#core;
     const isStable = log.stableIndex === log.lastIndex();
     if (isStable && snapshot === null) return null;
     return { term, index: isStable ? 0 : log.lastIndex(), logTerm: isStable ? 0 : log.lastTerm(), snapshot };

@@ -43,19 +43,19 @@ interface Waiter {
 
 /** The durations of the last syncs, for percentiles. */
 export class SyncTimes {
-  private readonly samplesMs = new Float64Array(syncSamplesMax);
-  private count = 0;
+  readonly #samplesMs = new Float64Array(syncSamplesMax);
+  #count = 0;
 
   add(durationMs: number): void {
-    this.samplesMs[this.count % syncSamplesMax] = durationMs;
-    this.count++;
+    this.#samplesMs[this.#count % syncSamplesMax] = durationMs;
+    this.#count++;
   }
 
   /** Returns the given quantile of the recent sync durations, or 0 before the first sync. */
   percentile(fraction: number): number {
-    const n = Math.min(this.count, syncSamplesMax);
+    const n = Math.min(this.#count, syncSamplesMax);
     if (n === 0) return 0;
-    const sorted = this.samplesMs.slice(0, n).sort();
+    const sorted = this.#samplesMs.slice(0, n).sort();
     return sorted[Math.min(n - 1, Math.floor(n * fraction))] ?? 0;
   }
 }
@@ -79,48 +79,48 @@ export class LogWriter {
   readonly syncSeconds = new BucketCounts(syncSecondsBounds);
   readonly batchBytes = new BucketCounts(batchBytesBounds);
   failure: Error | null = null;
-  private nextSequence: number;
-  private readonly buffer: LogBuffer;
-  private readonly table: SegmentTable;
-  private readonly parts: WriterParts;
+  #nextSequence: number;
+  readonly #buffer: LogBuffer;
+  readonly #table: SegmentTable;
+  readonly #parts: WriterParts;
   /** The preallocated segment that will follow the last one in the table. */
   ahead: Segment | null;
   /** The segment that is currently being written. Later segments in the table are still empty on disk. */
   writtenSegment: Segment;
   /** The batches waiting to be written, oldest first. Only the last one may be open. */
-  private readonly queue: LogBatch[] = [];
-  private open: LogBatch | null = null;
-  private writing: LogBatch | null = null;
-  private startedMs = 0;
+  readonly #queue: LogBatch[] = [];
+  #open: LogBatch | null = null;
+  #writing: LogBatch | null = null;
+  #startedMs = 0;
   /** Sorted by sequence number. */
-  private readonly waiters: Waiter[] = [];
+  readonly #waiters: Waiter[] = [];
 
   constructor({ buffer, table }: EntryAccess, nextSequence: number, parts: WriterParts) {
-    this.buffer = buffer;
-    this.table = table;
-    this.nextSequence = nextSequence;
-    this.parts = parts;
+    this.#buffer = buffer;
+    this.#table = table;
+    this.#nextSequence = nextSequence;
+    this.#parts = parts;
     this.writtenSegment = table.last;
     this.ahead = parts.files.plan(this.writtenSegment, 0);
   }
 
   /** True if `bytes` of records fit into the newest segment, even if they need a batch of their own. */
   fits(bytes: number): boolean {
-    const { open } = this;
+    const open = this.#open;
     const needed = bytes + frameOverheadBytes;
-    if (open === null) return needed <= this.table.last.roomBytes;
-    return this.buffer.pos - open.start + closingBytes(open) + needed <= open.segment.roomBytes;
+    if (open === null) return needed <= this.#table.last.roomBytes;
+    return this.#buffer.pos - open.start + closingBytes(open) + needed <= open.segment.roomBytes;
   }
 
   /** Returns the batch for the next `bytes` of records, and positions the buffer's cursor for them. */
   reserve(bytes: number): LogBatch {
-    const open = this.open;
-    if (open === null) return this.begin(bytes);
+    const open = this.#open;
+    if (open === null) return this.#begin(bytes);
     const needed = bytes + closingBytes(open);
-    const fits = this.buffer.pos - open.start + needed <= open.segment.roomBytes;
-    if (fits && needed <= this.buffer.roomBytes) return open;
-    this.finish(open);
-    return this.begin(bytes);
+    const fits = this.#buffer.pos - open.start + needed <= open.segment.roomBytes;
+    if (fits && needed <= this.#buffer.roomBytes) return open;
+    this.#finish(open);
+    return this.#begin(bytes);
   }
 
   /**
@@ -130,11 +130,11 @@ export class LogWriter {
    */
   kick(): number {
     try {
-      if (this.writing === null && this.failure === null) this.writeNext();
+      if (this.#writing === null && this.failure === null) this.#writeNext();
     } catch (error) {
       this.fail(error);
     }
-    return this.nextSequence - 1;
+    return this.#nextSequence - 1;
   }
 
   /** Resolves when everything reserved so far is on disk. Writes an empty batch if nothing is waiting. */
@@ -147,8 +147,8 @@ export class LogWriter {
   synced(): Promise<void> {
     const sequence = this.kick();
     if (this.failure !== null) return Promise.reject(this.failure);
-    if (this.writing === null && this.queue.length === 0) return Promise.resolve();
-    return new Promise((resolve, reject) => this.waiters.push({ sequence, resolve, reject }));
+    if (this.#writing === null && this.#queue.length === 0) return Promise.resolve();
+    return new Promise((resolve, reject) => this.#waiters.push({ sequence, resolve, reject }));
   }
 
   /** Writes the close mark, which lets recovery distinguish a corrupt last batch from a torn tail. */
@@ -157,9 +157,9 @@ export class LogWriter {
     await this.synced().catch(() => undefined);
     if (this.failure !== null) return;
     await this.ahead?.ready;
-    const mark = this.bareFrame(LogFrameKind.close);
+    const mark = this.#bareFrame(LogFrameKind.close);
     const segment = this.writtenSegment;
-    assert(segment === this.table.last, 'all batches are written');
+    assert(segment === this.#table.last, 'all batches are written');
     // Skip the mark if it would use the space reserved for the seal.
     if (segment.tail + mark.length > segment.sizeBytes - emptyFrameBytes) return;
     await segment.openFile().writeThrough([mark], segment.tail);
@@ -172,45 +172,45 @@ export class LogWriter {
 
   /** When the oldest batch that is not yet durable was started, or null if all are durable. */
   get pendingSinceMs(): number | null {
-    return this.writing?.sinceMs ?? this.queue[0]?.sinceMs ?? null;
+    return this.#writing?.sinceMs ?? this.#queue[0]?.sinceMs ?? null;
   }
 
-  private begin(bytes: number): LogBatch {
+  #begin(bytes: number): LogBatch {
     const needed = bytes + frameOverheadBytes;
-    const segment = this.segmentFor(needed);
-    const { buffer } = this;
+    const segment = this.#segmentFor(needed);
+    const buffer = this.#buffer;
     buffer.beginFrame(segment.base + segment.tail, needed);
     const batch: LogBatch = {
       segment,
       offset: segment.tail,
-      sequence: this.nextSequence++,
-      sinceMs: this.parts.runtime.nowMs(),
+      sequence: this.#nextSequence++,
+      sinceMs: this.#parts.runtime.nowMs(),
       start: buffer.pos,
       table: [],
       frame: emptyBuffer,
     };
     buffer.pos += frameHeaderBytes;
-    this.open = batch;
-    this.queue.push(batch);
+    this.#open = batch;
+    this.#queue.push(batch);
     return batch;
   }
 
-  private segmentFor(bytes: number): Segment {
-    let segment = this.table.last;
+  #segmentFor(bytes: number): Segment {
+    let segment = this.#table.last;
     while (segment.roomBytes < bytes) {
-      segment = this.ahead ?? this.parts.files.plan(segment, bytes);
+      segment = this.ahead ?? this.#parts.files.plan(segment, bytes);
       this.ahead = null;
-      this.table.push(segment);
+      this.#table.push(segment);
     }
     return segment;
   }
 
   /** Completes the batch's frame by writing its table, checksums, header and footer. */
-  private finish(batch: LogBatch): void {
-    assert(batch === this.open, 'the open batch is the one to finish');
-    this.open = null;
+  #finish(batch: LogBatch): void {
+    assert(batch === this.#open, 'the open batch is the one to finish');
+    this.#open = null;
     const { segment, sequence, start, table } = batch;
-    const { buffer: b, pos } = this.buffer;
+    const { buffer: b, pos } = this.#buffer;
     let tableBytes = 0;
     for (const id of table) tableBytes += varintSize(id);
     const recordsBytes = pos - start - frameHeaderBytes;
@@ -221,66 +221,66 @@ export class LogWriter {
     let at = tableAt;
     for (const id of table) at = putVarint(frame, at, id);
     const recordsCrc = crc32(frame.subarray(frameHeaderBytes, pos - start), segment.seed);
-    const firstSegment = this.table.first.sequence;
+    const firstSegment = this.#table.first.sequence;
     const header = { sequence, firstSegment, kind: LogFrameKind.batch, recordsBytes, tableBytes, recordsCrc };
     encodeFrame(frame, header, segment.seed);
     batch.frame = frame;
-    this.buffer.pos = start + totalBytes;
+    this.#buffer.pos = start + totalBytes;
     segment.tail = batch.offset + totalBytes;
-    assert(segment.roomBytes >= 0 && this.buffer.roomBytes >= 0, 'space remains for the seal record');
+    assert(segment.roomBytes >= 0 && this.#buffer.roomBytes >= 0, 'space remains for the seal record');
   }
 
-  private writeNext(): void {
-    const batch = this.queue.shift();
+  #writeNext(): void {
+    const batch = this.#queue.shift();
     if (batch === undefined) return;
-    if (batch === this.open) this.finish(batch);
-    this.writing = batch;
-    if (batch.segment === this.writtenSegment) this.write(batch);
-    else this.roll(batch).catch(this.fail);
+    if (batch === this.#open) this.#finish(batch);
+    this.#writing = batch;
+    if (batch.segment === this.writtenSegment) this.#write(batch);
+    else this.#roll(batch).catch(this.fail);
   }
 
-  private write({ segment, frame, offset }: LogBatch): void {
-    this.startedMs = this.parts.runtime.nowMs();
-    segment.openFile().writeThrough([frame], offset).then(this.wrote).catch(this.fail);
+  #write({ segment, frame, offset }: LogBatch): void {
+    this.#startedMs = this.#parts.runtime.nowMs();
+    segment.openFile().writeThrough([frame], offset).then(this.#wrote).catch(this.fail);
   }
 
-  private readonly wrote = (): void => {
+  readonly #wrote = (): void => {
     if (this.failure !== null) return;
-    const { segment, offset, frame, sequence } = must(this.writing, 'the batch that was written');
-    const endMs = this.parts.runtime.nowMs();
-    this.syncTimes.add(endMs - this.startedMs);
-    this.syncSeconds.add((endMs - this.startedMs) / 1_000);
+    const { segment, offset, frame, sequence } = must(this.#writing, 'the batch that was written');
+    const endMs = this.#parts.runtime.nowMs();
+    this.syncTimes.add(endMs - this.#startedMs);
+    this.syncSeconds.add((endMs - this.#startedMs) / 1_000);
     this.batchBytes.add(frame.length);
-    this.buffer.trim(segment.base + offset + frame.length);
-    this.writing = null;
-    this.writeNext();
-    while ((this.waiters[0]?.sequence ?? Infinity) <= sequence) this.waiters.shift()?.resolve();
-    this.parts.onSynced(sequence);
+    this.#buffer.trim(segment.base + offset + frame.length);
+    this.#writing = null;
+    this.#writeNext();
+    while ((this.#waiters[0]?.sequence ?? Infinity) <= sequence) this.#waiters.shift()?.resolve();
+    this.#parts.onSynced(sequence);
   };
 
   /**
    * Rolls over to the batch's segment and writes the batch. Each new segment must be durable before the
    * previous one is sealed.
    */
-  private async roll(batch: LogBatch): Promise<void> {
+  async #roll(batch: LogBatch): Promise<void> {
     while (this.writtenSegment !== batch.segment) {
       // Looked up each time, since the collector may remove segments from the front meanwhile.
-      const list = this.table.list;
+      const list = this.#table.list;
       const next = must(list[list.indexOf(this.writtenSegment) + 1], 'segment after the current one');
       await next.ready;
-      const seal = this.bareFrame(LogFrameKind.seal, batch.sequence);
+      const seal = this.#bareFrame(LogFrameKind.seal, batch.sequence);
       await this.writtenSegment.openFile().writeThrough([seal], this.writtenSegment.tail);
       this.writtenSegment = next;
     }
-    if (this.ahead === null && this.writtenSegment === this.table.last)
-      this.ahead = this.parts.files.plan(this.writtenSegment, 0);
-    this.write(batch);
+    if (this.ahead === null && this.writtenSegment === this.#table.last)
+      this.ahead = this.#parts.files.plan(this.writtenSegment, 0);
+    this.#write(batch);
   }
 
-  private bareFrame(kind: LogFrameKind, sequence = this.nextSequence): Buffer {
+  #bareFrame(kind: LogFrameKind, sequence = this.#nextSequence): Buffer {
     const b = Buffer.alloc(emptyFrameBytes);
     const seed = this.writtenSegment.seed;
-    const firstSegment = this.table.first.sequence;
+    const firstSegment = this.#table.first.sequence;
     encodeFrame(b, { sequence, firstSegment, kind, recordsBytes: 0, tableBytes: 0, recordsCrc: seed }, seed);
     return b;
   }
@@ -289,10 +289,10 @@ export class LogWriter {
   readonly fail = (cause: unknown): void => {
     if (this.failure !== null) return;
     this.failure = new RaftLogError('failed', 'the Raft log failed to write or sync; the process must exit', { cause });
-    this.queue.length = 0;
-    this.open = null;
-    for (const waiter of this.waiters.splice(0)) waiter.reject(this.failure);
-    this.parts.onFailure(toError(cause));
+    this.#queue.length = 0;
+    this.#open = null;
+    for (const waiter of this.#waiters.splice(0)) waiter.reject(this.failure);
+    this.#parts.onFailure(toError(cause));
   };
 }
 

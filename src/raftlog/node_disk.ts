@@ -67,41 +67,41 @@ export class NodeDisk implements Disk {
 }
 
 class NodeFile implements DiskFile {
-  private readonly fd: number;
+  readonly #fd: number;
   /** A second descriptor, opened with O_DSYNC. Undefined until first use, and null if unavailable. */
-  private syncedFd: number | null | undefined;
-  private closed = false;
+  #syncedFd: number | null | undefined;
+  #closed = false;
 
   constructor(fd: number, isWritable: boolean) {
-    this.fd = fd;
-    this.syncedFd = isWritable ? undefined : null;
+    this.#fd = fd;
+    this.#syncedFd = isWritable ? undefined : null;
   }
 
   async size(): Promise<number> {
-    return (await statFd(this.descriptor())).size;
+    return (await statFd(this.#descriptor())).size;
   }
 
   write(buffers: readonly Buffer[], position: number): Promise<void> {
-    return this.writeAll(this.fd, buffers, position);
+    return this.#writeAll(this.#fd, buffers, position);
   }
 
   /** With O_DSYNC, the write and the sync take one round trip to the thread pool instead of two. */
   writeThrough(buffers: readonly Buffer[], position: number): Promise<void> {
-    if (this.syncedFd === undefined && !this.closed) this.syncedFd = openSynced(this.fd);
-    if (typeof this.syncedFd === 'number') return this.writeAll(this.syncedFd, buffers, position);
+    if (this.#syncedFd === undefined && !this.#closed) this.#syncedFd = openSynced(this.#fd);
+    if (typeof this.#syncedFd === 'number') return this.#writeAll(this.#syncedFd, buffers, position);
     return this.write(buffers, position).then(() => this.datasync());
   }
 
-  private writeAll(fd: number, buffers: readonly Buffer[], position: number): Promise<void> {
+  #writeAll(fd: number, buffers: readonly Buffer[], position: number): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.checkOpen();
+      this.#checkOpen();
       const done = (error: Error | null, written: number): void => {
         // The kernel may perform a short write.
         const rest = error === null ? skipBytes(buffers, written) : [];
         if (error !== null) reject(error);
         else if (rest.length === 0) resolve();
         else if (written === 0) reject(new Error('the write call wrote 0 bytes'));
-        else this.writeAll(fd, rest, position + written).then(resolve, reject);
+        else this.#writeAll(fd, rest, position + written).then(resolve, reject);
       };
       const only = buffers[0];
       if (only === undefined) resolve();
@@ -114,7 +114,7 @@ class NodeFile implements DiskFile {
     const buffer = into?.subarray(0, length) ?? Buffer.allocUnsafeSlow(length);
     let filled = 0;
     while (filled < length) {
-      const { bytesRead } = await readFd(this.descriptor(), buffer, filled, length - filled, position + filled);
+      const { bytesRead } = await readFd(this.#descriptor(), buffer, filled, length - filled, position + filled);
       if (bytesRead === 0) break;
       filled += bytesRead;
     }
@@ -122,24 +122,24 @@ class NodeFile implements DiskFile {
   }
 
   async datasync(): Promise<void> {
-    await datasyncFd(this.descriptor());
+    await datasyncFd(this.#descriptor());
   }
 
   async close(): Promise<void> {
-    this.checkOpen();
-    this.closed = true;
-    if (typeof this.syncedFd === 'number') await closeFd(this.syncedFd);
-    await closeFd(this.fd);
+    this.#checkOpen();
+    this.#closed = true;
+    if (typeof this.#syncedFd === 'number') await closeFd(this.#syncedFd);
+    await closeFd(this.#fd);
   }
 
   /** Descriptor numbers are reused, so a call after close() could access a different file. */
-  private checkOpen(): void {
-    assert(!this.closed, 'a file is closed once, and not used after that');
+  #checkOpen(): void {
+    assert(!this.#closed, 'a file is closed once, and not used after that');
   }
 
-  private descriptor(): number {
-    this.checkOpen();
-    return this.fd;
+  #descriptor(): number {
+    this.#checkOpen();
+    return this.#fd;
   }
 }
 

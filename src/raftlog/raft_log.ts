@@ -100,70 +100,70 @@ function recordBytesMax(entries: readonly Entry[]): number {
 
 /** The Raft log that all groups of a store share. See index.ts for an overview. */
 export class RaftLog {
-  private readonly groups: Map<number, SegmentedGroup>;
-  private readonly marked = new Set<number>();
+  readonly #groups: Map<number, SegmentedGroup>;
+  readonly #marked = new Set<number>();
   /**
    * The groups that lost entries or hard state to corruption. They have no entries and must not vote or lead
    * until a `reset` or `drop` record clears the mark. The mark survives restarts.
    */
-  readonly damaged: ReadonlySet<number> = this.marked;
-  private readonly host: EntryAccess;
-  private readonly files: SegmentFiles;
-  private readonly writer: LogWriter;
-  private readonly collector: Collector;
+  readonly damaged: ReadonlySet<number> = this.#marked;
+  readonly #host: EntryAccess;
+  readonly #files: SegmentFiles;
+  readonly #writer: LogWriter;
+  readonly #collector: Collector;
   /** The limit on the size of all files, and the part of it that new entries may use. */
-  private readonly hardMaxBytes: number;
-  private readonly entriesMaxBytes: number;
-  private entriesWritten = 0;
-  private closing: Promise<void> | null = null;
-  private watcher: LogWatcher | null = null;
+  readonly #hardMaxBytes: number;
+  readonly #entriesMaxBytes: number;
+  #entriesWritten = 0;
+  #closing: Promise<void> | null = null;
+  #watcher: LogWatcher | null = null;
 
   constructor(options: RaftLogOptions, recovered: Recovered, host: EntryAccess) {
-    this.host = host;
+    this.#host = host;
     const { groups, files } = recovered;
-    this.groups = groups;
-    this.files = files;
-    this.hardMaxBytes = options.logBytesHardMax ?? logBytesHardMaxDefault;
-    this.entriesMaxBytes = this.hardMaxBytes - reserveSegments * (options.segmentBytes ?? segmentBytesDefault);
-    this.writer = new LogWriter(host, recovered.nextSequence, {
+    this.#groups = groups;
+    this.#files = files;
+    this.#hardMaxBytes = options.logBytesHardMax ?? logBytesHardMaxDefault;
+    this.#entriesMaxBytes = this.#hardMaxBytes - reserveSegments * (options.segmentBytes ?? segmentBytesDefault);
+    this.#writer = new LogWriter(host, recovered.nextSequence, {
       files,
       runtime: options.runtime,
       onSynced: (sequence) => {
-        this.collector.maybeStart();
-        this.watcher?.synced(sequence);
+        this.#collector.maybeStart();
+        this.#watcher?.synced(sequence);
       },
       onFailure: (error) => {
         options.logger.fatal({ err: error }, 'raft log failed; no further writes are acknowledged');
         options.onFatal(error);
-        this.watcher?.failed(error);
+        this.#watcher?.failed(error);
       },
     });
     host.onDamagedEntry = (group, index) => {
-      if (this.refusal() !== null || this.groups.get(group.groupId) !== group) return;
+      if (this.#refusal() !== null || this.#groups.get(group.groupId) !== group) return;
       options.logger.error({ group: group.groupId, index }, 'raft log entry failed its checksum');
-      this.markDamaged(group);
-      this.watcher?.damaged(group.groupId);
-      this.writer.kick();
+      this.#markDamaged(group);
+      this.#watcher?.damaged(group.groupId);
+      this.#writer.kick();
     };
-    this.collector = new Collector({
+    this.#collector = new Collector({
       ...options,
       groups,
       table: host.table,
       files,
-      writer: this.writer,
+      writer: this.#writer,
       logBytesMax: options.logBytesMax ?? logBytesMaxDefault,
-      rewrite: (group, entries) => this.rewrite(group, entries),
+      rewrite: (group, entries) => this.#rewrite(group, entries),
       onDamagedEntry: host.onDamagedEntry,
     });
-    host.failure = () => this.refusal();
+    host.failure = () => this.#refusal();
   }
 
   /** Completes recovery by persisting the damage marks and recycling obsolete segments. */
   async settle(recovered: Recovered): Promise<void> {
-    for (const group of this.groups.values()) if (group.damaged) this.markDamaged(group);
-    if (this.damaged.size > 0) await this.writer.flush();
-    for (const segment of recovered.obsolete) await this.files.recycle(segment);
-    this.collector.maybeStart();
+    for (const group of this.#groups.values()) if (group.damaged) this.#markDamaged(group);
+    if (this.damaged.size > 0) await this.#writer.flush();
+    for (const segment of recovered.obsolete) await this.#files.recycle(segment);
+    this.#collector.maybeStart();
   }
 
   /**
@@ -173,7 +173,7 @@ export class RaftLog {
    * @throws RaftLogError failed, closed
    */
   take(records: readonly LogRecord[]): boolean {
-    const refusal = this.refusal();
+    const refusal = this.#refusal();
     if (refusal !== null) throw refusal;
     let bytes = 0;
     let hasEntries = false;
@@ -183,9 +183,9 @@ export class RaftLog {
       if (entries.length > 0) hasEntries = true;
     }
     assert(bytes <= writeBytesMax, 'records that are written together fit a batch');
-    if (hasEntries && !this.hasRoom(bytes)) return false;
-    const batch = this.writer.reserve(bytes);
-    for (const record of records) this.put(record, batch);
+    if (hasEntries && !this.#hasRoom(bytes)) return false;
+    const batch = this.#writer.reserve(bytes);
+    for (const record of records) this.#put(record, batch);
     return true;
   }
 
@@ -194,7 +194,7 @@ export class RaftLog {
    * commit). Returns the number of the write that will make all of them durable.
    */
   flush(): number {
-    return this.writer.kick();
+    return this.#writer.kick();
   }
 
   /**
@@ -204,59 +204,59 @@ export class RaftLog {
    */
   async write(records: readonly LogRecord[]): Promise<void> {
     if (!this.take(records)) {
-      const { sizeBytes, liveBytes } = this.host.table;
+      const { sizeBytes, liveBytes } = this.#host.table;
       throw new RaftLogError(
         'full',
-        `the Raft log holds ${sizeBytes} bytes (${liveBytes} needed) of at most ${this.hardMaxBytes}: compact or drop groups`,
+        `the Raft log holds ${sizeBytes} bytes (${liveBytes} needed) of at most ${this.#hardMaxBytes}: compact or drop groups`,
       );
     }
-    return this.writer.synced();
+    return this.#writer.synced();
   }
 
   /** Registers the log's only watcher. */
   watch(watcher: LogWatcher): void {
-    assert(this.watcher === null, 'one owner watches the log');
-    this.watcher = watcher;
+    assert(this.#watcher === null, 'one owner watches the log');
+    this.#watcher = watcher;
   }
 
   /**
    * True if proposals and replicated entries should be rejected. It is cheap enough to check for each one.
    */
   get nearlyFull(): boolean {
-    return this.host.table.sizeBytes > this.entriesMaxBytes * nearlyFullShare;
+    return this.#host.table.sizeBytes > this.#entriesMaxBytes * nearlyFullShare;
   }
 
   /** Returns a group's log, or undefined if the group does not exist. */
   group(groupId: number): GroupLog | undefined {
-    return this.groups.get(groupId);
+    return this.#groups.get(groupId);
   }
 
   groupIds(): IterableIterator<number> {
-    return this.groups.keys();
+    return this.#groups.keys();
   }
 
   /** When the oldest unsynced write started waiting (Runtime.nowMs), or null. It is cheap to read. */
   get pendingSinceMs(): number | null {
-    return this.writer.pendingSinceMs;
+    return this.#writer.pendingSinceMs;
   }
 
   stats() {
-    const { writer } = this;
-    const { table, buffer, loaded } = this.host;
+    const writer = this.#writer;
+    const { table, buffer, loaded } = this.#host;
     return {
-      groups: this.groups.size,
+      groups: this.#groups.size,
       segments: table.list.length,
-      diskBytes: table.sizeBytes + (writer.ahead?.sizeBytes ?? 0) + this.files.bytesBesides,
+      diskBytes: table.sizeBytes + (writer.ahead?.sizeBytes ?? 0) + this.#files.bytesBesides,
       /** The upper limit of diskBytes. */
-      diskBytesMax: this.hardMaxBytes,
+      diskBytesMax: this.#hardMaxBytes,
       /** True if the log is filling up. The owner should reject proposals and force compaction. */
-      underPressure: table.sizeBytes > this.entriesMaxBytes * pressureShare,
+      underPressure: table.sizeBytes > this.#entriesMaxBytes * pressureShare,
       /** Bytes of the entries that groups keep. Only compaction shrinks the log below this. */
       liveBytes: table.liveBytes,
       cacheBytes: buffer.bytes + loaded.bytes,
       /** The number of batches written and synced since the log was opened. */
       syncs: writer.batchBytes.cumulative.at(-1) ?? 0,
-      entries: this.entriesWritten,
+      entries: this.#entriesWritten,
       bytesWritten: writer.batchBytes.sum,
       /** Histograms of sync durations and batch sizes since the log was opened. */
       syncSeconds: writer.syncSeconds,
@@ -269,60 +269,60 @@ export class RaftLog {
 
   /** Deletes the spare segment files. */
   trim(): Promise<void> {
-    return this.files.dropSpares();
+    return this.#files.dropSpares();
   }
 
   close(): Promise<void> {
-    return (this.closing ??= this.shutDown());
+    return (this.#closing ??= this.#shutDown());
   }
 
-  private refusal(): Error | null {
-    if (this.writer.failure !== null) return this.writer.failure;
-    return this.closing === null ? null : new RaftLogError('closed', 'the Raft log is closed');
+  #refusal(): Error | null {
+    if (this.#writer.failure !== null) return this.#writer.failure;
+    return this.#closing === null ? null : new RaftLogError('closed', 'the Raft log is closed');
   }
 
   /** Returns true if a write of this size fits without using the reserve. */
-  private hasRoom(bytes: number): boolean {
-    if (this.writer.fits(bytes)) return true;
-    const taken = this.host.table.sizeBytes + this.files.recyclingBytes;
-    return taken + this.files.sizeFor(bytes + frameOverheadBytes) <= this.entriesMaxBytes;
+  #hasRoom(bytes: number): boolean {
+    if (this.#writer.fits(bytes)) return true;
+    const taken = this.#host.table.sizeBytes + this.#files.recyclingBytes;
+    return taken + this.#files.sizeFor(bytes + frameOverheadBytes) <= this.#entriesMaxBytes;
   }
 
-  private put(record: LogRecord, batch: LogBatch): void {
+  #put(record: LogRecord, batch: LogBatch): void {
     switch (record.kind) {
       case 'append': {
-        const group = must(this.groups.get(record.groupId), 'group of an append');
+        const group = must(this.#groups.get(record.groupId), 'group of an append');
         if (record.hardState !== null) group.hardState = record.hardState;
-        this.append(group, record.entries, batch);
+        this.#append(group, record.entries, batch);
         return;
       }
       case 'compact': {
-        const group = must(this.groups.get(record.groupId), 'group of a compaction');
+        const group = must(this.#groups.get(record.groupId), 'group of a compaction');
         if (record.index <= group.baseIndex) return;
         assert(group.term(record.index) === record.term, 'compaction ends at an entry of the log');
         group.compact(record.index, record.term);
-        this.append(group, [], batch);
+        this.#append(group, [], batch);
         return;
       }
       case 'reset': {
-        const group = this.groups.get(record.groupId) ?? new SegmentedGroup(record.groupId, this.host);
-        this.groups.set(record.groupId, group);
+        const group = this.#groups.get(record.groupId) ?? new SegmentedGroup(record.groupId, this.#host);
+        this.#groups.set(record.groupId, group);
         if (record.hardState !== null) group.hardState = record.hardState;
         group.reset(record.index, record.term);
         group.damaged = false;
-        this.marked.delete(record.groupId);
-        this.append(group, [], batch);
+        this.#marked.delete(record.groupId);
+        this.#append(group, [], batch);
         return;
       }
       case 'drop': {
-        const group = this.groups.get(record.groupId);
+        const group = this.#groups.get(record.groupId);
         if (group === undefined) return;
         group.reset(0, 0);
         group.moveAnchor(0);
-        this.groups.delete(record.groupId);
-        this.marked.delete(record.groupId);
+        this.#groups.delete(record.groupId);
+        this.#marked.delete(record.groupId);
         batch.table.push(record.groupId);
-        putDroppedRecord(this.host.buffer, record.groupId);
+        putDroppedRecord(this.#host.buffer, record.groupId);
         return;
       }
       default:
@@ -330,7 +330,7 @@ export class RaftLog {
     }
   }
 
-  private append(group: SegmentedGroup, entries: readonly Entry[], batch: LogBatch): void {
+  #append(group: SegmentedGroup, entries: readonly Entry[], batch: LogBatch): void {
     const first = entries[0]?.index ?? 0;
     const count = entries.length;
     if (count > 0) {
@@ -338,48 +338,48 @@ export class RaftLog {
       if (first <= group.lastIndex()) group.truncate(first - 1);
     }
     // The header is written first, but its last index already includes the entries that follow.
-    const address = this.beginRecord(group, batch, first, count, group.lastIndex() + count);
+    const address = this.#beginRecord(group, batch, first, count, group.lastIndex() + count);
     for (let i = 0; i < count; i++) {
       const entry = must(entries[i], 'entry');
       assert(entry.index === first + i, 'appended entries are consecutive');
-      group.push(putEntry(this.host.buffer, group.groupId, entry), entry.data.length, entry.term);
+      group.push(putEntry(this.#host.buffer, group.groupId, entry), entry.data.length, entry.term);
     }
-    this.entriesWritten += count;
+    this.#entriesWritten += count;
     group.moveAnchor(address);
   }
 
   /** Relocates existing entries of the group to the end of the log, for garbage collection. */
-  private rewrite(group: SegmentedGroup, entries: readonly Entry[]): void {
-    const batch = this.writer.reserve(recordBytesMax(entries));
-    const address = this.beginRecord(group, batch, entries[0]?.index ?? 0, entries.length, group.lastIndex());
+  #rewrite(group: SegmentedGroup, entries: readonly Entry[]): void {
+    const batch = this.#writer.reserve(recordBytesMax(entries));
+    const address = this.#beginRecord(group, batch, entries[0]?.index ?? 0, entries.length, group.lastIndex());
     for (const entry of entries) {
-      group.place(entry.index, putEntry(this.host.buffer, group.groupId, entry), entry.data.length, entry.term);
+      group.place(entry.index, putEntry(this.#host.buffer, group.groupId, entry), entry.data.length, entry.term);
     }
     group.moveAnchor(address);
   }
 
-  private beginRecord(group: SegmentedGroup, batch: LogBatch, first: number, count: number, lastIndex: number): number {
+  #beginRecord(group: SegmentedGroup, batch: LogBatch, first: number, count: number, lastIndex: number): number {
     if (group.tabledSequence !== batch.sequence) {
       group.tabledSequence = batch.sequence;
       batch.table.push(group.groupId);
     }
-    return putRecordHeader(this.host.buffer, group, lastIndex, first, count);
+    return putRecordHeader(this.#host.buffer, group, lastIndex, first, count);
   }
 
   /** Marks the group as damaged and discards its entries. Only a reset or drop clears the mark. */
-  private markDamaged(group: SegmentedGroup): void {
+  #markDamaged(group: SegmentedGroup): void {
     group.damaged = true;
-    this.marked.add(group.groupId);
+    this.#marked.add(group.groupId);
     group.reset(group.baseIndex, group.baseTerm);
-    this.rewrite(group, []);
+    this.#rewrite(group, []);
   }
 
-  private async shutDown(): Promise<void> {
-    await this.collector.stop();
-    await this.writer.close();
+  async #shutDown(): Promise<void> {
+    await this.#collector.stop();
+    await this.#writer.close();
     // After a failure, skip the file operations. The next recovery determines what the files contain.
-    if (this.writer.failure === null) await this.files.close();
-    await this.writer.ahead?.file?.close();
-    for (const segment of this.host.table.list) await segment.file?.close();
+    if (this.#writer.failure === null) await this.#files.close();
+    await this.#writer.ahead?.file?.close();
+    for (const segment of this.#host.table.list) await segment.file?.close();
   }
 }

@@ -205,10 +205,10 @@ class RecordReader {
         return (first & 127) | (second << 7);
       }
     }
-    return this.longVarint();
+    return this.#longVarint();
   }
 
-  private longVarint(): number {
+  #longVarint(): number {
     let value = 0;
     let scale = 1;
     for (let i = 0; i < varintBytesMax; i++) {

@@ -72,17 +72,17 @@ interface LoadedRange {
  * newest. A cached entry is valid only while its address matches the group's index.
  */
 export class LoadedEntries {
-  private readonly bytesMax: number;
-  private readonly ranges: LoadedRange[] = [];
-  private readonly byGroup = new Map<number, LoadedRange[]>();
+  readonly #bytesMax: number;
+  readonly #ranges: LoadedRange[] = [];
+  readonly #byGroup = new Map<number, LoadedRange[]>();
   bytes = 0;
 
   constructor(bytesMax: number) {
-    this.bytesMax = bytesMax;
+    this.#bytesMax = bytesMax;
   }
 
   find(groupId: number, index: number, address: number): Entry | null {
-    const ranges = this.byGroup.get(groupId);
+    const ranges = this.#byGroup.get(groupId);
     if (ranges === undefined) return null;
     for (const range of ranges) {
       const at = index - range.first;
@@ -97,19 +97,19 @@ export class LoadedEntries {
     let bytes = 0;
     for (const entry of entries) bytes += entry.data.length;
     const range: LoadedRange = { groupId, first, addresses, entries, bytes };
-    this.ranges.push(range);
-    const ofGroup = this.byGroup.get(groupId);
-    if (ofGroup === undefined) this.byGroup.set(groupId, [range]);
+    this.#ranges.push(range);
+    const ofGroup = this.#byGroup.get(groupId);
+    if (ofGroup === undefined) this.#byGroup.set(groupId, [range]);
     else ofGroup.unshift(range);
     this.bytes += bytes;
-    while (this.bytes > this.bytesMax && this.ranges.length > 1) this.forgetOldest();
+    while (this.bytes > this.#bytesMax && this.#ranges.length > 1) this.#forgetOldest();
   }
 
-  private forgetOldest(): void {
-    const range = must(this.ranges.shift(), 'oldest range');
+  #forgetOldest(): void {
+    const range = must(this.#ranges.shift(), 'oldest range');
     this.bytes -= range.bytes;
-    const ofGroup = must(this.byGroup.get(range.groupId), 'ranges of a group');
-    if (ofGroup.length === 1) this.byGroup.delete(range.groupId);
+    const ofGroup = must(this.#byGroup.get(range.groupId), 'ranges of a group');
+    if (ofGroup.length === 1) this.#byGroup.delete(range.groupId);
     else ofGroup.splice(ofGroup.indexOf(range), 1);
   }
 }
@@ -152,20 +152,20 @@ export class SegmentedGroup {
   /** The sequence number of the last batch whose table has this group. */
   tabledSequence = 0;
   /** The hard state during recovery. Each record overwrites the same object. */
-  private restored: { term: number; vote: number; commit: number } | null = null;
-  private readonly host: EntryAccess;
-  private readonly slots: SlotPool;
+  #restored: { term: number; vote: number; commit: number } | null = null;
+  readonly #host: EntryAccess;
+  readonly #slots: SlotPool;
   /** The blocks of slots that hold the entries' addresses, in index order. */
-  private blocks: number[] = [];
+  #blocks: number[] = [];
   /** The number of slots at the start of the first block whose entries were compacted. */
-  private head = 0;
-  private count = 0;
-  private dataBytes = 0;
+  #head = 0;
+  #count = 0;
+  #dataBytes = 0;
 
   constructor(groupId: number, host: EntryAccess) {
     this.groupId = groupId;
-    this.host = host;
-    this.slots = host.slots;
+    this.#host = host;
+    this.#slots = host.slots;
   }
 
   /** Returns the index of the first retained entry. The term at firstIndex - 1 is also available. */
@@ -174,17 +174,17 @@ export class SegmentedGroup {
   }
 
   lastIndex(): number {
-    return this.baseIndex + this.count;
+    return this.baseIndex + this.#count;
   }
 
   bytes(): number {
-    return this.dataBytes;
+    return this.#dataBytes;
   }
 
   term(index: number): number | 'compacted' | 'unavailable' {
     if (index === this.baseIndex) return this.baseTerm;
     if (index < this.baseIndex) return 'compacted';
-    return index > this.lastIndex() ? 'unavailable' : this.slots.term(this.slotOf(index));
+    return index > this.lastIndex() ? 'unavailable' : this.#slots.term(this.#slotOf(index));
   }
 
   /** Returns entries from memory, or `pending` if the first one is only on disk and needs load(). */
@@ -194,10 +194,10 @@ export class SegmentedGroup {
     const out: Entry[] = [];
     let bytes = 0;
     for (let index = lo; index < hi; index++) {
-      const slot = this.slotOf(index);
-      bytes += this.slots.length(slot);
+      const slot = this.#slotOf(index);
+      bytes += this.#slots.length(slot);
       if (bytes > maxBytes && out.length > 0) break;
-      const entry = this.host.cachedEntry(this, index, this.slots.address(slot));
+      const entry = this.#host.cachedEntry(this, index, this.#slots.address(slot));
       if (entry === null) return out.length > 0 ? out : 'pending';
       out.push(entry);
     }
@@ -206,7 +206,7 @@ export class SegmentedGroup {
 
   /** Loads entries [lo, hi) into memory, as many as fit into maxBytes, but at least one. */
   async load(lo: number, hi: number, maxBytes: number): Promise<void> {
-    const failure = this.host.failure();
+    const failure = this.#host.failure();
     if (failure !== null) throw failure;
     const wanted: WantedEntry[] = [];
     let bytes = 0;
@@ -217,52 +217,52 @@ export class SegmentedGroup {
       bytes += length;
       if (wanted.length > 0 && bytes > Math.min(maxBytes, loadedBytesMax)) break;
       if (wanted.length >= loadEntriesMax) break;
-      if (this.host.cachedEntry(this, index, address) === null) wanted.push({ group: this, index, address, length });
+      if (this.#host.cachedEntry(this, index, address) === null) wanted.push({ group: this, index, address, length });
       else if (wanted.length > 0) break;
     }
-    for (const run of planReads(wanted, this.host.table)) await this.loadRun(run);
+    for (const run of planReads(wanted, this.#host.table)) await this.#loadRun(run);
   }
 
   /** Returns the entry's address, or undefined if the log has no such entry. */
   addressOf(index: number): number | undefined {
     if (index <= this.baseIndex || index > this.lastIndex()) return undefined;
-    return this.slots.address(this.slotOf(index));
+    return this.#slots.address(this.#slotOf(index));
   }
 
   dataLengthOf(index: number): number {
-    return this.slots.length(this.slotOf(index));
+    return this.#slots.length(this.#slotOf(index));
   }
 
   /** Adds the entry after the last one. */
   push(address: number, length: number, term: number): void {
-    this.slots.set(this.nextSlot(), address, length, term);
-    this.dataBytes += length;
-    this.host.table.addLive(address, length + entryHeaderBytes);
+    this.#slots.set(this.#nextSlot(), address, length, term);
+    this.#dataBytes += length;
+    this.#host.table.addLive(address, length + entryHeaderBytes);
   }
 
   place(index: number, address: number, length: number, term: number): void {
     assert(index > this.baseIndex && index <= this.lastIndex(), 'entry is within the log');
-    const slot = this.slotOf(index);
-    this.release(slot);
-    this.slots.set(slot, address, length, term);
-    this.dataBytes += length;
-    this.host.table.addLive(address, length + entryHeaderBytes);
+    const slot = this.#slotOf(index);
+    this.#release(slot);
+    this.#slots.set(slot, address, length, term);
+    this.#dataBytes += length;
+    this.#host.table.addLive(address, length + entryHeaderBytes);
   }
 
   truncate(lastIndex: number): void {
     const kept = Math.max(0, lastIndex - this.baseIndex);
-    if (kept >= this.count) return;
-    for (let index = this.baseIndex + kept + 1; index <= this.lastIndex(); index++) this.release(this.slotOf(index));
-    this.count = kept;
-    if (kept === 0) this.head = 0;
-    const blocksKept = Math.ceil((this.head + kept) / blockSlots);
-    while (this.blocks.length > blocksKept) this.slots.give(must(this.blocks.pop(), 'last block'));
+    if (kept >= this.#count) return;
+    for (let index = this.baseIndex + kept + 1; index <= this.lastIndex(); index++) this.#release(this.#slotOf(index));
+    this.#count = kept;
+    if (kept === 0) this.#head = 0;
+    const blocksKept = Math.ceil((this.#head + kept) / blockSlots);
+    while (this.#blocks.length > blocksKept) this.#slots.give(must(this.#blocks.pop(), 'last block'));
   }
 
   /** Advances the base to `index`, which may be beyond the last entry. */
   compact(index: number, term: number): void {
     if (index >= this.lastIndex()) this.truncate(this.baseIndex);
-    else this.dropFront(index - this.baseIndex);
+    else this.#dropFront(index - this.baseIndex);
     this.baseIndex = index;
     this.baseTerm = term;
   }
@@ -276,11 +276,11 @@ export class SegmentedGroup {
 
   /** Restores the hard state during recovery. It has no readers yet, so the object can be reused. */
   restoreHardState(term: number, vote: number, commit: number): void {
-    this.restored ??= { term, vote, commit };
-    this.restored.term = term;
-    this.restored.vote = vote;
-    this.restored.commit = commit;
-    this.hardState = this.restored;
+    this.#restored ??= { term, vote, commit };
+    this.#restored.term = term;
+    this.#restored.vote = vote;
+    this.#restored.commit = commit;
+    this.hardState = this.#restored;
   }
 
   /** Restores the index range during recovery. Entries in it that were not replayed yet count as missing. */
@@ -290,90 +290,90 @@ export class SegmentedGroup {
     this.baseTerm = baseTerm;
     let more = lastIndex - this.lastIndex();
     if (more < 0) this.truncate(lastIndex);
-    for (; more > 0; more--) this.slots.set(this.nextSlot(), missing, 0, 0);
+    for (; more > 0; more--) this.#slots.set(this.#nextSlot(), missing, 0, 0);
   }
 
   /** Marks all entries as missing during recovery, because a later batch of this group was lost. */
   forgetEntries(): void {
     for (let index = this.baseIndex + 1; index <= this.lastIndex(); index++) {
-      const slot = this.slotOf(index);
-      this.release(slot);
-      this.slots.set(slot, missing, 0, 0);
+      const slot = this.#slotOf(index);
+      this.#release(slot);
+      this.#slots.set(slot, missing, 0, 0);
     }
   }
 
   hasMissing(): boolean {
     for (let index = this.baseIndex + 1; index <= this.lastIndex(); index++) {
-      if (this.slots.address(this.slotOf(index)) === missing) return true;
+      if (this.#slots.address(this.#slotOf(index)) === missing) return true;
     }
     return false;
   }
 
   moveAnchor(address: number): void {
-    this.host.table.moveAnchor(this.anchor, address);
+    this.#host.table.moveAnchor(this.anchor, address);
     this.anchor = address;
   }
 
   /** Calls `visit` for each entry whose address is in [start, end). */
   eachEntryIn(start: number, end: number, visit: (index: number, address: number) => void): void {
     for (let index = this.baseIndex + 1; index <= this.lastIndex(); index++) {
-      const address = this.slots.address(this.slotOf(index));
+      const address = this.#slots.address(this.#slotOf(index));
       if (address >= start && address < end) visit(index, address);
     }
   }
 
-  private async loadRun(run: readonly WantedEntry[]): Promise<void> {
+  async #loadRun(run: readonly WantedEntry[]): Promise<void> {
     // The group may have changed while the previous run was being read.
     const current = run.filter((w) => this.addressOf(w.index) === w.address);
     if (current.length === 0) return;
-    const found = await readRun(current, this.host.table);
+    const found = await readRun(current, this.#host.table);
     const entries: Entry[] = [];
     for (const { index, address, entry } of found) {
       if (entry === null && this.addressOf(index) === address) {
-        this.host.onDamagedEntry(this, index);
+        this.#host.onDamagedEntry(this, index);
         throw new RaftLogError('entryDamaged', `group ${this.groupId}: entry ${index} failed its checksum`);
       }
       if (entry === null) return;
       entries.push(entry);
     }
     const addresses = found.map((f) => f.address);
-    this.host.loaded.add(this.groupId, entries, addresses);
+    this.#host.loaded.add(this.groupId, entries, addresses);
   }
 
-  private slotOf(index: number): number {
-    const at = this.head + index - this.baseIndex - 1;
-    return must(this.blocks[Math.floor(at / blockSlots)], 'block') + (at % blockSlots);
+  #slotOf(index: number): number {
+    const at = this.#head + index - this.baseIndex - 1;
+    return must(this.#blocks[Math.floor(at / blockSlots)], 'block') + (at % blockSlots);
   }
 
-  private nextSlot(): number {
-    const at = (this.head + this.count++) % blockSlots;
-    if (at === 0) this.addBlock();
-    return must(this.blocks.at(-1), 'last block') + at;
+  #nextSlot(): number {
+    const at = (this.#head + this.#count++) % blockSlots;
+    if (at === 0) this.#addBlock();
+    return must(this.#blocks.at(-1), 'last block') + at;
   }
 
   /** Most groups have one block, and an array literal uses a sixth of the memory of one grown by push(). */
-  private addBlock(): void {
-    const block = this.slots.take();
-    if (this.blocks.length === 0) this.blocks = [block];
-    else this.blocks.push(block);
+  #addBlock(): void {
+    const block = this.#slots.take();
+    if (this.#blocks.length === 0) this.#blocks = [block];
+    else this.#blocks.push(block);
   }
 
   /** Removes the entry in this slot from the live byte counts. */
-  private release(slot: number): void {
-    const address = this.slots.address(slot);
+  #release(slot: number): void {
+    const address = this.#slots.address(slot);
     if (address === missing) return;
-    const length = this.slots.length(slot);
-    this.dataBytes -= length;
-    this.host.table.removeLive(address, length + entryHeaderBytes);
+    const length = this.#slots.length(slot);
+    this.#dataBytes -= length;
+    this.#host.table.removeLive(address, length + entryHeaderBytes);
   }
 
-  private dropFront(count: number): void {
-    for (let n = 1; n <= count; n++) this.release(this.slotOf(this.baseIndex + n));
-    this.head += count;
-    this.count -= count;
-    if (this.head < blockSlots) return;
-    for (const block of this.blocks.splice(0, Math.floor(this.head / blockSlots))) this.slots.give(block);
-    this.head %= blockSlots;
+  #dropFront(count: number): void {
+    for (let n = 1; n <= count; n++) this.#release(this.#slotOf(this.baseIndex + n));
+    this.#head += count;
+    this.#count -= count;
+    if (this.#head < blockSlots) return;
+    for (const block of this.#blocks.splice(0, Math.floor(this.#head / blockSlots))) this.#slots.give(block);
+    this.#head %= blockSlots;
   }
 }
 

@@ -25,23 +25,23 @@ export function dialGrpc(runtime: ChannelRuntime, tls: TlsDialler | null = null)
 
 /** A gRPC client built directly on node:http2. */
 class GrpcChannel implements RpcChannel {
-  private readonly address: string;
-  private readonly runtime: ChannelRuntime;
-  private readonly tls: TlsDialler | null;
-  private line: Line | null = null;
-  private closed = false;
+  readonly #address: string;
+  readonly #runtime: ChannelRuntime;
+  readonly #tls: TlsDialler | null;
+  #line: Line | null = null;
+  #closed = false;
 
   constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null) {
-    this.address = address;
-    this.runtime = runtime;
-    this.tls = tls;
+    this.#address = address;
+    this.#runtime = runtime;
+    this.#tls = tls;
   }
 
   connected(timeoutMs: number): Promise<string | null> {
-    const line = this.present();
+    const line = this.#present();
     return new Promise((resolve) => {
-      const timer = this.runtime.after(timeoutMs, () => {
-        resolve(`no connection to ${this.address} within ${Math.round(timeoutMs)} ms`);
+      const timer = this.#runtime.after(timeoutMs, () => {
+        resolve(`no connection to ${this.#address} within ${Math.round(timeoutMs)} ms`);
       });
       void line.ready.then((problem) => {
         timer.cancel();
@@ -56,7 +56,7 @@ class GrpcChannel implements RpcChannel {
       // Serialization can throw, so it happens before there is a stream to clean up.
       const bytes = method.requestSerialize(request);
       let reply: Reply | null = null;
-      const call = this.present().call(method, options.headers, {
+      const call = this.#present().call(method, options.headers, {
         message: (message) => (reply = message),
         over: ({ code, message }) => {
           timer.cancel();
@@ -65,8 +65,8 @@ class GrpcChannel implements RpcChannel {
           else resolve(reply);
         },
       });
-      const timer = this.runtime.after(timeoutMs, () => {
-        reject(new RpcError('deadline', `no answer from ${this.address} within ${Math.round(timeoutMs)} ms`));
+      const timer = this.#runtime.after(timeoutMs, () => {
+        reject(new RpcError('deadline', `no answer from ${this.#address} within ${Math.round(timeoutMs)} ms`));
         call.cancel();
       });
       call.end(bytes);
@@ -80,27 +80,23 @@ class GrpcChannel implements RpcChannel {
     headers?: Headers,
   ): RpcStream<never> {
     const bytes = method.requestSerialize(request);
-    const call = this.follow(method, handlers, headers);
+    const call = this.#follow(method, handlers, headers);
     call.end(bytes);
     return { write: () => true, cancel: () => call.cancel() };
   }
 
   duplex<Request, Reply>(method: RpcMethod<Request, Reply>, handlers: StreamHandlers<Reply>): RpcStream<Request> {
-    const call = this.follow(method, handlers, undefined);
+    const call = this.#follow(method, handlers, undefined);
     return { write: (request) => call.write(method.requestSerialize(request)), cancel: () => call.cancel() };
   }
 
   close(): void {
-    this.closed = true;
-    this.line?.close();
+    this.#closed = true;
+    this.#line?.close();
   }
 
-  private follow<Reply>(
-    method: RpcMethod<never, Reply>,
-    handlers: StreamHandlers<Reply>,
-    headers: Headers | undefined,
-  ): Call {
-    return this.present().call(method, headers, {
+  #follow<Reply>(method: RpcMethod<never, Reply>, handlers: StreamHandlers<Reply>, headers: Headers | undefined): Call {
+    return this.#present().call(method, headers, {
       message: (reply) => handlers.frame(reply),
       drained: () => handlers.drained?.(),
       over: ({ code, message }) => handlers.closed(code === 0 ? 'the other side ended the stream' : message),
@@ -108,12 +104,12 @@ class GrpcChannel implements RpcChannel {
   }
 
   /** Returns the current connection, replacing it first if it no longer accepts calls. */
-  private present(): Line {
-    if (this.line !== null && (this.closed || !this.line.isSpent)) return this.line;
-    this.line?.close();
-    this.line = new Line(this.address, this.runtime, this.tls);
-    if (this.closed) this.line.close();
-    return this.line;
+  #present(): Line {
+    if (this.#line !== null && (this.#closed || !this.#line.isSpent)) return this.#line;
+    this.#line?.close();
+    this.#line = new Line(this.#address, this.#runtime, this.#tls);
+    if (this.#closed) this.#line.close();
+    return this.#line;
   }
 }
 
@@ -144,58 +140,58 @@ interface Call {
 class Line {
   /** Resolves to null once the connection works, or to the reason why it failed. */
   readonly ready: Promise<string | null>;
-  private readonly address: string;
-  private readonly runtime: ChannelRuntime;
-  private readonly socket: Socket;
-  private readonly session: ClientHttp2Session;
-  private settleReady: (problem: string | null) => void = () => undefined;
-  private state: 'connecting' | 'open' | 'draining' | 'destroyed' = 'connecting';
-  private reason: string | null = null;
+  readonly #address: string;
+  readonly #runtime: ChannelRuntime;
+  readonly #socket: Socket;
+  readonly #session: ClientHttp2Session;
+  #settleReady: (problem: string | null) => void = () => undefined;
+  #state: 'connecting' | 'open' | 'draining' | 'destroyed' = 'connecting';
+  #reason: string | null = null;
   /** For each open call, the function that reports its end. */
-  private readonly calls = new Set<() => void>();
+  readonly #calls = new Set<() => void>();
   /** The only timer: the connect timeout, the next ping, the ping timeout or the grace period. */
-  private timer: TimerHandle | null = null;
+  #timer: TimerHandle | null = null;
   /** Whether the timer waits for the next ping of an idle connection. */
-  private isIdle = false;
+  #isIdle = false;
 
   constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null) {
-    this.address = address;
-    this.runtime = runtime;
-    this.ready = new Promise((resolve) => (this.settleReady = resolve));
+    this.#address = address;
+    this.#runtime = runtime;
+    this.ready = new Promise((resolve) => (this.#settleReady = resolve));
     const isAddress = URL.canParse(`http://${address}`);
-    if (!isAddress) this.reason = 'its address is not host:port';
+    if (!isAddress) this.#reason = 'its address is not host:port';
     // Nothing listens on port 0, so a malformed address (from a member list, for example) fails like a
     // refused connection.
     const url = new URL(isAddress ? `http://${address}` : 'http://127.0.0.1:0');
     const host = url.hostname.replace(/^\[|\]$/g, '');
     const port = Number(url.port === '' ? 80 : url.port);
-    this.socket = tls === null ? connect({ host, port, noDelay: true }) : tls.connect(host, port);
+    this.#socket = tls === null ? connect({ host, port, noDelay: true }) : tls.connect(host, port);
     // The session reports a failure only after the socket has closed, and not at all once it is destroyed.
-    this.socket.on('error', (error) => this.destroy(reasonOfError(error)));
-    this.socket.once('close', () => this.destroy('the connection was closed'));
-    this.session = connectHttp2(url, {
-      createConnection: () => this.socket,
+    this.#socket.on('error', (error) => this.#destroy(reasonOfError(error)));
+    this.#socket.once('close', () => this.#destroy('the connection was closed'));
+    this.#session = connectHttp2(url, {
+      createConnection: () => this.#socket,
       settings: { enablePush: false, initialWindowSize: receiveWindowBytes },
     });
-    this.schedule(connectAttemptMs, () => this.destroy(`${connectAttemptMs} ms without an answer`));
-    this.session.on('error', (error: Error) => this.destroy(reasonOfError(error)));
-    this.session.once('connect', () => {
+    this.#schedule(connectAttemptMs, () => this.#destroy(`${connectAttemptMs} ms without an answer`));
+    this.#session.on('error', (error: Error) => this.#destroy(reasonOfError(error)));
+    this.#session.once('connect', () => {
       // Node.js also emits this event on a destroyed session.
-      if (!this.session.destroyed) this.session.setLocalWindowSize(receiveWindowBytes);
+      if (!this.#session.destroyed) this.#session.setLocalWindowSize(receiveWindowBytes);
     });
-    this.session.once('remoteSettings', () => this.handleOpen());
-    this.session.once('goaway', () => this.drain('the server is shutting down the connection'));
-    this.session.once('close', () => this.destroy('the connection was closed'));
+    this.#session.once('remoteSettings', () => this.#handleOpen());
+    this.#session.once('goaway', () => this.#drain('the server is shutting down the connection'));
+    this.#session.once('close', () => this.#destroy('the connection was closed'));
   }
 
   /** True if new calls need a new connection. */
   get isSpent(): boolean {
-    return this.state === 'draining' || this.session.closed || this.session.destroyed;
+    return this.#state === 'draining' || this.#session.closed || this.#session.destroyed;
   }
 
   /** Closes the connection. Calls in flight have closeGraceMs to finish. */
   close(): void {
-    this.drain('the channel was closed');
+    this.#drain('the channel was closed');
   }
 
   call<Reply>(
@@ -208,13 +204,13 @@ class Line {
     const end = (): void => {
       if (isOver) return;
       isOver = true;
-      handlers.over(status ?? { code: unavailable, message: this.reason ?? 'the other side aborted the call' });
+      handlers.over(status ?? { code: unavailable, message: this.#reason ?? 'the other side aborted the call' });
     };
     if (this.isSpent) {
-      this.runtime.nextTurn(end);
+      this.#runtime.nextTurn(end);
       return { write: () => true, end: () => undefined, cancel: () => void (isOver = true) };
     }
-    const stream = this.session.request({
+    const stream = this.#session.request({
       ...headers,
       [constants.HTTP2_HEADER_METHOD]: 'POST',
       [constants.HTTP2_HEADER_PATH]: path,
@@ -226,12 +222,12 @@ class Line {
       if (!isOver) handlers.message(reply);
     };
     const learn = (received: IncomingHttpHeaders): void => void (status ??= statusOf(received));
-    this.calls.add(end);
-    if (this.state === 'open' && this.isIdle) this.schedulePing();
+    this.#calls.add(end);
+    if (this.#state === 'open' && this.#isIdle) this.#schedulePing();
     stream.on('response', learn);
     stream.on('trailers', learn);
     stream.on('error', (error: Error) => {
-      status ??= { code: unavailable, message: this.reason ?? reasonOfError(error) };
+      status ??= { code: unavailable, message: this.#reason ?? reasonOfError(error) };
     });
     stream.on('drain', () => {
       if (!isOver) handlers.drained?.();
@@ -256,8 +252,8 @@ class Line {
     });
     stream.once('close', () => {
       end();
-      this.calls.delete(end);
-      if (this.state === 'draining' && this.calls.size === 0) this.destroy('the connection was closed');
+      this.#calls.delete(end);
+      if (this.#state === 'draining' && this.#calls.size === 0) this.#destroy('the connection was closed');
     });
     return {
       write: (message) => isOver || stream.writableEnded || stream.write(framed(message)),
@@ -269,35 +265,35 @@ class Line {
     };
   }
 
-  private handleOpen(): void {
-    if (this.state !== 'connecting') return;
-    this.state = 'open';
-    this.schedulePing();
-    this.settleReady(null);
+  #handleOpen(): void {
+    if (this.#state !== 'connecting') return;
+    this.#state = 'open';
+    this.#schedulePing();
+    this.#settleReady(null);
   }
 
   /** Accepts no more calls, and destroys the connection once the open ones have ended. */
-  private drain(reason: string): void {
-    if (this.state === 'draining') return;
-    if (this.state !== 'open' || this.calls.size === 0) {
-      this.destroy(reason);
+  #drain(reason: string): void {
+    if (this.#state === 'draining') return;
+    if (this.#state !== 'open' || this.#calls.size === 0) {
+      this.#destroy(reason);
       return;
     }
-    this.state = 'draining';
-    this.schedule(closeGraceMs, () => this.destroy(reason));
+    this.#state = 'draining';
+    this.#schedule(closeGraceMs, () => this.#destroy(reason));
   }
 
-  private destroy(reason: string): void {
-    if (this.state === 'destroyed') return;
-    this.state = 'destroyed';
-    this.reason ??= reason;
-    this.timer?.cancel();
-    this.session.destroy();
-    this.settleReady(`no connection to ${this.address}: ${this.reason}`);
+  #destroy(reason: string): void {
+    if (this.#state === 'destroyed') return;
+    this.#state = 'destroyed';
+    this.#reason ??= reason;
+    this.#timer?.cancel();
+    this.#session.destroy();
+    this.#settleReady(`no connection to ${this.#address}: ${this.#reason}`);
     // This may be a callback of the session's native code, which still uses the socket.
-    this.runtime.nextTurn(() => {
-      this.socket.destroy();
-      for (const end of this.calls) end();
+    this.#runtime.nextTurn(() => {
+      this.#socket.destroy();
+      for (const end of this.#calls) end();
     });
   }
 
@@ -305,21 +301,21 @@ class Line {
    * Pings often while calls are open, and rarely otherwise. The end of a call does not postpone the next
    * ping, because calls with short timeouts would then keep using a dead connection.
    */
-  private schedulePing(): void {
-    this.isIdle = this.calls.size === 0;
-    this.schedule(this.isIdle ? idlePingIntervalMs : pingIntervalMs, () => {
-      this.isIdle = false;
-      this.schedule(pingTimeoutMs, () => this.destroy('no answer to a ping'));
+  #schedulePing(): void {
+    this.#isIdle = this.#calls.size === 0;
+    this.#schedule(this.#isIdle ? idlePingIntervalMs : pingIntervalMs, () => {
+      this.#isIdle = false;
+      this.#schedule(pingTimeoutMs, () => this.#destroy('no answer to a ping'));
       // Node.js may have destroyed the session without having reported it yet.
-      if (this.session.destroyed) return;
-      this.session.ping((error) => {
-        if (error === null && this.state === 'open') this.schedulePing();
+      if (this.#session.destroyed) return;
+      this.#session.ping((error) => {
+        if (error === null && this.#state === 'open') this.#schedulePing();
       });
     });
   }
 
-  private schedule(delayMs: number, fn: () => void): void {
-    this.timer?.cancel();
-    this.timer = this.runtime.after(delayMs, fn);
+  #schedule(delayMs: number, fn: () => void): void {
+    this.#timer?.cancel();
+    this.#timer = this.#runtime.after(delayMs, fn);
   }
 }

@@ -13,35 +13,35 @@ export function framed(message: Buffer): Buffer {
 
 /** Splits a byte stream into gRPC messages. */
 export class MessageParser {
-  private readonly bytesMax: number;
-  private chunks: Buffer[] = [];
-  private length = 0;
+  readonly #bytesMax: number;
+  #chunks: Buffer[] = [];
+  #length = 0;
   /** The size of the next message including its header, or only the header size until that has arrived. */
-  private wanted = headBytes;
+  #wanted = headBytes;
 
   constructor(bytesMax: number) {
-    this.bytesMax = bytesMax;
+    this.#bytesMax = bytesMax;
   }
 
   /** Returns the messages that the chunk completes. @throws Error if one is compressed or too long */
   push(chunk: Buffer): Buffer[] {
-    this.chunks.push(chunk);
-    this.length += chunk.length;
+    this.#chunks.push(chunk);
+    this.#length += chunk.length;
     const messages: Buffer[] = [];
-    while (this.length >= this.wanted) {
-      let bytes = this.chunks.length === 1 ? chunk : Buffer.concat(this.chunks, this.length);
+    while (this.#length >= this.#wanted) {
+      let bytes = this.#chunks.length === 1 ? chunk : Buffer.concat(this.#chunks, this.#length);
       while (bytes.length >= headBytes) {
         const messageBytes = bytes.readUInt32BE(1);
         if (bytes.readUInt8(0) !== 0) throw new Error('received a compressed message, but compression is not enabled');
-        if (messageBytes > this.bytesMax) throw new Error(`a message of ${messageBytes} bytes exceeds the size limit`);
-        this.wanted = headBytes + messageBytes;
-        if (bytes.length < this.wanted) break;
-        messages.push(bytes.subarray(headBytes, this.wanted));
-        bytes = bytes.subarray(this.wanted);
-        this.wanted = headBytes;
+        if (messageBytes > this.#bytesMax) throw new Error(`a message of ${messageBytes} bytes exceeds the size limit`);
+        this.#wanted = headBytes + messageBytes;
+        if (bytes.length < this.#wanted) break;
+        messages.push(bytes.subarray(headBytes, this.#wanted));
+        bytes = bytes.subarray(this.#wanted);
+        this.#wanted = headBytes;
       }
-      this.chunks = bytes.length === 0 ? [] : [bytes];
-      this.length = bytes.length;
+      this.#chunks = bytes.length === 0 ? [] : [bytes];
+      this.#length = bytes.length;
     }
     return messages;
   }

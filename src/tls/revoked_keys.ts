@@ -17,39 +17,39 @@ const lookedAtPerTurn = 16;
  * issuer and date, and open connections that use one are closed.
  */
 export class RevokedKeys {
-  private readonly runtime: Pick<Runtime, 'nextTurn'>;
-  private keys: ReadonlySet<string> = new Set();
-  private readonly open = new Set<TLSSocket>();
+  readonly #runtime: Pick<Runtime, 'nextTurn'>;
+  #keys: ReadonlySet<string> = new Set();
+  readonly #open = new Set<TLSSocket>();
 
   constructor(runtime: Pick<Runtime, 'nextTurn'>) {
-    this.runtime = runtime;
+    this.#runtime = runtime;
   }
 
   /** Replaces the set with the keys of the certificates in `pem`. @throws Error if one is malformed */
   revoke(pem: string): void {
-    this.keys = new Set(certificatesIn(pem).map(keyOf));
-    if (this.keys.size > 0) this.endRevoked([...this.open]);
+    this.#keys = new Set(certificatesIn(pem).map(keyOf));
+    if (this.#keys.size > 0) this.#endRevoked([...this.#open]);
   }
 
   /** @param certificate the peer's certificate, either parsed or as raw bytes */
   has(certificate: X509Certificate | Buffer | undefined): boolean {
-    if (certificate === undefined || this.keys.size === 0) return false;
-    return this.keys.has(
+    if (certificate === undefined || this.#keys.size === 0) return false;
+    return this.#keys.has(
       keyOf(certificate instanceof X509Certificate ? certificate : new X509Certificate(certificate)),
     );
   }
 
   /** Tracks a connection so that it is closed when the peer's key is revoked. */
   watch(socket: TLSSocket): void {
-    this.open.add(socket);
-    socket.once('close', () => this.open.delete(socket));
+    this.#open.add(socket);
+    socket.once('close', () => this.#open.delete(socket));
   }
 
-  private endRevoked(sockets: TLSSocket[]): void {
+  #endRevoked(sockets: TLSSocket[]): void {
     for (const socket of sockets.splice(0, lookedAtPerTurn)) {
       if (!socket.destroyed && this.has(socket.getPeerX509Certificate())) socket.destroy();
     }
-    if (sockets.length > 0) this.runtime.nextTurn(() => this.endRevoked(sockets));
+    if (sockets.length > 0) this.#runtime.nextTurn(() => this.#endRevoked(sockets));
   }
 }
 

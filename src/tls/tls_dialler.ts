@@ -9,15 +9,15 @@ import type { TlsFiles } from './tls_files.js';
 export type Expected = ServerRole | 'any';
 
 export class TlsDialler {
-  private readonly files: TlsFiles;
-  private readonly expected: Expected;
-  private readonly servername: string;
+  readonly #files: TlsFiles;
+  readonly #expected: Expected;
+  readonly #servername: string;
 
   /** A `servername` that is not empty replaces the dialled host in SNI and in the certificate check. */
   constructor(files: TlsFiles, expected: Expected, servername = '') {
-    this.servername = servername;
-    this.files = files;
-    this.expected = expected;
+    this.#servername = servername;
+    this.#files = files;
+    this.#expected = expected;
   }
 
   /**
@@ -27,33 +27,33 @@ export class TlsDialler {
    * that socket moves on to the next address of a name, Node.js crashes with a segmentation fault.
    */
   connect(dialled: string, port: number): TLSSocket {
-    const host = this.servername === '' ? dialled : this.servername;
+    const host = this.#servername === '' ? dialled : this.#servername;
     const secured = connect({
       host: dialled,
       port,
       // SNI does not allow IP addresses.
       ...(isIP(host) === 0 ? { servername: host } : {}),
-      secureContext: this.files.current().context,
+      secureContext: this.#files.current().context,
       // gRPC requires this, and the frame protocol ignores it.
       ALPNProtocols: ['h2'],
-      checkServerIdentity: (_name, certificate) => this.problemOf(host, certificate),
+      checkServerIdentity: (_name, certificate) => this.#problemOf(host, certificate),
     });
-    this.files.revoked.watch(secured);
+    this.#files.revoked.watch(secured);
     return secured.setNoDelay();
   }
 
-  private problemOf(host: string, certificate: PeerCertificate): Error | undefined {
-    if (this.files.revoked.has(certificate.raw)) return new Error('its key was revoked');
+  #problemOf(host: string, certificate: PeerCertificate): Error | undefined {
+    if (this.#files.revoked.has(certificate.raw)) return new Error('its key was revoked');
     const identity = identityOfNames(certificate.subjectaltname);
     // Otherwise a user whose name matches a host name could impersonate that server.
     if (identity.kind === 'user') return new Error('it presented a user certificate instead of a server certificate');
     const role = identity.kind === 'server' ? identity.role : null;
-    if (this.expected !== 'any' && role !== this.expected) {
-      return new Error(`its certificate does not have the expected role (skerry://${this.expected})`);
+    if (this.#expected !== 'any' && role !== this.#expected) {
+      return new Error(`its certificate does not have the expected role (skerry://${this.#expected})`);
     }
     if (checkServerIdentity(host, certificate) === undefined) return undefined;
     const names = certificate.subjectaltname ?? 'nobody';
-    const remedy = this.servername === '' ? 'dial one of these' : 'set `servername` to one of these';
+    const remedy = this.#servername === '' ? 'dial one of these' : 'set `servername` to one of these';
     return new Error(`its certificate does not name ${host}, but ${names}: ${remedy}, or renew it`);
   }
 }

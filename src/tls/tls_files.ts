@@ -63,13 +63,13 @@ const lookAgainMs = 1_000;
  */
 export class TlsFiles {
   readonly revoked: RevokedKeys;
-  private revokedText = '';
-  private readonly sources: TlsSources;
-  private readonly runtime: Pick<Runtime, 'nowMs' | 'wallMs'>;
-  private readonly unusable: (problem: string) => void;
-  private material: TlsMaterial;
-  private lookedMs: number;
-  private problem = '';
+  #revokedText = '';
+  readonly #sources: TlsSources;
+  readonly #runtime: Pick<Runtime, 'nowMs' | 'wallMs'>;
+  readonly #unusable: (problem: string) => void;
+  #material: TlsMaterial;
+  #lookedMs: number;
+  #problem = '';
 
   /** `unusable` is called once for each problem that prevents a reload. @throws TlsFilesError */
   constructor(
@@ -77,53 +77,53 @@ export class TlsFiles {
     runtime: Pick<Runtime, 'nowMs' | 'wallMs' | 'nextTurn'>,
     unusable: (problem: string) => void,
   ) {
-    this.sources = sources;
-    this.runtime = runtime;
-    this.unusable = unusable;
+    this.#sources = sources;
+    this.#runtime = runtime;
+    this.#unusable = unusable;
     this.revoked = new RevokedKeys(runtime);
-    this.material = materialOf(read(sources));
-    this.readRevoked();
-    this.lookedMs = runtime.nowMs();
+    this.#material = materialOf(read(sources));
+    this.#readRevoked();
+    this.#lookedMs = runtime.nowMs();
   }
 
   /** Returns the current credentials. The object stays identical until a file changes. */
   current(): TlsMaterial {
-    const nowMs = this.runtime.nowMs();
-    if (nowMs - this.lookedMs < lookAgainMs) return this.material;
-    this.lookedMs = nowMs;
+    const nowMs = this.#runtime.nowMs();
+    if (nowMs - this.#lookedMs < lookAgainMs) return this.#material;
+    this.#lookedMs = nowMs;
     try {
-      const options = read(this.sources);
-      const { ca, cert, key } = this.material.options;
-      if (options.ca !== ca || options.cert !== cert || options.key !== key) this.material = materialOf(options);
-      this.readRevoked();
-      this.problem = '';
+      const options = read(this.#sources);
+      const { ca, cert, key } = this.#material.options;
+      if (options.ca !== ca || options.cert !== cert || options.key !== key) this.#material = materialOf(options);
+      this.#readRevoked();
+      this.#problem = '';
     } catch (error) {
       if (!(error instanceof TlsFilesError)) throw error;
-      if (error.message !== this.problem) this.unusable(error.message);
-      this.problem = error.message;
+      if (error.message !== this.#problem) this.#unusable(error.message);
+      this.#problem = error.message;
     }
-    return this.material;
+    return this.#material;
   }
 
   /** Returns the certificate's expiry as Unix time in milliseconds if renewal is overdue, and 0 otherwise. */
   overdueMs(): number {
-    return this.isOverdue(this.material) && this.isOverdue(this.current()) ? (this.material.life?.untilMs ?? 0) : 0;
+    return this.#isOverdue(this.#material) && this.#isOverdue(this.current()) ? (this.#material.life?.untilMs ?? 0) : 0;
   }
 
-  private isOverdue({ life }: TlsMaterial): boolean {
+  #isOverdue({ life }: TlsMaterial): boolean {
     if (life === null) return false;
-    return life.untilMs - this.runtime.wallMs() < (life.untilMs - life.fromMs) * overdueShare;
+    return life.untilMs - this.#runtime.wallMs() < (life.untilMs - life.fromMs) * overdueShare;
   }
 
-  private readRevoked(): void {
-    const text = readPem('revoked', this.sources.revoked) ?? '';
-    if (text === this.revokedText) return;
+  #readRevoked(): void {
+    const text = readPem('revoked', this.#sources.revoked) ?? '';
+    if (text === this.#revokedText) return;
     try {
       this.revoked.revoke(text);
     } catch (error) {
       throw new TlsFilesError(`cannot read a revoked certificate: ${messageOf(error)}`);
     }
-    this.revokedText = text;
+    this.#revokedText = text;
   }
 }
 

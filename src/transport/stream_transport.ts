@@ -25,36 +25,36 @@ export interface StreamTransportOptions extends HostIdentity {
  */
 export class StreamTransport {
   protected readonly runtime: Runtime;
-  private readonly peers = new Map<number, RemoteHost>();
-  private readonly dirty = new Set<RemoteHost>();
+  readonly #peers = new Map<number, RemoteHost>();
+  readonly #dirty = new Set<RemoteHost>();
   /** Addresses that were set before start(). */
-  private readonly early = new Map<number, string>();
-  private readonly greeting = new Set<FrameStream>();
-  private readonly context: RemoteHostContext;
-  private readonly snapshots: Snapshots;
-  private readonly deferred: (() => void)[] = [];
-  private handlers: TransportHandlers | null = null;
-  private closed = false;
+  readonly #early = new Map<number, string>();
+  readonly #greeting = new Set<FrameStream>();
+  readonly #context: RemoteHostContext;
+  readonly #snapshots: Snapshots;
+  readonly #deferred: (() => void)[] = [];
+  #handlers: TransportHandlers | null = null;
+  #closed = false;
 
   constructor(options: StreamTransportOptions, open: OpenStream) {
     assert(options.clusterId > 0 && options.hostId > 0, 'cluster id and host id are above zero');
     this.runtime = options.runtime;
-    this.context = {
+    this.#context = {
       self: options,
       runtime: options.runtime,
       logger: options.logger.child({ part: 'transport', host: options.hostId }),
       open,
-      deliver: (event, isLocal) => this.deliver(event, isLocal),
+      deliver: (event, isLocal) => this.#deliver(event, isLocal),
     };
-    this.snapshots = new Snapshots(this.context, options.snapshotBytesPerSecond ?? snapshotBytesPerSecondDefault);
+    this.#snapshots = new Snapshots(this.#context, options.snapshotBytesPerSecond ?? snapshotBytesPerSecondDefault);
   }
 
   /** Starts accepting connections and dialling peers. Handlers may be called from then on. */
   start(handlers: TransportHandlers): void {
-    assert(this.handlers === null && !this.closed, 'a transport starts once');
-    this.handlers = handlers;
-    for (const [hostId, address] of this.early) this.setPeer(hostId, address);
-    this.early.clear();
+    assert(this.#handlers === null && !this.#closed, 'a transport starts once');
+    this.#handlers = handlers;
+    for (const [hostId, address] of this.#early) this.setPeer(hostId, address);
+    this.#early.clear();
   }
 
   /**
@@ -62,22 +62,22 @@ export class StreamTransport {
    * host without a known address is not dialled, but can still connect to this host.
    */
   setPeer(hostId: number, address: string): void {
-    assert(hostId !== this.context.self.hostId, 'a host is not its own peer');
-    if (this.closed) return;
+    assert(hostId !== this.#context.self.hostId, 'a host is not its own peer');
+    if (this.#closed) return;
     if (!/^\S+$/.test(address)) {
-      this.context.logger.error({ peer: hostId, address }, 'the address of a host is malformed; it is not dialled');
+      this.#context.logger.error({ peer: hostId, address }, 'the address of a host is malformed; it is not dialled');
       return;
     }
-    if (this.handlers === null) this.early.set(hostId, address);
-    else this.peer(hostId).setAddress(address);
+    if (this.#handlers === null) this.#early.set(hostId, address);
+    else this.#peer(hostId).setAddress(address);
   }
 
   removePeer(hostId: number): void {
-    this.early.delete(hostId);
-    const peer = this.peers.get(hostId);
+    this.#early.delete(hostId);
+    const peer = this.#peers.get(hostId);
     if (peer === undefined) return;
-    this.peers.delete(hostId);
-    this.dirty.delete(peer);
+    this.#peers.delete(hostId);
+    this.#dirty.delete(peer);
     peer.close();
   }
 
@@ -86,29 +86,29 @@ export class StreamTransport {
    * Returns false if the message was dropped because the queue is full or the host is disconnected.
    */
   sendMessage(hostId: number, groupId: number, message: Message): boolean {
-    return this.queue(hostId, (outbox, item) => outbox.addMessage(item), { groupId, message });
+    return this.#queue(hostId, (outbox, item) => outbox.addMessage(item), { groupId, message });
   }
 
   sendBeat(hostId: number, beat: Beat): boolean {
-    return this.queue(hostId, (outbox, item) => outbox.addBeat(item), beat);
+    return this.#queue(hostId, (outbox, item) => outbox.addBeat(item), beat);
   }
 
   sendForward(hostId: number, id: number, payload: Buffer): boolean {
-    return this.queue(hostId, (outbox, item) => outbox.addForward('forwards', item), { id, payload });
+    return this.#queue(hostId, (outbox, item) => outbox.addForward('forwards', item), { id, payload });
   }
 
   sendForwardResponse(hostId: number, id: number, payload: Buffer): boolean {
-    return this.queue(hostId, (outbox, item) => outbox.addForward('forwardResponses', item), { id, payload });
+    return this.#queue(hostId, (outbox, item) => outbox.addForward('forwardResponses', item), { id, payload });
   }
 
   sendGone(hostId: number, gone: GoneNotice): boolean {
-    return this.queue(hostId, (outbox, item) => outbox.addGone(item), gone);
+    return this.#queue(hostId, (outbox, item) => outbox.addGone(item), gone);
   }
 
   /** Sends the messages queued during this turn, normally as one frame per host. */
   flush(): void {
-    for (const peer of this.dirty) peer.flush();
-    this.dirty.clear();
+    for (const peer of this.#dirty) peer.flush();
+    this.#dirty.clear();
   }
 
   /**
@@ -117,107 +117,107 @@ export class StreamTransport {
    * @throws SnapshotError with the code unreachable, refused, broken, timeout, source, lost or closed
    */
   sendSnapshot(hostId: number, source: SnapshotSource): Promise<void> {
-    return this.snapshots.send(this.peers.get(hostId) ?? null, source);
+    return this.#snapshots.send(this.#peers.get(hostId) ?? null, source);
   }
 
   isConnected(hostId: number): boolean {
-    return this.peers.get(hostId)?.isUp() ?? false;
+    return this.#peers.get(hostId)?.isUp() ?? false;
   }
 
   stats(): PeerStats[] {
-    return [...this.peers.values()].map((peer) => peer.stats());
+    return [...this.#peers.values()].map((peer) => peer.stats());
   }
 
   async close(): Promise<void> {
-    this.closed = true;
-    this.deferred.length = 0;
-    for (const stream of this.greeting) stream.destroy();
-    this.greeting.clear();
-    for (const peer of this.peers.values()) peer.close();
-    this.peers.clear();
-    this.dirty.clear();
-    await this.snapshots.close();
+    this.#closed = true;
+    this.#deferred.length = 0;
+    for (const stream of this.#greeting) stream.destroy();
+    this.#greeting.clear();
+    for (const peer of this.#peers.values()) peer.close();
+    this.#peers.clear();
+    this.#dirty.clear();
+    await this.#snapshots.close();
   }
 
   /** Handles an incoming envelope stream. Nothing is delivered until its hello has been accepted. */
   protected acceptExchange(stream: FrameStream): void {
-    if (this.handlers === null || this.closed || this.greeting.size >= peersMax) {
+    if (this.#handlers === null || this.#closed || this.#greeting.size >= peersMax) {
       stream.destroy();
       return;
     }
-    this.greeting.add(stream);
+    this.#greeting.add(stream);
     const timer = this.runtime.after(handshakeTimeoutMs, () => {
-      this.greeting.delete(stream);
+      this.#greeting.delete(stream);
       stream.destroy();
     });
     let peer: RemoteHost | null = null;
     stream.listen({
       frame: (bytes) => {
-        if (peer === null) peer = this.greet(stream, bytes, timer);
+        if (peer === null) peer = this.#greet(stream, bytes, timer);
         else peer.handleFrame(stream, bytes);
       },
       drained: () => peer?.handleDrained(stream),
       closed: (close) => {
         timer.cancel();
-        this.greeting.delete(stream);
+        this.#greeting.delete(stream);
         peer?.handleClosed(stream, close);
       },
     });
   }
 
   protected acceptSnapshot(stream: FrameStream): void {
-    if (this.handlers === null || this.closed) stream.destroy();
-    else this.snapshots.accept(stream, this.handlers);
+    if (this.#handlers === null || this.#closed) stream.destroy();
+    else this.#snapshots.accept(stream, this.#handlers);
   }
 
   /**
    * Validates the first frame of an incoming stream. Returns the peer, or null if the stream was rejected.
    */
-  private greet(stream: FrameStream, bytes: Buffer, timer: TimerHandle): RemoteHost | null {
+  #greet(stream: FrameStream, bytes: Buffer, timer: TimerHandle): RemoteHost | null {
     timer.cancel();
-    this.greeting.delete(stream);
+    this.#greeting.delete(stream);
     let envelope: Envelope;
     try {
       envelope = decodeEnvelope(bytes);
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
-      return this.refuse(stream, 'malformedHello', `the first frame is malformed: ${error.message}`);
+      return this.#refuse(stream, 'malformedHello', `the first frame is malformed: ${error.message}`);
     }
     const { hello } = envelope;
-    const refusal = checkDialler(this.context.self, hello);
-    if (refusal !== null) return this.refuse(stream, refusal.reason, refusal.message);
+    const refusal = checkDialler(this.#context.self, hello);
+    if (refusal !== null) return this.#refuse(stream, refusal.reason, refusal.message);
     assert(hello !== null, 'an accepted hello is there');
-    if (!this.peers.has(hello.fromId) && this.peers.size >= peersMax) {
-      return this.refuse(stream, 'tooManyPeers', `more than ${peersMax} hosts`);
+    if (!this.#peers.has(hello.fromId) && this.#peers.size >= peersMax) {
+      return this.#refuse(stream, 'tooManyPeers', `more than ${peersMax} hosts`);
     }
-    const peer = this.peer(hello.fromId);
+    const peer = this.#peer(hello.fromId);
     if (hello.incarnation < peer.incarnation) {
       const message = `host ${hello.fromId} is connected as incarnation ${peer.incarnation}, not ${hello.incarnation}`;
-      return this.refuse(stream, 'staleIncarnation', message);
+      return this.#refuse(stream, 'staleIncarnation', message);
     }
     peer.adopt(stream, envelope);
     return peer;
   }
 
-  private refuse(stream: FrameStream, reason: string, message: string): null {
-    this.context.logger.warn({ reason, detail: message }, 'incoming stream refused');
+  #refuse(stream: FrameStream, reason: string, message: string): null {
+    this.#context.logger.warn({ reason, detail: message }, 'incoming stream refused');
     stream.destroy(message);
     return null;
   }
 
-  private peer(hostId: number): RemoteHost {
-    let peer = this.peers.get(hostId);
+  #peer(hostId: number): RemoteHost {
+    let peer = this.#peers.get(hostId);
     if (peer === undefined) {
-      peer = new RemoteHost(hostId, this.context);
-      this.peers.set(hostId, peer);
+      peer = new RemoteHost(hostId, this.#context);
+      this.#peers.set(hostId, peer);
     }
     return peer;
   }
 
-  private queue<T>(hostId: number, add: (outbox: FrameQueue, item: T) => boolean, item: T): boolean {
-    const peer = this.peers.get(hostId);
+  #queue<T>(hostId: number, add: (outbox: FrameQueue, item: T) => boolean, item: T): boolean {
+    const peer = this.#peers.get(hostId);
     if (peer === undefined || !peer.queue(add, item)) return false;
-    this.dirty.add(peer);
+    this.#dirty.add(peer);
     return true;
   }
 
@@ -225,9 +225,10 @@ export class StreamTransport {
    * Calls the handlers after any events that are already queued. With `isLocal`, the call is deferred to the
    * next event loop iteration, because the caller may itself be running inside a handler.
    */
-  private deliver(event: (handlers: TransportHandlers) => void, isLocal = false): void {
-    if (this.closed) return;
-    const { handlers, deferred } = this;
+  #deliver(event: (handlers: TransportHandlers) => void, isLocal = false): void {
+    if (this.#closed) return;
+    const handlers = this.#handlers;
+    const deferred = this.#deferred;
     assert(handlers !== null, 'events come only after start');
     if (!isLocal && deferred.length === 0) {
       event(handlers);

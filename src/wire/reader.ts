@@ -25,7 +25,7 @@ export class Reader {
   pos = 0;
   /** End of the message that is being read. */
   end: number;
-  private itemsLeft = frameItemsMax;
+  #itemsLeft = frameItemsMax;
 
   constructor(buffer: Buffer) {
     this.buffer = buffer;
@@ -64,11 +64,11 @@ export class Reader {
         return value;
       }
     }
-    return this.longVarint(pos, value);
+    return this.#longVarint(pos, value);
   }
 
   /** Reads a varint from its fifth byte on, where it no longer fits in 32-bit arithmetic. */
-  private longVarint(from: number, low: number): number {
+  #longVarint(from: number, low: number): number {
     let pos = from;
     let value = low;
     let factor = twoTo28;
@@ -99,7 +99,7 @@ export class Reader {
 
   /** A length-delimited field, as a view. */
   bytes(): Buffer {
-    const length = this.length();
+    const length = this.#length();
     const start = this.pos;
     this.pos = start + length;
     return this.buffer.subarray(start, this.pos);
@@ -108,7 +108,7 @@ export class Reader {
   /** Reads a nested message with `read`, during which more() stops at its end. It counts as one element. */
   nested<T>(read: (reader: Reader) => T): T {
     this.countItem();
-    const length = this.length();
+    const length = this.#length();
     const outerEnd = this.end;
     this.end = this.pos + length;
     const value = read(this);
@@ -119,8 +119,8 @@ export class Reader {
 
   /** Counts an element of a repeated field against the frame's limit. */
   countItem(): void {
-    this.itemsLeft--;
-    if (this.itemsLeft < 0) throw new WireError(`a frame holds more than ${frameItemsMax} elements`);
+    this.#itemsLeft--;
+    if (this.#itemsLeft < 0) throw new WireError(`a frame holds more than ${frameItemsMax} elements`);
   }
 
   /** Appends the numbers of a packed or unpacked repeated field. Returns false for any other wire type. */
@@ -131,7 +131,7 @@ export class Reader {
       return true;
     }
     if ((tag & 7) !== wireBytes) return false;
-    const end = this.length() + this.pos;
+    const end = this.#length() + this.pos;
     while (this.pos < end) {
       this.countItem();
       into.push(this.varint());
@@ -144,16 +144,16 @@ export class Reader {
   skip(tag: number): void {
     switch (tag & 7) {
       case wireVarint:
-        this.skipVarint();
+        this.#skipVarint();
         return;
       case wireFixed64:
-        this.advance(8);
+        this.#advance(8);
         return;
       case wireBytes:
-        this.advance(this.length());
+        this.#advance(this.#length());
         return;
       case wireFixed32:
-        this.advance(4);
+        this.#advance(4);
         return;
       default:
         throw new WireError(`bad wire type ${tag & 7}`);
@@ -161,7 +161,7 @@ export class Reader {
   }
 
   /** An unknown field may be negative or above 2^53, which is valid because its value is not used. */
-  private skipVarint(): void {
+  #skipVarint(): void {
     for (let read = 0; read < varintBytesMax; read++) {
       if (this.pos >= this.end) throw new WireError('the message ends inside a number');
       if ((this.buffer[this.pos++] ?? 0) < 0x80) return;
@@ -169,12 +169,12 @@ export class Reader {
     throw new WireError('a number takes more than ten bytes');
   }
 
-  private advance(count: number): void {
+  #advance(count: number): void {
     if (count > this.end - this.pos) throw new WireError('the message ends inside a field');
     this.pos += count;
   }
 
-  private length(): number {
+  #length(): number {
     const length = this.varint();
     if (length > this.end - this.pos) throw new WireError('the message ends inside a field');
     return length;

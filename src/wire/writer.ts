@@ -50,17 +50,17 @@ function varintsSize(values: readonly number[]): number {
  * write one-byte tags, which cover field numbers up to 15. Write a larger tag with varint().
  */
 export class Writer {
-  private readonly buffer: Buffer;
-  private pos = 0;
+  readonly #buffer: Buffer;
+  #pos = 0;
 
   constructor(sizeBytes: number) {
-    this.buffer = Buffer.allocUnsafe(sizeBytes);
+    this.#buffer = Buffer.allocUnsafe(sizeBytes);
   }
 
   varint(value: number): void {
     assert(Number.isSafeInteger(value) && value >= 0, 'numbers on the wire lie in [0, 2^53)');
-    const { buffer } = this;
-    let pos = this.pos;
+    const buffer = this.#buffer;
+    let pos = this.#pos;
     let rest = value;
     while (rest >= twoTo31) {
       buffer[pos++] = (rest % 128) | 0x80;
@@ -71,11 +71,11 @@ export class Writer {
       rest >>>= 7;
     }
     buffer[pos++] = rest;
-    this.pos = pos;
+    this.#pos = pos;
   }
 
   tag(tag: number): void {
-    this.buffer[this.pos++] = tag;
+    this.#buffer[this.#pos++] = tag;
   }
 
   /** A number's field; nothing when it is zero. */
@@ -121,13 +121,13 @@ export class Writer {
 
   /** Bytes as they are. */
   raw(value: Uint8Array): void {
-    this.buffer.set(value, this.pos);
-    this.pos += value.length;
+    this.#buffer.set(value, this.#pos);
+    this.#pos += value.length;
   }
 
   /** The full buffer. The size computed first and the bytes written must agree. */
   finish(): Buffer {
-    assert(this.pos === this.buffer.length, () => `wrote ${this.pos} bytes of ${this.buffer.length}`);
-    return this.buffer;
+    assert(this.#pos === this.#buffer.length, () => `wrote ${this.#pos} bytes of ${this.#buffer.length}`);
+    return this.#buffer;
   }
 }

@@ -20,6 +20,7 @@ import {
   writeRecord,
   type ToyRecord,
 } from './toy_state_machine.js';
+import { withOverrides } from '../support/overrides.js';
 
 /** Where every initial replica's log begins. */
 export const origin = { index: 5, term: 5 };
@@ -358,5 +359,5 @@ function watchWrites(log: RaftLog, writes: (readonly LogRecord[])[]): RaftLog {
       return log.write(records);
     },
   };
-  return new Proxy(log, { get: (_, name): unknown => Reflect.get(name in watched ? watched : log, name) });
+  return withOverrides(log, watched);
 }

@@ -248,7 +248,7 @@ const lostHostFaults: readonly Mutant[] = [
     edits: [
       {
         file: 'src/multiraft/turn/inbound.ts',
-        find: 'if (peer?.knows(message.from) === true) this.parts.campaigns.candidateHeard(peer, message);',
+        find: 'if (peer?.knows(message.from) === true) this.#parts.campaigns.candidateHeard(peer, message);',
         replace: '',
       },
     ],

@@ -172,16 +172,16 @@ const quorumFaults: readonly Mutant[] = [
     'INV-4, thesis §4.2.1',
     'membership',
     'tracker/peer_table',
-    'this.incoming = conf.voters.map(progressOf);',
-    'this.incoming = members;',
+    'this.#incoming = conf.voters.map(progressOf);',
+    'this.#incoming = members;',
   ),
   mutant(
     'quorum-of-the-incoming-half-is-active-enough',
     'thesis §4.3, §6.2',
     'membership',
     'tracker/peer_table',
-    'majorityActive(this.incoming) && majorityActive(this.outgoing)',
-    'majorityActive(this.incoming)',
+    'majorityActive(this.#incoming) && majorityActive(this.#outgoing)',
+    'majorityActive(this.#incoming)',
   ),
 ];
 
@@ -199,7 +199,7 @@ const sessionFaults: readonly Mutant[] = [
     'INV-12, known fault of peers: progress corrupted by a late ack after remove and add',
     'membership',
     'tracker/peer_table',
-    '      this.removals.set(peer.id, (this.removals.get(peer.id) ?? 0) + 1);\n',
+    '      this.#removals.set(peer.id, (this.#removals.get(peer.id) ?? 0) + 1);\n',
     '',
   ),
   mutant(

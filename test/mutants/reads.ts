@@ -52,7 +52,7 @@ const roundFaults: readonly Mutant[] = [
       inCore(
         'reads/read_rounds',
         '    this.round++;\n',
-        '    this.round = Math.max(this.waiting.find((read) => read.round === 0)?.context ?? this.round, 1);\n',
+        '    this.round = Math.max(this.#waiting.find((read) => read.round === 0)?.context ?? this.round, 1);\n',
       ),
     ],
     killedBy: ['raft/reads'],
@@ -100,13 +100,13 @@ const atOnceFaults: readonly Mutant[] = [
   atOnce(
     'read-at-once-while-asleep',
     'INV-64: a leader that sleeps has no lease',
-    '!this.isOpen() || this.hibernation.asleep',
-    '!this.isOpen()',
+    '!this.#isOpen() || this.hibernation.asleep',
+    '!this.#isOpen()',
   ),
   atOnce(
     'reads-at-once-let-their-group-sleep',
     'INV-64: only a group that nobody uses sleeps',
-    '    this.stayAwake();\n',
+    '    this.#stayAwake();\n',
     '',
   ),
 ];
@@ -187,7 +187,7 @@ const answerFaults: readonly Mutant[] = [
     edits: [
       {
         file: 'src/multiraft/replica/reads.ts',
-        find: 'const context = this.nextContext();',
+        find: 'const context = this.#nextContext();',
         replace: 'const context = 1;',
       },
     ],
@@ -199,7 +199,7 @@ const answerFaults: readonly Mutant[] = [
     edits: [
       {
         file: 'src/multiraft/replica/reads.ts',
-        find: "if (index === readFailedIndex) this.settle(round.dones, this.failure('notLeader'));",
+        find: "if (index === readFailedIndex) this.#settle(round.dones, this.#failure('notLeader'));",
         replace: 'if (index === readFailedIndex) return;',
       },
     ],
@@ -214,8 +214,8 @@ const leaseFaults: readonly Mutant[] = [
     edits: [
       {
         file: 'src/multiraft/turn/inbound.ts',
-        find: '      this.host.leaseClock.stampNow();\n      this.takeBeat(',
-        replace: '      this.takeBeat(',
+        find: '      this.#host.leaseClock.stampNow();\n      this.#takeBeat(',
+        replace: '      this.#takeBeat(',
       },
     ],
     killedBy: ['multiraft/leases'],
@@ -253,7 +253,7 @@ const leaseFaults: readonly Mutant[] = [
         'core.ticks - sentAt <= electionTick',
         'core.ticks - leadership.reads.answeredAt <= electionTick',
       ),
-      inCore('reads/read_rounds', '  private voidTo = 0;\n', '  private voidTo = 0;\n  answeredAt = 0;\n'),
+      inCore('reads/read_rounds', '  #voidTo = 0;\n', '  #voidTo = 0;\n  answeredAt = 0;\n'),
       inCore(
         'reads/reads',
         '  peer.ackedRound = round;\n',
@@ -267,7 +267,7 @@ const leaseFaults: readonly Mutant[] = [
     'INV-15: none after a stall',
     'reads',
     'reads/read_rounds',
-    'round <= this.voidTo || ',
+    'round <= this.#voidTo || ',
     '',
   ),
   mutant(

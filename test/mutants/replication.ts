@@ -9,8 +9,8 @@ const commitFaults: readonly Mutant[] = [
     'INV-6, Raft §5.4.2, figure 8',
     'replication',
     'log/core_log',
-    'if (index <= this.commitIndex || !this.matchesTerm(index, term)) return false;',
-    'if (index <= this.commitIndex) return false;',
+    'if (index <= this.#commitIndex || !this.matchesTerm(index, term)) return false;',
+    'if (index <= this.#commitIndex) return false;',
   ),
   mutant(
     'follower-commits-past-the-last-new-entry',
@@ -36,7 +36,7 @@ const commitFaults: readonly Mutant[] = [
     'm.commit = Math.min(peer.match, core.log.commit);',
     'm.commit = core.log.commit;',
   ),
-  mutant('commit-moves-back', 'INV-7', 'log', 'log/core_log', '    if (index <= this.commitIndex) return;\n', ''),
+  mutant('commit-moves-back', 'INV-7', 'log', 'log/core_log', '    if (index <= this.#commitIndex) return;\n', ''),
   mutant(
     'commit-passes-the-last-entry',
     'INV-7',
@@ -50,7 +50,7 @@ const commitFaults: readonly Mutant[] = [
     'INV-5',
     'log',
     'log/core_log',
-    '      assert(entry.index > this.commitIndex, () => `raft: committed entry ${String(entry.index)} is never replaced`);\n',
+    '      assert(entry.index > this.#commitIndex, () => `raft: committed entry ${String(entry.index)} is never replaced`);\n',
     '',
   ),
   mutant(
@@ -110,7 +110,7 @@ const logFaults: readonly Mutant[] = [
     'replication',
     'log/core_log',
     'if (this.matchesTerm(entry.index, entry.term)) continue;',
-    'if (entry.index <= this.commitIndex) continue;',
+    'if (entry.index <= this.#commitIndex) continue;',
   ),
   mutant(
     'append-below-commit-is-handled-as-any-other',

@@ -23,23 +23,23 @@ const asyncFaults: readonly Mutant[] = [
     'INV-16',
     'async_storage',
     'log/core_log',
-    'if (index < this.offset || this.term(index) !== term) return;',
-    'if (index < this.offset) return;',
+    'if (index < this.#offset || this.term(index) !== term) return;',
+    'if (index < this.#offset) return;',
   ),
   mutant(
     'unsynced-entries-are-applied',
     'INV-16: with async storage writes only durable entries are handed out',
     'async_storage',
     'log/core_log',
-    'return this.allowUnstable ? this.commitIndex : Math.min(this.commitIndex, this.stableIndex);',
-    'return this.commitIndex;',
+    'return this.#allowUnstable ? this.#commitIndex : Math.min(this.#commitIndex, this.stableIndex);',
+    'return this.#commitIndex;',
   ),
   mutant(
     'entries-are-applied-while-a-snapshot-is-stored',
     'INV-5',
     'async_storage',
     'log/core_log',
-    ' || this.unstableSnapshot !== null) return false;',
+    ' || this.#unstableSnapshot !== null) return false;',
     ') return false;',
   ),
   mutant(
@@ -47,7 +47,7 @@ const asyncFaults: readonly Mutant[] = [
     'INV-3',
     'log',
     'log/core_log',
-    '      this.unstable.length = start - this.offset;\n',
+    '      this.#unstable.length = start - this.#offset;\n',
     '',
   ),
   mutant(
@@ -55,7 +55,7 @@ const asyncFaults: readonly Mutant[] = [
     'INV-20',
     'log',
     'log/core_log',
-    '    this.handedOut = Math.min(this.handedOut, start);\n',
+    '    this.#handedOut = Math.min(this.#handedOut, start);\n',
     '',
   ),
   mutant(
@@ -63,7 +63,7 @@ const asyncFaults: readonly Mutant[] = [
     'every entry is handed out once',
     'async_storage',
     'log/core_log',
-    '    this.handedOut = this.lastIndex() + 1;\n',
+    '    this.#handedOut = this.lastIndex() + 1;\n',
     '',
   ),
   mutant(
@@ -82,13 +82,13 @@ const asyncFaults: readonly Mutant[] = [
     '{ term, vote, commit: log.commit });',
     '{ term, vote: 0, commit: log.commit });',
   ),
-  mutant('changed-vote-is-not-written', 'INV-8, INV-20', 'election', 'raw_node', ' || this.core.vote !== vote', ''),
+  mutant('changed-vote-is-not-written', 'INV-8, INV-20', 'election', 'raw_node', ' || this.#core.vote !== vote', ''),
   mutant(
     'entries-that-must-be-loaded-are-skipped',
     'INV-5: handed out once they are loaded',
     'async_storage',
     'log/core_log',
-    '    this.committedLoading = false;\n  }',
+    '    this.#committedLoading = false;\n  }',
     '  }',
   ),
 ];
@@ -131,8 +131,8 @@ const snapshotFaults: readonly Mutant[] = [
     'INV-26',
     'async_storage',
     'log/core_log',
-    'if (this.unstableSnapshot?.index === index) this.unstableSnapshot = null;',
-    'this.unstableSnapshot = null;',
+    'if (this.#unstableSnapshot?.index === index) this.#unstableSnapshot = null;',
+    'this.#unstableSnapshot = null;',
   ),
   mutant(
     'stored-snapshot-is-not-applied',
@@ -238,16 +238,16 @@ const restartFaults: readonly Mutant[] = [
     'INV-5',
     'restart',
     'log/core_log',
-    'Math.max(this.appliedIndex, applied)',
-    'this.appliedIndex',
+    'Math.max(this.#appliedIndex, applied)',
+    'this.#appliedIndex',
   ),
   mutant(
     'compacted-entries-are-asked-for-after-a-restart',
     'INV-7',
     'restart',
     'log/core_log',
-    'this.commitIndex = storage.firstIndex() - 1;',
-    'this.commitIndex = 0;',
+    'this.#commitIndex = storage.firstIndex() - 1;',
+    'this.#commitIndex = 0;',
   ),
 ];
 
@@ -258,7 +258,7 @@ const applyFaults: readonly Mutant[] = [
     edits: [
       {
         file: 'src/multiraft/turn/apply_loop.ts',
-        find: 'if (batch.count === 0 && !this.isHeld) return;',
+        find: 'if (batch.count === 0 && !this.#isHeld) return;',
         replace: 'if (batch.count === 0) return;',
       },
     ],

@@ -2,7 +2,8 @@ import { Client, credentials } from '@grpc/grpc-js';
 import { once } from 'node:events';
 import { connect as connectHttp2 } from 'node:http2';
 import { Server, type Socket } from 'node:net';
-import t from 'tap';
+import t, { type Test } from 'tap';
+import { must } from '../../src/base/assert.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { VirtualClock, VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
@@ -156,13 +157,26 @@ t.test('the listener of a server without hosts closes their connections', async 
   t.pass('closed');
 });
 
+/** Returns a function that returns the server on which listen() was last called. */
+function captureServer(t: Test): () => Server {
+  const listen = Reflect.get(Server.prototype, 'listen') as (...args: unknown[]) => Server;
+  const servers: Server[] = [];
+  t.intercept(Server.prototype, 'listen', {
+    value(this: Server, ...args: unknown[]): Server {
+      servers.push(this);
+      return listen.apply(this, args);
+    },
+  });
+  return () => must(servers.at(-1), 'a server is listening');
+}
+
 t.test('an accept error does not crash the process', async (t) => {
   const warnings: string[] = [];
   const logger = { ...silentLogger, warn: (_: object, text: string): void => void warnings.push(text) };
+  const boundServer = captureServer(t);
   const listener = new PortListener({ runtime: nodeRuntime(), logger });
   await listener.listen('127.0.0.1:0');
-  const server: unknown = Reflect.get(listener, 'server');
-  if (!(server instanceof Server)) throw new Error('the listener has a server');
+  const server = boundServer();
   // What Node.js does when accept() fails, for instance because the whole system is out of descriptors.
   server.emit('error', new Error('accept ENFILE'));
   t.same(warnings, ['a connection could not be accepted']);
@@ -172,9 +186,9 @@ t.test('an accept error does not crash the process', async (t) => {
 t.test('repeated accept errors do not crash a SocketServer either', async (t) => {
   const warnings: string[] = [];
   const logger = { ...silentLogger, warn: (_: object, text: string): void => void warnings.push(text) };
+  const boundServer = captureServer(t);
   const one = await SocketServer.start({ address: '127.0.0.1:0', tls: null, logger, accept: () => undefined });
-  const server: unknown = Reflect.get(one, 'server');
-  if (!(server instanceof Server)) throw new Error('there is a server');
+  const server = boundServer();
   for (let i = 0; i < 3; i++) server.emit('error', new Error('accept ENFILE'));
   t.same(warnings, Array(3).fill('a connection could not be accepted'));
   await one.close();

@@ -118,46 +118,46 @@ function failureOf(error: unknown): { code: EngineErrorCode; message: string } {
 }
 
 class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
-  private readonly db: DevDatabase;
-  private readonly options: RocksdbEngineOptions;
+  readonly #db: DevDatabase;
+  readonly #options: RocksdbEngineOptions;
   /** The most recent call. All calls run sequentially, in order. */
-  private last: Promise<unknown> = Promise.resolve();
+  #last: Promise<unknown> = Promise.resolve();
   /** True if anything was written since space was last reclaimed. */
-  private mayReclaim = true;
-  private readBacklog = 0;
+  #mayReclaim = true;
+  #readBacklog = 0;
 
   constructor(db: DevDatabase, options: RocksdbEngineOptions) {
     super(rowSlabBytes, false, (error) => options.onFatal(error));
-    this.db = db;
-    this.options = options;
+    this.#db = db;
+    this.#options = options;
   }
 
   write(batch: EngineBatch): Promise<void> {
     assert(batch instanceof OpBatch, 'the batch is of this engine');
     batch.seal();
     const { bytes } = batch;
-    if (this.writeBacklogBytes + bytes > (this.options.writeBacklogBytesMax ?? writeBacklogBytesMax)) {
+    if (this.writeBacklogBytes + bytes > (this.#options.writeBacklogBytesMax ?? writeBacklogBytesMax)) {
       this.latch(new EngineError('stalled', `${this.writeBacklogBytes} bytes of writes are queued`, { fatal: true }));
     }
     if (this.refusal() !== null) return this.queued(() => Promise.resolve());
     const payload = Buffer.concat(batch.packed);
     batch.release();
     this.writeBacklogBytes += bytes;
-    this.mayReclaim = true;
-    const written = this.writeOut(() => operationsOf(this.db, payload), false);
+    this.#mayReclaim = true;
+    const written = this.#writeOut(() => operationsOf(this.#db, payload), false);
     return written.finally(() => void (this.writeBacklogBytes -= bytes));
   }
 
   sync(): Promise<void> {
     // The synced batch needs a dummy operation, because the package skips empty batches.
-    return this.writeOut(() => Promise.resolve([{ type: 'del', key: redoKey }]), true);
+    return this.#writeOut(() => Promise.resolve([{ type: 'del', key: redoKey }]), true);
   }
 
   getMany(keys: readonly Buffer[], bytesMax = getManyBytesMax): Promise<(Buffer | null)[]> {
     assert(keys.length <= getManyKeysMax, 'a getMany is bounded');
     const own = keys.map((key) => Buffer.from(key));
     return this.read(async () => {
-      const values = await called<(Buffer | undefined)[]>((done) => this.db.getMany(own, { asBuffer: true }, done));
+      const values = await called<(Buffer | undefined)[]>((done) => this.#db.getMany(own, { asBuffer: true }, done));
       refuseLarge(values, bytesMax);
       return values.map((value) => value ?? null);
     });
@@ -173,29 +173,29 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
       }
       return size;
     };
-    return this.read(() => iterated(this.db, false, measure));
+    return this.read(() => iterated(this.#db, false, measure));
   }
 
   diskBytes(): Promise<number> {
-    return this.read(() => directoryBytes(this.options.path));
+    return this.read(() => directoryBytes(this.#options.path));
   }
 
   /** Runs a full compaction. This blocks all other calls, so it runs only when space is scarce. */
   async reclaimSpace(scarce: boolean): Promise<void> {
-    if (!scarce || !this.mayReclaim) return;
-    this.mayReclaim = false;
-    await this.queued(() => called((done) => this.db.compactRange(firstKey, pastEveryKey, done)));
+    if (!scarce || !this.#mayReclaim) return;
+    this.#mayReclaim = false;
+    await this.queued(() => called((done) => this.#db.compactRange(firstKey, pastEveryKey, done)));
   }
 
   protected async finish(): Promise<void> {
-    await this.last;
+    await this.#last;
     for (const iterator of this.views) await this.endView(iterator);
-    const closed = called((done) => this.db.close(done));
+    const closed = called((done) => this.#db.close(done));
     await (this.failure === null ? closed : closed.catch(() => undefined));
   }
 
   protected newView(): DevIterator {
-    return this.db.iterator({ reverse: false, values: true, highWaterMark: viewSliceBytes });
+    return this.#db.iterator({ reverse: false, values: true, highWaterMark: viewSliceBytes });
   }
 
   protected override endView(iterator: DevIterator): Promise<void> {
@@ -207,21 +207,21 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
     assertScan(options);
     const own = { ...options, start: Buffer.from(options.start), end: Buffer.from(options.end) };
     const read = (iterator: DevIterator): Promise<RangePage> => readPage(iterator, own);
-    return this.read(() => (view === null ? iterated(this.db, options.reverse, read) : read(view)));
+    return this.read(() => (view === null ? iterated(this.#db, options.reverse, read) : read(view)));
   }
 
   protected override read<T>(work: () => T | Promise<T>): Promise<T> {
-    if (this.readBacklog >= (this.options.readBacklogMax ?? readBacklogMax)) {
-      return Promise.reject(new EngineError('busy', `${this.readBacklog} reads are queued`));
+    if (this.#readBacklog >= (this.#options.readBacklogMax ?? readBacklogMax)) {
+      return Promise.reject(new EngineError('busy', `${this.#readBacklog} reads are queued`));
     }
-    this.readBacklog++;
-    return this.queued(work).finally(() => this.readBacklog--);
+    this.#readBacklog++;
+    return this.queued(work).finally(() => this.#readBacklog--);
   }
 
   protected queued<T>(work: () => T | Promise<T>): Promise<T> {
     const refusal = this.refusal();
     if (refusal !== null) return Promise.reject(refusal);
-    const done = this.last.then(async () => {
+    const done = this.#last.then(async () => {
       if (this.failure !== null) throw this.failure;
       try {
         return await work();
@@ -232,16 +232,16 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
       }
     });
     // A failure rejects only its own call and does not block the next one.
-    this.last = done.catch(() => undefined);
+    this.#last = done.catch(() => undefined);
     return done;
   }
 
   /** Writes the operations as one batch. With `sync`, RocksDB's whole WAL is durable afterwards. */
-  private writeOut(find: () => Promise<readonly DevOperation[]>, sync: boolean): Promise<void> {
+  #writeOut(find: () => Promise<readonly DevOperation[]>, sync: boolean): Promise<void> {
     return this.queued(async () => {
       try {
         const operations = await find();
-        await called((done) => this.db.batch(operations, { sync }, done));
+        await called((done) => this.#db.batch(operations, { sync }, done));
       } catch (cause) {
         const { code, message } = failureOf(cause);
         const error = new EngineError(code, `a write to the engine failed: ${message}`, { fatal: true, cause });

@@ -36,25 +36,25 @@ interface WrittenBatch {
  * crash() can simulate the loss of unsynced writes.
  */
 export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
-  private readonly options: MemoryEngineOptions;
+  readonly #options: MemoryEngineOptions;
   /** All rows as a reader sees them now. */
   contents: SortedMap;
   /** The state that survives every crash, and the batches written after it, oldest first. */
-  private durable: SortedMap;
-  private readonly unsynced: WrittenBatch[] = [];
-  private failNext: EngineError | null = null;
-  private readonly damaged: Buffer[] = [];
-  private dead = false;
+  #durable: SortedMap;
+  readonly #unsynced: WrittenBatch[] = [];
+  #failNext: EngineError | null = null;
+  readonly #damaged: Buffer[] = [];
+  #dead = false;
 
   constructor(options: MemoryEngineOptions = {}, rows: SortedMap = new SortedMap()) {
     super(memorySlabBytes, false, (error) => options.onFatal?.(error));
-    this.options = options;
+    this.#options = options;
     this.contents = rows;
-    this.durable = rows.copy();
+    this.#durable = rows.copy();
   }
 
   override get usable(): boolean {
-    return !this.dead && super.usable;
+    return !this.#dead && super.usable;
   }
 
   /**
@@ -63,59 +63,59 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
    * afterwards.
    */
   crash(random: () => number): MemoryEngine {
-    const kept = Math.floor(random() * (this.unsynced.length + 1));
-    const rows = this.durable.copy();
-    for (const batch of this.unsynced.slice(0, kept)) applyTo(rows, batch);
-    this.dead = true;
-    return new MemoryEngine(this.options, rows);
+    const kept = Math.floor(random() * (this.#unsynced.length + 1));
+    const rows = this.#durable.copy();
+    for (const batch of this.#unsynced.slice(0, kept)) applyTo(rows, batch);
+    this.#dead = true;
+    return new MemoryEngine(this.#options, rows);
   }
 
   /** Opens a closed engine again, with all of its data, since close() syncs. */
   reopen(): MemoryEngine {
     assert(this.closing !== null && this.failure === null, 'the engine was closed');
-    return new MemoryEngine(this.options, this.contents.copy());
+    return new MemoryEngine(this.#options, this.contents.copy());
   }
 
   /** Makes later reads of this key, or of a range that contains it, fail with `corruption`. */
   damage(key: Buffer): void {
-    this.damaged.push(Buffer.from(key));
+    this.#damaged.push(Buffer.from(key));
   }
 
   /** Makes the next write or sync fail with a fatal I/O error. */
   failWrites(): void {
-    this.failNext = new EngineError('io', 'the disk is broken', { fatal: true });
+    this.#failNext = new EngineError('io', 'the disk is broken', { fatal: true });
   }
 
   write(batch: EngineBatch): Promise<void> {
     assert(batch instanceof OpBatch, 'the batch is of this engine');
     batch.seal();
-    const error = this.refusal() ?? this.brokenDisk();
-    if (error !== null) return this.reject(error);
+    const error = this.refusal() ?? this.#brokenDisk();
+    if (error !== null) return this.#reject(error);
     const written = copyOf(batch);
     applyTo(this.contents, written);
-    this.unsynced.push(written);
-    if (this.unsynced.length > unsyncedBatchesMax) applyTo(this.durable, must(this.unsynced.shift(), 'a batch'));
+    this.#unsynced.push(written);
+    if (this.#unsynced.length > unsyncedBatchesMax) applyTo(this.#durable, must(this.#unsynced.shift(), 'a batch'));
     this.writeBacklogBytes += written.bytes;
-    return this.answer(() => void (this.writeBacklogBytes -= written.bytes));
+    return this.#answer(() => void (this.writeBacklogBytes -= written.bytes));
   }
 
   sync(): Promise<void> {
-    const error = this.refusal() ?? this.brokenDisk();
-    if (error !== null) return this.reject(error);
+    const error = this.refusal() ?? this.#brokenDisk();
+    if (error !== null) return this.#reject(error);
     const state = this.contents.copy();
-    const newest = this.unsynced.at(-1);
-    return this.answer(() => {
-      const count = newest === undefined ? 0 : this.unsynced.indexOf(newest) + 1;
+    const newest = this.#unsynced.at(-1);
+    return this.#answer(() => {
+      const count = newest === undefined ? 0 : this.#unsynced.indexOf(newest) + 1;
       if (count === 0) return;
-      this.unsynced.splice(0, count);
-      this.durable = state;
+      this.#unsynced.splice(0, count);
+      this.#durable = state;
     });
   }
 
   getMany(keys: readonly Buffer[], bytesMax = getManyBytesMax): Promise<(Buffer | null)[]> {
     assert(keys.length <= getManyKeysMax, 'a getMany is bounded');
     return this.read(() => {
-      this.checkDamage((damaged) => keys.some((key) => key.equals(damaged)));
+      this.#checkDamage((damaged) => keys.some((key) => key.equals(damaged)));
       const values = keys.map((key) => this.contents.get(key));
       refuseLarge(values, bytesMax);
       return values;
@@ -133,11 +133,11 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
 
   /** Nothing to do: deleted rows take no space here. */
   reclaimSpace(): Promise<void> {
-    return this.answer(() => undefined);
+    return this.#answer(() => undefined);
   }
 
   protected finish(): Promise<void> {
-    return this.answer(() => undefined);
+    return this.#answer(() => undefined);
   }
 
   protected newView(): SortedMap {
@@ -147,46 +147,46 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   protected page(view: SortedMap | null, options: RangeScan): Promise<RangePage> {
     assertScan(options);
     return this.read(() => {
-      this.checkDamage((key) => inRange(key, options.start, options.end));
+      this.#checkDamage((key) => inRange(key, options.start, options.end));
       return (view ?? this.contents).page(options);
     });
   }
 
   protected queued<T>(work: () => T | Promise<T>): Promise<T> {
     const refusal = this.refusal();
-    if (refusal !== null) return this.reject(refusal);
+    if (refusal !== null) return this.#reject(refusal);
     try {
       const result = work();
-      return this.answer(() => result);
+      return this.#answer(() => result);
     } catch (error) {
       if (!(error instanceof EngineError)) throw error;
-      return this.reject(error);
+      return this.#reject(error);
     }
   }
 
-  private checkDamage(isRead: (key: Buffer) => boolean): void {
-    if (this.damaged.some(isRead)) throw new EngineError('corruption', 'block checksum mismatch');
+  #checkDamage(isRead: (key: Buffer) => boolean): void {
+    if (this.#damaged.some(isRead)) throw new EngineError('corruption', 'block checksum mismatch');
   }
 
-  private brokenDisk(): EngineError | null {
-    if (this.failNext !== null) this.latch(this.failNext);
-    return this.failNext;
+  #brokenDisk(): EngineError | null {
+    if (this.#failNext !== null) this.latch(this.#failNext);
+    return this.#failNext;
   }
 
-  private answer<T>(result: () => T | Promise<T>): Promise<T> {
-    return new Promise((resolve) => this.settle(() => resolve(result())));
+  #answer<T>(result: () => T | Promise<T>): Promise<T> {
+    return new Promise((resolve) => this.#settle(() => resolve(result())));
   }
 
-  private reject<T>(error: EngineError): Promise<T> {
-    return new Promise((_, reject) => this.settle(() => reject(error)));
+  #reject<T>(error: EngineError): Promise<T> {
+    return new Promise((_, reject) => this.#settle(() => reject(error)));
   }
 
-  private settle(run: () => void): void {
+  #settle(run: () => void): void {
     const unlessDead = (): void => {
-      if (!this.dead) run();
+      if (!this.#dead) run();
     };
-    if (this.options.settle === undefined) unlessDead();
-    else this.options.settle(unlessDead);
+    if (this.#options.settle === undefined) unlessDead();
+    else this.#options.settle(unlessDead);
   }
 }
 
@@ -214,35 +214,35 @@ function applyTo(rows: SortedMap, batch: WrittenBatch): void {
 
 /** An ordered map of buffers. Range ends are exclusive, and an empty end means unbounded. */
 export class SortedMap {
-  private rows = new BTree<Buffer, Buffer>([], (a, b) => Buffer.compare(a, b));
+  #rows = new BTree<Buffer, Buffer>([], (a, b) => Buffer.compare(a, b));
 
   /** Returns an independent copy-on-write copy of the map. */
   copy(): SortedMap {
     const copy = new SortedMap();
-    copy.rows = this.rows.clone();
+    copy.#rows = this.#rows.clone();
     return copy;
   }
 
   get(key: Buffer): Buffer | null {
-    return this.rows.get(key) ?? null;
+    return this.#rows.get(key) ?? null;
   }
 
   put(key: Buffer, value: Buffer): void {
-    this.rows.set(key, value);
+    this.#rows.set(key, value);
   }
 
   delete(key: Buffer): void {
-    this.rows.delete(key);
+    this.#rows.delete(key);
   }
 
   deleteRange(start: Buffer, end: Buffer): void {
     const toTheLast = end.length === 0;
-    this.rows.deleteRange(start, toTheLast ? (this.rows.maxKey() ?? end) : end, toTheLast);
+    this.#rows.deleteRange(start, toTheLast ? (this.#rows.maxKey() ?? end) : end, toTheLast);
   }
 
   page(options: RangeScan): RangePage {
     const page = new PageRows(options);
-    for (const [key, value] of this.range(options.start, options.end, options.reverse)) {
+    for (const [key, value] of this.#range(options.start, options.end, options.reverse)) {
       if (page.isFull) return { rows: page.rows, more: true };
       page.add(key, value);
     }
@@ -251,13 +251,13 @@ export class SortedMap {
 
   /** Returns the exact size of [start, end). */
   measure(start: Buffer, end: Buffer): ReturnType<typeof measure> {
-    return measure(Array.from(this.range(start, end), ([key, value]) => ({ key, value })));
+    return measure(Array.from(this.#range(start, end), ([key, value]) => ({ key, value })));
   }
 
-  private *range(start: Buffer, end: Buffer, reverse = false): Generator<[Buffer, Buffer]> {
+  *#range(start: Buffer, end: Buffer, reverse = false): Generator<[Buffer, Buffer]> {
     const rows = reverse
-      ? this.rows.entriesReversed(end.length === 0 ? undefined : end, undefined, true)
-      : this.rows.entries(start);
+      ? this.#rows.entriesReversed(end.length === 0 ? undefined : end, undefined, true)
+      : this.#rows.entries(start);
     for (const row of rows) {
       if (!inRange(row[0], start, end)) return;
       yield row;

@@ -30,86 +30,86 @@ import type { SizeMap } from '../size_map.js';
  * RocksDB recovers a prefix of its WAL, so the steps need no sync between them.
  */
 export class BatchApplier {
-  private readonly binding: RocksdbBinding;
-  private readonly db: Database;
-  private readonly sizes: SizeMap;
-  private readonly stretches: EmptySpans;
-  private readonly reader: RangeReader;
-  private readonly raw: RawBatch;
+  readonly #binding: RocksdbBinding;
+  readonly #db: Database;
+  readonly #sizes: SizeMap;
+  readonly #stretches: EmptySpans;
+  readonly #reader: RangeReader;
+  readonly #raw: RawBatch;
   /** The number of batches that needed a redo record since the engine was opened. */
   largeRanges = 0;
-  private rawBytes = 0;
+  #rawBytes = 0;
 
   constructor(binding: RocksdbBinding, db: Database, sizes: SizeMap, stretches: EmptySpans) {
-    this.binding = binding;
-    this.db = db;
-    this.sizes = sizes;
-    this.stretches = stretches;
-    this.reader = new RangeReader(binding, db, stretches, () => performance.now());
-    this.raw = binding.batch_init();
+    this.#binding = binding;
+    this.#db = db;
+    this.#sizes = sizes;
+    this.#stretches = stretches;
+    this.#reader = new RangeReader(binding, db, stretches, () => performance.now());
+    this.#raw = binding.batch_init();
   }
 
   /** True while operations are waiting for flush(). Keys are never empty, so each one adds to `rawBytes`. */
   get dirty(): boolean {
-    return this.rawBytes > 0;
+    return this.#rawBytes > 0;
   }
 
   /** True once the merged batch is large enough to be flushed. */
   get full(): boolean {
-    return this.rawBytes >= mergedBatchBytesMax;
+    return this.#rawBytes >= mergedBatchBytesMax;
   }
 
   /** Merges a batch without range deletes into the next flush(). */
   merge(parts: readonly Buffer[]): void {
-    visitNewest(parts, this.mergePoint);
+    visitNewest(parts, this.#mergePoint);
   }
 
   /** Adds one row to the next flush(). */
-  readonly put = (key: Buffer, value: Buffer): void => this.mergePoint(putOp, key, value);
+  readonly put = (key: Buffer, value: Buffer): void => this.#mergePoint(putOp, key, value);
 
   /** Writes the merged operations atomically. With `sync`, RocksDB's whole WAL is durable afterwards. */
   flush(sync: boolean): void {
-    this.binding.batch_write(this.db, this.raw, sync ? { sync: true } : null);
-    this.binding.batch_clear(this.raw);
-    this.rawBytes = 0;
+    this.#binding.batch_write(this.#db, this.#raw, sync ? { sync: true } : null);
+    this.#binding.batch_clear(this.#raw);
+    this.#rawBytes = 0;
   }
 
   /** Writes one batch that has range deletes. Any merged operations must be flushed first. */
   writeWithRanges(parts: readonly Buffer[]): void {
     assert(!this.dirty, 'a batch with ranges goes alone');
-    if (this.addAsPoints(parts)) {
+    if (this.#addAsPoints(parts)) {
       this.flush(false);
     } else {
-      this.binding.batch_clear(this.raw);
-      this.add(redoKey, Buffer.concat(parts));
+      this.#binding.batch_clear(this.#raw);
+      this.#add(redoKey, Buffer.concat(parts));
       this.flush(false);
-      this.runRanges(parts);
+      this.#runRanges(parts);
       this.largeRanges++;
     }
-    visitAll(parts, this.note);
+    visitAll(parts, this.#note);
   }
 
   /** Completes a batch that a crash interrupted. Call it once, before any other method. */
   redo(): void {
-    const [row] = this.binding.db_get_many_sync(this.db, [redoKey], null);
+    const [row] = this.#binding.db_get_many_sync(this.#db, [redoKey], null);
     if (row === undefined) return;
     assert(row !== null, 'one value is always read');
-    this.runRanges([row]);
+    this.#runRanges([row]);
   }
 
-  private runRanges(parts: readonly Buffer[]): void {
+  #runRanges(parts: readonly Buffer[]): void {
     // Later scans must skip point tombstones in steps, even after writes have divided the range.
-    const onTombstone = (key: Buffer): void => this.stretches.noteDelete(key);
+    const onTombstone = (key: Buffer): void => this.#stretches.noteDelete(key);
     visitAll(parts, (kind, key, value) => {
       if (kind !== deleteRangeOp) {
-        this.visitPoint(kind, key, value);
+        this.#visitPoint(kind, key, value);
         return;
       }
       if (this.dirty) this.flush(false);
       const { start, end } = rowBounds(key, value);
-      if (Buffer.compare(start, end) < 0) this.binding.db_clear(this.db, { gte: start, lt: end, onTombstone });
+      if (Buffer.compare(start, end) < 0) this.#binding.db_clear(this.#db, { gte: start, lt: end, onTombstone });
     });
-    this.delete(redoKey);
+    this.#delete(redoKey);
     this.flush(false);
   }
 
@@ -117,23 +117,23 @@ export class BatchApplier {
    * Adds the batch with its ranges expanded to point deletes. Returns false if there are too many keys, in
    * which case the native batch is left partly filled.
    */
-  private addAsPoints(parts: readonly Buffer[]): boolean {
+  #addAsPoints(parts: readonly Buffer[]): boolean {
     const earlier: Buffer[] = [];
     let fits = true;
     visitAll(parts, (kind, key, value) => {
       if (!fits) return;
       if (kind !== deleteRangeOp) {
-        this.visitPoint(kind, key, value);
+        this.#visitPoint(kind, key, value);
         earlier.push(key);
         return;
       }
       const { start, end } = rowBounds(key, value);
-      const keys = this.keysOf(start, end);
+      const keys = this.#keysOf(start, end);
       fits = keys !== null && earlier.length <= deleteRangePointsMax;
       if (keys === null || !fits) return;
-      for (const found of keys) this.delete(found);
+      for (const found of keys) this.#delete(found);
       // The range also covers earlier operations of the same batch.
-      for (const own of earlier) if (inRange(own, start, end)) this.delete(own);
+      for (const own of earlier) if (inRange(own, start, end)) this.#delete(own);
     });
     return fits;
   }
@@ -142,10 +142,10 @@ export class BatchApplier {
    * Returns the keys in [start, end). Returns null if there are more than deleteRangePointsMax, if some are
    * corrupt, or if skipping tombstones takes too long. A range tombstone handles all of these cases.
    */
-  private keysOf(start: Buffer, end: Buffer): Buffer[] | null {
+  #keysOf(start: Buffer, end: Buffer): Buffer[] | null {
     const limits = { limit: deleteRangePointsMax, maxBytes: Infinity };
     try {
-      const { rows, next } = this.reader.read({ start, end, ...limits, reverse: false, valueBytesMax: 0 });
+      const { rows, next } = this.#reader.read({ start, end, ...limits, reverse: false, valueBytesMax: 0 });
       return next === null ? rows.map(({ key }) => key) : null;
     } catch (error) {
       if (codeOf(error) !== 'corruption') throw error;
@@ -153,37 +153,37 @@ export class BatchApplier {
     }
   }
 
-  private readonly mergePoint = (kind: number, key: Buffer, value: Buffer): void => {
-    this.visitPoint(kind, key, value);
-    this.note(kind, key, value);
+  readonly #mergePoint = (kind: number, key: Buffer, value: Buffer): void => {
+    this.#visitPoint(kind, key, value);
+    this.#note(kind, key, value);
   };
 
-  private readonly note = (kind: number, key: Buffer, value: Buffer): void => {
+  readonly #note = (kind: number, key: Buffer, value: Buffer): void => {
     if (kind === putOp) {
-      this.sizes.notePut(key, value);
-      this.stretches.notePut(key);
+      this.#sizes.notePut(key, value);
+      this.#stretches.notePut(key);
     } else if (kind === deleteRangeOp) {
-      this.sizes.noteRange(key, value);
+      this.#sizes.noteRange(key, value);
       const { start, end } = rowBounds(key, value);
-      this.stretches.noteRange(start, end);
+      this.#stretches.noteRange(start, end);
     } else {
-      this.sizes.noteDelete(key);
-      this.stretches.noteDelete(key);
+      this.#sizes.noteDelete(key);
+      this.#stretches.noteDelete(key);
     }
   };
 
-  private readonly visitPoint = (kind: number, key: Buffer, value: Buffer): void => {
-    if (kind === putOp) this.add(key, value);
-    else this.delete(key);
+  readonly #visitPoint = (kind: number, key: Buffer, value: Buffer): void => {
+    if (kind === putOp) this.#add(key, value);
+    else this.#delete(key);
   };
 
-  private add(key: Buffer, value: Buffer): void {
-    this.binding.batch_put(this.raw, key, value, null);
-    this.rawBytes += key.length + value.length;
+  #add(key: Buffer, value: Buffer): void {
+    this.#binding.batch_put(this.#raw, key, value, null);
+    this.#rawBytes += key.length + value.length;
   }
 
-  private delete(key: Buffer): void {
-    this.binding.batch_del(this.raw, key, null);
-    this.rawBytes += key.length;
+  #delete(key: Buffer): void {
+    this.#binding.batch_del(this.#raw, key, null);
+    this.#rawBytes += key.length;
   }
 }

@@ -37,31 +37,31 @@ const isBefore = (a: Buffer, b: Buffer): boolean => Buffer.compare(a, b) < 0;
  * crash after any commit leaves a correct state.
  */
 export class DeferredRanges {
-  private readonly rows: StoredRows;
-  private readonly limits: DeferredRangeLimits;
+  readonly #rows: StoredRows;
+  readonly #limits: DeferredRangeLimits;
   /** Sorted and disjoint. Never changed in place, because each view keeps the array that it saw. */
-  private ranges: readonly RowRange[];
-  private steps = 0;
+  #ranges: readonly RowRange[];
+  #steps = 0;
 
   constructor(rows: StoredRows, limits: DeferredRangeLimits) {
-    this.rows = rows;
-    this.limits = limits;
-    this.ranges = rows
+    this.#rows = rows;
+    this.#limits = limits;
+    this.#ranges = rows
       .read(markers, Infinity, true)
       .map(({ key, value }) => ({ start: key.subarray(markers.start.length), end: value }));
   }
 
   get current(): readonly RowRange[] {
-    return this.ranges;
+    return this.#ranges;
   }
 
   covers(key: Uint8Array): boolean {
-    return this.ranges.length > 0 && this.indexOf(key) !== -1;
+    return this.#ranges.length > 0 && this.#indexOf(key) !== -1;
   }
 
   /** Deletes a range that is not empty and holds none of the engine's own keys. */
   add({ start, end }: RowRange): void {
-    const { ranges } = this;
+    const ranges = this.#ranges;
     const from = firstEndingAfter(ranges, start);
     const to = firstIndex(ranges.length, (i) => !isBefore(rangeAt(ranges, i).start, end));
     const merged: { start: Buffer; end: Buffer } = { start: Buffer.from(start), end: Buffer.from(end) };
@@ -69,16 +69,16 @@ export class DeferredRanges {
       if (isBefore(other.start, merged.start)) merged.start = other.start;
       if (isBefore(merged.end, other.end)) merged.end = other.end;
     }
-    this.replace(from, to, [merged], []);
-    this.enforceLimit();
+    this.#replace(from, to, [merged], []);
+    this.#enforceLimit();
   }
 
   /** Must precede the commit of these writes. */
   makeRoom(writes: readonly RowWrite[]): void {
-    if (this.ranges.length === 0) return;
+    if (this.#ranges.length === 0) return;
     const spans = new Map<number, { first: Buffer; last: Buffer }>();
     for (const [key, value] of writes) {
-      const at = value === null ? -1 : this.indexOf(key);
+      const at = value === null ? -1 : this.#indexOf(key);
       if (at === -1) continue;
       const span = spans.get(at);
       if (span === undefined) spans.set(at, { first: key, last: key });
@@ -88,53 +88,53 @@ export class DeferredRanges {
     for (const { first, last } of spans.values()) {
       const span: RowRange = { start: Buffer.from(first), end: keyAfter(last) };
       for (let { start } = span; isBefore(start, span.end);) {
-        const { deletes, next } = this.sliceOf({ start, end: span.end });
-        this.rows.commit(deletes);
+        const { deletes, next } = this.#sliceOf({ start, end: span.end });
+        this.#rows.commit(deletes);
         start = next;
       }
-      const at = this.indexOf(first);
-      const { start, end } = rangeAt(this.ranges, at);
+      const at = this.#indexOf(first);
+      const { start, end } = rangeAt(this.#ranges, at);
       const before = { start, end: span.start };
-      this.replace(at, at + 1, [before, { start: span.end, end }], []);
+      this.#replace(at, at + 1, [before, { start: span.end, end }], []);
     }
-    this.enforceLimit();
+    this.#enforceLimit();
   }
 
   /** Deletes one slice. The ranges take turns, so that small ones do not wait for large ones. */
   step(): void {
-    if (this.ranges.length === 0) return;
-    const at = this.steps++ % this.ranges.length;
-    const range = rangeAt(this.ranges, at);
-    const { deletes, next } = this.sliceOf(range);
-    this.replace(at, at + 1, [{ start: next, end: range.end }], deletes);
+    if (this.#ranges.length === 0) return;
+    const at = this.#steps++ % this.#ranges.length;
+    const range = rangeAt(this.#ranges, at);
+    const { deletes, next } = this.#sliceOf(range);
+    this.#replace(at, at + 1, [{ start: next, end: range.end }], deletes);
   }
 
-  private enforceLimit(): void {
-    while (this.ranges.length > this.limits.rangesMax) this.step();
+  #enforceLimit(): void {
+    while (this.#ranges.length > this.#limits.rangesMax) this.step();
   }
 
   /** The deletions of the first keys of a range, and where its remainder starts. */
-  private sliceOf(range: RowRange): { deletes: RowWrite[]; next: Buffer } {
-    const rows = this.rows.read(range, this.limits.sliceKeys, false);
-    const last = rows[this.limits.sliceKeys - 1];
+  #sliceOf(range: RowRange): { deletes: RowWrite[]; next: Buffer } {
+    const rows = this.#rows.read(range, this.#limits.sliceKeys, false);
+    const last = rows[this.#limits.sliceKeys - 1];
     return { deletes: rows.map(({ key }) => [key, null]), next: last === undefined ? range.end : keyAfter(last.key) };
   }
 
   /** Replaces the ranges [from, to) atomically with `deletes`. */
-  private replace(from: number, to: number, replacements: readonly RowRange[], deletes: readonly RowWrite[]): void {
-    const { ranges } = this;
+  #replace(from: number, to: number, replacements: readonly RowRange[], deletes: readonly RowWrite[]): void {
+    const ranges = this.#ranges;
     const added = replacements.filter(({ start, end }) => isBefore(start, end));
-    this.rows.commit([
+    this.#rows.commit([
       ...deletes,
       ...ranges.slice(from, to).map((range): RowWrite => [markerKey(range), null]),
       ...added.map((range): RowWrite => [markerKey(range), range.end]),
     ]);
-    this.ranges = [...ranges.slice(0, from), ...added, ...ranges.slice(to)];
+    this.#ranges = [...ranges.slice(0, from), ...added, ...ranges.slice(to)];
   }
 
-  private indexOf(key: Uint8Array): number {
-    const at = firstEndingAfter(this.ranges, key);
-    const range = this.ranges[at];
+  #indexOf(key: Uint8Array): number {
+    const at = firstEndingAfter(this.#ranges, key);
+    const range = this.#ranges[at];
     return range !== undefined && Buffer.compare(range.start, key) <= 0 ? at : -1;
   }
 }

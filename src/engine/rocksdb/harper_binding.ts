@@ -80,39 +80,39 @@ const noBytes = Buffer.alloc(0);
 const lockName = 'OPEN.lock';
 
 class Connection {
-  private readonly harper: HarperModule;
-  private readonly path: string;
-  private opened: {
+  readonly #harper: HarperModule;
+  readonly #path: string;
+  #opened: {
     readonly database: HarperDatabase;
     readonly deferred: DeferredRanges;
     readonly lock: number;
   } | null = null;
-  private nextStep: NodeJS.Immediate | null = null;
+  #nextStep: NodeJS.Immediate | null = null;
   /** The first failed write, which may have been one in the background. Every later write throws it. */
-  private failure: Error | null = null;
-  private onTombstone: (key: Buffer) => void = () => undefined;
+  #failure: Error | null = null;
+  #onTombstone: (key: Buffer) => void = () => undefined;
 
   constructor(harper: HarperModule, path: string) {
-    this.harper = harper;
-    this.path = path;
+    this.#harper = harper;
+    this.#path = path;
   }
 
-  private get database(): HarperDatabase {
-    return must(this.opened, 'the database is open').database;
+  get #database(): HarperDatabase {
+    return must(this.#opened, 'the database is open').database;
   }
 
-  private get deferred(): DeferredRanges {
-    return must(this.opened, 'the database is open').deferred;
+  get #deferred(): DeferredRanges {
+    return must(this.#opened, 'the database is open').deferred;
   }
 
   open({ cacheSize, compression, memtableMemoryBudget, parallelism = 2 }: OpenOptions): void {
-    const { RocksDatabase } = this.harper;
-    const lock = this.harper.tryFileLock(join(this.path, lockName));
+    const { RocksDatabase } = this.#harper;
+    const lock = this.#harper.tryFileLock(join(this.#path, lockName));
     if (lock === 0) throw Object.assign(new Error('the database is already open'), { code: 'LEVEL_LOCKED' });
     let database: HarperDatabase | undefined;
     try {
       RocksDatabase.config({ blockCacheSize: cacheSize });
-      database = RocksDatabase.open(this.path, {
+      database = RocksDatabase.open(this.#path, {
         encoding: 'binary',
         keyEncoding: 'binary',
         compression: compression ? 'zstd' : 'none',
@@ -129,25 +129,25 @@ class Connection {
       });
       useOwnBuffers(database);
       const limits = { sliceKeys: harperDeleteSliceKeys, rangesMax: harperDeferredRangesMax };
-      this.opened = { database, deferred: new DeferredRanges(this.storedRows(database), limits), lock };
+      this.#opened = { database, deferred: new DeferredRanges(this.#storedRows(database), limits), lock };
     } catch (error) {
-      this.release(database, lock);
+      this.#release(database, lock);
       throw error;
     }
-    this.planStep();
+    this.#planStep();
   }
 
   close(): void {
-    const { database, lock } = must(this.opened, 'the database is open');
-    this.opened = null;
-    if (this.nextStep !== null) clearImmediate(this.nextStep);
-    this.release(database, lock);
+    const { database, lock } = must(this.#opened, 'the database is open');
+    this.#opened = null;
+    if (this.#nextStep !== null) clearImmediate(this.#nextStep);
+    this.#release(database, lock);
   }
 
   property(name: string): string {
     // SpaceReclaimer then waits until the tombstones that it is to flush have been written.
-    if (name === 'rocksdb.compaction-pending' && this.deferred.current.length > 0) return '1';
-    return this.database.getDBProperty(name) ?? '';
+    if (name === 'rocksdb.compaction-pending' && this.#deferred.current.length > 0) return '1';
+    return this.#database.getDBProperty(name) ?? '';
   }
 
   /** Reads in slices, and returns null for the keys after the slice that exceeded `bytesMax`. */
@@ -156,8 +156,8 @@ class Connection {
     let bytes = 0;
     while (values.length < keys.length && bytes <= bytesMax) {
       const slice = keys.slice(values.length, values.length + harperGetSliceKeys);
-      const isDeleted = slice.map((key) => this.deferred.covers(key));
-      const stored = this.getSlice(slice.filter((_, i) => isDeleted[i] === false));
+      const isDeleted = slice.map((key) => this.#deferred.covers(key));
+      const stored = this.#getSlice(slice.filter((_, i) => isDeleted[i] === false));
       for (const deleted of isDeleted) {
         const value = deleted ? undefined : stored.shift();
         values.push(value);
@@ -169,24 +169,25 @@ class Connection {
   }
 
   write(operations: readonly RowWrite[], sync: boolean): void {
-    this.writing(() => {
-      this.deferred.makeRoom(operations);
-      this.commit(this.database, operations);
-      if (sync) this.database.syncWalSync();
+    this.#writing(() => {
+      this.#deferred.makeRoom(operations);
+      this.#commit(this.#database, operations);
+      if (sync) this.#database.syncWalSync();
     });
   }
 
   deleteRange(range: RowRange, onTombstone: (key: Buffer) => void): void {
-    this.onTombstone = onTombstone;
-    this.writing(() => this.deferred.add(range));
-    this.planStep();
+    this.#onTombstone = onTombstone;
+    this.#writing(() => this.#deferred.add(range));
+    this.#planStep();
   }
 
   iterate(options: IteratorOptions): RowIterator {
-    const { database, deferred } = this;
+    const database = this.#database;
+    const deferred = this.#deferred;
     const isView = options.gte === undefined && options.lt === undefined;
     if (!isView) return new RowIterator(database, null, deferred.current, options);
-    const snapshot = new this.harper.Transaction(database.store);
+    const snapshot = new this.#harper.Transaction(database.store);
     try {
       // A transaction takes its snapshot at its first read. This range has no row to read.
       openCursor(snapshot, { start: pastEveryKey, end: keyAfter(pastEveryKey) }, forKeys).return();
@@ -197,38 +198,38 @@ class Connection {
     return new RowIterator(snapshot, snapshot, deferred.current, options);
   }
 
-  private release(database: HarperDatabase | undefined, lock: number): void {
+  #release(database: HarperDatabase | undefined, lock: number): void {
     try {
       database?.close();
     } finally {
-      this.harper.fileLockRelease(lock);
+      this.#harper.fileLockRelease(lock);
     }
   }
 
-  private writing(write: () => void): void {
+  #writing(write: () => void): void {
     try {
-      if (this.failure === null) write();
+      if (this.#failure === null) write();
     } catch (error) {
-      this.failure = toError(error);
+      this.#failure = toError(error);
     }
-    if (this.failure !== null) throw this.failure;
+    if (this.#failure !== null) throw this.#failure;
   }
 
   /** Deletes one slice in each pass of the thread's event loop, so that waiting requests go first. */
-  private planStep(): void {
-    if (this.nextStep !== null || this.failure !== null || this.deferred.current.length === 0) return;
-    this.nextStep = setImmediate(() => {
-      this.nextStep = null;
+  #planStep(): void {
+    if (this.#nextStep !== null || this.#failure !== null || this.#deferred.current.length === 0) return;
+    this.#nextStep = setImmediate(() => {
+      this.#nextStep = null;
       try {
-        if (this.failure === null) this.deferred.step();
+        if (this.#failure === null) this.#deferred.step();
       } catch (error) {
-        this.failure = toError(error);
+        this.#failure = toError(error);
       }
-      this.planStep();
+      this.#planStep();
     });
   }
 
-  private storedRows(database: HarperDatabase): StoredRows {
+  #storedRows(database: HarperDatabase): StoredRows {
     const read = (range: RowRange, limit: number, values: boolean): Row[] => {
       const rows: Row[] = [];
       const cursor = openCursor(database, range, { ...forKeys, values });
@@ -244,15 +245,15 @@ class Connection {
       return rows;
     };
     const commit = (writes: readonly RowWrite[]): void => {
-      this.commit(database, writes);
-      for (const [key, value] of writes) if (value === null) this.onTombstone(key);
+      this.#commit(database, writes);
+      for (const [key, value] of writes) if (value === null) this.#onTombstone(key);
     };
     return { read, commit };
   }
 
-  private commit({ store }: HarperDatabase, writes: readonly RowWrite[]): void {
+  #commit({ store }: HarperDatabase, writes: readonly RowWrite[]): void {
     if (writes.length === 0) return;
-    const transaction = new this.harper.Transaction(store, { disableSnapshot: true });
+    const transaction = new this.#harper.Transaction(store, { disableSnapshot: true });
     try {
       for (const [key, value] of writes) {
         if (value === null) transaction.removeSync(key);
@@ -265,13 +266,13 @@ class Connection {
     }
   }
 
-  private getSlice(keys: readonly Uint8Array[]): (Buffer | undefined)[] {
-    const { database } = this;
+  #getSlice(keys: readonly Uint8Array[]): (Buffer | undefined)[] {
+    const database = this.#database;
     if (keys.length > 1 && keys.every((key) => key.length <= multiGetKeyBytesMax)) {
       return database.getManyBinarySync(keys);
     }
     // The package's own get() would pass the whole enlarged key buffer as the key.
-    return keys.map((key) => database.store.db.getSync(key, this.harper.constants.ALWAYS_CREATE_NEW_BUFFER_FLAG));
+    return keys.map((key) => database.store.db.getSync(key, this.#harper.constants.ALWAYS_CREATE_NEW_BUFFER_FLAG));
   }
 }
 
@@ -296,14 +297,14 @@ function copyOf(source: Buffer, start: number, end: number): Buffer {
 }
 
 class RowIterator {
-  private readonly reader: HarperReader;
-  private readonly snapshot: HarperTransaction | null;
-  private readonly deferred: readonly RowRange[];
-  private readonly options: IteratorOptions;
+  readonly #reader: HarperReader;
+  readonly #snapshot: HarperTransaction | null;
+  readonly #deferred: readonly RowRange[];
+  readonly #options: IteratorOptions;
   /** The parts of the range that have no cursor yet; the next one is last. */
-  private parts: RowRange[] = [];
+  #parts: RowRange[] = [];
   /** A read opens the cursor, so that it reports any failure. */
-  private cursor: HarperCursor | null = null;
+  #cursor: HarperCursor | null = null;
 
   constructor(
     reader: HarperReader,
@@ -311,31 +312,31 @@ class RowIterator {
     deferred: readonly RowRange[],
     options: IteratorOptions,
   ) {
-    this.reader = reader;
-    this.snapshot = snapshot;
-    this.deferred = deferred;
-    this.options = options;
+    this.#reader = reader;
+    this.#snapshot = snapshot;
+    this.#deferred = deferred;
+    this.#options = options;
     this.seek(options.gte ?? lowestKey, options.lt ?? pastEveryKey);
   }
 
   seek(start: Buffer, end: Buffer): void {
-    this.closeCursor();
-    this.parts = visibleParts(this.deferred, { start, end });
-    if (!this.options.reverse) this.parts.reverse();
+    this.#closeCursor();
+    this.#parts = visibleParts(this.#deferred, { start, end });
+    if (!this.#options.reverse) this.#parts.reverse();
   }
 
   read(count: number): IteratorRows {
-    const { reverse, values, highWaterMarkBytes } = this.options;
+    const { reverse, values, highWaterMarkBytes } = this.#options;
     const rows: (Buffer | undefined)[] = [];
     for (let bytes = 0; rows.length < 2 * count && bytes <= highWaterMarkBytes;) {
-      if (this.cursor === null) {
-        const part = this.parts.pop();
+      if (this.#cursor === null) {
+        const part = this.#parts.pop();
         if (part === undefined) return { rows, finished: true };
-        this.cursor = openCursor(this.reader, part, { reverse, values, fillCache: this.snapshot === null });
+        this.#cursor = openCursor(this.#reader, part, { reverse, values, fillCache: this.#snapshot === null });
       }
-      const row = this.cursor.next();
+      const row = this.#cursor.next();
       if (row.done === true) {
-        this.closeCursor();
+        this.#closeCursor();
         continue;
       }
       const { key, value } = row.value;
@@ -346,13 +347,13 @@ class RowIterator {
   }
 
   close(): void {
-    this.closeCursor();
-    this.snapshot?.abort();
+    this.#closeCursor();
+    this.#snapshot?.abort();
   }
 
-  private closeCursor(): void {
-    this.cursor?.return();
-    this.cursor = null;
+  #closeCursor(): void {
+    this.#cursor?.return();
+    this.#cursor = null;
   }
 }
 

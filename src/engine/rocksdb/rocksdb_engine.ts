@@ -97,33 +97,33 @@ const none = Buffer.alloc(0);
  * messagesInFlightMax in flight.
  */
 class RocksdbEngine extends UncachedEngine implements Engine {
-  private readonly worker: Worker;
-  private readonly options: RocksdbEngineOptions;
-  private out: { readonly request: StorageRequest; readonly bytes: number }[] = [];
-  private readonly pending = new Map<number, Pending>();
-  private lastId = 0;
-  private inFlight = 0;
-  private flushPlanned = false;
-  private sentThisTurn = false;
-  private readBacklog = 0;
-  private idle: () => void = nothing;
-  private hasDied = false;
+  readonly #worker: Worker;
+  readonly #options: RocksdbEngineOptions;
+  #out: { readonly request: StorageRequest; readonly bytes: number }[] = [];
+  readonly #pending = new Map<number, Pending>();
+  #lastId = 0;
+  #inFlight = 0;
+  #flushPlanned = false;
+  #sentThisTurn = false;
+  #readBacklog = 0;
+  #idle: () => void = nothing;
+  #hasDied = false;
 
   constructor(worker: Worker, options: RocksdbEngineOptions) {
     super(rowSlabBytes, true, (error) => options.onFatal(error));
-    this.worker = worker;
-    this.options = options;
+    this.#worker = worker;
+    this.#options = options;
     worker.on('message', ({ replies, isHandled }: Replies) => {
-      for (const reply of replies) this.handleReply(reply);
-      if (isHandled) this.inFlight--;
-      this.flush();
+      for (const reply of replies) this.#handleReply(reply);
+      if (isHandled) this.#inFlight--;
+      this.#flush();
     });
     worker.on('error', (error: Error) => {
       this.latch(new EngineError('died', `the storage thread failed: ${error.message}`, { fatal: true, cause: error }));
     });
     worker.on('exit', () => {
       // After close(), the thread replies to all requests before it exits.
-      if (this.closing === null || this.pending.size > 0)
+      if (this.closing === null || this.#pending.size > 0)
         this.latch(new EngineError('died', 'the storage thread exited unexpectedly', { fatal: true }));
     });
   }
@@ -131,55 +131,55 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   write(batch: EngineBatch): Promise<void> {
     assert(batch instanceof OpBatch, 'the batch is of this engine');
     batch.seal();
-    if (this.writeBacklogBytes + batch.bytes > (this.options.writeBacklogBytesMax ?? writeBacklogBytesMax)) {
+    if (this.writeBacklogBytes + batch.bytes > (this.#options.writeBacklogBytesMax ?? writeBacklogBytesMax)) {
       const message = `${this.writeBacklogBytes} bytes of writes are queued for the storage thread`;
       this.latch(new EngineError('stalled', message, { fatal: true }));
     }
     const parts = batch.parts.map(({ slab, start, end }) => ({ memory: slab.bytes.buffer, start, end }));
     const ask = { kind: 'write', hasRanges: batch.hasRanges, parts } as const;
-    return this.ask(ask, null, () => batch.release(), { writeBytes: batch.bytes, isRead: false });
+    return this.#ask(ask, null, () => batch.release(), { writeBytes: batch.bytes, isRead: false });
   }
 
   sync(): Promise<void> {
-    return this.ask({ kind: 'sync' }, null, nothing, { writeBytes: 0, isRead: false });
+    return this.#ask({ kind: 'sync' }, null, nothing, { writeBytes: 0, isRead: false });
   }
 
   getMany(keys: readonly Buffer[], bytesMax = getManyBytesMax): Promise<(Buffer | null)[]> {
     assert(keys.length <= getManyKeysMax, 'a getMany is bounded');
-    return this.ask({ kind: 'getMany', bytesMax }, keys, ({ packed }) => unpackBuffers(packed));
+    return this.#ask({ kind: 'getMany', bytesMax }, keys, ({ packed }) => unpackBuffers(packed));
   }
 
   scan(options: RangeScan): Promise<RangePage> {
-    return this.scanView(0, options);
+    return this.#scanView(0, options);
   }
 
   async openView(): Promise<EngineView> {
-    const view = await this.ask({ kind: 'openView' }, null, ({ id }) => id);
+    const view = await this.#ask({ kind: 'openView' }, null, ({ id }) => id);
     return {
-      scan: (options) => this.scanView(view, { ...options, reverse: false }),
+      scan: (options) => this.#scanView(view, { ...options, reverse: false }),
       pack: ({ start, end, chunkBytes, ...limits }) => {
         assertScan({ start, end, ...limits, reverse: false });
-        return this.ask({ kind: 'pack', view, limits }, [start, end], (reply) => unpackPage(reply, chunkBytes));
+        return this.#ask({ kind: 'pack', view, limits }, [start, end], (reply) => unpackPage(reply, chunkBytes));
       },
-      close: () => this.release({ kind: 'closeView', view }),
+      close: () => this.#release({ kind: 'closeView', view }),
     };
   }
 
   async openLoader(targets: readonly LoadTarget[]): Promise<EngineLoader> {
     const ask = { kind: 'openLoader', targets: targets.map(({ tag, keyBytes }) => ({ tag, keyBytes })) } as const;
     const bounds = targets.flatMap(({ prefix, start, end }) => [prefix, start, end]);
-    const loader = await this.ask(ask, bounds, ({ id }) => id);
+    const loader = await this.#ask(ask, bounds, ({ id }) => id);
     return {
       write: (chunk) =>
-        this.ask({ kind: 'load', loader }, [chunk], nothing, { writeBytes: chunk.length, isRead: false }),
-      finish: () => this.ask({ kind: 'finishLoader', loader }, null, ({ numbers }) => numbers?.[0] ?? 0),
-      close: () => this.release({ kind: 'closeLoader', loader }),
+        this.#ask({ kind: 'load', loader }, [chunk], nothing, { writeBytes: chunk.length, isRead: false }),
+      finish: () => this.#ask({ kind: 'finishLoader', loader }, null, ({ numbers }) => numbers?.[0] ?? 0),
+      close: () => this.#release({ kind: 'closeLoader', loader }),
     };
   }
 
   approximateSize(start: Buffer, end: Buffer): Promise<RangeSize> {
     assert(start.length <= engineKeyBytesMax && end.length <= engineKeyBytesMax, 'range bounds are engine keys');
-    return this.ask({ kind: 'size' }, [start, end], ({ numbers: [bytes = 0, keys = 0, complete] = [] }) => ({
+    return this.#ask({ kind: 'size' }, [start, end], ({ numbers: [bytes = 0, keys = 0, complete] = [] }) => ({
       bytes,
       keys,
       complete: complete === 1,
@@ -187,30 +187,30 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   }
 
   diskBytes(): Promise<number> {
-    return this.ask({ kind: 'diskBytes' }, null, ({ numbers }) => numbers?.[0] ?? 0);
+    return this.#ask({ kind: 'diskBytes' }, null, ({ numbers }) => numbers?.[0] ?? 0);
   }
 
   async reclaimSpace(scarce: boolean): Promise<void> {
-    while (await this.ask({ kind: 'reclaim', scarce }, null, ({ numbers }) => numbers?.[0] === 1));
+    while (await this.#ask({ kind: 'reclaim', scarce }, null, ({ numbers }) => numbers?.[0] === 1));
   }
 
   /** Waits for all pending requests, so that nothing uses the database while it is being closed. */
   protected async finish(): Promise<void> {
-    if (this.pending.size > 0) await new Promise<void>((resolve) => (this.idle = resolve));
-    if (this.hasDied) return;
-    const exited = new Promise<void>((resolve) => this.worker.once('exit', () => resolve()));
+    if (this.#pending.size > 0) await new Promise<void>((resolve) => (this.#idle = resolve));
+    if (this.#hasDied) return;
+    const exited = new Promise<void>((resolve) => this.#worker.once('exit', () => resolve()));
     const closed = new Promise<void>((resolve, reject) => {
       const pending = { writeBytes: 0, isRead: false, answer: () => resolve(), fail: reject };
-      this.register({ kind: 'close' }, null, pending);
+      this.#register({ kind: 'close' }, null, pending);
     });
     await Promise.race([closed, exited]);
     await exited;
   }
 
-  private scanView(view: number, options: RangeScan): Promise<RangePage> {
+  #scanView(view: number, options: RangeScan): Promise<RangePage> {
     assertScan(options);
     const { start, end, ...limits } = options;
-    return this.ask({ kind: 'scan', view, limits }, [start, end], ({ numbers, packed }) => {
+    return this.#ask({ kind: 'scan', view, limits }, [start, end], ({ numbers, packed }) => {
       const buffers = unpackBuffers(packed);
       const rows: Row[] = [];
       for (let i = 0; i < buffers.length; i += 2) rows.push({ key: buffers[i] ?? none, value: buffers[i + 1] ?? none });
@@ -219,76 +219,76 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   }
 
   /** Closes a view or loader. After a failure or close(), the storage thread closes all of them itself. */
-  private release(ask: Ask): Promise<void> {
+  #release(ask: Ask): Promise<void> {
     if (!this.usable) return Promise.resolve();
-    return this.ask(ask, null, nothing, { writeBytes: 0, isRead: false });
+    return this.#ask(ask, null, nothing, { writeBytes: 0, isRead: false });
   }
 
-  private ask<T>(
+  #ask<T>(
     ask: Ask,
     buffers: readonly Buffer[] | null,
     answer: (reply: StorageReply) => T,
     cost: Pick<Pending, 'writeBytes' | 'isRead'> = { writeBytes: 0, isRead: true },
   ): Promise<T> {
-    const refusal = this.refusal() ?? (cost.isRead ? this.overload() : null);
+    const refusal = this.refusal() ?? (cost.isRead ? this.#overload() : null);
     if (refusal !== null) return Promise.reject(refusal);
     return new Promise<T>((resolve, reject) => {
-      this.register(ask, buffers, { ...cost, answer: (reply) => resolve(answer(reply)), fail: reject });
+      this.#register(ask, buffers, { ...cost, answer: (reply) => resolve(answer(reply)), fail: reject });
     });
   }
 
-  private overload(): EngineError | null {
-    if (this.readBacklog < (this.options.readBacklogMax ?? readBacklogMax)) return null;
-    return new EngineError('busy', `${this.readBacklog} reads are queued for the storage thread`);
+  #overload(): EngineError | null {
+    if (this.#readBacklog < (this.#options.readBacklogMax ?? readBacklogMax)) return null;
+    return new EngineError('busy', `${this.#readBacklog} reads are queued for the storage thread`);
   }
 
-  private register(ask: Ask, buffers: readonly Buffer[] | null, pending: Pending): void {
+  #register(ask: Ask, buffers: readonly Buffer[] | null, pending: Pending): void {
     // 0 is never used as an id, because view 0 means a scan without a view.
-    const id = this.lastId === 0xffffffff ? 1 : this.lastId + 1;
-    assert(!this.pending.has(id), 'ids are not used again while a request waits');
-    this.lastId = id;
-    this.pending.set(id, pending);
+    const id = this.#lastId === 0xffffffff ? 1 : this.#lastId + 1;
+    assert(!this.#pending.has(id), 'ids are not used again while a request waits');
+    this.#lastId = id;
+    this.#pending.set(id, pending);
     this.writeBacklogBytes += pending.writeBytes;
-    if (pending.isRead) this.readBacklog++;
+    if (pending.isRead) this.#readBacklog++;
     const request: StorageRequest = buffers === null ? { id, ask } : { id, ask, packed: packBuffers(buffers) };
-    this.out.push({ request, bytes: pending.writeBytes + (request.packed?.byteLength ?? 0) });
-    this.planFlush();
+    this.#out.push({ request, bytes: pending.writeBytes + (request.packed?.byteLength ?? 0) });
+    this.#planFlush();
   }
 
   /**
    * Schedules a send as a microtask. After the first send of an event loop iteration, requests wait for its
    * end.
    */
-  private planFlush(): void {
-    if (this.flushPlanned || this.sentThisTurn) return;
-    this.flushPlanned = true;
+  #planFlush(): void {
+    if (this.#flushPlanned || this.#sentThisTurn) return;
+    this.#flushPlanned = true;
     queueMicrotask(() => {
-      this.flushPlanned = false;
-      this.flush();
+      this.#flushPlanned = false;
+      this.#flush();
     });
   }
 
-  private flush(): void {
-    if (this.out.length === 0 || this.sentThisTurn || this.inFlight >= messagesInFlightMax) return;
+  #flush(): void {
+    if (this.#out.length === 0 || this.#sentThisTurn || this.#inFlight >= messagesInFlightMax) return;
     let count = 0;
-    for (let bytes = 0; count < this.out.length && bytes < messageBytesMax; count++)
-      bytes += this.out[count]?.bytes ?? 0;
-    const requests = this.out.splice(0, count).map(({ request }) => request);
-    this.worker.postMessage(requests, handedOver(requests));
-    this.inFlight++;
-    this.sentThisTurn = true;
+    for (let bytes = 0; count < this.#out.length && bytes < messageBytesMax; count++)
+      bytes += this.#out[count]?.bytes ?? 0;
+    const requests = this.#out.splice(0, count).map(({ request }) => request);
+    this.#worker.postMessage(requests, handedOver(requests));
+    this.#inFlight++;
+    this.#sentThisTurn = true;
     setImmediate(() => {
-      this.sentThisTurn = false;
-      this.flush();
+      this.#sentThisTurn = false;
+      this.#flush();
     });
   }
 
-  private handleReply(reply: StorageReply): void {
-    const pending = this.pending.get(reply.id);
+  #handleReply(reply: StorageReply): void {
+    const pending = this.#pending.get(reply.id);
     assert(pending !== undefined, 'a reply answers a request');
-    this.pending.delete(reply.id);
+    this.#pending.delete(reply.id);
     this.writeBacklogBytes -= pending.writeBytes;
-    if (pending.isRead) this.readBacklog--;
+    if (pending.isRead) this.#readBacklog--;
     if (reply.error === undefined) {
       pending.answer(reply);
     } else {
@@ -300,15 +300,15 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     // Release the callbacks, because stale Map tables may retain this object (see "Garbage" in
     // src/multiraft/index.ts).
     pending.answer = pending.fail = nothing;
-    if (this.pending.size === 0) this.idle();
+    if (this.#pending.size === 0) this.#idle();
   }
 
   protected override latch(error: EngineError): void {
     super.latch(error);
     if (error.code !== 'died') return;
-    this.hasDied = true;
-    for (const pending of this.pending.values()) pending.fail(error);
-    this.pending.clear();
-    this.idle();
+    this.#hasDied = true;
+    for (const pending of this.#pending.values()) pending.fail(error);
+    this.#pending.clear();
+    this.#idle();
   }
 }

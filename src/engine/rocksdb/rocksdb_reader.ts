@@ -39,23 +39,23 @@ interface RangeSlice {
  * steps and returns after a time limit, possibly without any row (empty_spans.ts).
  */
 export class RangeReader {
-  private readonly binding: IteratorBinding;
-  private readonly db: Database;
-  private readonly stretches: EmptySpans;
-  private readonly nowMs: () => number;
+  readonly #binding: IteratorBinding;
+  readonly #db: Database;
+  readonly #stretches: EmptySpans;
+  readonly #nowMs: () => number;
 
   constructor(binding: IteratorBinding, db: Database, stretches: EmptySpans, nowMs: () => number) {
-    this.binding = binding;
-    this.db = db;
-    this.stretches = stretches;
-    this.nowMs = nowMs;
+    this.#binding = binding;
+    this.#db = db;
+    this.#stretches = stretches;
+    this.#nowMs = nowMs;
   }
 
   read(options: RangeScan): RangeSlice {
     const { reverse } = options;
     const page = new PageRows(options);
     let { start, end } = rowBounds(options.start, options.end);
-    let nowMs = this.nowMs();
+    let nowMs = this.#nowMs();
     /** The time spent skipping tombstones. */
     let lostMs = 0;
     /** The key and time since which no row was found. `isWide` is true if a fence was crossed since then. */
@@ -65,27 +65,27 @@ export class RangeReader {
     const foundNone = (to: Buffer, valueBytes: number): void => {
       const tookMs = nowMs - fromMs - valueBytes / valueBytesPerMs;
       if (isWide || tookMs >= slowStepMs)
-        this.stretches.found(reverse ? to : from, reverse ? from : to, tookMs, isWide);
+        this.#stretches.found(reverse ? to : from, reverse ? from : to, tookMs, isWide);
       if (isWide) lostMs += tookMs;
       isWide = false;
     };
     for (;;) {
-      if (reverse) end = this.stretches.skipDown(end);
-      else start = this.stretches.skipUp(start);
+      if (reverse) end = this.#stretches.skipDown(end);
+      else start = this.#stretches.skipUp(start);
       const isOver = Buffer.compare(start, end) >= 0;
       if (isOver || (isWide && lostMs + nowMs - fromMs >= scanHoldMs)) {
         const edge = reverse ? end : start;
         foundNone(edge, 0);
         return { rows: page.rows, next: isOver ? null : edge };
       }
-      const low = reverse ? this.stretches.stopDown(start, end) : start;
-      const high = reverse ? end : this.stretches.stopUp(start, end);
+      const low = reverse ? this.#stretches.stopDown(start, end) : start;
+      const high = reverse ? end : this.#stretches.stopUp(start, end);
       const values = options.valueBytesMax !== 0;
-      const iterator = this.binding.iterator_init(this.db, { ...allRows, gte: low, lt: high, reverse, values });
+      const iterator = this.#binding.iterator_init(this.#db, { ...allRows, gte: low, lt: high, reverse, values });
       try {
         for (;;) {
-          const [key, value = none] = this.binding.iterator_nextv_sync(iterator, 1).rows;
-          nowMs = this.nowMs();
+          const [key, value = none] = this.#binding.iterator_nextv_sync(iterator, 1).rows;
+          nowMs = this.#nowMs();
           if (key === undefined) break;
           foundNone(reverse ? keyAfter(key) : key, value.length);
           if (page.isFull) return { rows: page.rows, next: reverse ? keyAfter(key) : key };
@@ -94,7 +94,7 @@ export class RangeReader {
           fromMs = nowMs;
         }
       } finally {
-        this.binding.iterator_close(iterator);
+        this.#binding.iterator_close(iterator);
       }
       isWide = true;
       if (reverse) end = low;
@@ -128,49 +128,49 @@ interface Slice extends IteratorRows, RowRange {
  * A consistent view backed by an iterator. Pages are read one at a time, in slices, without blocking writes.
  */
 export class RocksdbView {
-  private readonly binding: RocksdbBinding;
-  private readonly iterator: RawIterator;
+  readonly #binding: RocksdbBinding;
+  readonly #iterator: RawIterator;
   /** The empty spans as of the view's creation. */
-  private readonly stretches: EmptySpans;
+  readonly #stretches: EmptySpans;
   /** Rows that were read beyond the last page. The next page usually begins with them. */
-  private rest: Slice | null = null;
-  private last: Promise<unknown> = Promise.resolve();
+  #rest: Slice | null = null;
+  #last: Promise<unknown> = Promise.resolve();
 
   constructor(binding: RocksdbBinding, db: Database, stretches: EmptySpans) {
-    this.binding = binding;
-    this.stretches = stretches.copy();
-    this.iterator = binding.iterator_init(db, { ...allRows, highWaterMarkBytes: viewSliceBytes });
+    this.#binding = binding;
+    this.#stretches = stretches.copy();
+    this.#iterator = binding.iterator_init(db, { ...allRows, highWaterMarkBytes: viewSliceBytes });
   }
 
   scan(options: RangeScan): Promise<RangePage> {
-    const page = this.last.then(() => this.page(options));
+    const page = this.#last.then(() => this.#page(options));
     // The next page waits for this one, but a failure rejects only its own call.
-    this.last = page.then(nothing, nothing);
+    this.#last = page.then(nothing, nothing);
     return page;
   }
 
   /** Closes the view after the pages that were requested so far. */
   close(): Promise<void> {
-    return this.last.then(() => this.binding.iterator_close(this.iterator));
+    return this.#last.then(() => this.#binding.iterator_close(this.#iterator));
   }
 
-  private async page(options: RangeScan): Promise<RangePage> {
+  async #page(options: RangeScan): Promise<RangePage> {
     const { limit } = options;
     const { start, end } = rowBounds(options.start, options.end);
     const page = new PageRows(options);
     const { rows } = page;
-    let slice = this.rest?.start.equals(start) === true && this.rest.end.equals(end) ? this.rest : null;
-    this.rest = null;
-    if (slice === null) this.binding.iterator_seek(this.iterator, this.stretches.skipUp(start), end);
+    let slice = this.#rest?.start.equals(start) === true && this.#rest.end.equals(end) ? this.#rest : null;
+    this.#rest = null;
+    if (slice === null) this.#binding.iterator_seek(this.#iterator, this.#stretches.skipUp(start), end);
     for (;;) {
       const count = Math.min(limit - rows.length + 1, viewSliceRows);
       const { rows: flat, finished } =
-        slice ?? (await called<IteratorRows>((done) => this.binding.iterator_nextv(this.iterator, count, done)));
+        slice ?? (await called<IteratorRows>((done) => this.#binding.iterator_nextv(this.#iterator, count, done)));
       for (let i = slice?.from ?? 0; i < flat.length; i += 2) {
         const key = flat[i] ?? none;
         if (Buffer.compare(key, end) >= 0) return { rows, more: false };
         if (page.isFull) {
-          this.rest = { rows: flat, from: i, finished, start: keyAfter(rows.at(-1)?.key ?? none), end };
+          this.#rest = { rows: flat, from: i, finished, start: keyAfter(rows.at(-1)?.key ?? none), end };
           return { rows, more: true };
         }
         page.add(key, flat[i + 1] ?? none);

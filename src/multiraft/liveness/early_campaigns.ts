@@ -55,51 +55,51 @@ const firstLeaderAttempts = 5;
  * This class also schedules the first campaign of a new group.
  */
 export class EarlyCampaigns {
-  private readonly host: HostContext;
-  private readonly liveness: HostLiveness;
-  private readonly peers: ReadonlyMap<number, Peer>;
-  private readonly planned = new Map<Peer, Planned>();
+  readonly #host: HostContext;
+  readonly #liveness: HostLiveness;
+  readonly #peers: ReadonlyMap<number, Peer>;
+  readonly #planned = new Map<Peer, Planned>();
   /** The groups waiting to be woken, by the host that failed or recovered. */
-  private readonly waking = new Map<number, Waking>();
+  readonly #waking = new Map<number, Waking>();
 
   constructor(host: HostContext, liveness: HostLiveness, peers: ReadonlyMap<number, Peer>) {
-    this.host = host;
-    this.liveness = liveness;
-    this.peers = peers;
+    this.#host = host;
+    this.#liveness = liveness;
+    this.#peers = peers;
   }
 
   /** Makes the first leader of a new group campaign in the next turn. */
   first(peer: Peer): void {
     peer.campaign();
-    const dueTick = this.host.tick + rankTicks;
-    this.planned.set(peer, { dueTick, lostHost: 0, attemptsLeft: firstLeaderAttempts, everyTicks: rankTicks });
+    const dueTick = this.#host.tick + rankTicks;
+    this.#planned.set(peer, { dueTick, lostHost: 0, attemptsLeft: firstLeaderAttempts, everyTicks: rankTicks });
   }
 
   /** Called when a host fails or becomes suspect. */
   hostLost(hostId: number): void {
-    const affected = [...this.peers.values()].filter((peer) => peer.hibernation.isAffectedBy(hostId));
-    this.wakeSoon(hostId, affected);
+    const affected = [...this.#peers.values()].filter((peer) => peer.hibernation.isAffectedBy(hostId));
+    this.#wakeSoon(hostId, affected);
   }
 
   /** Called when a host recovers. Groups that are still queued because of its failure stay queued. */
   hostBack(hostId: number): void {
-    const affected = new Set(this.waking.get(hostId)?.peers);
-    for (const peer of this.peers.values()) if (peer.hibernation.sleepsWithMemberOn(hostId)) affected.add(peer);
-    this.wakeSoon(hostId, [...affected]);
+    const affected = new Set(this.#waking.get(hostId)?.peers);
+    for (const peer of this.#peers.values()) if (peer.hibernation.sleepsWithMemberOn(hostId)) affected.add(peer);
+    this.#wakeSoon(hostId, [...affected]);
   }
 
-  private wakeSoon(hostId: number, affected: Peer[]): void {
+  #wakeSoon(hostId: number, affected: Peer[]): void {
     if (affected.length === 0) return;
     affected.sort((a, b) => a.usedTick - b.usedTick);
-    const { wakesPerTick, earlyCampaignsPerTick } = this.host.options.limits;
+    const { wakesPerTick, earlyCampaignsPerTick } = this.#host.options.limits;
     const slices = Math.ceil(affected.length / Math.min(wakesPerTick, earlyCampaignsPerTick));
-    this.waking.set(hostId, { peers: affected, loss: this.lossOf(slices) });
+    this.#waking.set(hostId, { peers: affected, loss: this.#lossOf(slices) });
   }
 
   /** Called when a group's leader was stopped although its host is still alive. */
   leaderStopped(peer: Peer): void {
     peer.hibernation.wake(false);
-    this.succeed(peer, 0, this.lossOf(1));
+    this.#succeed(peer, 0, this.#lossOf(1));
   }
 
   /**
@@ -109,44 +109,44 @@ export class EarlyCampaigns {
   candidateHeard(peer: Peer, { index, logTerm }: Message): void {
     const leaderHost = peer.leaderId() === 0 ? 0 : peer.hostOf(peer.leaderId());
     if (leaderHost !== 0 && !peer.isLeader()) {
-      this.wake(peer, leaderHost, this.waking.get(leaderHost)?.loss ?? this.lossOf(1));
+      this.#wake(peer, leaderHost, this.#waking.get(leaderHost)?.loss ?? this.#lossOf(1));
     }
-    const plan = this.planned.get(peer);
+    const plan = this.#planned.get(peer);
     if (plan === undefined || !peer.core.isUpToDate(index, logTerm)) return;
-    plan.dueTick = Math.max(plan.dueTick, this.host.tick + rankTicks);
+    plan.dueTick = Math.max(plan.dueTick, this.#host.tick + rankTicks);
   }
 
   tick(): void {
-    if (this.waking.size > 0) this.wakeSlice();
-    if (this.planned.size > 0 && !this.host.diskStalled) this.campaignSlice();
+    if (this.#waking.size > 0) this.#wakeSlice();
+    if (this.#planned.size > 0 && !this.#host.diskStalled) this.#campaignSlice();
   }
 
   /** Wakes at most wakesPerTick groups (INV-65). */
-  private wakeSlice(): void {
-    let room = this.host.options.limits.wakesPerTick;
-    for (const [hostId, { peers, loss }] of this.waking) {
+  #wakeSlice(): void {
+    let room = this.#host.options.limits.wakesPerTick;
+    for (const [hostId, { peers, loss }] of this.#waking) {
       for (; room > 0 && peers.length > 0; room--) {
         const peer = peers.pop();
-        if (peer !== undefined) this.wake(peer, hostId, loss);
+        if (peer !== undefined) this.#wake(peer, hostId, loss);
       }
-      if (peers.length === 0) this.waking.delete(hostId);
+      if (peers.length === 0) this.#waking.delete(hostId);
     }
   }
 
-  private wake(peer: Peer, hostId: number, loss: HostLoss): void {
+  #wake(peer: Peer, hostId: number, loss: HostLoss): void {
     if (peer.stopped) return;
-    const isLost = this.isLost(hostId);
+    const isLost = this.#isLost(hostId);
     const { hibernation } = peer;
     const isConcerned = hibernation.isAffectedBy(hostId) || (!isLost && hibernation.sleepsWithMemberOn(hostId));
     if (!isConcerned) return;
     hibernation.wake(!isLost);
-    if (!peer.isLeader() && isLost) this.succeed(peer, hostId, loss);
+    if (!peer.isLeader() && isLost) this.#succeed(peer, hostId, loss);
   }
 
   /** Forgets the leader and schedules a campaign according to this replica's rank. */
-  private succeed(peer: Peer, lostHost: number, loss: HostLoss): void {
-    const { host } = this;
-    const voters = this.votersLeft(peer);
+  #succeed(peer: Peer, lostHost: number, loss: HostLoss): void {
+    const host = this.#host;
+    const voters = this.#votersLeft(peer);
     const rank = rankOf(peer, voters);
     peer.forgetLeader();
     if (rank < 0) return;
@@ -164,31 +164,31 @@ export class EarlyCampaigns {
     if (!host.diskStalled) peer.core.postponeElection(dueTick - host.tick);
     // Use a different interval per rank, so that two replicas that collided do not collide again.
     const everyTicks = (voters.length + rank) * rankTicks;
-    this.planned.set(peer, { dueTick, lostHost, attemptsLeft: campaignAttempts, everyTicks });
+    this.#planned.set(peer, { dueTick, lostHost, attemptsLeft: campaignAttempts, everyTicks });
   }
 
   /** Returns the voters that can take over: all except the old leader and replicas on failed hosts. */
-  private votersLeft(peer: Peer): number[] {
+  #votersLeft(peer: Peer): number[] {
     const leaderId = peer.leaderId();
     const isThere = (id: number): boolean => {
       const hostId = peer.hostOf(id);
-      return id === peer.replicaId || hostId === 0 || !this.isLost(hostId);
+      return id === peer.replicaId || hostId === 0 || !this.#isLost(hostId);
     };
     return peer.confState.voters.filter((id) => id !== leaderId && isThere(id));
   }
 
-  private lossOf(slices: number): HostLoss {
+  #lossOf(slices: number): HostLoss {
     // Cap the delay, because the group's own election timer would have fired by then.
-    return { tick: this.host.tick, slices: Math.min(slices, 2 * this.host.options.electionTicks) };
+    return { tick: this.#host.tick, slices: Math.min(slices, 2 * this.#host.options.electionTicks) };
   }
 
   /** Starts at most earlyCampaignsPerTick campaigns (INV-65). */
-  private campaignSlice(): void {
-    const { tick, options } = this.host;
+  #campaignSlice(): void {
+    const { tick, options } = this.#host;
     let room = options.limits.earlyCampaignsPerTick;
-    for (const [peer, plan] of [...this.planned]) {
-      if (!this.isNeeded(peer, plan)) {
-        this.planned.delete(peer);
+    for (const [peer, plan] of [...this.#planned]) {
+      if (!this.#isNeeded(peer, plan)) {
+        this.#planned.delete(peer);
         // Restore the normal election timer. If there is a new leader, it has already restarted the timer.
         if (!peer.stopped && peer.leaderId() === 0) peer.core.postponeElection(0);
         continue;
@@ -198,19 +198,19 @@ export class EarlyCampaigns {
       peer.campaign();
       plan.attemptsLeft--;
       plan.dueTick = tick + plan.everyTicks;
-      this.planned.delete(peer);
+      this.#planned.delete(peer);
       // Reinsert at the end of the map, so that other groups' first attempts precede this retry.
-      if (plan.attemptsLeft > 0) this.planned.set(peer, plan);
+      if (plan.attemptsLeft > 0) this.#planned.set(peer, plan);
     }
   }
 
-  private isNeeded(peer: Peer, { lostHost }: Planned): boolean {
+  #isNeeded(peer: Peer, { lostHost }: Planned): boolean {
     if (peer.stopped || peer.leaderId() !== 0) return false;
-    return lostHost === 0 || this.isLost(lostHost);
+    return lostHost === 0 || this.#isLost(lostHost);
   }
 
-  private isLost(hostId: number): boolean {
-    return !this.liveness.isAlive(hostId) || this.liveness.isSuspect(hostId);
+  #isLost(hostId: number): boolean {
+    return !this.#liveness.isAlive(hostId) || this.#liveness.isSuspect(hostId);
   }
 }
 

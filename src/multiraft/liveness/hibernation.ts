@@ -34,16 +34,16 @@ import type { PeerParts } from '../replica/peer_parts.js';
  */
 export class Hibernation {
   asleep = false;
-  private readonly peer: Replica;
-  private readonly parts: PeerParts;
+  readonly #peer: Replica;
+  readonly #parts: PeerParts;
   /** The latest heartbeat since the last turn, if it requests hibernation. */
-  private asked: Message | null = null;
+  #asked: Message | null = null;
   /** On a leader, the members that have confirmed its hibernation request, or null if none has. */
-  private sleepers: number[] | null = null;
+  #sleepers: number[] | null = null;
 
   constructor(peer: Replica, parts: PeerParts) {
-    this.peer = peer;
-    this.parts = parts;
+    this.#peer = peer;
+    this.#parts = parts;
   }
 
   /**
@@ -52,13 +52,13 @@ export class Hibernation {
    */
   heard(message: Message, sleep: BeatSleep): boolean {
     const asks = sleep === BeatSleep.sleep;
-    const { core } = this.peer;
+    const { core } = this.#peer;
     if (message.type === MsgType.MsgHeartbeatResp) {
       // A hibernating leader already has this confirmation.
       if (asks && this.asleep) return false;
-      if (message.term === core.term) this.answered(message.from, asks);
+      if (message.term === core.term) this.#answered(message.from, asks);
     } else {
-      this.asked = asks ? message : null;
+      this.#asked = asks ? message : null;
     }
     if (!asks) this.wake(message.from !== core.leaderId);
     return true;
@@ -66,112 +66,115 @@ export class Hibernation {
 
   /** True if this replica is awake and no hibernation request or confirmation is pending. */
   get isAwake(): boolean {
-    return !this.asleep && this.asked === null && this.sleepers === null;
+    return !this.asleep && this.#asked === null && this.#sleepers === null;
   }
 
   /** True if a heartbeat requested hibernation. The next turn handles the request. */
   get isAsked(): boolean {
-    return this.asked !== null;
+    return this.#asked !== null;
   }
 
-  private answered(from: number, asleep: boolean): void {
-    if (!asleep && this.sleepers === null) return;
-    const sleepers = (this.sleepers ?? []).filter((id) => id !== from);
+  #answered(from: number, asleep: boolean): void {
+    if (!asleep && this.#sleepers === null) return;
+    const sleepers = (this.#sleepers ?? []).filter((id) => id !== from);
     if (asleep) sleepers.push(from);
-    this.sleepers = sleepers.length === 0 ? null : sleepers;
+    this.#sleepers = sleepers.length === 0 ? null : sleepers;
   }
 
   /** Wakes this replica and cancels any hibernation in progress, because the group is in use. */
   interrupt(tellLeader: boolean): void {
     this.wake(tellLeader);
-    this.asked = null;
-    this.sleepers = null;
+    this.#asked = null;
+    this.#sleepers = null;
   }
 
   /** Wakes this replica if it is hibernating. With `tellLeader`, a follower also wakes its leader. */
   wake(tellLeader: boolean): void {
-    const { peer, parts } = this;
+    const peer = this.#peer;
+    const parts = this.#parts;
     if (!this.asleep || peer.stopped) return;
     this.asleep = false;
-    this.asked = null;
-    this.sleepers = null;
+    this.#asked = null;
+    this.#sleepers = null;
     parts.host.counters.wakes++;
     parts.awake.add(peer);
     peer.core.wake(tellLeader);
     parts.turn.markDirty(peer);
   }
 
-  private sleep(): void {
+  #sleep(): void {
     this.asleep = true;
-    this.asked = null;
-    this.sleepers = null;
-    this.peer.trim();
-    this.parts.host.counters.hibernations++;
-    this.parts.awake.delete(this.peer);
+    this.#asked = null;
+    this.#sleepers = null;
+    this.#peer.trim();
+    this.#parts.host.counters.hibernations++;
+    this.#parts.awake.delete(this.#peer);
   }
 
   /** Called on every tick of a leader. An unused leader hibernates once all other members do. */
   tickLeader(): void {
-    if (this.isUnused() && this.othersSleep() && this.mayLeadAsleep()) this.sleep();
+    if (this.#isUnused() && this.#othersSleep() && this.#mayLeadAsleep()) this.#sleep();
   }
 
   /** Called during the turn. A follower hibernates if its leader requested it and it has no work left. */
   sleepIfAsked(): void {
-    const { asked, peer } = this;
+    const asked = this.#asked;
+    const peer = this.#peer;
     if (asked === null) return;
-    this.asked = null;
+    this.#asked = null;
     const { role, leaderId, term, lastIndex } = peer.core;
     const isCurrent =
       role === 'follower' && leaderId === asked.from && term === asked.term && lastIndex === asked.commit;
     // A follower's decision does not depend on the other members, so none is treated as away.
     if (!isCurrent || !peer.isIdle(() => false)) this.wake(true);
-    else if (!this.asleep) this.sleep();
+    else if (!this.asleep) this.#sleep();
   }
 
   /** Returns the sleep flag for an outgoing heartbeat or heartbeat response. */
   markOf(message: Message): BeatSleep {
-    const sleeps = message.type === MsgType.MsgHeartbeatResp ? this.asleep : this.isUnused() && this.mayLeadAsleep();
+    const sleeps = message.type === MsgType.MsgHeartbeatResp ? this.asleep : this.#isUnused() && this.#mayLeadAsleep();
     return sleeps ? BeatSleep.sleep : BeatSleep.none;
   }
 
   /** Returns true if the failed host had the leader, or if this leader hibernates without a live quorum. */
   isAffectedBy(lostHostId: number): boolean {
-    const { leaderId } = this.peer.core;
-    if (!this.peer.isLeader()) return leaderId !== 0 && this.peer.hostOf(leaderId) === lostHostId;
-    return this.asleep && !this.quorumLives();
+    const { leaderId } = this.#peer.core;
+    if (!this.#peer.isLeader()) return leaderId !== 0 && this.#peer.hostOf(leaderId) === lostHostId;
+    return this.asleep && !this.#quorumLives();
   }
 
   /** Returns true for a hibernating leader with a member on that host. */
   sleepsWithMemberOn(hostId: number): boolean {
-    if (!this.asleep || !this.peer.isLeader()) return false;
-    return memberIds(this.peer.confState).some((id) => this.peer.hostOf(id) === hostId);
+    if (!this.asleep || !this.#peer.isLeader()) return false;
+    return memberIds(this.#peer.confState).some((id) => this.#peer.hostOf(id) === hostId);
   }
 
-  private isUnused(): boolean {
-    const { tick, options } = this.parts.host;
-    return options.hibernateAfterTicks > 0 && tick - this.peer.usedTick >= options.hibernateAfterTicks;
+  #isUnused(): boolean {
+    const { tick, options } = this.#parts.host;
+    return options.hibernateAfterTicks > 0 && tick - this.#peer.usedTick >= options.hibernateAfterTicks;
   }
 
   /** Returns true if every other member has confirmed hibernation or is on a failed host. */
-  private othersSleep(): boolean {
-    const { sleepers, peer } = this;
+  #othersSleep(): boolean {
+    const sleepers = this.#sleepers;
+    const peer = this.#peer;
     return memberIds(peer.confState).every(
       (id) => id === peer.replicaId || sleepers?.includes(id) === true || this.isAway(id),
     );
   }
 
   /** Returns true if the leader is idle and a quorum is on live hosts (INV-64). */
-  private mayLeadAsleep(): boolean {
-    return this.peer.isIdle((id) => this.isAway(id)) && this.quorumLives();
+  #mayLeadAsleep(): boolean {
+    return this.#peer.isIdle((id) => this.isAway(id)) && this.#quorumLives();
   }
 
   /** Returns true if a majority of the voters is on live hosts. */
-  private quorumLives(): boolean {
-    const { voters, votersOutgoing } = this.peer.confState;
-    return this.majorityLives(voters) && this.majorityLives(votersOutgoing);
+  #quorumLives(): boolean {
+    const { voters, votersOutgoing } = this.#peer.confState;
+    return this.#majorityLives(voters) && this.#majorityLives(votersOutgoing);
   }
 
-  private majorityLives(voters: ConfState['voters']): boolean {
+  #majorityLives(voters: ConfState['voters']): boolean {
     let living = 0;
     for (const id of voters) if (!this.isAway(id)) living++;
     return voters.length === 0 || living >= majoritySize(voters.length);
@@ -182,7 +185,7 @@ export class Hibernation {
    * recovery could not be detected.
    */
   isAway(id: number): boolean {
-    const hostId = this.peer.hostOf(id);
-    return id !== this.peer.replicaId && hostId !== 0 && !this.parts.liveness.isAlive(hostId);
+    const hostId = this.#peer.hostOf(id);
+    return id !== this.#peer.replicaId && hostId !== 0 && !this.#parts.liveness.isAlive(hostId);
   }
 }

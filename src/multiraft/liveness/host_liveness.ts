@@ -24,97 +24,97 @@ export class HostLiveness {
   readonly behind = new Set<number>();
   /** Hosts whose disks are too full for client writes. */
   readonly full = new Set<number>();
-  private readonly host: HostContext;
-  private readonly lost: (hostId: number) => void;
-  private readonly back: (hostId: number) => void;
+  readonly #host: HostContext;
+  readonly #lost: (hostId: number) => void;
+  readonly #back: (hostId: number) => void;
   /** The connected hosts, with the tick of the last beat from each. */
-  private readonly heardTick = new Map<number, number>();
+  readonly #heardTick = new Map<number, number>();
   /** Connected hosts that have stopped sending beats. */
-  private readonly silent = new Set<number>();
-  private readonly incarnations = new Map<number, number>();
+  readonly #silent = new Set<number>();
+  readonly #incarnations = new Map<number, number>();
   /** When each disconnected host was last connected. */
-  private readonly lostAtMs = new Map<number, number>();
+  readonly #lostAtMs = new Map<number, number>();
   /** The tick at which each suspect host became suspect. */
-  private readonly suspectTick = new Map<number, number>();
+  readonly #suspectTick = new Map<number, number>();
 
   /** `lost` is called once per failure, and `back` when a host first connects or recovers. */
   constructor(host: HostContext, lost: (hostId: number) => void, back: (hostId: number) => void) {
-    this.host = host;
-    this.lost = lost;
-    this.back = back;
+    this.#host = host;
+    this.#lost = lost;
+    this.#back = back;
   }
 
   peerUp(hostId: number, incarnation: number): void {
-    const replaced = this.heardTick.has(hostId) && this.incarnations.get(hostId) !== incarnation;
-    this.incarnations.set(hostId, incarnation);
-    this.heardTick.set(hostId, this.host.tick);
-    this.silent.delete(hostId);
+    const replaced = this.#heardTick.has(hostId) && this.#incarnations.get(hostId) !== incarnation;
+    this.#incarnations.set(hostId, incarnation);
+    this.#heardTick.set(hostId, this.#host.tick);
+    this.#silent.delete(hostId);
     // The host restarted, so none of its replicas is still a leader.
-    if (replaced) this.lost(hostId);
-    this.back(hostId);
+    if (replaced) this.#lost(hostId);
+    this.#back(hostId);
   }
 
   peerDown(hostId: number): void {
-    for (const hosts of [this.behind, this.full, this.suspectTick, this.silent]) hosts.delete(hostId);
-    if (!this.heardTick.delete(hostId)) return;
-    this.lostAtMs.set(hostId, this.host.runtime.nowMs());
-    this.lost(hostId);
+    for (const hosts of [this.behind, this.full, this.#suspectTick, this.#silent]) hosts.delete(hostId);
+    if (!this.#heardTick.delete(hostId)) return;
+    this.#lostAtMs.set(hostId, this.#host.runtime.nowMs());
+    this.#lost(hostId);
   }
 
   get connected(): IterableIterator<number> {
-    return this.heardTick.keys();
+    return this.#heardTick.keys();
   }
 
   /** Returns true while the host is connected, and for `graceMs` afterwards. */
   wasUpWithin(hostId: number, graceMs: number): boolean {
-    if (this.heardTick.has(hostId)) return true;
-    const lostAtMs = this.lostAtMs.get(hostId);
-    return lostAtMs !== undefined && this.host.runtime.nowMs() - lostAtMs < graceMs;
+    if (this.#heardTick.has(hostId)) return true;
+    const lostAtMs = this.#lostAtMs.get(hostId);
+    return lostAtMs !== undefined && this.#host.runtime.nowMs() - lostAtMs < graceMs;
   }
 
   /** Records a beat. Returns true if it makes its sender suspect. */
   heard(hostId: number, { syncAgeMs, diskFull }: Pick<Beat, 'syncAgeMs' | 'diskFull'>): boolean {
-    const { tick, logger, options } = this.host;
-    if (this.heardTick.has(hostId)) this.heardTick.set(hostId, tick);
-    if (this.silent.delete(hostId)) {
+    const { tick, logger, options } = this.#host;
+    if (this.#heardTick.has(hostId)) this.#heardTick.set(hostId, tick);
+    if (this.#silent.delete(hostId)) {
       logger.info({ hostId }, 'a connected host resumed sending heartbeats');
-      this.back(hostId);
+      this.#back(hostId);
     }
     if (diskFull) this.full.add(hostId);
     else this.full.delete(hostId);
     if (syncAgeMs < options.diskStallMs) {
       this.behind.delete(hostId);
-      this.suspectTick.delete(hostId);
+      this.#suspectTick.delete(hostId);
       return false;
     }
     this.behind.add(hostId);
     const suspectMs = options.diskStallMs + options.electionTicks * options.tickMs;
-    if (syncAgeMs < suspectMs || this.suspectTick.has(hostId)) return false;
-    this.suspectTick.set(hostId, tick);
+    if (syncAgeMs < suspectMs || this.#suspectTick.has(hostId)) return false;
+    this.#suspectTick.set(hostId, tick);
     logger.warn({ hostId, syncAgeMs }, 'another host has a stalled disk; its leaders are ignored');
     return true;
   }
 
   isAlive(hostId: number): boolean {
-    return this.heardTick.has(hostId) && !this.silent.has(hostId);
+    return this.#heardTick.has(hostId) && !this.#silent.has(hostId);
   }
 
   /**
    * Returns true if that host's leaders should be ignored. Always false while the local disk is stalled too.
    */
   isSuspect(hostId: number): boolean {
-    if (this.suspectTick.size === 0 || this.host.diskStalled) return false;
-    const since = this.suspectTick.get(hostId);
-    return since !== undefined && this.host.tick - since < suspicionElections * this.host.options.electionTicks;
+    if (this.#suspectTick.size === 0 || this.#host.diskStalled) return false;
+    const since = this.#suspectTick.get(hostId);
+    return since !== undefined && this.#host.tick - since < suspicionElections * this.#host.options.electionTicks;
   }
 
   tick(): void {
-    const { tick, options } = this.host;
-    for (const [hostId, heardTick] of this.heardTick) {
-      if (tick - heardTick < options.electionTicks || this.silent.has(hostId)) continue;
-      this.silent.add(hostId);
-      this.host.logger.warn({ hostId }, 'a connected host stopped sending heartbeats');
-      this.lost(hostId);
+    const { tick, options } = this.#host;
+    for (const [hostId, heardTick] of this.#heardTick) {
+      if (tick - heardTick < options.electionTicks || this.#silent.has(hostId)) continue;
+      this.#silent.add(hostId);
+      this.#host.logger.warn({ hostId }, 'a connected host stopped sending heartbeats');
+      this.#lost(hostId);
     }
   }
 }

@@ -40,24 +40,24 @@ export class HostLeaseClock implements LeaseClock {
   stampMs: number;
   /** How often an event loop stall or a clock jump has invalidated the leases. */
   stalls = 0;
-  private readonly runtime: Runtime;
-  private readonly tickGapMaxMs: number;
+  readonly #runtime: Runtime;
+  readonly #tickGapMaxMs: number;
   /** The largest jump between the two clocks that keeps leases valid. It is a fraction of the margin. */
-  private readonly clockStepMaxMs: number;
-  private wallAheadMs: number;
-  private lastTickMs: number;
-  private voidToMs = -Infinity;
+  readonly #clockStepMaxMs: number;
+  #wallAheadMs: number;
+  #lastTickMs: number;
+  #voidToMs = -Infinity;
 
   constructor(runtime: Runtime, options: Pick<MultiRaftOptions, 'tickMs' | 'electionTicks'>) {
     const { tickMs, electionTicks } = options;
-    this.runtime = runtime;
+    this.#runtime = runtime;
     this.promiseMs = (electionTicks - 1) * tickMs;
     const marginMs = (this.promiseMs * leaseMarginPercent) / 100;
     this.leaseMs = this.promiseMs - marginMs;
-    this.tickGapMaxMs = tickMs + marginMs;
-    this.clockStepMaxMs = marginMs / 4;
-    this.startedMs = this.stampMs = this.lastTickMs = runtime.nowMs();
-    this.wallAheadMs = runtime.wallMs() - this.startedMs;
+    this.#tickGapMaxMs = tickMs + marginMs;
+    this.#clockStepMaxMs = marginMs / 4;
+    this.startedMs = this.stampMs = this.#lastTickMs = runtime.nowMs();
+    this.#wallAheadMs = runtime.wallMs() - this.startedMs;
   }
 
   /**
@@ -65,32 +65,32 @@ export class HostLeaseClock implements LeaseClock {
    * and each incoming batch, because a stale timestamp would make promises shorter than leaders expect.
    */
   stampNow(): void {
-    this.stampMs = this.look();
+    this.stampMs = this.#look();
   }
 
   /** Called at the start of each tick. */
   tickBegins(): void {
-    this.lastTickMs = this.stampMs = this.look();
+    this.#lastTickMs = this.stampMs = this.#look();
   }
 
   /** Returns true while the lease from a round sent at `sentMs` is valid (INV-15). */
   covers(sentMs: number): boolean {
-    const nowMs = this.look();
+    const nowMs = this.#look();
     // A round with the same timestamp as the invalidation does not count, as it may predate a suspension.
-    return sentMs > this.voidToMs && nowMs - sentMs < this.leaseMs;
+    return sentMs > this.#voidToMs && nowMs - sentMs < this.leaseMs;
   }
 
   /** Returns the current time, and invalidates all leases if it detects a stall or a clock jump (INV-15). */
-  private look(): number {
-    const nowMs = this.runtime.nowMs();
-    const wallAheadMs = this.runtime.wallMs() - nowMs;
-    const stepped = Math.abs(wallAheadMs - this.wallAheadMs) > this.clockStepMaxMs;
-    const stalled = nowMs - this.lastTickMs > this.tickGapMaxMs;
-    if (stepped) this.wallAheadMs = wallAheadMs;
+  #look(): number {
+    const nowMs = this.#runtime.nowMs();
+    const wallAheadMs = this.#runtime.wallMs() - nowMs;
+    const stepped = Math.abs(wallAheadMs - this.#wallAheadMs) > this.#clockStepMaxMs;
+    const stalled = nowMs - this.#lastTickMs > this.#tickGapMaxMs;
+    if (stepped) this.#wallAheadMs = wallAheadMs;
     if (stepped || stalled) {
       // A stall remains detectable until the next tick, but is counted only once.
-      if (stepped || this.voidToMs <= this.lastTickMs) this.stalls++;
-      this.voidToMs = nowMs;
+      if (stepped || this.#voidToMs <= this.#lastTickMs) this.stalls++;
+      this.#voidToMs = nowMs;
     }
     return nowMs;
   }

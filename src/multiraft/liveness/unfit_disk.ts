@@ -28,98 +28,99 @@ const neverTicks = 2 ** 30 - 1;
  * step down for lack of a quorum (thesis §6.2).
  */
 export class UnfitDisk {
-  private readonly host: HostContext;
-  private readonly writer: TurnWriter;
-  private readonly peers: ReadonlyMap<number, Peer>;
-  private readonly liveness: HostLiveness;
+  readonly #host: HostContext;
+  readonly #writer: TurnWriter;
+  readonly #peers: ReadonlyMap<number, Peer>;
+  readonly #liveness: HostLiveness;
   /** When the oldest pending write started waiting, and the tick in which it was first observed. */
-  private pendingSinceMs: number | null = null;
-  private seenTick = 0;
-  private lastStalledTick = 0;
+  #pendingSinceMs: number | null = null;
+  #seenTick = 0;
+  #lastStalledTick = 0;
   /** The tick of the next transfer attempt, by group. */
-  private readonly dueTick = new Map<number, number>();
+  readonly #dueTick = new Map<number, number>();
   /**
    * The leaders still to be checked in this round. A new round starts only when all are done, for fairness.
    */
-  private round: Peer[] = [];
+  #round: Peer[] = [];
 
   constructor(host: HostContext, writer: TurnWriter, peers: ReadonlyMap<number, Peer>, liveness: HostLiveness) {
-    this.host = host;
-    this.writer = writer;
-    this.peers = peers;
-    this.liveness = liveness;
+    this.#host = host;
+    this.#writer = writer;
+    this.#peers = peers;
+    this.#liveness = liveness;
   }
 
   tick(): void {
-    const { host } = this;
+    const host = this.#host;
     const { diskStallMs, electionTicks } = host.options;
-    host.syncAgeMs = this.ageMs();
+    host.syncAgeMs = this.#ageMs();
     if (host.syncAgeMs >= diskStallMs) {
-      this.lastStalledTick = host.tick;
+      this.#lastStalledTick = host.tick;
       if (!host.diskStalled) {
         host.diskStalled = true;
         host.counters.diskStalls++;
         host.logger.warn({ syncAgeMs: host.syncAgeMs }, 'the disk has stalled; transferring leaderships');
       }
-    } else if (host.diskStalled && host.tick - this.lastStalledTick >= electionTicks) {
-      this.end();
+    } else if (host.diskStalled && host.tick - this.#lastStalledTick >= electionTicks) {
+      this.#end();
     }
     if (host.diskStalled) {
       // Prevent the local replicas from campaigning.
-      for (const peer of this.peers.values()) if (!peer.isLeader()) peer.core.overrideElectionTimeout(neverTicks);
+      for (const peer of this.#peers.values()) if (!peer.isLeader()) peer.core.overrideElectionTimeout(neverTicks);
     }
-    if (host.diskStalled || host.diskSpaceLevel !== 'enough') this.handOver();
+    if (host.diskStalled || host.diskSpaceLevel !== 'enough') this.#handOver();
     else {
-      this.dueTick.clear();
-      this.round = [];
+      this.#dueTick.clear();
+      this.#round = [];
     }
   }
 
   /**
    * Returns the oldest write's age, capped by elapsed ticks so an event loop stall is not blamed on the disk.
    */
-  private ageMs(): number {
-    const { runtime, tick, options } = this.host;
-    const { pendingSinceMs } = this.writer;
+  #ageMs(): number {
+    const { runtime, tick, options } = this.#host;
+    const { pendingSinceMs } = this.#writer;
     if (pendingSinceMs === null) {
-      this.pendingSinceMs = null;
+      this.#pendingSinceMs = null;
       return 0;
     }
-    if (pendingSinceMs !== this.pendingSinceMs) {
-      this.pendingSinceMs = pendingSinceMs;
-      this.seenTick = tick;
+    if (pendingSinceMs !== this.#pendingSinceMs) {
+      this.#pendingSinceMs = pendingSinceMs;
+      this.#seenTick = tick;
     }
-    return Math.min(runtime.nowMs() - pendingSinceMs, (tick - this.seenTick + 1) * options.tickMs);
+    return Math.min(runtime.nowMs() - pendingSinceMs, (tick - this.#seenTick + 1) * options.tickMs);
   }
 
-  private end(): void {
-    const { host } = this;
+  #end(): void {
+    const host = this.#host;
     const { electionTicks } = host.options;
     host.diskStalled = false;
     host.logger.info({ syncAgeMs: host.syncAgeMs }, 'the disk has recovered from its stall');
-    for (const peer of this.peers.values()) {
+    for (const peer of this.#peers.values()) {
       if (peer.isLeader()) continue;
       peer.core.overrideElectionTimeout(electionTicks + randomInt(host.runtime, 0, electionTicks - 1));
     }
   }
 
-  private handOver(): void {
-    const { tick, options, counters } = this.host;
-    const isDue = (peer: Peer): boolean => peer.isLeader() && tick >= (this.dueTick.get(peer.groupId) ?? 0);
-    if (this.round.length === 0) this.round = [...this.peers.values()].filter(isDue);
-    for (const peer of this.round.splice(0, handoversPerTickMax)) {
+  #handOver(): void {
+    const { tick, options, counters } = this.#host;
+    const isDue = (peer: Peer): boolean => peer.isLeader() && tick >= (this.#dueTick.get(peer.groupId) ?? 0);
+    if (this.#round.length === 0) this.#round = [...this.#peers.values()].filter(isDue);
+    for (const peer of this.#round.splice(0, handoversPerTickMax)) {
       if (peer.stopped || !peer.isLeader()) continue;
-      const successor = this.bestSuccessor(peer);
+      const successor = this.#bestSuccessor(peer);
       // The core aborts a transfer after an election timeout. If there is no target, the next heartbeats may
       // reveal one.
-      this.dueTick.set(peer.groupId, tick + (successor === null ? 2 * options.heartbeatTicks : options.electionTicks));
+      this.#dueTick.set(peer.groupId, tick + (successor === null ? 2 * options.heartbeatTicks : options.electionTicks));
       if (successor !== null && peer.transferLeader(successor)) counters.handovers++;
     }
   }
 
   /** Returns the best voter with a healthy disk. A stalled host falls back to a voter with a full disk. */
-  private bestSuccessor(peer: Peer): number | null {
-    const { liveness, host } = this;
+  #bestSuccessor(peer: Peer): number | null {
+    const liveness = this.#liveness;
+    const host = this.#host;
     const status = peer.status();
     const isBehind = (replicaId: number): boolean => liveness.behind.has(peer.hostOf(replicaId));
     const isFull = (replicaId: number): boolean => liveness.full.has(peer.hostOf(replicaId));

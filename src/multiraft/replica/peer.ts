@@ -48,8 +48,8 @@ export class Peer implements Group, Replica {
   readonly hibernation: Hibernation;
   readonly storage: ReplicaStorage;
   usedTick: number;
-  private readonly parts: PeerParts;
-  private readonly host: HostContext;
+  readonly #parts: PeerParts;
+  readonly #host: HostContext;
 
   dirty = false;
   stopped = false;
@@ -57,7 +57,7 @@ export class Peer implements Group, Replica {
   /**
    * The last log index at the time the latest membership change was applied, or 0 if none was since startup.
    */
-  private changeMark = 0;
+  #changeMark = 0;
   inPass = false;
   inOpenBatch = false;
   applyJobs = 0;
@@ -67,20 +67,20 @@ export class Peer implements Group, Replica {
   confState: ConfState;
 
   /** Allocated on first use and released on hibernation. */
-  private proposals: Proposals | null = null;
-  private reads: Reads | null = null;
+  #proposals: Proposals | null = null;
+  #reads: Reads | null = null;
   /**
    * The hosts of replicas that the state machine does not know yet, learned from their messages. It is
    * allocated on demand, because a map for each of ten thousand groups would waste memory.
    */
-  private learnedHosts: Map<number, number> | null = null;
-  private seenRole: Role = 'follower';
-  private seenLeaderId = 0;
-  private seenTerm = 0;
+  #learnedHosts: Map<number, number> | null = null;
+  #seenRole: Role = 'follower';
+  #seenLeaderId = 0;
+  #seenTerm = 0;
 
   constructor(parts: PeerParts, spec: GroupSpec, log: GroupLog, isNew: boolean) {
-    this.parts = parts;
-    this.host = parts.host;
+    this.#parts = parts;
+    this.#host = parts.host;
     this.groupId = spec.groupId;
     this.replicaId = spec.replicaId;
     this.stateMachine = spec.stateMachine;
@@ -93,18 +93,18 @@ export class Peer implements Group, Replica {
       id: spec.replicaId,
       applied: spec.applied.index,
       // A new replica cannot have made a promise to a leader since this host started.
-      ...(isNew ? { promisedAtMs: this.host.leaseClock.startedMs } : {}),
+      ...(isNew ? { promisedAtMs: this.#host.leaseClock.startedMs } : {}),
       // The placement service chose a new group's first leader, so the others wait one extra election
       // timeout.
       electionPriority: spec.bootstrap !== undefined && spec.campaign !== true ? 1 : 0,
     };
     this.core = new RawNode(parts.settings, start, this.storage);
-    this.seenTerm = this.core.term;
-    this.usedTick = this.host.tick;
+    this.#seenTerm = this.core.term;
+    this.usedTick = this.#host.tick;
     this.hibernation = new Hibernation(this, parts);
     parts.awake.add(this);
     // The log may have committed entries that the engine lost, and no timer would make a learner apply them.
-    if (this.core.hasReady()) this.markDirty();
+    if (this.core.hasReady()) this.#markDirty();
   }
 
   // The Group interface.
@@ -122,54 +122,54 @@ export class Peer implements Group, Replica {
   }
 
   propose(command: Command, done: ProposalDone): void {
-    this.proposalsFor(done)?.add(command, done);
+    this.#proposalsFor(done)?.add(command, done);
   }
 
   proposeTogether(commands: readonly Command[], done: ProposalDone): void {
-    this.proposalsFor(done)?.addTogether(commands, done);
+    this.#proposalsFor(done)?.addTogether(commands, done);
   }
 
   proposeConfChange(change: ConfChange, done: ProposalDone): void {
-    this.proposalsFor(done)?.addChange(change, done);
+    this.#proposalsFor(done)?.addChange(change, done);
   }
 
   /** Returns the proposal queue. If the replica is stopped, rejects the proposal and returns null. */
-  private proposalsFor(done: ProposalDone): Proposals | null {
-    this.proposals ??= new Proposals(this.host, this.core, this.stateMachine);
-    if (this.isOpen()) {
-      this.use();
-      return this.proposals;
+  #proposalsFor(done: ProposalDone): Proposals | null {
+    this.#proposals ??= new Proposals(this.#host, this.core, this.stateMachine);
+    if (this.#isOpen()) {
+      this.#use();
+      return this.#proposals;
     }
-    this.proposals.refuseLater(done, 'stopped');
+    this.#proposals.refuseLater(done, 'stopped');
     return null;
   }
 
   readIndex(done: ReadDone): void {
-    const reason = !this.isOpen() ? 'stopped' : this.reads?.isFull === true ? 'busy' : null;
+    const reason = !this.#isOpen() ? 'stopped' : this.#reads?.isFull === true ? 'busy' : null;
     if (reason !== null) {
       const failure = { reason, leaderId: this.core.leaderId } as const;
-      this.host.runtime.nextTurn(() => done(failure));
+      this.#host.runtime.nextTurn(() => done(failure));
       return;
     }
-    this.reads ??= new Reads(this, this.host, this.parts.nextReadContext);
-    this.reads.add(done);
-    this.use();
+    this.#reads ??= new Reads(this, this.#host, this.#parts.nextReadContext);
+    this.#reads.add(done);
+    this.#use();
   }
 
   readsNow(): boolean {
     // A hibernating group must wake first, which readIndex() does.
-    if (!this.isOpen() || this.hibernation.asleep) return false;
+    if (!this.#isOpen() || this.hibernation.asleep) return false;
     // Compare the applied index first and check the lease last (INV-10).
     if (this.appliedIndex < this.core.commit || !this.core.answersReadsAlone()) return false;
-    this.stayAwake();
-    this.host.counters.reads++;
-    this.host.counters.readsByLease++;
+    this.#stayAwake();
+    this.#host.counters.reads++;
+    this.#host.counters.readsByLease++;
     return true;
   }
 
   transferLeader(toReplicaId: number): boolean {
-    if (!this.isOpen() || (this.isLeader() && this.hibernation.isAway(toReplicaId))) return false;
-    this.use();
+    if (!this.#isOpen() || (this.isLeader() && this.hibernation.isAway(toReplicaId))) return false;
+    this.#use();
     this.core.transferLeader(toReplicaId);
     return true;
   }
@@ -181,17 +181,17 @@ export class Peer implements Group, Replica {
   }
 
   membershipSettled(): boolean {
-    if (this.core.commit > this.changeMark) return true;
-    if (this.isOpen() && this.core.lastIndex <= this.changeMark) {
+    if (this.core.commit > this.#changeMark) return true;
+    if (this.#isOpen() && this.core.lastIndex <= this.#changeMark) {
       this.core.propose(emptyBuffer);
-      this.use();
+      this.#use();
     }
     return false;
   }
 
   campaign(): void {
-    if (!this.isOpen() || this.host.diskStalled) return;
-    this.use();
+    if (!this.#isOpen() || this.#host.diskStalled) return;
+    this.#use();
     this.core.campaign();
   }
 
@@ -200,8 +200,8 @@ export class Peer implements Group, Replica {
   }
 
   learnCommit(index: number, term: number): void {
-    if (!this.isOpen()) return;
-    this.use();
+    if (!this.#isOpen()) return;
+    this.#use();
     this.core.learnCommit(index, term);
   }
 
@@ -221,8 +221,8 @@ export class Peer implements Group, Replica {
   /** Handles a message from another host, other than a heartbeat or heartbeat response. */
   deliver(fromHost: number, message: Message): void {
     if (this.stopped) return;
-    this.stayAwake(message.from !== this.core.leaderId);
-    this.step(fromHost, message);
+    this.#stayAwake(message.from !== this.core.leaderId);
+    this.#step(fromHost, message);
   }
 
   /**
@@ -230,7 +230,8 @@ export class Peer implements Group, Replica {
    * use deliverBeat().
    */
   takeUsual(type: MsgType, { from, term, commit, context, sleep }: GroupHeartbeat): boolean {
-    const isUsual = sleep === BeatSleep.none && !this.stopped && this.learnedHosts === null && this.hibernation.isAwake;
+    const isUsual =
+      sleep === BeatSleep.none && !this.stopped && this.#learnedHosts === null && this.hibernation.isAwake;
     if (!isUsual) return false;
     if (type === MsgType.MsgHeartbeat) return this.core.hearAgain(from, term, commit);
     return this.core.answeredAgain(from, term, context);
@@ -239,25 +240,25 @@ export class Peer implements Group, Replica {
   /** Handles a heartbeat or a heartbeat response. */
   deliverBeat(fromHost: number, message: Message, sleep: BeatSleep): void {
     if (this.stopped || !this.hibernation.heard(message, sleep)) return;
-    this.step(fromHost, message);
+    this.#step(fromHost, message);
   }
 
   /** Steps the core. If that produces at most a response, the group does not become dirty. */
-  private step(fromHost: number, message: Message): void {
-    this.learnHost(message.from, fromHost);
+  #step(fromHost: number, message: Message): void {
+    this.#learnHost(message.from, fromHost);
     this.core.step(message);
     // The response must say whether this replica hibernates, which is decided during the turn.
-    if (this.hibernation.isAsked) this.markDirty();
-    else this.sendOrMarkDirty();
+    if (this.hibernation.isAsked) this.#markDirty();
+    else this.#sendOrMarkDirty();
   }
 
   /** Sends the core's messages directly if it has no other work. Otherwise leaves everything to the turn. */
-  private sendOrMarkDirty(): void {
+  #sendOrMarkDirty(): void {
     const messages = this.core.takeMessages();
-    if (messages === null) this.markDirty();
+    if (messages === null) this.#markDirty();
     else if (messages.length > 0) {
-      for (const message of messages) this.send(message);
-      this.parts.turn.wake();
+      for (const message of messages) this.#send(message);
+      this.#parts.turn.wake();
     }
   }
 
@@ -278,71 +279,71 @@ export class Peer implements Group, Replica {
 
   deliverSnapshot(fromHost: number, staged: StagedForInstall): void {
     this.storage.stage(staged);
-    this.use();
-    this.learnHost(staged.head.message.from, fromHost);
+    this.#use();
+    this.#learnHost(staged.head.message.from, fromHost);
   }
 
   tick(): void {
-    if (this.core.tick() && !this.dirty) this.sendOrMarkDirty();
+    if (this.core.tick() && !this.dirty) this.#sendOrMarkDirty();
     if (this.core.role === 'leader') this.hibernation.tickLeader();
     // Otherwise a replica that never learned of its removal would follow its old leader forever.
     if (this.core.isDeaf()) this.forgetLeader();
-    this.proposals?.expire();
-    this.reads?.tick();
+    this.#proposals?.expire();
+    this.#reads?.tick();
   }
 
   /** Marks the group as in use, which restarts its hibernation timer. */
-  private use(tellLeader = true): void {
-    this.stayAwake(tellLeader);
-    this.markDirty();
+  #use(tellLeader = true): void {
+    this.#stayAwake(tellLeader);
+    this.#markDirty();
   }
 
-  private stayAwake(tellLeader = true): void {
-    this.usedTick = this.host.tick;
+  #stayAwake(tellLeader = true): void {
+    this.usedTick = this.#host.tick;
     this.hibernation.interrupt(tellLeader);
   }
 
   get isAwaited(): boolean {
-    return this.isLeader() || this.reads?.isEmpty === false || (this.proposals?.awaited ?? 0) > 0;
+    return this.isLeader() || this.#reads?.isEmpty === false || (this.#proposals?.awaited ?? 0) > 0;
   }
 
   isIdle(isAway: (replicaId: number) => boolean): boolean {
     if (this.stopped || this.removed || !this.isInitialized) return false;
-    if (this.applyJobs > 0 || this.unsyncedWrites > 0 || this.host.diskStalled) return false;
-    if (this.storage.hasSnapshot || (this.proposals?.awaited ?? 0) > 0 || this.reads?.isEmpty === false) return false;
+    if (this.applyJobs > 0 || this.unsyncedWrites > 0 || this.#host.diskStalled) return false;
+    if (this.storage.hasSnapshot || (this.#proposals?.awaited ?? 0) > 0 || this.#reads?.isEmpty === false) return false;
     return this.appliedIndex === this.core.commit && this.core.isSettled(isAway);
   }
 
   trim(): void {
-    this.reads = null;
-    this.proposals = null;
+    this.#reads = null;
+    this.#proposals = null;
     this.stateMachine.trim?.();
   }
 
   /** Forgets a leader whose host has failed, so that this replica can vote without waiting for its timer. */
   forgetLeader(): void {
     this.core.forgetLeader();
-    this.markDirty();
+    this.#markDirty();
   }
 
   unreachable(replicaId: number): void {
     this.core.reportUnreachable(replicaId);
-    this.markDirty();
+    this.#markDirty();
   }
 
   snapshotReported(replicaId: number, ok: boolean): void {
     if (this.stopped) return;
     this.core.reportSnapshot(replicaId, ok);
-    this.markDirty();
+    this.#markDirty();
   }
 
   damaged(): void {
-    if (!this.stopped) this.host.quarantine(this.groupId);
+    if (!this.stopped) this.#host.quarantine(this.groupId);
   }
 
   hostOf(replicaId: number): number {
     const known = this.stateMachine.hostOf(replicaId);
-    return known !== 0 ? known : (this.learnedHosts?.get(replicaId) ?? 0);
+    return known !== 0 ? known : (this.#learnedHosts?.get(replicaId) ?? 0);
   }
 
   // Work done during the turn.
@@ -351,38 +352,38 @@ export class Peer implements Group, Replica {
     this.dirty = false;
     if (this.stopped) return;
     const offered = this.storage.offerStaged();
-    this.noticeLeadership();
-    this.proposals?.flush();
-    this.reads?.startRound();
+    this.#noticeLeadership();
+    this.#proposals?.flush();
+    this.#reads?.startRound();
     this.hibernation.sleepIfAsked();
-    if (this.core.hasReady()) this.handle(this.core.ready());
+    if (this.core.hasReady()) this.#handle(this.core.ready());
     this.storage.settleOffer(offered);
-    this.noticeLeadership();
-    if (this.core.hasReady() || this.reads?.canStart === true) this.markDirty();
+    this.#noticeLeadership();
+    if (this.core.hasReady() || this.#reads?.canStart === true) this.#markDirty();
   }
 
-  private handle(ready: Ready): void {
+  #handle(ready: Ready): void {
     const { hardState, mark, messagesAfterSync, committedEntries, readStates } = ready;
-    for (const state of readStates) this.reads?.answered(state);
-    for (const message of ready.messages) this.send(message);
+    for (const state of readStates) this.#reads?.answered(state);
+    for (const message of ready.messages) this.#send(message);
     if (hardState !== null || mark !== null || messagesAfterSync.length > 0) this.storage.append(ready);
-    if (committedEntries.length > 0) this.parts.apply.add(this, committedEntries);
-    if (readStates.length > 0) this.parts.apply.hasten(this);
+    if (committedEntries.length > 0) this.#parts.apply.add(this, committedEntries);
+    if (readStates.length > 0) this.#parts.apply.hasten(this);
   }
 
-  private send(message: Message): void {
-    if (message.type === MsgType.MsgSnap) this.parts.sender.request(this, message);
-    else this.parts.outbox.send(this, message);
+  #send(message: Message): void {
+    if (message.type === MsgType.MsgSnap) this.#parts.sender.request(this, message);
+    else this.#parts.outbox.send(this, message);
   }
 
   synced({ messagesAfterSync, mark }: Ready): void {
     if (this.stopped) return;
     for (const message of messagesAfterSync) {
       if (message.to === this.replicaId) this.core.step(message);
-      else this.parts.outbox.send(this, message);
+      else this.#parts.outbox.send(this, message);
     }
     if (mark !== null) this.core.storedTo(mark);
-    if (this.core.hasReady()) this.markDirty();
+    if (this.core.hasReady()) this.#markDirty();
   }
 
   restored(meta: SnapshotMeta): void {
@@ -392,15 +393,15 @@ export class Peer implements Group, Replica {
   }
 
   skippedTo(index: number): void {
-    this.proposals?.skippedTo(index);
-    this.reads?.appliedTo(index);
-    this.markDirty();
+    this.#proposals?.skippedTo(index);
+    this.#reads?.appliedTo(index);
+    this.#markDirty();
   }
 
   // Methods called by the apply loop.
 
   proposedCommands(index: number, term: number): readonly Command[] | null {
-    return this.proposals?.commandsOf(index, term) ?? null;
+    return this.#proposals?.commandsOf(index, term) ?? null;
   }
 
   applyEntry(entry: Entry, commands: readonly Command[], pass: ApplyPass): void {
@@ -414,19 +415,19 @@ export class Peer implements Group, Replica {
     const results =
       entry.type === EntryType.EntryNormal
         ? this.stateMachine.apply(entry.index, entry.term, commands, pass)
-        : this.applyChange(entry, pass);
-    this.proposals?.settleEntry(entry, results, pass.settlements);
+        : this.#applyChange(entry, pass);
+    this.#proposals?.settleEntry(entry, results, pass.settlements);
   }
 
   appliedAdvanced(): void {
     if (this.stopped) return;
-    this.reads?.appliedTo(this.appliedIndex);
+    this.#reads?.appliedTo(this.appliedIndex);
     // Usually there is no further work.
-    if (this.storage.hasSnapshot || this.core.hasReady()) this.markDirty();
+    if (this.storage.hasSnapshot || this.core.hasReady()) this.#markDirty();
   }
 
   /** Applies a membership change. Returns its result as a one-element array, or null if it was rejected. */
-  private applyChange(entry: Entry, pass: ApplyPass): readonly unknown[] | null {
+  #applyChange(entry: Entry, pass: ApplyPass): readonly unknown[] | null {
     const change = decodeConfChange(entry.data);
     assert(change !== null, 'a committed membership change can be decoded');
     const { index, term } = entry;
@@ -438,29 +439,29 @@ export class Peer implements Group, Replica {
     }
     this.confState = this.core.applyConfChange(change);
     // Only entries after this index prove to the members that the change is committed (membershipSettled).
-    this.changeMark = this.core.lastIndex;
+    this.#changeMark = this.core.lastIndex;
     this.core.voidLease();
     const result = this.stateMachine.applyConfChange(index, term, change, this.confState, pass);
     this.removed = !isMember(this.confState, this.replicaId);
-    this.markDirty();
+    this.#markDirty();
     return [result];
   }
 
   /** Notifies the pending requests and the state machine if leadership has changed since the last call. */
-  private noticeLeadership(): void {
+  #noticeLeadership(): void {
     const { role, leaderId, term } = this.core;
-    if (role === this.seenRole && leaderId === this.seenLeaderId && term === this.seenTerm) return;
-    const led = this.seenRole === 'leader';
+    if (role === this.#seenRole && leaderId === this.#seenLeaderId && term === this.#seenTerm) return;
+    const led = this.#seenRole === 'leader';
     const leads = role === 'leader';
-    const sameLeadership = term === this.seenTerm && leaderId === this.seenLeaderId;
-    if (isCandidate(role) && !isCandidate(this.seenRole)) this.host.counters.electionsStarted++;
-    const report = leads !== led || leaderId !== this.seenLeaderId || (leads && term !== this.seenTerm);
-    this.seenRole = role;
-    this.seenLeaderId = leaderId;
-    this.seenTerm = term;
+    const sameLeadership = term === this.#seenTerm && leaderId === this.#seenLeaderId;
+    if (isCandidate(role) && !isCandidate(this.#seenRole)) this.#host.counters.electionsStarted++;
+    const report = leads !== led || leaderId !== this.#seenLeaderId || (leads && term !== this.#seenTerm);
+    this.#seenRole = role;
+    this.#seenLeaderId = leaderId;
+    this.#seenTerm = term;
     if (leaderId !== 0) this.core.dropElectionPriority();
-    if (led && !(leads && sameLeadership)) this.proposals?.leadershipLost();
-    if (!sameLeadership) this.reads?.leadershipLost();
+    if (led && !(leads && sameLeadership)) this.#proposals?.leadershipLost();
+    if (!sameLeadership) this.#reads?.leadershipLost();
     if (report) this.stateMachine.leaderChanged(leaderId, term, leads);
   }
 
@@ -470,25 +471,25 @@ export class Peer implements Group, Replica {
   async stop(): Promise<void> {
     if (!this.stopped) {
       this.stopped = true;
-      this.parts.awake.delete(this);
-      this.proposals?.stop();
-      this.reads?.stop();
+      this.#parts.awake.delete(this);
+      this.#proposals?.stop();
+      this.#reads?.stop();
     }
     await this.storage.stop();
   }
 
-  private isOpen(): boolean {
-    return !this.stopped && isRunning(this.host);
+  #isOpen(): boolean {
+    return !this.stopped && isRunning(this.#host);
   }
 
-  private markDirty(): void {
-    if (!this.stopped) this.parts.turn.markDirty(this);
+  #markDirty(): void {
+    if (!this.stopped) this.#parts.turn.markDirty(this);
   }
 
   /** Remembers a replica's host if the state machine does not know it. */
-  private learnHost(replicaId: number, hostId: number): void {
+  #learnHost(replicaId: number, hostId: number): void {
     if (this.stateMachine.hostOf(replicaId) === hostId) return;
-    const hosts = (this.learnedHosts ??= new Map<number, number>());
+    const hosts = (this.#learnedHosts ??= new Map<number, number>());
     if (!hosts.has(replicaId) && hosts.size >= learnedHostsMax) hosts.clear();
     hosts.set(replicaId, hostId);
   }

@@ -32,24 +32,24 @@ export interface AwaitedEntry {
  */
 export class ProposalWaiters {
   /** Sorted by index, then by proposal order. See "Garbage" in ../index.ts for why this is not a Map. */
-  private entries: AwaitedEntry[] = [];
+  #entries: AwaitedEntry[] = [];
   /** The earliest deadline of any entry, or 0. */
-  private earliestDeadlineTick = 0;
+  #earliestDeadlineTick = 0;
 
   get size(): number {
-    return this.entries.length;
+    return this.#entries.length;
   }
 
   add(entry: AwaitedEntry): void {
-    const last = this.entries.at(-1);
-    if (last === undefined || last.index < entry.index) this.entries.push(entry);
-    else this.entries.splice(this.placeOf(entry.index + 1), 0, entry);
+    const last = this.#entries.at(-1);
+    if (last === undefined || last.index < entry.index) this.#entries.push(entry);
+    else this.#entries.splice(this.#placeOf(entry.index + 1), 0, entry);
   }
 
   /** The entry that was proposed at this index in this term, or null. */
   find(index: number, term: number): AwaitedEntry | null {
-    for (let at = this.placeOf(index); this.entries[at]?.index === index; at++) {
-      const entry = this.entries[at];
+    for (let at = this.#placeOf(index); this.#entries[at]?.index === index; at++) {
+      const entry = this.#entries[at];
       if (entry?.term === term) return entry;
     }
     return null;
@@ -57,41 +57,41 @@ export class ProposalWaiters {
 
   /** Removes and returns the oldest entry waiting at `index`, or null if none is left (INV-62). */
   take(index: number): AwaitedEntry | null {
-    const at = this.placeOf(index);
-    if (this.entries[at]?.index !== index) return null;
-    return (at === 0 ? this.entries.shift() : this.entries.splice(at, 1)[0]) ?? null;
+    const at = this.#placeOf(index);
+    if (this.#entries[at]?.index !== index) return null;
+    return (at === 0 ? this.#entries.shift() : this.#entries.splice(at, 1)[0]) ?? null;
   }
 
   /** Removes and returns all entries up to and including `index`. */
   takeThrough(index: number): AwaitedEntry[] {
-    return this.entries.splice(0, this.placeOf(index + 1));
+    return this.#entries.splice(0, this.#placeOf(index + 1));
   }
 
   /** Removes and returns all entries, so that each is settled only once (INV-62). */
   takeAll(): AwaitedEntry[] {
-    return this.entries.splice(0);
+    return this.#entries.splice(0);
   }
 
   /** Sets a deadline on all entries that have none, after leadership is lost. */
   leadershipLost(deadlineTick: number): void {
-    for (const entry of this.entries) if (entry.deadlineTick === 0) entry.deadlineTick = deadlineTick;
-    if (this.size > 0 && this.earliestDeadlineTick === 0) this.earliestDeadlineTick = deadlineTick;
+    for (const entry of this.#entries) if (entry.deadlineTick === 0) entry.deadlineTick = deadlineTick;
+    if (this.size > 0 && this.#earliestDeadlineTick === 0) this.#earliestDeadlineTick = deadlineTick;
   }
 
   /** Removes and returns the expired entries. It does not scan unless a deadline has passed. */
   takeExpired(tick: number): readonly AwaitedEntry[] {
-    if (this.earliestDeadlineTick === 0 || tick < this.earliestDeadlineTick) return [];
+    if (this.#earliestDeadlineTick === 0 || tick < this.#earliestDeadlineTick) return [];
     const isExpired = ({ deadlineTick }: AwaitedEntry): boolean => deadlineTick !== 0 && deadlineTick <= tick;
-    const expired = this.entries.filter(isExpired);
-    this.entries = this.entries.filter((entry) => !isExpired(entry));
-    const deadlines = this.entries.flatMap(({ deadlineTick }) => (deadlineTick === 0 ? [] : [deadlineTick]));
-    this.earliestDeadlineTick = deadlines.length === 0 ? 0 : Math.min(...deadlines);
+    const expired = this.#entries.filter(isExpired);
+    this.#entries = this.#entries.filter((entry) => !isExpired(entry));
+    const deadlines = this.#entries.flatMap(({ deadlineTick }) => (deadlineTick === 0 ? [] : [deadlineTick]));
+    this.#earliestDeadlineTick = deadlines.length === 0 ? 0 : Math.min(...deadlines);
     return expired;
   }
 
   /** Returns the position of the first entry with at least this index, which is usually 0. */
-  private placeOf(index: number): number {
-    const { entries } = this;
+  #placeOf(index: number): number {
+    const entries = this.#entries;
     if ((entries[0]?.index ?? index) >= index) return 0;
     return firstIndex(entries.length, (at) => (entries[at]?.index ?? index) >= index);
   }
@@ -116,41 +116,41 @@ export interface Settlement {
  * - `undetermined`, if a snapshot covered the entry, leadership was lost for too long, or the group stopped.
  */
 export class Proposals {
-  private readonly host: HostContext;
-  private readonly core: RawNode;
-  private readonly stateMachine: Pick<StateMachine, 'stamp'>;
-  private readonly waiters = new ProposalWaiters();
-  private commands: Command[] = [];
-  private dones: ProposalDone[] = [];
-  private queuedBytes = 0;
-  private queuedWeight = 0;
-  private changes: { readonly change: ConfChange; readonly done: ProposalDone }[] = [];
+  readonly #host: HostContext;
+  readonly #core: RawNode;
+  readonly #stateMachine: Pick<StateMachine, 'stamp'>;
+  readonly #waiters = new ProposalWaiters();
+  #commands: Command[] = [];
+  #dones: ProposalDone[] = [];
+  #queuedBytes = 0;
+  #queuedWeight = 0;
+  #changes: { readonly change: ConfChange; readonly done: ProposalDone }[] = [];
   /** Counts the pending commands, both queued and proposed. */
-  private readonly accepted: Budget;
+  readonly #accepted: Budget;
 
   constructor(host: HostContext, core: RawNode, stateMachine: Pick<StateMachine, 'stamp'>) {
-    this.stateMachine = stateMachine;
-    this.host = host;
-    this.core = core;
+    this.#stateMachine = stateMachine;
+    this.#host = host;
+    this.#core = core;
     const { groupProposals, groupProposalBytes } = host.options.limits;
-    this.accepted = new Budget(groupProposals, groupProposalBytes);
+    this.#accepted = new Budget(groupProposals, groupProposalBytes);
   }
 
   /** The number of commands and membership changes whose outcome is not yet known. */
   get awaited(): number {
-    return this.accepted.count;
+    return this.#accepted.count;
   }
 
   /** Queues a command for this turn's entry, or asynchronously rejects it as `busy`. */
   add(command: Command, done: ProposalDone): void {
-    if (this.hasRoomFor(command.bytes.length, 1)) this.queue(command, done);
+    if (this.#hasRoomFor(command.bytes.length, 1)) this.#queue(command, done);
     else this.refuseLater(done, 'busy');
   }
 
   /** Queues all of the commands for one entry, or rejects all of them. */
   addTogether(commands: readonly Command[], done: ProposalDone): void {
     const size = commands.reduce((sum, { bytes }) => sum + bytes.length, 0);
-    if (!this.hasRoomFor(size, commands.length)) {
+    if (!this.#hasRoomFor(size, commands.length)) {
       this.refuseLater(done, 'busy');
       return;
     }
@@ -160,66 +160,69 @@ export class Proposals {
       if (results.push(outcome.status === 'applied' ? outcome.result : null) < commands.length) return;
       done(outcome.status === 'applied' ? { ...outcome, result: results } : outcome);
     };
-    for (const [at, command] of commands.entries()) this.queue({ ...command, isJoined: at > 0 }, collect);
+    for (const [at, command] of commands.entries()) this.#queue({ ...command, isJoined: at > 0 }, collect);
   }
 
-  private hasRoomFor(bytes: number, count: number): boolean {
-    const { budget, log } = this.host;
-    return this.accepted.fits(bytes, count) && budget.fits(bytes, count) && !log.nearlyFull;
+  #hasRoomFor(bytes: number, count: number): boolean {
+    const { budget, log } = this.#host;
+    return this.#accepted.fits(bytes, count) && budget.fits(bytes, count) && !log.nearlyFull;
   }
 
-  private queue(command: Command, done: ProposalDone): void {
+  #queue(command: Command, done: ProposalDone): void {
     const size = command.bytes.length;
-    this.accepted.take(size);
-    this.host.budget.take(size);
-    this.commands = added(this.commands, command);
-    this.dones = added(this.dones, done);
-    this.queuedBytes += size;
-    this.queuedWeight += weightOf(command);
+    this.#accepted.take(size);
+    this.#host.budget.take(size);
+    this.#commands = added(this.#commands, command);
+    this.#dones = added(this.#dones, done);
+    this.#queuedBytes += size;
+    this.#queuedWeight += weightOf(command);
   }
 
   addChange(change: ConfChange, done: ProposalDone): void {
-    if (!this.accepted.fits(0) || !this.host.budget.fits(0)) {
+    if (!this.#accepted.fits(0) || !this.#host.budget.fits(0)) {
       this.refuseLater(done, 'busy');
       return;
     }
-    this.accepted.take(0);
-    this.host.budget.take(0);
-    this.changes.push({ change, done });
+    this.#accepted.take(0);
+    this.#host.budget.take(0);
+    this.#changes.push({ change, done });
   }
 
   /** Rejects a proposal that was never queued. `done` is called asynchronously. */
   refuseLater(done: ProposalDone, reason: DropReason): void {
-    const leaderId = this.core.leaderId;
-    this.host.runtime.nextTurn(() => done({ status: 'dropped', reason, leaderId }));
+    const leaderId = this.#core.leaderId;
+    this.#host.runtime.nextTurn(() => done({ status: 'dropped', reason, leaderId }));
   }
 
   /** Passes the queued proposals to the core. Called once per turn for each dirty group. */
   flush(): void {
-    if (this.commands.length > 0) {
-      const { commands, dones, queuedBytes: bytes, queuedWeight: weight } = this;
-      this.commands = [];
-      this.dones = [];
-      this.queuedBytes = 0;
-      this.queuedWeight = 0;
-      if (weight <= this.host.options.limits.entryBytes) this.propose(commands, dones, bytes);
-      else this.proposeInParts(commands, dones);
+    if (this.#commands.length > 0) {
+      const commands = this.#commands;
+      const dones = this.#dones;
+      const bytes = this.#queuedBytes;
+      const weight = this.#queuedWeight;
+      this.#commands = [];
+      this.#dones = [];
+      this.#queuedBytes = 0;
+      this.#queuedWeight = 0;
+      if (weight <= this.#host.options.limits.entryBytes) this.#propose(commands, dones, bytes);
+      else this.#proposeInParts(commands, dones);
     }
-    if (this.changes.length > 0) {
-      const changes = this.changes;
-      this.changes = [];
-      for (const { change, done } of changes) this.proposeChange(change, done);
+    if (this.#changes.length > 0) {
+      const changes = this.#changes;
+      this.#changes = [];
+      for (const { change, done } of changes) this.#proposeChange(change, done);
     }
   }
 
-  private proposeInParts(commands: readonly Command[], dones: readonly ProposalDone[]): void {
-    const entryBytesMax = this.host.options.limits.entryBytes;
+  #proposeInParts(commands: readonly Command[], dones: readonly ProposalDone[]): void {
+    const entryBytesMax = this.#host.options.limits.entryBytes;
     let start = 0;
     let bytes = 0;
     let weight = 0;
     for (const [i, command] of commands.entries()) {
       if (i > start && command.isJoined !== true && weight + weightOf(command) > entryBytesMax) {
-        this.propose(commands.slice(start, i), dones.slice(start, i), bytes);
+        this.#propose(commands.slice(start, i), dones.slice(start, i), bytes);
         start = i;
         bytes = 0;
         weight = 0;
@@ -227,41 +230,41 @@ export class Proposals {
       bytes += command.bytes.length;
       weight += weightOf(command);
     }
-    this.propose(commands.slice(start), dones.slice(start), bytes);
+    this.#propose(commands.slice(start), dones.slice(start), bytes);
   }
 
-  private propose(commands: readonly Command[], dones: readonly ProposalDone[], bytes: number): void {
-    const stamp = this.stateMachine.stamp?.() ?? plainStamp(Math.floor(this.host.runtime.wallMs()));
+  #propose(commands: readonly Command[], dones: readonly ProposalDone[], bytes: number): void {
+    const stamp = this.#stateMachine.stamp?.() ?? plainStamp(Math.floor(this.#host.runtime.wallMs()));
     const payload = encodeEntryPayload(commands, stamp);
-    this.follow(this.core.propose(payload), commands, dones, bytes);
+    this.#follow(this.#core.propose(payload), commands, dones, bytes);
   }
 
-  private proposeChange(change: ConfChange, done: ProposalDone): void {
-    const refusal = this.core.role === 'leader' ? this.core.confChangeRefusal(change) : null;
-    if (refusal !== null) this.drop([done], 0, refusal === 'notJoint' ? 'rejected' : 'confChangePending');
-    else this.follow(this.core.proposeConfChange(change), null, [done], 0);
+  #proposeChange(change: ConfChange, done: ProposalDone): void {
+    const refusal = this.#core.role === 'leader' ? this.#core.confChangeRefusal(change) : null;
+    if (refusal !== null) this.#drop([done], 0, refusal === 'notJoint' ? 'rejected' : 'confChangePending');
+    else this.#follow(this.#core.proposeConfChange(change), null, [done], 0);
   }
 
   /** Tracks a proposed entry, or drops its commands if the core rejected it. */
-  private follow(
+  #follow(
     proposed: ProposeResult,
     commands: readonly Command[] | null,
     dones: readonly ProposalDone[],
     bytes: number,
   ): void {
     if (!proposed.ok) {
-      this.drop(dones, bytes, proposed.reason === 'notMember' ? 'notLeader' : proposed.reason);
+      this.#drop(dones, bytes, proposed.reason === 'notMember' ? 'notLeader' : proposed.reason);
       return;
     }
-    this.host.counters.proposals += commands?.length ?? 0;
-    this.host.counters.entriesProposed++;
+    this.#host.counters.proposals += commands?.length ?? 0;
+    this.#host.counters.entriesProposed++;
     const { index, term } = proposed;
-    this.waiters.add({ index, term, commands, dones, bytes, deadlineTick: 0 });
+    this.#waiters.add({ index, term, commands, dones, bytes, deadlineTick: 0 });
   }
 
   /** Returns the commands of a locally proposed entry, or null for other entries and membership changes. */
   commandsOf(index: number, term: number): readonly Command[] | null {
-    return this.waiters.find(index, term)?.commands ?? null;
+    return this.#waiters.find(index, term)?.commands ?? null;
   }
 
   /**
@@ -269,7 +272,7 @@ export class Proposals {
    * per command, or is null if the state machine rejected the entry.
    */
   settleEntry({ index, term, type }: Entry, results: readonly unknown[] | null, settlements: Settlement[]): void {
-    for (let entry = this.waiters.take(index); entry !== null; entry = this.waiters.take(index)) {
+    for (let entry = this.#waiters.take(index); entry !== null; entry = this.#waiters.take(index)) {
       let outcome: Settlement['outcome'] = 'rejected';
       // The core replaces a membership change with an empty entry while another change is pending.
       const isReplaced = entry.commands === null && type === EntryType.EntryNormal;
@@ -280,16 +283,16 @@ export class Proposals {
 
   settle({ dones, bytes, index }: AwaitedEntry, outcome: Settlement['outcome']): void {
     if (typeof outcome === 'string') {
-      this.drop(dones, bytes, outcome);
+      this.#drop(dones, bytes, outcome);
       return;
     }
-    this.release(dones.length, bytes);
+    this.#release(dones.length, bytes);
     for (let i = 0; i < dones.length; i++) dones[i]?.({ status: 'applied', index, result: outcome[i] });
   }
 
   /** Called when a snapshot replaces the entries up to `index`, whose results are therefore unknown. */
   skippedTo(index: number): void {
-    if (this.waiters.size > 0) this.undetermined(this.waiters.takeThrough(index));
+    if (this.#waiters.size > 0) this.#undetermined(this.#waiters.takeThrough(index));
   }
 
   /**
@@ -298,46 +301,48 @@ export class Proposals {
    * leader.
    */
   leadershipLost(): void {
-    const { tick, diskStalled, options } = this.host;
-    this.waiters.leadershipLost(tick + (diskStalled ? 1 : options.outcomeTimeoutTicks));
+    const { tick, diskStalled, options } = this.#host;
+    this.#waiters.leadershipLost(tick + (diskStalled ? 1 : options.outcomeTimeoutTicks));
   }
 
   expire(): void {
-    const expired = this.waiters.takeExpired(this.host.tick);
-    if (expired.length > 0) this.undetermined(expired);
+    const expired = this.#waiters.takeExpired(this.#host.tick);
+    if (expired.length > 0) this.#undetermined(expired);
   }
 
   /** Fails all pending proposals when the group stops on this host. */
   stop(): void {
-    const { dones, queuedBytes, changes } = this;
-    this.commands = [];
-    this.dones = [];
-    this.queuedBytes = 0;
-    this.changes = [];
-    const proposed = this.waiters.takeAll();
-    this.drop(dones, queuedBytes, 'stopped');
-    for (const { done } of changes) this.drop([done], 0, 'stopped');
-    this.undetermined(proposed);
+    const dones = this.#dones;
+    const queuedBytes = this.#queuedBytes;
+    const changes = this.#changes;
+    this.#commands = [];
+    this.#dones = [];
+    this.#queuedBytes = 0;
+    this.#changes = [];
+    const proposed = this.#waiters.takeAll();
+    this.#drop(dones, queuedBytes, 'stopped');
+    for (const { done } of changes) this.#drop([done], 0, 'stopped');
+    this.#undetermined(proposed);
   }
 
-  private undetermined(entries: readonly AwaitedEntry[]): void {
-    const outcome: ProposalOutcome = { status: 'undetermined', leaderId: this.core.leaderId };
+  #undetermined(entries: readonly AwaitedEntry[]): void {
+    const outcome: ProposalOutcome = { status: 'undetermined', leaderId: this.#core.leaderId };
     for (const entry of entries) {
-      this.release(entry.dones.length, entry.bytes);
+      this.#release(entry.dones.length, entry.bytes);
       for (const done of entry.dones) done(outcome);
     }
   }
 
-  private drop(dones: readonly ProposalDone[], bytes: number, reason: DropReason): void {
+  #drop(dones: readonly ProposalDone[], bytes: number, reason: DropReason): void {
     if (dones.length === 0) return;
-    this.release(dones.length, bytes);
-    const outcome: ProposalOutcome = { status: 'dropped', reason, leaderId: this.core.leaderId };
+    this.#release(dones.length, bytes);
+    const outcome: ProposalOutcome = { status: 'dropped', reason, leaderId: this.#core.leaderId };
     for (const done of dones) done(outcome);
   }
 
-  private release(count: number, bytes: number): void {
-    this.accepted.give(count, bytes);
-    this.host.budget.give(count, bytes);
+  #release(count: number, bytes: number): void {
+    this.#accepted.give(count, bytes);
+    this.#host.budget.give(count, bytes);
   }
 }
 

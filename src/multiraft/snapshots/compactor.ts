@@ -14,37 +14,37 @@ import type { Peer } from '../replica/peer.js';
  * follower lacks, and those after a snapshot in flight.
  */
 export class Compactor {
-  private readonly host: HostContext;
-  private readonly liveness: HostLiveness;
-  private readonly peers: ReadonlyMap<number, Peer>;
-  private readonly checkTicks: number;
-  private running: Promise<void> | null = null;
+  readonly #host: HostContext;
+  readonly #liveness: HostLiveness;
+  readonly #peers: ReadonlyMap<number, Peer>;
+  readonly #checkTicks: number;
+  #running: Promise<void> | null = null;
 
   constructor(host: HostContext, liveness: HostLiveness, peers: ReadonlyMap<number, Peer>) {
-    this.host = host;
-    this.liveness = liveness;
-    this.peers = peers;
-    this.checkTicks = Math.max(1, Math.round(host.options.compaction.checkMs / host.options.tickMs));
+    this.#host = host;
+    this.#liveness = liveness;
+    this.#peers = peers;
+    this.#checkTicks = Math.max(1, Math.round(host.options.compaction.checkMs / host.options.tickMs));
   }
 
   tick(): void {
-    if (this.running !== null || this.host.tick % this.checkTicks !== 0) return;
-    this.running = this.run()
-      .catch((error: unknown) => this.host.fail(error))
-      .finally(() => (this.running = null));
+    if (this.#running !== null || this.#host.tick % this.#checkTicks !== 0) return;
+    this.#running = this.#run()
+      .catch((error: unknown) => this.#host.fail(error))
+      .finally(() => (this.#running = null));
   }
 
   /** Resolves once any running compaction has finished. */
   async close(): Promise<void> {
-    await this.running;
+    await this.#running;
   }
 
-  private async run(): Promise<void> {
-    if (this.host.diskSpaceLevel !== 'enough') await this.host.log.trim();
-    const candidates = await this.candidates();
-    if (candidates.size === 0 || !isRunning(this.host)) return;
-    await this.host.engine.sync();
-    if (!isRunning(this.host)) return;
+  async #run(): Promise<void> {
+    if (this.#host.diskSpaceLevel !== 'enough') await this.#host.log.trim();
+    const candidates = await this.#candidates();
+    if (candidates.size === 0 || !isRunning(this.#host)) return;
+    await this.#host.engine.sync();
+    if (!isRunning(this.#host)) return;
     const records: LogRecord[] = [];
     for (const [peer, index] of candidates) {
       // The group may have received a snapshot or been removed during the sync.
@@ -54,31 +54,31 @@ export class Compactor {
       records.push({ kind: 'compact', groupId: peer.groupId, index, term });
     }
     if (records.length === 0) return;
-    this.host.counters.compactions += records.length;
-    await this.host.log.write(records);
+    this.#host.counters.compactions += records.length;
+    await this.#host.log.write(records);
   }
 
   /** Returns the groups worth compacting and their indexes. Yields to the event loop periodically. */
-  private async candidates(): Promise<ReadonlyMap<Peer, number>> {
+  async #candidates(): Promise<ReadonlyMap<Peer, number>> {
     const found = new Map<Peer, number>();
-    const nowMs = this.host.runtime.nowMs();
-    const log = this.host.log.stats();
+    const nowMs = this.#host.runtime.nowMs();
+    const log = this.#host.log.stats();
     let seen = 0;
-    for (const peer of [...this.peers.values()]) {
+    for (const peer of [...this.#peers.values()]) {
       if (++seen % compactionSliceGroupsMax === 0) {
-        await new Promise<void>((resolve) => this.host.runtime.nextTurn(resolve));
-        if (!isRunning(this.host)) return new Map();
+        await new Promise<void>((resolve) => this.#host.runtime.nextTurn(resolve));
+        if (!isRunning(this.#host)) return new Map();
       }
       if (peer.stopped || peer.storage.hasSnapshot) continue;
-      const index = this.compactIndex(peer, nowMs, log);
+      const index = this.#compactIndex(peer, nowMs, log);
       if (index >= peer.log.firstIndex()) found.set(peer, index);
     }
     return found;
   }
 
   /** Returns the index to compact up to (INV-22). A value below the log's first index means no compaction. */
-  private compactIndex(peer: Peer, nowMs: number, log: RaftLogStats): number {
-    const options = this.host.options.compaction;
+  #compactIndex(peer: Peer, nowMs: number, log: RaftLogStats): number {
+    const options = this.#host.options.compaction;
     // Entries committed by other members may be applied here before a full log has accepted them.
     const applied = Math.min(peer.appliedIndex, peer.log.lastIndex());
     if (log.underPressure) return applied;
@@ -92,7 +92,7 @@ export class Compactor {
     const bytes = peer.log.bytes();
     const isBig = kept >= options.tailEntries + options.entriesMin || bytes >= options.bytesMin;
     const isLogBig = log.liveBytes >= options.logBytesMax;
-    const isWanted = isBig || isLogBig || this.host.diskSpaceLevel !== 'enough';
+    const isWanted = isBig || isLogBig || this.#host.diskSpaceLevel !== 'enough';
     if (!isWanted && nowMs - peer.seenAppliedMs < options.idleMs) return 0;
     const bytesPerEntry = Math.max(1, bytes / (peer.log.lastIndex() - first + 1));
     const tailOfBytes = Math.floor(options.bytesMin / 2 / bytesPerEntry);
@@ -100,19 +100,19 @@ export class Compactor {
     const index = applied - tail;
     // Above these sizes, nothing is retained for followers. A lagging follower gets a snapshot instead.
     if (isLogBig || bytes >= options.groupBytesMax) return index;
-    return Math.min(index, this.neededByFollowers(peer, nowMs));
+    return Math.min(index, this.#neededByFollowers(peer, nowMs));
   }
 
   /** Returns the highest index that can be compacted without discarding entries that a follower needs. */
-  private neededByFollowers(peer: Peer, nowMs: number): number {
+  #neededByFollowers(peer: Peer, nowMs: number): number {
     if (!peer.isLeader()) return peer.pins.lowest(nowMs, () => true);
-    const { followerEntriesMax, followerGraceMs } = this.host.options.compaction;
+    const { followerEntriesMax, followerGraceMs } = this.#host.options.compaction;
     const { progress } = peer.core.status();
     let needed = peer.pins.lowest(nowMs, (replicaId, index) => (progress.get(replicaId)?.match ?? Infinity) >= index);
     for (const member of progress.values()) {
       if (member.replicaId === peer.replicaId || member.match === 0) continue;
       if (peer.appliedIndex - member.match > followerEntriesMax) continue;
-      if (!this.liveness.wasUpWithin(peer.hostOf(member.replicaId), followerGraceMs)) continue;
+      if (!this.#liveness.wasUpWithin(peer.hostOf(member.replicaId), followerGraceMs)) continue;
       needed = Math.min(needed, member.match);
     }
     return needed;

@@ -9,30 +9,30 @@ interface Pin {
  * that installs slowly would find those entries compacted and need one snapshot after another.
  */
 export class SnapshotPins {
-  private pins: Map<number, Pin> | null = null;
+  #pins: Map<number, Pin> | null = null;
 
   pin(replicaId: number, index: number): void {
-    this.pins ??= new Map();
-    this.pins.set(replicaId, { index, untilMs: Infinity });
+    this.#pins ??= new Map();
+    this.#pins.set(replicaId, { index, untilMs: Infinity });
   }
 
   /** Called after delivery. The pin remains until the follower catches up, but no longer than `untilMs`. */
   sent(replicaId: number, untilMs: number): void {
-    const pin = this.pins?.get(replicaId);
+    const pin = this.#pins?.get(replicaId);
     if (pin !== undefined) pin.untilMs = untilMs;
   }
 
   unpin(replicaId: number): void {
-    this.pins?.delete(replicaId);
+    this.#pins?.delete(replicaId);
   }
 
   /** Returns the lowest pinned index, or Infinity if there is none. Also removes expired pins. */
   lowest(nowMs: number, hasCaughtUp: (replicaId: number, index: number) => boolean): number {
     let lowest = Infinity;
-    if (this.pins === null) return lowest;
-    for (const [replicaId, pin] of this.pins) {
+    if (this.#pins === null) return lowest;
+    for (const [replicaId, pin] of this.#pins) {
       const over = pin.untilMs <= nowMs || (pin.untilMs !== Infinity && hasCaughtUp(replicaId, pin.index));
-      if (over) this.pins.delete(replicaId);
+      if (over) this.#pins.delete(replicaId);
       else lowest = Math.min(lowest, pin.index);
     }
     return lowest;

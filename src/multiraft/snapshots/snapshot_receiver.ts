@@ -21,67 +21,67 @@ type ReplicaFor = (fromHost: number, groupId: number, message: Message) => Repli
  * the end of the log, which the group's next start repairs (prepare_log.ts).
  */
 export class SnapshotReceiver {
-  private readonly host: HostContext;
-  private readonly replicaFor: ReplicaFor;
-  private readonly receiving = new Set<number>();
+  readonly #host: HostContext;
+  readonly #replicaFor: ReplicaFor;
+  readonly #receiving = new Set<number>();
   /** The bytes of each group's snapshot that is being received or installed, oldest first. */
-  private readonly stagedBytes = new Map<number, number>();
-  private count = 0;
+  readonly #stagedBytes = new Map<number, number>();
+  #count = 0;
   /** Staged files that are being removed. */
-  private readonly removing = new Set<Promise<void>>();
+  readonly #removing = new Set<Promise<void>>();
 
   constructor(host: HostContext, replicaFor: ReplicaFor) {
-    this.host = host;
-    this.replicaFor = replicaFor;
+    this.#host = host;
+    this.#replicaFor = replicaFor;
   }
 
   /** @throws SnapshotRefusedError if this host cannot accept the snapshot now */
   async receive(fromHost: number, head: SnapshotHeadInfo): Promise<SnapshotSink> {
     const { groupId } = head;
     const meta = head.message.snapshot;
-    if (!isRunning(this.host)) throw new SnapshotRefusedError('the host is closing');
+    if (!isRunning(this.#host)) throw new SnapshotRefusedError('the host is closing');
     if (meta === null) throw new SnapshotRefusedError('the snapshot has no metadata');
-    if (this.receiving.has(groupId)) throw new SnapshotRefusedError('another snapshot of the group is being received');
-    if (this.receiving.size >= this.host.options.limits.snapshotsReceiving) {
+    if (this.#receiving.has(groupId)) throw new SnapshotRefusedError('another snapshot of the group is being received');
+    if (this.#receiving.size >= this.#host.options.limits.snapshotsReceiving) {
       throw new SnapshotRefusedError('too many snapshots are being received');
     }
-    this.checkWanted(fromHost, head);
-    this.receiving.add(groupId);
+    this.#checkWanted(fromHost, head);
+    this.#receiving.add(groupId);
     try {
-      this.count++;
-      const name = `${String(groupId)}-${String(meta.index)}-${String(meta.term)}-${String(this.count)}.staged`;
-      const writer = await StagedFileWriter.create(this.host.disk, this.host.stagingDirectory, name);
-      return this.sinkOf(fromHost, head, writer);
+      this.#count++;
+      const name = `${String(groupId)}-${String(meta.index)}-${String(meta.term)}-${String(this.#count)}.staged`;
+      const writer = await StagedFileWriter.create(this.#host.disk, this.#host.stagingDirectory, name);
+      return this.#sinkOf(fromHost, head, writer);
     } catch (error) {
-      this.receiving.delete(groupId);
+      this.#receiving.delete(groupId);
       throw error;
     }
   }
 
-  private sinkOf(fromHost: number, head: SnapshotHeadInfo, writer: StagedFileWriter): SnapshotSink {
+  #sinkOf(fromHost: number, head: SnapshotHeadInfo, writer: StagedFileWriter): SnapshotSink {
     const { groupId } = head;
     return {
       write: async (chunk, crc32) => {
-        this.stagedBytes.set(groupId, (this.stagedBytes.get(groupId) ?? 0) + chunk.length);
-        this.checkWanted(fromHost, head);
+        this.#stagedBytes.set(groupId, (this.#stagedBytes.get(groupId) ?? 0) + chunk.length);
+        this.#checkWanted(fromHost, head);
         await writer.write(chunk, crc32);
       },
       finish: async () => {
         const staged = await writer.finish();
-        this.checkWanted(fromHost, head).deliverSnapshot(fromHost, { head, staged });
-        this.receiving.delete(groupId);
+        this.#checkWanted(fromHost, head).deliverSnapshot(fromHost, { head, staged });
+        this.#receiving.delete(groupId);
       },
       abort: async () => {
-        this.receiving.delete(groupId);
-        this.stagedBytes.delete(groupId);
+        this.#receiving.delete(groupId);
+        this.#stagedBytes.delete(groupId);
         await writer.abort();
       },
     };
   }
 
-  private checkWanted(fromHost: number, head: SnapshotHeadInfo): Replica {
-    if (!isRunning(this.host)) throw new SnapshotRefusedError('the host is closing');
-    const peer = this.replicaFor(fromHost, head.groupId, head.message);
+  #checkWanted(fromHost: number, head: SnapshotHeadInfo): Replica {
+    if (!isRunning(this.#host)) throw new SnapshotRefusedError('the host is closing');
+    const peer = this.#replicaFor(fromHost, head.groupId, head.message);
     if (peer === null) throw new SnapshotRefusedError('this host has no replica of the group');
     if (peer.term() > head.message.term) throw new SnapshotRefusedError('the snapshot comes from an earlier term');
     const readVersion = peer.stateMachine.snapshotFormatVersion;
@@ -102,10 +102,10 @@ export class SnapshotReceiver {
    * otherwise none might complete.
    */
   isAccepted(head: SnapshotHeadInfo): boolean {
-    const groups = [...this.stagedBytes.keys()];
+    const groups = [...this.#stagedBytes.keys()];
     const upTo = groups.indexOf(head.groupId) + 1;
-    const bytes = [...this.stagedBytes.values()].slice(0, upTo).reduce((sum, staged) => sum + staged, 0);
-    return this.host.callbacks.acceptSnapshot?.(head.groupId, head, bytes) ?? true;
+    const bytes = [...this.#stagedBytes.values()].slice(0, upTo).reduce((sum, staged) => sum + staged, 0);
+    return this.#host.callbacks.acceptSnapshot?.(head.groupId, head, bytes) ?? true;
   }
 
   /** Starts the installation synchronously, and calls `done` once the snapshot is durable. */
@@ -113,26 +113,26 @@ export class SnapshotReceiver {
     try {
       await peer.stateMachine.installSnapshot(meta, snapshot.head.descriptor, snapshot.staged);
       this.discard(snapshot);
-      if (this.host.failed) return;
-      this.host.counters.snapshotsReceived++;
+      if (this.#host.failed) return;
+      this.#host.counters.snapshotsReceived++;
       done();
     } catch (error) {
-      this.host.fail(error);
+      this.#host.fail(error);
     }
   }
 
   /** Removes a staged file that is no longer needed. If that fails, the store's next start removes it. */
   discard(snapshot: StagedForInstall): void {
     const { path } = snapshot.staged;
-    this.stagedBytes.delete(snapshot.head.groupId);
-    const removed = this.host.disk.unlink(path).catch((error: unknown) => {
-      this.host.logger.warn({ err: error, path }, 'staged snapshot could not be removed');
+    this.#stagedBytes.delete(snapshot.head.groupId);
+    const removed = this.#host.disk.unlink(path).catch((error: unknown) => {
+      this.#host.logger.warn({ err: error, path }, 'staged snapshot could not be removed');
     });
-    this.removing.add(removed);
-    void removed.then(() => this.removing.delete(removed));
+    this.#removing.add(removed);
+    void removed.then(() => this.#removing.delete(removed));
   }
 
   async close(): Promise<void> {
-    await Promise.all(this.removing);
+    await Promise.all(this.#removing);
   }
 }

@@ -20,83 +20,83 @@ interface SendJob {
  * follower next responds.
  */
 export class SnapshotSender {
-  private readonly host: HostContext;
-  private readonly active = new Set<string>();
-  private readonly queue: SendJob[] = [];
-  private readonly running = new Set<Promise<void>>();
+  readonly #host: HostContext;
+  readonly #active = new Set<string>();
+  readonly #queue: SendJob[] = [];
+  readonly #running = new Set<Promise<void>>();
 
   constructor(host: HostContext) {
-    this.host = host;
+    this.#host = host;
   }
 
   /** False if the queue is full and the core should not start another snapshot. */
   get hasRoom(): boolean {
-    return this.queue.length < this.host.options.limits.snapshotSendQueue;
+    return this.#queue.length < this.#host.options.limits.snapshotSendQueue;
   }
 
   request(peer: Replica, message: Message): void {
     const key = `${String(peer.groupId)}:${String(message.to)}`;
-    if (!this.hasRoom || this.active.has(key)) {
+    if (!this.hasRoom || this.#active.has(key)) {
       peer.snapshotReported(message.to, false);
       return;
     }
-    this.active.add(key);
+    this.#active.add(key);
     // Pin the entries after this index, which the follower will need to catch up.
     peer.pins.pin(message.to, peer.appliedIndex);
-    this.queue.push({ key, peer, message });
-    this.startNext();
+    this.#queue.push({ key, peer, message });
+    this.#startNext();
   }
 
   /** Discards the queued jobs and waits for the running ones. */
   async close(): Promise<void> {
-    this.queue.length = 0;
-    await Promise.all(this.running);
+    this.#queue.length = 0;
+    await Promise.all(this.#running);
   }
 
-  private startNext(): void {
-    while (this.running.size < this.host.options.limits.snapshotsSending) {
-      const job = this.queue.shift();
+  #startNext(): void {
+    while (this.#running.size < this.#host.options.limits.snapshotsSending) {
+      const job = this.#queue.shift();
       if (job === undefined) return;
-      const done = this.run(job).then(() => {
-        this.running.delete(done);
-        if (isRunning(this.host)) this.startNext();
+      const done = this.#run(job).then(() => {
+        this.#running.delete(done);
+        if (isRunning(this.#host)) this.#startNext();
       });
-      this.running.add(done);
+      this.#running.add(done);
     }
   }
 
-  private async run(job: SendJob): Promise<void> {
+  async #run(job: SendJob): Promise<void> {
     const { key, peer, message } = job;
     let ok = false;
     try {
-      ok = await this.send(job);
+      ok = await this.#send(job);
     } catch (error) {
       // The stream failed or the receiver rejected the snapshot. The core will retry.
-      this.host.logger.info(
+      this.#host.logger.info(
         { err: error, groupId: peer.groupId, to: message.to },
         'the receiver did not accept a snapshot',
       );
     }
-    this.active.delete(key);
+    this.#active.delete(key);
     if (ok) {
-      this.host.counters.snapshotsSent++;
-      peer.pins.sent(message.to, this.host.runtime.nowMs() + this.host.options.compaction.snapshotPinMs);
+      this.#host.counters.snapshotsSent++;
+      peer.pins.sent(message.to, this.#host.runtime.nowMs() + this.#host.options.compaction.snapshotPinMs);
     } else {
       peer.pins.unpin(message.to);
     }
     // A snapshot sent in an earlier term does not count as a success in the current term.
-    if (isRunning(this.host)) peer.snapshotReported(message.to, ok && peer.term() === message.term);
+    if (isRunning(this.#host)) peer.snapshotReported(message.to, ok && peer.term() === message.term);
   }
 
-  private async send({ peer, message }: SendJob): Promise<boolean> {
+  async #send({ peer, message }: SendJob): Promise<boolean> {
     const hostId = peer.hostOf(message.to);
-    if (peer.stopped || !peer.isLeader() || hostId === 0 || !this.host.transport.isConnected(hostId)) return false;
+    if (peer.stopped || !peer.isLeader() || hostId === 0 || !this.#host.transport.isConnected(hostId)) return false;
     const snapshot = await peer.stateMachine.openSnapshot();
     const { meta, descriptor, formatVersion } = snapshot;
-    await this.host.transport.sendSnapshot(hostId, {
+    await this.#host.transport.sendSnapshot(hostId, {
       head: { groupId: peer.groupId, message: { ...message, snapshot: meta }, descriptor, formatVersion },
       next: () => {
-        if (peer.stopped || !isRunning(this.host)) return Promise.reject(new Error('the group was stopped'));
+        if (peer.stopped || !isRunning(this.#host)) return Promise.reject(new Error('the group was stopped'));
         return snapshot.next().catch((error: unknown) => {
           if (isDamage(error)) peer.damaged();
           throw error;

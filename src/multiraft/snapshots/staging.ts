@@ -27,23 +27,23 @@ export class StagedFileError extends Error {
  */
 export class StagedFileWriter {
   readonly path: string;
-  private readonly disk: Disk;
-  private readonly directory: string;
-  private readonly file: DiskFile;
-  private position = 0;
-  private waiting: Buffer[] = [];
+  readonly #disk: Disk;
+  readonly #directory: string;
+  readonly #file: DiskFile;
+  #position = 0;
+  #waiting: Buffer[] = [];
   /** Bytes received and not yet written. */
-  private behindBytes = 0;
-  private writing: Promise<void> | null = null;
-  private failure: { readonly error: unknown } | null = null;
-  private chunks = 0;
-  private closed = false;
+  #behindBytes = 0;
+  #writing: Promise<void> | null = null;
+  #failure: { readonly error: unknown } | null = null;
+  #chunks = 0;
+  #closed = false;
 
   private constructor(disk: Disk, directory: string, path: string, file: DiskFile) {
-    this.disk = disk;
-    this.directory = directory;
+    this.#disk = disk;
+    this.#directory = directory;
     this.path = path;
-    this.file = file;
+    this.#file = file;
   }
 
   static async create(disk: Disk, directory: string, name: string): Promise<StagedFileWriter> {
@@ -62,72 +62,72 @@ export class StagedFileWriter {
     const prefix = Buffer.allocUnsafe(chunkPrefixBytes);
     prefix.writeUInt32LE(chunk.length, 0);
     prefix.writeUInt32LE(checksum, 4);
-    this.put([prefix, chunk]);
-    this.chunks++;
-    while (this.behindBytes > stagedBehindBytesMax && this.writing !== null) await this.writing;
-    this.checkDisk();
+    this.#put([prefix, chunk]);
+    this.#chunks++;
+    while (this.#behindBytes > stagedBehindBytesMax && this.#writing !== null) await this.#writing;
+    this.#checkDisk();
   }
 
   /** Completes the file. Resolves once its content and name are on disk. */
   async finish(): Promise<StagedSnapshot> {
     const trailer = Buffer.allocUnsafe(trailerBytes);
     trailer.writeUInt32LE(trailerMark, 0);
-    trailer.writeDoubleLE(this.chunks, 4);
+    trailer.writeDoubleLE(this.#chunks, 4);
     trailer.writeUInt32LE(crc32(trailer.subarray(0, 12)), 12);
-    this.put([trailer]);
-    while (this.writing !== null) await this.writing;
-    this.checkDisk();
-    await this.file.datasync();
-    await this.close();
-    await this.disk.syncDirectory(this.directory);
-    return stagedSnapshot(this.disk, this.path, this.chunks);
+    this.#put([trailer]);
+    while (this.#writing !== null) await this.#writing;
+    this.#checkDisk();
+    await this.#file.datasync();
+    await this.#close();
+    await this.#disk.syncDirectory(this.#directory);
+    return stagedSnapshot(this.#disk, this.path, this.#chunks);
   }
 
   /** Closes and deletes the file, even if it is finished. */
   async abort(): Promise<void> {
-    this.waiting = [];
-    while (this.writing !== null) await this.writing;
-    await this.close();
-    await this.disk.unlink(this.path);
+    this.#waiting = [];
+    while (this.#writing !== null) await this.#writing;
+    await this.#close();
+    await this.#disk.unlink(this.path);
   }
 
   /** Closes the file at most once, because its descriptor may be reused afterwards. */
-  private async close(): Promise<void> {
-    if (this.closed) return;
-    this.closed = true;
-    await this.file.close();
+  async #close(): Promise<void> {
+    if (this.#closed) return;
+    this.#closed = true;
+    await this.#file.close();
   }
 
-  private put(buffers: readonly Buffer[]): void {
-    if (this.failure !== null) return;
+  #put(buffers: readonly Buffer[]): void {
+    if (this.#failure !== null) return;
     for (const buffer of buffers) {
-      this.waiting.push(buffer);
-      this.behindBytes += buffer.length;
+      this.#waiting.push(buffer);
+      this.#behindBytes += buffer.length;
     }
-    this.writing ??= this.writeWaiting();
+    this.#writing ??= this.#writeWaiting();
   }
 
-  private checkDisk(): void {
-    if (this.failure !== null) throw this.failure.error;
+  #checkDisk(): void {
+    if (this.#failure !== null) throw this.#failure.error;
   }
 
   /** Writes the queued buffers. It never rejects; the next write() or finish() reports the error. */
-  private async writeWaiting(): Promise<void> {
+  async #writeWaiting(): Promise<void> {
     try {
-      while (this.waiting.length > 0) {
-        const buffers = this.waiting;
-        this.waiting = [];
-        await this.file.write(buffers, this.position);
+      while (this.#waiting.length > 0) {
+        const buffers = this.#waiting;
+        this.#waiting = [];
+        await this.#file.write(buffers, this.#position);
         for (const { length } of buffers) {
-          this.position += length;
-          this.behindBytes -= length;
+          this.#position += length;
+          this.#behindBytes -= length;
         }
       }
     } catch (error) {
-      this.failure = { error };
-      this.waiting = [];
+      this.#failure = { error };
+      this.#waiting = [];
     }
-    this.writing = null;
+    this.#writing = null;
   }
 }
 

@@ -62,125 +62,125 @@ const held = -1;
  * own batch.
  */
 export class ApplyLoop {
-  private readonly host: HostContext;
-  private queue: ApplyJob[] = [];
+  readonly #host: HostContext;
+  #queue: ApplyJob[] = [];
   /** Deferred client commands that no caller is waiting for. The next tick moves them to the queue. */
-  private unhurried = new Map<Replica, ApplyJob[]>();
+  #unhurried = new Map<Replica, ApplyJob[]>();
   /** The bytes deferred since the last tick. */
-  private deferredBytes = 0;
+  #deferredBytes = 0;
   /** Jobs of groups whose next entry has to wait for something outside the group. */
-  private readonly held = new Map<Replica, ApplyJob[]>();
-  private reading = false;
-  private writing = 0;
+  readonly #held = new Map<Replica, ApplyJob[]>();
+  #reading = false;
+  #writing = 0;
   /** The batch that passes share. `owing` lists the groups that have yet to call finishBatch() for it. */
-  private open: EngineBatch | null = null;
+  #open: EngineBatch | null = null;
   /** True once the engine holds the open batch and expects it to be written. */
-  private isHeld = false;
-  private openTicks = 0;
-  private owing: Replica[] = [];
-  private evaluating = false;
+  #isHeld = false;
+  #openTicks = 0;
+  #owing: Replica[] = [];
+  #evaluating = false;
 
   constructor(host: HostContext) {
-    this.host = host;
+    this.#host = host;
   }
 
   /** Queues a group's committed entries for this turn, or for the next tick if no caller is waiting. */
   add(peer: Replica, entries: readonly Entry[]): void {
     peer.applyJobs++;
-    this.host.counters.entriesCommitted += entries.length;
+    this.#host.counters.entriesCommitted += entries.length;
     const job: ApplyJob = { peer, entries, commands: [], isAlone: false };
-    const waiting = this.held.get(peer);
+    const waiting = this.#held.get(peer);
     if (waiting !== undefined) waiting.push(job);
-    else if (!peer.isAwaited && entries.every(hasOnlyClientsCommands)) this.postpone(job);
+    else if (!peer.isAwaited && entries.every(hasOnlyClientsCommands)) this.#postpone(job);
     else {
       this.hasten(peer);
-      this.queue.push(job);
+      this.#queue.push(job);
     }
   }
 
-  private postpone(job: ApplyJob): void {
-    const jobs = this.unhurried.get(job.peer);
-    if (jobs === undefined) this.unhurried.set(job.peer, [job]);
+  #postpone(job: ApplyJob): void {
+    const jobs = this.#unhurried.get(job.peer);
+    if (jobs === undefined) this.#unhurried.set(job.peer, [job]);
     else jobs.push(job);
-    this.deferredBytes += entriesBytes(job.entries);
-    if (this.deferredBytes >= this.host.options.limits.applyBatchBytes) this.flushDeferred();
+    this.#deferredBytes += entriesBytes(job.entries);
+    if (this.#deferredBytes >= this.#host.options.limits.applyBatchBytes) this.#flushDeferred();
   }
 
   /** Moves a group's deferred entries to the queue, because a caller is now waiting for them. */
   hasten(peer: Replica): void {
-    const jobs = this.unhurried.get(peer);
+    const jobs = this.#unhurried.get(peer);
     if (jobs === undefined) return;
-    this.unhurried.delete(peer);
-    this.queue.push(...jobs);
-    this.host.wake();
+    this.#unhurried.delete(peer);
+    this.#queue.push(...jobs);
+    this.#host.wake();
   }
 
-  private flushDeferred(): void {
-    this.deferredBytes = 0;
-    if (this.unhurried.size === 0) return;
-    for (const jobs of this.unhurried.values()) this.queue.push(...jobs);
+  #flushDeferred(): void {
+    this.#deferredBytes = 0;
+    if (this.#unhurried.size === 0) return;
+    for (const jobs of this.#unhurried.values()) this.#queue.push(...jobs);
     // Replace the map instead of clearing it (see "Garbage" in ../index.ts).
-    this.unhurried = new Map();
-    this.host.wake();
+    this.#unhurried = new Map();
+    this.#host.wake();
   }
 
   /** Puts jobs that had to wait back into the queue. */
   retryHeld(): void {
-    if (this.held.size === 0) return;
-    for (const jobs of this.held.values()) this.queue.push(...jobs);
-    this.held.clear();
-    this.host.wake();
+    if (this.#held.size === 0) return;
+    for (const jobs of this.#held.values()) this.#queue.push(...jobs);
+    this.#held.clear();
+    this.#host.wake();
   }
 
   /** Runs one pass, if there is something to do and the engine is not behind. */
   run(): void {
-    if (this.queue.length === 0 || this.reading) return;
-    if (this.writing >= this.host.options.limits.applyBatchesInFlight) return;
-    const jobs = this.take();
+    if (this.#queue.length === 0 || this.#reading) return;
+    if (this.#writing >= this.#host.options.limits.applyBatchesInFlight) return;
+    const jobs = this.#take();
     if (jobs.length === 0) return;
     const isPlain = jobs.every(({ commands }) => commands.every(areClients)) && jobs.every(hasOnlyNormal);
     // Close the shared batch before a state machine sees commands that need a batch of their own.
-    if (!isPlain) this.close();
-    const wanted = this.wantedBy(jobs);
+    if (!isPlain) this.#close();
+    const wanted = this.#wantedBy(jobs);
     if (wanted.length === 0) {
-      this.evaluate(jobs, null, isPlain);
+      this.#evaluate(jobs, null, isPlain);
       return;
     }
-    this.reading = true;
-    this.prepare(jobs, wanted).then(
+    this.#reading = true;
+    this.#prepare(jobs, wanted).then(
       (prepared) => {
-        this.reading = false;
-        if (!isRunning(this.host)) return;
+        this.#reading = false;
+        if (!isRunning(this.#host)) return;
         try {
-          this.evaluate(prepared.jobs, prepared.overlay, isPlain);
+          this.#evaluate(prepared.jobs, prepared.overlay, isPlain);
         } catch (error) {
-          this.host.fail(error);
+          this.#host.fail(error);
         }
       },
-      (error: unknown) => this.host.fail(error),
+      (error: unknown) => this.#host.fail(error),
     );
   }
 
-  private take(): ApplyJob[] {
-    const { applyBatchBytes, applyBatchEntries } = this.host.options.limits;
+  #take(): ApplyJob[] {
+    const { applyBatchBytes, applyBatchEntries } = this.#host.options.limits;
     const taken: ApplyJob[] = [];
     let bytes = 0;
     let entries = 0;
     for (;;) {
-      const job = this.queue[taken.length];
+      const job = this.#queue[taken.length];
       if (job === undefined) break;
       if (taken.length > 0 && (bytes >= applyBatchBytes || entries >= applyBatchEntries)) break;
-      const count = this.decode(job, taken.length === 0);
+      const count = this.#decode(job, taken.length === 0);
       if (count === held) continue;
       const ends = count < job.entries.length || job.isAlone;
-      if (count < job.entries.length) this.cut(job, taken.length, count);
-      if (count > 0) taken.push(must(this.queue[taken.length], 'the job, or its part before the cut'));
+      if (count < job.entries.length) this.#cut(job, taken.length, count);
+      if (count > 0) taken.push(must(this.#queue[taken.length], 'the job, or its part before the cut'));
       if (ends) break;
       entries += job.entries.length;
       for (const entry of job.entries) bytes += entry.data.length;
     }
-    if (taken.length === this.queue.length) this.queue = [];
-    else this.queue.splice(0, taken.length);
+    if (taken.length === this.#queue.length) this.#queue = [];
+    else this.#queue.splice(0, taken.length);
     return taken;
   }
 
@@ -189,16 +189,16 @@ export class ApplyLoop {
    * its own pass ends the current one and runs alone in the next. Returns `held` if the job was moved out of
    * the queue to wait.
    */
-  private decode(job: ApplyJob, first: boolean): number {
+  #decode(job: ApplyJob, first: boolean): number {
     const { peer, entries } = job;
     job.commands = [];
     job.isAlone = false;
     for (let at = 0; at < entries.length; at++) {
-      const commands = this.commandsOf(peer, must(entries[at], 'an entry'));
+      const commands = this.#commandsOf(peer, must(entries[at], 'an entry'));
       const readiness = peer.stopped ? 'any' : readinessOf(peer, commands);
       if (readiness !== 'any' && (at > 0 || !first)) return at;
       if (readiness === 'later' || readiness === 'never') {
-        this.hold(peer, readiness);
+        this.#hold(peer, readiness);
         return held;
       }
       job.commands = added(job.commands, commands);
@@ -210,52 +210,52 @@ export class ApplyLoop {
   }
 
   /** Suspends a group whose next entry cannot be applied yet, or stops it if it never can be (INV-46). */
-  private hold(peer: Replica, until: 'later' | 'never'): void {
+  #hold(peer: Replica, until: 'later' | 'never'): void {
     // The group may be waiting for another group's deferred entries.
-    this.flushDeferred();
-    const jobs = this.queue.filter((job) => job.peer === peer);
-    this.queue = this.queue.filter((job) => job.peer !== peer);
-    if (until === 'later') this.held.set(peer, jobs);
+    this.#flushDeferred();
+    const jobs = this.#queue.filter((job) => job.peer === peer);
+    this.#queue = this.#queue.filter((job) => job.peer !== peer);
+    if (until === 'later') this.#held.set(peer, jobs);
     else peer.damaged();
   }
 
-  private cut(job: ApplyJob, at: number, end: number): void {
+  #cut(job: ApplyJob, at: number, end: number): void {
     if (end === 0) return;
     const { peer, entries, commands, isAlone } = job;
     const behind: ApplyJob = { peer, entries: entries.slice(end), commands: [], isAlone: false };
     peer.applyJobs++;
     const ahead = { peer, entries: entries.slice(0, end), commands: commands.slice(0, end), isAlone };
-    this.queue.splice(at, 1, ahead, behind);
+    this.#queue.splice(at, 1, ahead, behind);
   }
 
   /**
    * Reads the keys that the jobs need. If the values are too large, it returns the later half of the entries
    * to the queue and retries, down to a single entry.
    */
-  private async prepare(jobs: readonly ApplyJob[], wanted: readonly Wanted[]): Promise<Prepared> {
-    const bytesMax = this.host.options.limits.applyReadBytes;
-    const overlay = await this.read(wanted, (keys) => readKeys(this.host, keys, bytesMax));
+  async #prepare(jobs: readonly ApplyJob[], wanted: readonly Wanted[]): Promise<Prepared> {
+    const bytesMax = this.#host.options.limits.applyReadBytes;
+    const overlay = await this.#read(wanted, (keys) => readKeys(this.#host, keys, bytesMax));
     if (overlay !== null) return { jobs, overlay };
     const [first] = jobs;
     assert(first !== undefined, 'at least one job has keys to read');
     if (jobs.length === 1 && first.entries.length === 1) {
-      const whole = new Set(this.wantedBy(jobs, true).flatMap(({ keys }) => keys.map(overlayKey)));
-      const heads = await this.read(wanted, (keys) => readHeads(this.host, keys, bytesMax, whole));
+      const whole = new Set(this.#wantedBy(jobs, true).flatMap(({ keys }) => keys.map(overlayKey)));
+      const heads = await this.#read(wanted, (keys) => readHeads(this.#host, keys, bytesMax, whole));
       return { jobs, overlay: must(heads, 'value headers always fit the read limit') };
     }
-    this.queue.unshift(...jobs);
-    if (jobs.length === 1) this.cut(first, 0, first.entries.length >> 1);
-    const half = this.queue.splice(0, Math.max(1, jobs.length >> 1));
-    return this.prepare(half, this.wantedBy(half));
+    this.#queue.unshift(...jobs);
+    if (jobs.length === 1) this.#cut(first, 0, first.entries.length >> 1);
+    const half = this.#queue.splice(0, Math.max(1, jobs.length >> 1));
+    return this.#prepare(half, this.#wantedBy(half));
   }
 
-  private commandsOf(peer: Replica, entry: Entry): readonly Command[] {
+  #commandsOf(peer: Replica, entry: Entry): readonly Command[] {
     if (entry.type !== EntryType.EntryNormal || entry.data.length === 0) return noCommands;
     // The proposer still has the original commands, so it does not need to decode them.
     return peer.proposedCommands(entry.index, entry.term) ?? decodeEntryPayload(entry.data);
   }
 
-  private wantedBy(jobs: readonly ApplyJob[], isWhole = false): readonly Wanted[] {
+  #wantedBy(jobs: readonly ApplyJob[], isWhole = false): readonly Wanted[] {
     const wanted: Wanted[] = [];
     for (const { peer, commands } of jobs) {
       if (peer.stopped) continue;
@@ -268,7 +268,7 @@ export class ApplyLoop {
   }
 
   /** Reads the keys. A replica whose values are corrupt is stopped, and the pass continues without it. */
-  private async read(
+  async #read(
     wanted: readonly Wanted[],
     reader: (keys: readonly Buffer[]) => Promise<Overlay | null>,
   ): Promise<Overlay | null> {
@@ -291,12 +291,12 @@ export class ApplyLoop {
     return overlay;
   }
 
-  private evaluate(jobs: readonly ApplyJob[], overlay: Overlay | null, isPlain: boolean): void {
-    assert(isPlain || this.open === null, 'a non-plain entry gets its own batch');
-    const batch = (this.open ??= this.host.engine.newBatch());
+  #evaluate(jobs: readonly ApplyJob[], overlay: Overlay | null, isPlain: boolean): void {
+    assert(isPlain || this.#open === null, 'a non-plain entry gets its own batch');
+    const batch = (this.#open ??= this.#host.engine.newBatch());
     const pass = new ApplyPass(batch, overlay);
     const touched: Replica[] = [];
-    this.evaluating = true;
+    this.#evaluating = true;
     for (const job of jobs) {
       const peer = job.peer;
       if (peer.stopped) continue;
@@ -307,20 +307,20 @@ export class ApplyLoop {
       // Cache the writes on a leader, which serves reads, and if this pass read keys that a later one may
       // reread.
       batch.keep = overlay !== null || peer.isLeader();
-      this.evaluateJob(job, pass);
+      this.#evaluateJob(job, pass);
     }
     for (const peer of touched) {
       peer.inPass = false;
       if (peer.inOpenBatch) continue;
       peer.inOpenBatch = true;
-      this.owing.push(peer);
+      this.#owing.push(peer);
     }
-    this.evaluating = false;
+    this.#evaluating = false;
     if (isPlain) {
-      this.isHeld = true;
-      this.host.engine.hold(batch, this.close);
+      this.#isHeld = true;
+      this.#host.engine.hold(batch, this.#close);
     } else {
-      this.writeOut(batch, pass);
+      this.#writeOut(batch, pass);
     }
     for (const { peer, entries } of jobs) {
       peer.applyJobs--;
@@ -331,48 +331,48 @@ export class ApplyLoop {
     for (const { proposals, entry, outcome } of pass.settlements) proposals.settle(entry, outcome);
     for (const peer of touched) peer.appliedAdvanced();
     pass.runEffects();
-    if (this.queue.length > 0) this.host.wake();
+    if (this.#queue.length > 0) this.#host.wake();
   }
 
   tick(): void {
-    this.flushDeferred();
-    if (this.open !== null && ++this.openTicks >= this.host.options.limits.heldTicks) this.close();
+    this.#flushDeferred();
+    if (this.#open !== null && ++this.#openTicks >= this.#host.options.limits.heldTicks) this.#close();
   }
 
-  private readonly close = (): void => {
-    if (this.open === null) return;
-    const pass = new ApplyPass(this.open, null);
-    this.writeOut(this.open, pass);
+  readonly #close = (): void => {
+    if (this.#open === null) return;
+    const pass = new ApplyPass(this.#open, null);
+    this.#writeOut(this.#open, pass);
     pass.runEffects();
   };
 
   /** Lets each group in the batch add its per-batch records, then writes the batch (INV-21). */
-  private writeOut(batch: EngineBatch, pass: ApplyPass): void {
-    assert(!this.evaluating, 'a batch is not written in the middle of a pass');
-    this.open = null;
-    this.openTicks = 0;
-    const { owing } = this;
-    this.owing = [];
+  #writeOut(batch: EngineBatch, pass: ApplyPass): void {
+    assert(!this.#evaluating, 'a batch is not written in the middle of a pass');
+    this.#open = null;
+    this.#openTicks = 0;
+    const owing = this.#owing;
+    this.#owing = [];
     batch.keep = false;
     for (const peer of owing) {
       peer.inOpenBatch = false;
       peer.stateMachine.finishBatch(pass);
     }
-    this.host.counters.applyBatches++;
+    this.#host.counters.applyBatches++;
     // A held batch is written even if it is empty, as may happen when its groups are being destroyed.
-    if (batch.count === 0 && !this.isHeld) return;
-    this.isHeld = false;
-    this.writing++;
-    this.host.engine.write(batch).then(
+    if (batch.count === 0 && !this.#isHeld) return;
+    this.#isHeld = false;
+    this.#writing++;
+    this.#host.engine.write(batch).then(
       () => {
-        this.writing--;
-        if (this.queue.length > 0) this.host.wake();
+        this.#writing--;
+        if (this.#queue.length > 0) this.#host.wake();
       },
-      (error: unknown) => this.host.fail(error),
+      (error: unknown) => this.#host.fail(error),
     );
   }
 
-  private evaluateJob(job: ApplyJob, pass: ApplyPass): void {
+  #evaluateJob(job: ApplyJob, pass: ApplyPass): void {
     const peer = job.peer;
     for (let i = 0; i < job.entries.length; i++) {
       const entry = job.entries[i];
@@ -382,7 +382,7 @@ export class ApplyLoop {
       if (peer.removed) return;
       pass.stamp = entry.type === EntryType.EntryNormal ? decodeEntryStamp(entry.data) : noStamp;
       peer.applyEntry(entry, commands, pass);
-      this.host.counters.entriesApplied++;
+      this.#host.counters.entriesApplied++;
     }
   }
 }

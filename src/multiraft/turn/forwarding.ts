@@ -25,72 +25,72 @@ export class ForwardError extends Error {
 
 /** Forwards requests between hosts, at most once each, and matches responses to them by id. */
 export class Forwarding {
-  private readonly host: HostContext;
-  private readonly outstanding = new Map<number, Outstanding>();
-  private nextId = 1;
-  private serving = 0;
+  readonly #host: HostContext;
+  readonly #outstanding = new Map<number, Outstanding>();
+  #nextId = 1;
+  #serving = 0;
 
   constructor(host: HostContext) {
-    this.host = host;
+    this.#host = host;
   }
 
   send(hostId: number, payload: Buffer, timeoutMs: number): Promise<Buffer> {
-    const { options, transport } = this.host;
-    if (this.host.failed || this.host.closed) return Promise.reject(new ForwardError('stopped'));
-    if (this.outstanding.size >= options.limits.forwardsOutstanding) return Promise.reject(new ForwardError('busy'));
-    const id = this.nextId++;
+    const { options, transport } = this.#host;
+    if (this.#host.failed || this.#host.closed) return Promise.reject(new ForwardError('stopped'));
+    if (this.#outstanding.size >= options.limits.forwardsOutstanding) return Promise.reject(new ForwardError('busy'));
+    const id = this.#nextId++;
     if (!transport.sendForward(hostId, id, payload)) return Promise.reject(new ForwardError('notConnected'));
-    this.host.wake();
-    const deadlineTick = this.host.tick + Math.ceil(timeoutMs / options.tickMs) + 1;
-    return new Promise((resolve, reject) => this.outstanding.set(id, { hostId, deadlineTick, resolve, reject }));
+    this.#host.wake();
+    const deadlineTick = this.#host.tick + Math.ceil(timeoutMs / options.tickMs) + 1;
+    return new Promise((resolve, reject) => this.#outstanding.set(id, { hostId, deadlineTick, resolve, reject }));
   }
 
   /** Serves a request that another host forwarded. */
   serve(fromHost: number, id: number, payload: Buffer): void {
-    if (this.serving >= this.host.options.limits.forwardsServing) {
-      this.host.counters.messagesDropped++;
+    if (this.#serving >= this.#host.options.limits.forwardsServing) {
+      this.#host.counters.messagesDropped++;
       return;
     }
-    this.serving++;
-    this.host.callbacks.forwarded(fromHost, payload).then(
+    this.#serving++;
+    this.#host.callbacks.forwarded(fromHost, payload).then(
       (answer) => {
-        this.serving--;
-        if (this.host.failed || this.host.closed) return;
-        this.host.transport.sendForwardResponse(fromHost, id, answer);
-        this.host.wake();
+        this.#serving--;
+        if (this.#host.failed || this.#host.closed) return;
+        this.#host.transport.sendForwardResponse(fromHost, id, answer);
+        this.#host.wake();
       },
       (error: unknown) => {
-        this.serving--;
+        this.#serving--;
         // Send no response, so that the sender correctly treats the outcome as unknown.
-        this.host.logger.error({ err: error, fromHost }, 'forwarded request failed');
+        this.#host.logger.error({ err: error, fromHost }, 'forwarded request failed');
       },
     );
   }
 
   answered(fromHost: number, id: number, payload: Buffer): void {
-    const request = this.outstanding.get(id);
+    const request = this.#outstanding.get(id);
     if (request === undefined || request.hostId !== fromHost) return;
-    this.outstanding.delete(id);
+    this.#outstanding.delete(id);
     request.resolve(payload);
   }
 
   hostLost(hostId: number): void {
-    this.rejectWhere((request) => request.hostId === hostId, 'disconnected');
+    this.#rejectWhere((request) => request.hostId === hostId, 'disconnected');
   }
 
   tick(): void {
-    const now = this.host.tick;
-    this.rejectWhere((request) => request.deadlineTick <= now, 'timeout');
+    const now = this.#host.tick;
+    this.#rejectWhere((request) => request.deadlineTick <= now, 'timeout');
   }
 
   stop(): void {
-    this.rejectWhere(() => true, 'stopped');
+    this.#rejectWhere(() => true, 'stopped');
   }
 
-  private rejectWhere(matches: (request: Outstanding) => boolean, reason: ForwardFailure): void {
-    for (const [id, request] of this.outstanding) {
+  #rejectWhere(matches: (request: Outstanding) => boolean, reason: ForwardFailure): void {
+    for (const [id, request] of this.#outstanding) {
       if (!matches(request)) continue;
-      this.outstanding.delete(id);
+      this.#outstanding.delete(id);
       request.reject(new ForwardError(reason));
     }
   }

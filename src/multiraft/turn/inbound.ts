@@ -34,126 +34,126 @@ interface InboundParts extends PeerParts {
 
 /** Delivers incoming messages to their groups as they arrive. The resulting work is done in the next turn. */
 export class Inbound implements TransportHandlers {
-  private readonly host: HostContext;
-  private readonly parts: InboundParts;
+  readonly #host: HostContext;
+  readonly #parts: InboundParts;
 
   constructor(parts: InboundParts) {
-    this.host = parts.host;
-    this.parts = parts;
+    this.#host = parts.host;
+    this.#parts = parts;
   }
 
   peerUp(hostId: number, incarnation: number): void {
-    this.parts.liveness.peerUp(hostId, incarnation);
+    this.#parts.liveness.peerUp(hostId, incarnation);
   }
 
   peerDown(hostId: number): void {
-    if (!isRunning(this.host)) return;
-    this.parts.forwarding.hostLost(hostId);
-    this.parts.liveness.peerDown(hostId);
+    if (!isRunning(this.#host)) return;
+    this.#parts.forwarding.hostLost(hostId);
+    this.#parts.liveness.peerDown(hostId);
   }
 
   messages(fromHost: number, messages: readonly GroupMessage[]): void {
-    if (!isRunning(this.host)) return;
+    if (!isRunning(this.#host)) return;
     try {
-      this.host.leaseClock.stampNow();
-      const hasRoom = this.hasRoom();
+      this.#host.leaseClock.stampNow();
+      const hasRoom = this.#hasRoom();
       for (const { groupId, message } of messages) {
-        if (message.entries.length > 0 && !hasRoom) this.host.counters.messagesDropped++;
-        else if (travelling.has(message.type)) this.take(fromHost, groupId, message);
+        if (message.entries.length > 0 && !hasRoom) this.#host.counters.messagesDropped++;
+        else if (travelling.has(message.type)) this.#take(fromHost, groupId, message);
       }
     } catch (error) {
-      this.host.fail(error);
+      this.#host.fail(error);
     }
   }
 
-  private take(fromHost: number, groupId: number, message: Message): void {
-    if (this.isIgnored(fromHost, message)) return;
-    const peer = this.parts.peerFor(fromHost, groupId, message);
+  #take(fromHost: number, groupId: number, message: Message): void {
+    if (this.#isIgnored(fromHost, message)) return;
+    const peer = this.#parts.peerFor(fromHost, groupId, message);
     if (isVoteRequest(message)) {
-      this.checkStranger(fromHost, groupId, message, peer);
-      if (peer?.knows(message.from) === true) this.parts.campaigns.candidateHeard(peer, message);
+      this.#checkStranger(fromHost, groupId, message, peer);
+      if (peer?.knows(message.from) === true) this.#parts.campaigns.candidateHeard(peer, message);
     }
     peer?.deliver(fromHost, message);
   }
 
   /** Handles a beat. Most groups only need to respond to a heartbeat, which happens here without a turn. */
   beat(fromHost: number, beat: Beat): void {
-    if (!isRunning(this.host)) return;
+    if (!isRunning(this.#host)) return;
     try {
-      this.host.leaseClock.stampNow();
-      this.takeBeat(fromHost, beat);
+      this.#host.leaseClock.stampNow();
+      this.#takeBeat(fromHost, beat);
     } catch (error) {
-      this.host.fail(error);
+      this.#host.fail(error);
     }
   }
 
-  private takeBeat(fromHost: number, beat: Beat): void {
-    this.host.callbacks.clock?.receive(fromHost, beat.clock);
-    if (this.parts.liveness.heard(fromHost, beat)) this.parts.campaigns.hostLost(fromHost);
-    const heartbeats = this.parts.liveness.isSuspect(fromHost) ? [] : beat.heartbeats;
+  #takeBeat(fromHost: number, beat: Beat): void {
+    this.#host.callbacks.clock?.receive(fromHost, beat.clock);
+    if (this.#parts.liveness.heard(fromHost, beat)) this.#parts.campaigns.hostLost(fromHost);
+    const heartbeats = this.#parts.liveness.isSuspect(fromHost) ? [] : beat.heartbeats;
     for (const column of heartbeats) {
-      const known = this.parts.peers.get(column.groupId);
+      const known = this.#parts.peers.get(column.groupId);
       if (known?.replicaId === column.to && known.takeUsual(MsgType.MsgHeartbeat, column)) {
-        this.parts.outbox.answer(fromHost, column);
+        this.#parts.outbox.answer(fromHost, column);
         continue;
       }
       const message = heartbeatMessage(MsgType.MsgHeartbeat, column);
-      if (column.sleep === BeatSleep.leaderStopped) this.leaderStopped(column.groupId, message);
-      else this.parts.peerFor(fromHost, column.groupId, message)?.deliverBeat(fromHost, message, column.sleep);
+      if (column.sleep === BeatSleep.leaderStopped) this.#leaderStopped(column.groupId, message);
+      else this.#parts.peerFor(fromHost, column.groupId, message)?.deliverBeat(fromHost, message, column.sleep);
     }
     for (const column of beat.responses) {
-      const peer = this.parts.peers.get(column.groupId);
+      const peer = this.#parts.peers.get(column.groupId);
       if (peer?.replicaId !== column.to || peer.takeUsual(MsgType.MsgHeartbeatResp, column)) continue;
       peer.deliverBeat(fromHost, heartbeatMessage(MsgType.MsgHeartbeatResp, column), column.sleep);
     }
-    if (heartbeats.length > 0) this.host.wake();
+    if (heartbeats.length > 0) this.#host.wake();
   }
 
   forward(fromHost: number, id: number, payload: Buffer): void {
-    if (isRunning(this.host)) this.parts.forwarding.serve(fromHost, id, payload);
+    if (isRunning(this.#host)) this.#parts.forwarding.serve(fromHost, id, payload);
   }
 
   forwardResponse(fromHost: number, id: number, payload: Buffer): void {
-    this.parts.forwarding.answered(fromHost, id, payload);
+    this.#parts.forwarding.answered(fromHost, id, payload);
   }
 
   gone(_fromHost: number, gone: GoneNotice): void {
-    if (!isRunning(this.host)) return;
-    this.host.callbacks.gone(gone.groupId, gone.replicaId, gone.confVer, gone.version);
+    if (!isRunning(this.#host)) return;
+    this.#host.callbacks.gone(gone.groupId, gone.replicaId, gone.confVer, gone.version);
   }
 
   snapshot(fromHost: number, head: SnapshotHeadInfo): Promise<SnapshotSink> {
-    return this.parts.receiver.receive(fromHost, head);
+    return this.#parts.receiver.receive(fromHost, head);
   }
 
   /** Handles a notice that a group's leader was stopped although its host is still alive. */
-  private leaderStopped(groupId: number, message: Message): void {
-    const peer = this.parts.peers.get(groupId);
-    if (peer?.follows(message) === true) this.parts.campaigns.leaderStopped(peer);
+  #leaderStopped(groupId: number, message: Message): void {
+    const peer = this.#parts.peers.get(groupId);
+    if (peer?.follows(message) === true) this.#parts.campaigns.leaderStopped(peer);
   }
 
   /**
    * Returns false while the disk or log is full, or the disk is far behind. Leaders resend dropped entries.
    */
-  private hasRoom(): boolean {
-    if (this.host.diskSpaceLevel === 'critical' || this.host.log.nearlyFull) return false;
-    return this.parts.writer.unsyncedBytes < this.host.options.limits.unsyncedBytes;
+  #hasRoom(): boolean {
+    if (this.#host.diskSpaceLevel === 'critical' || this.#host.log.nearlyFull) return false;
+    return this.#parts.writer.unsyncedBytes < this.#host.options.limits.unsyncedBytes;
   }
 
   /** Ignores appends from suspect hosts, and leadership transfers while the local disk is stalled. */
-  private isIgnored(fromHost: number, message: Message): boolean {
-    if (message.type === MsgType.MsgApp) return this.parts.liveness.isSuspect(fromHost);
-    return message.type === MsgType.MsgTimeoutNow && this.host.diskStalled;
+  #isIgnored(fromHost: number, message: Message): boolean {
+    if (message.type === MsgType.MsgApp) return this.#parts.liveness.isSuspect(fromHost);
+    return message.type === MsgType.MsgTimeoutNow && this.#host.diskStalled;
   }
 
   /** An unknown candidate may have been removed while it was disconnected. If the store confirms, tell it. */
-  private checkStranger(fromHost: number, groupId: number, message: Message, peer: Peer | null): void {
+  #checkStranger(fromHost: number, groupId: number, message: Message, peer: Peer | null): void {
     if (peer !== null && (!peer.isInitialized || peer.knows(message.from))) return;
-    const epoch = this.host.callbacks.stranger?.(groupId, message) ?? null;
+    const epoch = this.#host.callbacks.stranger?.(groupId, message) ?? null;
     if (epoch === null) return;
     const { confVer, version } = epoch;
-    this.host.transport.sendGone(fromHost, { groupId, replicaId: message.from, confVer, version });
-    this.host.wake();
+    this.#host.transport.sendGone(fromHost, { groupId, replicaId: message.from, confVer, version });
+    this.#host.wake();
   }
 }
 

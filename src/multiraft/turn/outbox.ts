@@ -21,38 +21,38 @@ interface HostBeat {
  * per host.
  */
 export class Outbox {
-  private readonly host: HostContext;
-  private readonly liveness: HostLiveness;
+  readonly #host: HostContext;
+  readonly #liveness: HostLiveness;
   /** Entries are never deleted from this map (see "Garbage" in ../index.ts). */
-  private readonly byHost = new Map<number, HostBeat>();
+  readonly #byHost = new Map<number, HostBeat>();
   /** The beats to send in this turn, because they carry a read round, a response or a notice. */
-  private urgent = new Set<HostBeat>();
-  private sequence = 0;
-  private due = false;
+  #urgent = new Set<HostBeat>();
+  #sequence = 0;
+  #due = false;
 
   constructor(host: HostContext, liveness: HostLiveness) {
-    this.host = host;
-    this.liveness = liveness;
+    this.#host = host;
+    this.#liveness = liveness;
   }
 
   send(peer: Replica, message: Message): void {
     const hostId = peer.hostOf(message.to);
-    if (hostId === 0 || hostId === this.host.hostId) {
-      this.host.counters.messagesDropped++;
+    if (hostId === 0 || hostId === this.#host.hostId) {
+      this.#host.counters.messagesDropped++;
       return;
     }
     if (message.type === MsgType.MsgHeartbeat || message.type === MsgType.MsgHeartbeatResp) {
-      const beat = this.beatFor(hostId);
+      const beat = this.#beatFor(hostId);
       const { from, to, term, commit, context } = message;
       const sleep = peer.hibernation.markOf(message);
       const isAnswer = message.type === MsgType.MsgHeartbeatResp;
       const rows = isAnswer ? beat.responses : beat.heartbeats;
       rows.push({ groupId: peer.groupId, from, to, term, commit, context, sleep });
-      if (isAnswer || (context !== 0 && peer.core.readsWait)) this.urgent.add(beat);
+      if (isAnswer || (context !== 0 && peer.core.readsWait)) this.#urgent.add(beat);
       return;
     }
-    if (this.host.transport.sendMessage(hostId, peer.groupId, message)) return;
-    this.host.counters.messagesDropped++;
+    if (this.#host.transport.sendMessage(hostId, peer.groupId, message)) return;
+    this.#host.counters.messagesDropped++;
     // Make the core probe this follower again instead of assuming that the append is in flight.
     if (message.type === MsgType.MsgApp) peer.unreachable(message.to);
   }
@@ -66,58 +66,58 @@ export class Outbox {
     const term = peer.term();
     for (const to of memberIds(peer.confState)) {
       const hostId = peer.hostOf(to);
-      if (hostId === 0 || hostId === this.host.hostId) continue;
-      const beat = this.beatFor(hostId);
+      if (hostId === 0 || hostId === this.#host.hostId) continue;
+      const beat = this.#beatFor(hostId);
       beat.heartbeats.push({ groupId, from, to, term, commit: 0, context: 0, sleep: BeatSleep.leaderStopped });
-      this.urgent.add(beat);
+      this.#urgent.add(beat);
     }
-    this.host.wake();
+    this.#host.wake();
   }
 
   /** Responds to a heartbeat that took the fast path (Peer.takeUsual). */
   answer(hostId: number, { groupId, from, to, term, context, sleep }: GroupHeartbeat): void {
-    const beat = this.beatFor(hostId);
+    const beat = this.#beatFor(hostId);
     beat.responses.push({ groupId, from: to, to: from, term, commit: 0, context, sleep });
-    this.urgent.add(beat);
+    this.#urgent.add(beat);
   }
 
-  private beatFor(hostId: number): HostBeat {
-    let beat = this.byHost.get(hostId);
+  #beatFor(hostId: number): HostBeat {
+    let beat = this.#byHost.get(hostId);
     if (beat === undefined) {
       beat = { hostId, heartbeats: [], responses: [] };
-      this.byHost.set(hostId, beat);
+      this.#byHost.set(hostId, beat);
     }
     return beat;
   }
 
   /** Once per interval, schedules a beat to every connected host for the end of the turn (INV-61). */
   tick(): void {
-    if (this.host.tick % this.host.options.heartbeatTicks !== 0) return;
-    this.due = true;
-    this.host.wake();
+    if (this.#host.tick % this.#host.options.heartbeatTicks !== 0) return;
+    this.#due = true;
+    this.#host.wake();
   }
 
   /** Sends the beats that are due in this turn. */
   flush(): void {
-    if (this.due) {
-      this.due = false;
-      for (const hostId of this.liveness.connected) this.sendBeat(this.beatFor(hostId));
+    if (this.#due) {
+      this.#due = false;
+      for (const hostId of this.#liveness.connected) this.#sendBeat(this.#beatFor(hostId));
       // Drop anything queued for disconnected hosts.
-      for (const beat of this.byHost.values()) takeRows(beat);
+      for (const beat of this.#byHost.values()) takeRows(beat);
     } else {
-      for (const beat of this.urgent) this.sendBeat(beat);
+      for (const beat of this.#urgent) this.#sendBeat(beat);
     }
-    if (this.urgent.size > 0) this.urgent = new Set();
+    if (this.#urgent.size > 0) this.#urgent = new Set();
   }
 
-  private sendBeat(beat: HostBeat): void {
-    this.sequence++;
-    this.host.counters.beatsSent++;
-    this.host.transport.sendBeat(beat.hostId, {
-      sequence: this.sequence,
-      syncAgeMs: Math.min(Math.round(this.host.syncAgeMs), 0xffff_ffff),
-      diskFull: this.host.diskSpaceLevel !== 'enough',
-      clock: this.host.callbacks.clock?.sample(beat.hostId),
+  #sendBeat(beat: HostBeat): void {
+    this.#sequence++;
+    this.#host.counters.beatsSent++;
+    this.#host.transport.sendBeat(beat.hostId, {
+      sequence: this.#sequence,
+      syncAgeMs: Math.min(Math.round(this.#host.syncAgeMs), 0xffff_ffff),
+      diskFull: this.#host.diskSpaceLevel !== 'enough',
+      clock: this.#host.callbacks.clock?.sample(beat.hostId),
       ...takeRows(beat),
     });
   }

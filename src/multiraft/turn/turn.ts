@@ -8,45 +8,45 @@ import type { Replica } from '../replica/replica.js';
  * Schedules and runs turns, one at a time (see ../index.ts). Work that arises in a turn waits for the next.
  */
 export class Turn {
-  private readonly host: HostContext;
-  private readonly writer: TurnWriter;
-  private readonly outbox: Outbox;
-  private readonly apply: ApplyLoop;
-  private dirty: Replica[] = [];
-  private scheduled = false;
-  private started = false;
+  readonly #host: HostContext;
+  readonly #writer: TurnWriter;
+  readonly #outbox: Outbox;
+  readonly #apply: ApplyLoop;
+  #dirty: Replica[] = [];
+  #scheduled = false;
+  #started = false;
 
   constructor(host: HostContext, writer: TurnWriter, outbox: Outbox, apply: ApplyLoop) {
-    this.host = host;
-    this.writer = writer;
-    this.outbox = outbox;
-    this.apply = apply;
+    this.#host = host;
+    this.#writer = writer;
+    this.#outbox = outbox;
+    this.#apply = apply;
   }
 
   /** Enables turns. The first one handles the groups that are already dirty. */
   start(): void {
-    this.started = true;
+    this.#started = true;
     this.wake();
   }
 
   markDirty(peer: Replica): void {
     if (!peer.dirty) {
       peer.dirty = true;
-      this.dirty.push(peer);
+      this.#dirty.push(peer);
     }
     this.wake();
   }
 
   wake(): void {
-    if (this.scheduled || !this.started || !isRunning(this.host)) return;
-    this.scheduled = true;
-    this.host.runtime.nextTurn(() => {
-      this.scheduled = false;
-      if (!isRunning(this.host)) return;
+    if (this.#scheduled || !this.#started || !isRunning(this.#host)) return;
+    this.#scheduled = true;
+    this.#host.runtime.nextTurn(() => {
+      this.#scheduled = false;
+      if (!isRunning(this.#host)) return;
       try {
-        this.run();
+        this.#run();
       } catch (error) {
-        this.host.fail(error);
+        this.#host.fail(error);
       }
     });
   }
@@ -54,21 +54,21 @@ export class Turn {
   /**
    * Runs the steps of a turn (INV-60), in an order that sends no message before the sync it needs (INV-20).
    */
-  private run(): void {
-    this.host.counters.turns++;
-    this.host.leaseClock.stampNow();
+  #run(): void {
+    this.#host.counters.turns++;
+    this.#host.leaseClock.stampNow();
     // Release the acknowledgements, votes and vote requests whose writes were synced since the last turn.
     // This comes first so that any entries it commits are applied in this turn.
-    this.writer.deliver();
+    this.#writer.deliver();
     // Each group batches its proposals and produces a Ready. Appends and heartbeats do not wait for the sync.
-    const dirty = this.dirty;
-    this.dirty = [];
+    const dirty = this.#dirty;
+    this.#dirty = [];
     for (const peer of dirty) peer.run();
     // Start one write and sync for all groups before sending frames, since the disk is slower.
-    this.writer.flush();
-    this.outbox.flush();
-    this.host.transport.flush();
+    this.#writer.flush();
+    this.#outbox.flush();
+    this.#host.transport.flush();
     // Apply the committed entries and notify their proposers. This comes last so that frames are not delayed.
-    this.apply.run();
+    this.#apply.run();
   }
 }

@@ -36,26 +36,26 @@ interface TurnWrite {
 export class TurnWriter implements LogWatcher {
   /** The bytes of entries that are written or held, but not yet synced. */
   unsyncedBytes = 0;
-  private readonly host: HostContext;
+  readonly #host: HostContext;
   /** The jobs added to the log since the last flush. */
-  private jobs: AppendJob[] = [];
-  private bytes = 0;
+  #jobs: AppendJob[] = [];
+  #bytes = 0;
   /** The writes that are not yet durable, oldest first. */
-  private readonly writes: TurnWrite[] = [];
+  readonly #writes: TurnWrite[] = [];
   /** The durable writes whose Readys are not yet completed. */
-  private done: TurnWrite[] = [];
+  #done: TurnWrite[] = [];
   /** The jobs that are waiting because the log is full. */
-  private readonly held: AppendJob[] = [];
-  private heldSinceMs = 0;
+  readonly #held: AppendJob[] = [];
+  #heldSinceMs = 0;
 
   constructor(host: HostContext) {
-    this.host = host;
+    this.#host = host;
     host.log.watch(this);
   }
 
   /** When the oldest pending write started waiting, or null if there is none. */
   get pendingSinceMs(): number | null {
-    return this.held.length > 0 ? this.heldSinceMs : this.host.log.pendingSinceMs;
+    return this.#held.length > 0 ? this.#heldSinceMs : this.#host.log.pendingSinceMs;
   }
 
   /**
@@ -70,35 +70,35 @@ export class TurnWriter implements LogWatcher {
     peer.unsyncedWrites++;
     const job = { peer, records, ready, bytes: bytesOf(records) };
     this.unsyncedBytes += job.bytes;
-    if (this.held.length === 0) {
-      if (this.give(job)) return;
-      this.beginHolding();
+    if (this.#held.length === 0) {
+      if (this.#give(job)) return;
+      this.#beginHolding();
     }
-    this.held.push(job);
+    this.#held.push(job);
   }
 
   /** Starts one write for all groups at the end of the turn (INV-60). */
   flush(): void {
-    if (this.jobs.length === 0) return;
-    const write = this.host.log.flush();
-    this.writes.push({ write, jobs: this.jobs, bytes: this.bytes });
-    this.jobs = [];
-    this.bytes = 0;
+    if (this.#jobs.length === 0) return;
+    const write = this.#host.log.flush();
+    this.#writes.push({ write, jobs: this.#jobs, bytes: this.#bytes });
+    this.#jobs = [];
+    this.#bytes = 0;
     // There may have been no records, only Readys that wait for earlier ones.
-    if (this.host.log.pendingSinceMs === null) this.synced(write);
+    if (this.#host.log.pendingSinceMs === null) this.synced(write);
   }
 
   /** Schedules a turn to retry the held records, even if the host is otherwise idle. */
   tick(): void {
-    if (this.held.length > 0) this.host.wake();
+    if (this.#held.length > 0) this.#host.wake();
   }
 
   /** Completes the Readys whose writes are durable. None completes after a failed sync (INV-24). */
   deliver(): void {
-    if (this.held.length > 0) this.retryHeld();
-    if (this.done.length === 0) return;
-    const { done } = this;
-    this.done = [];
+    if (this.#held.length > 0) this.#retryHeld();
+    if (this.#done.length === 0) return;
+    const done = this.#done;
+    this.#done = [];
     for (const { jobs } of done) {
       for (const { peer, ready } of jobs) {
         peer.unsyncedWrites--;
@@ -109,49 +109,49 @@ export class TurnWriter implements LogWatcher {
 
   /** Marks Readys as completable now that their records are durable (INV-20). */
   synced(write: number): void {
-    if (this.host.failed) return;
-    for (let first = this.writes[0]; first !== undefined && first.write <= write; first = this.writes[0]) {
-      this.writes.shift();
+    if (this.#host.failed) return;
+    for (let first = this.#writes[0]; first !== undefined && first.write <= write; first = this.#writes[0]) {
+      this.#writes.shift();
       this.unsyncedBytes -= first.bytes;
-      this.done.push(first);
+      this.#done.push(first);
     }
-    if (this.done.length > 0) this.host.wake();
+    if (this.#done.length > 0) this.#host.wake();
   }
 
   damaged(groupId: number): void {
-    this.host.quarantine(groupId);
+    this.#host.quarantine(groupId);
   }
 
   failed(error: Error): void {
-    this.host.fail(error);
+    this.#host.fail(error);
   }
 
   /** Adds a job's records to the log. Returns false if the log is full. */
-  private give(job: AppendJob): boolean {
+  #give(job: AppendJob): boolean {
     // A stopped group must not write after its drop record.
-    if (!job.peer.stopped && job.records.length > 0 && !this.host.log.take(job.records)) return false;
-    this.jobs.push(job);
-    this.bytes += job.bytes;
+    if (!job.peer.stopped && job.records.length > 0 && !this.#host.log.take(job.records)) return false;
+    this.#jobs.push(job);
+    this.#bytes += job.bytes;
     return true;
   }
 
   /** Adds as many held records to the log as now fit. */
-  private retryHeld(): void {
+  #retryHeld(): void {
     let given = 0;
-    for (const job of this.held) {
-      if (!this.give(job)) break;
+    for (const job of this.#held) {
+      if (!this.#give(job)) break;
       given++;
     }
-    this.held.splice(0, given);
-    if (this.held.length > 0) return;
-    const heldMs = this.host.runtime.nowMs() - this.heldSinceMs;
-    this.host.logger.info({ heldMs }, 'the Raft log is no longer full');
+    this.#held.splice(0, given);
+    if (this.#held.length > 0) return;
+    const heldMs = this.#host.runtime.nowMs() - this.#heldSinceMs;
+    this.#host.logger.info({ heldMs }, 'the Raft log is no longer full');
   }
 
-  private beginHolding(): void {
-    this.heldSinceMs = this.host.runtime.nowMs();
-    const { diskBytes, diskBytesMax, liveBytes } = this.host.log.stats();
-    this.host.logger.error(
+  #beginHolding(): void {
+    this.#heldSinceMs = this.#host.runtime.nowMs();
+    const { diskBytes, diskBytesMax, liveBytes } = this.#host.log.stats();
+    this.#host.logger.error(
       { diskBytes, diskBytesMax, liveBytes },
       'the Raft log is full; new entries wait until compaction frees space',
     );

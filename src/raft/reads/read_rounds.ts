@@ -26,20 +26,20 @@ export class ReadRounds {
   round = 0;
   hasFresh = false;
   /** Oldest first. */
-  private readonly waiting: WaitingRead[] = [];
+  readonly #waiting: WaitingRead[] = [];
   /** A ring buffer of the send times of the latest rounds, in lease time. */
-  private readonly sentAt: number[] = [];
+  readonly #sentAt: number[] = [];
   /** Rounds up to this one grant no lease. */
-  private voidTo = 0;
+  #voidTo = 0;
 
   get hasWaiting(): boolean {
-    return this.waiting.length > 0;
+    return this.#waiting.length > 0;
   }
 
   /** Queues a read. Returns false if the queue is full (INV-63). */
   add(read: WaitingRead): boolean {
-    if (this.waiting.length >= pendingReadsMax) return false;
-    this.waiting.push(read);
+    if (this.#waiting.length >= pendingReadsMax) return false;
+    this.#waiting.push(read);
     this.hasFresh = true;
     return true;
   }
@@ -47,7 +47,7 @@ export class ReadRounds {
   /** Starts a round at the given lease time. The caller sends its heartbeats immediately afterwards. */
   start(stamp: number): void {
     this.round++;
-    this.sentAt[this.round % roundTimesKept] = Math.floor(stamp);
+    this.#sentAt[this.round % roundTimesKept] = Math.floor(stamp);
   }
 
   /**
@@ -57,7 +57,7 @@ export class ReadRounds {
   enlist(commit: number): void {
     if (!this.hasFresh) return;
     this.hasFresh = false;
-    for (const read of this.waiting) {
+    for (const read of this.#waiting) {
       if (read.round !== 0) continue;
       read.round = this.round;
       read.index = Math.max(read.index, commit);
@@ -66,24 +66,24 @@ export class ReadRounds {
 
   /** Removes and returns the reads that are confirmed by a quorum's responses to `round` (INV-10). */
   confirm(round: number): readonly WaitingRead[] {
-    const kept = this.waiting.findIndex((read) => read.round === 0 || read.round > round);
-    return this.waiting.splice(0, kept === -1 ? this.waiting.length : kept);
+    const kept = this.#waiting.findIndex((read) => read.round === 0 || read.round > round);
+    return this.#waiting.splice(0, kept === -1 ? this.#waiting.length : kept);
   }
 
   /** Removes and returns all reads. */
   drain(): readonly WaitingRead[] {
     this.hasFresh = false;
-    return this.waiting.splice(0);
+    return this.#waiting.splice(0);
   }
 
   /** Invalidates the lease from all rounds so far (INV-15). The next round can grant a lease again. */
   voidLease(): void {
-    this.voidTo = this.round;
+    this.#voidTo = this.round;
   }
 
   /** Returns a round's send time in lease time, or null if the round is invalidated (INV-15) or too old. */
   leaseStart(round: number): number | null {
-    if (round <= this.voidTo || round <= this.round - roundTimesKept) return null;
-    return this.sentAt[round % roundTimesKept] ?? null;
+    if (round <= this.#voidTo || round <= this.round - roundTimesKept) return null;
+    return this.#sentAt[round % roundTimesKept] ?? null;
   }
 }

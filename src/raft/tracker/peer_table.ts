@@ -10,73 +10,73 @@ type InflightLimits = Pick<RaftSettings, 'maxInflightMsgs' | 'maxInflightBytes'>
 
 /** The leader's Progress for each member, sorted by id. It exists only while the replica is leader. */
 export class PeerTable {
-  private readonly limits: InflightLimits;
+  readonly #limits: InflightLimits;
   /** How many times each id was removed during this leadership. Null until the first removal. */
-  private removals: Map<number, number> | null = null;
-  private members: readonly Progress[] = [];
-  private incoming: readonly Progress[] = [];
-  private outgoing: readonly Progress[] = [];
+  #removals: Map<number, number> | null = null;
+  #members: readonly Progress[] = [];
+  #incoming: readonly Progress[] = [];
+  #outgoing: readonly Progress[] = [];
   /** The arrays are separate because rounds can exceed 31 bits, which would box the match indexes too. */
-  private readonly matchScratch: number[] = [];
-  private readonly roundScratch: number[] = [];
+  readonly #matchScratch: number[] = [];
+  readonly #roundScratch: number[] = [];
 
   /** Creates the table for a new leader. Every member starts inactive and in the probe state at `next`. */
   constructor(limits: InflightLimits, conf: ConfState, next: number) {
-    this.limits = limits;
-    const members = memberIds(conf).map((id) => this.make(id, next, 0, false));
-    this.arrange(conf, members);
+    this.#limits = limits;
+    const members = memberIds(conf).map((id) => this.#make(id, next, 0, false));
+    this.#arrange(conf, members);
   }
 
   get all(): readonly Progress[] {
-    return this.members;
+    return this.#members;
   }
 
   find(id: number): Progress | null {
-    for (const peer of this.members) if (peer.id === id) return peer;
+    for (const peer of this.#members) if (peer.id === id) return peer;
     return null;
   }
 
   /** Switches to a new configuration (INV-12). New members start active and in the probe state at `next`. */
   reconfigure(conf: ConfState, kept: ReadonlySet<number>, next: number, round: number): void {
-    for (const peer of this.members) {
+    for (const peer of this.#members) {
       if (kept.has(peer.id)) continue;
-      this.removals ??= new Map();
-      this.removals.set(peer.id, (this.removals.get(peer.id) ?? 0) + 1);
+      this.#removals ??= new Map();
+      this.#removals.set(peer.id, (this.#removals.get(peer.id) ?? 0) + 1);
     }
     const members = memberIds(conf).map((id) => {
       const known = kept.has(id) ? this.find(id) : null;
-      return known ?? this.make(id, next, round, true);
+      return known ?? this.#make(id, next, round, true);
     });
-    this.arrange(conf, members);
+    this.#arrange(conf, members);
   }
 
-  private make(id: number, next: number, round: number, recentActive: boolean): Progress {
+  #make(id: number, next: number, round: number, recentActive: boolean): Progress {
     return new Progress({
       id,
-      session: this.removals?.get(id) ?? 0,
+      session: this.#removals?.get(id) ?? 0,
       roundFloor: round,
       next,
       recentActive,
-      inflights: new Inflights(this.limits.maxInflightMsgs, this.limits.maxInflightBytes),
+      inflights: new Inflights(this.#limits.maxInflightMsgs, this.#limits.maxInflightBytes),
     });
   }
 
-  private arrange(conf: ConfState, members: readonly Progress[]): void {
-    this.members = members;
+  #arrange(conf: ConfState, members: readonly Progress[]): void {
+    this.#members = members;
     for (const peer of members) peer.learner = conf.learners.includes(peer.id);
     const progressOf = (id: number): Progress => must(this.find(id), 'progress of a voter');
-    this.incoming = conf.voters.map(progressOf);
-    this.outgoing = conf.votersOutgoing.map(progressOf);
+    this.#incoming = conf.voters.map(progressOf);
+    this.#outgoing = conf.votersOutgoing.map(progressOf);
   }
 
   /** Returns the highest index that a quorum has on disk. */
   quorumMatch(): number {
-    const incoming = this.matchOf(this.incoming);
-    return this.outgoing.length === 0 ? incoming : jointIndex(incoming, this.matchOf(this.outgoing));
+    const incoming = this.#matchOf(this.#incoming);
+    return this.#outgoing.length === 0 ? incoming : jointIndex(incoming, this.#matchOf(this.#outgoing));
   }
 
-  private matchOf(half: readonly Progress[]): number {
-    const values = this.matchScratch;
+  #matchOf(half: readonly Progress[]): number {
+    const values = this.#matchScratch;
     if (values.length !== half.length) values.length = half.length;
     for (let i = 0; i < half.length; i++) values[i] = half[i]?.match ?? 0;
     return majorityIndex(values);
@@ -84,12 +84,12 @@ export class PeerTable {
 
   /** Returns the latest read round that a quorum has acknowledged. */
   quorumRound(): number {
-    const incoming = this.roundOf(this.incoming);
-    return this.outgoing.length === 0 ? incoming : jointIndex(incoming, this.roundOf(this.outgoing));
+    const incoming = this.#roundOf(this.#incoming);
+    return this.#outgoing.length === 0 ? incoming : jointIndex(incoming, this.#roundOf(this.#outgoing));
   }
 
-  private roundOf(half: readonly Progress[]): number {
-    const values = this.roundScratch;
+  #roundOf(half: readonly Progress[]): number {
+    const values = this.#roundScratch;
     if (values.length !== half.length) values.length = half.length;
     for (let i = 0; i < half.length; i++) values[i] = half[i]?.ackedRound ?? 0;
     return majorityIndex(values);
@@ -97,11 +97,11 @@ export class PeerTable {
 
   /** True when a quorum was heard from since the last forgetActivity(). */
   quorumActive(): boolean {
-    return majorityActive(this.incoming) && majorityActive(this.outgoing);
+    return majorityActive(this.#incoming) && majorityActive(this.#outgoing);
   }
 
   forgetActivity(selfId: number): void {
-    for (const peer of this.members) if (peer.id !== selfId) peer.recentActive = false;
+    for (const peer of this.#members) if (peer.id !== selfId) peer.recentActive = false;
   }
 }
 

@@ -52,24 +52,24 @@ export class Progress {
   becomeProbe(): void {
     // After sending a snapshot, probe from its index so that it is not sent again.
     const afterSnapshot = this.state === 'snapshot' ? this.pendingSnapshot + 1 : 0;
-    this.enter('probe');
+    this.#enter('probe');
     this.next = Math.max(this.match + 1, afterSnapshot);
     this.sentCommit = Math.min(this.sentCommit, this.next - 1);
   }
 
   becomeReplicate(): void {
-    this.enter('replicate');
+    this.#enter('replicate');
     this.next = this.match + 1;
   }
 
   becomeSnapshot(index: number): void {
-    this.enter('snapshot');
+    this.#enter('snapshot');
     this.pendingSnapshot = index;
     this.next = index + 1;
     this.sentCommit = index;
   }
 
-  private enter(state: Progress['state']): void {
+  #enter(state: Progress['state']): void {
     this.state = state;
     this.flowPaused = false;
     this.loading = false;

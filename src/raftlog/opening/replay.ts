@@ -20,7 +20,7 @@ const nearGroups = 1 << 14;
 export class Replay implements RecordSink {
   readonly groups = new Map<number, SegmentedGroup>();
   /** A cache of `groups` indexed by the low bits of the id. For dense ids it is faster than the map. */
-  private readonly near = new Array<SegmentedGroup | undefined>(nearGroups).fill(undefined);
+  readonly #near = new Array<SegmentedGroup | undefined>(nearGroups).fill(undefined);
   /** The oldest segment that is needed according to the newest batch. */
   firstSegment = 1;
   /** The expected number of the next batch, or 0 if it is unknown because older segments were deleted. */
@@ -29,51 +29,51 @@ export class Replay implements RecordSink {
   /** The first corrupt regions, for diagnostics. A null `groupIds` means all groups known at that point. */
   readonly losses: { segment: number; offset: number; groupIds: readonly number[] | null }[] = [];
   lossCount = 0;
-  private readonly host: EntryAccess;
-  private readonly logger: Logger;
-  private readonly stateLost = new Set<number>();
-  private group: SegmentedGroup | null = null;
-  private address = 0;
+  readonly #host: EntryAccess;
+  readonly #logger: Logger;
+  readonly #stateLost = new Set<number>();
+  #group: SegmentedGroup | null = null;
+  #address = 0;
 
   constructor(host: EntryAccess, logger: Logger, nextSequence: number) {
-    this.host = host;
-    this.logger = logger;
+    this.#host = host;
+    this.#logger = logger;
     this.nextSequence = nextSequence;
   }
 
   /** Replays the records in b[start, end), which start at `address`. Returns false if they are malformed. */
   batch(b: Buffer, start: number, end: number, address: number): boolean {
-    this.address = address - start;
+    this.#address = address - start;
     return decodeRecords(b, start, end, this);
   }
 
   dropped(groupId: number): void {
     const group = this.groups.get(groupId);
-    this.stateLost.delete(groupId);
+    this.#stateLost.delete(groupId);
     if (group === undefined) return;
     group.reset(0, 0);
     group.moveAnchor(0);
     this.groups.delete(groupId);
-    this.near[groupId % nearGroups] = undefined;
+    this.#near[groupId % nearGroups] = undefined;
   }
 
   state(record: DecodedState, position: number): void {
-    const group = this.groupFor(record.groupId);
+    const group = this.#groupFor(record.groupId);
     if (record.hasHardState) group.restoreHardState(record.term, record.vote, record.commit);
     else group.hardState = null;
     group.damaged = record.damaged;
     // An append adds new entries. A rewrite relocates entries that already exist.
     const appends = record.count > 0 && record.first + record.count - 1 === record.lastIndex;
     group.restoreBounds(record.baseIndex, record.baseTerm, appends ? record.first - 1 : record.lastIndex);
-    group.moveAnchor(this.address + position);
-    if (this.stateLost.size > 0) this.stateLost.delete(record.groupId);
-    this.group = group;
+    group.moveAnchor(this.#address + position);
+    if (this.#stateLost.size > 0) this.#stateLost.delete(record.groupId);
+    this.#group = group;
   }
 
   entry(index: number, term: number, length: number, position: number): void {
-    const group = must(this.group, 'group of an entry');
-    if (index > group.lastIndex()) group.push(this.address + position, length, term);
-    else group.place(index, this.address + position, length, term);
+    const group = must(this.#group, 'group of an entry');
+    if (index > group.lastIndex()) group.push(this.#address + position, length, term);
+    else group.place(index, this.#address + position, length, term);
   }
 
   /** Records the loss of a batch with records of these groups. Null means that the groups are unknown. */
@@ -81,43 +81,43 @@ export class Replay implements RecordSink {
     this.lossCount++;
     if (this.losses.length < lossesToldMax) this.losses.push({ segment: segment.sequence, offset, groupIds });
     const lost = groupIds ?? [...this.groups.keys()];
-    this.logger.error(
+    this.#logger.error(
       { segment: segment.sequence, offset, groups: groupIds === null ? 'all' : lost },
       'raft log: found a corrupt batch before the tail',
     );
     for (const groupId of lost) {
-      const group = this.groupFor(groupId);
+      const group = this.#groupFor(groupId);
       group.forgetEntries();
       group.moveAnchor(segment.base + offset);
-      this.stateLost.add(groupId);
+      this.#stateLost.add(groupId);
     }
   }
 
   /** Discards everything replayed so far. Called at a gap in the segment numbers. */
   forgetAll(): void {
     for (const groupId of [...this.groups.keys()]) this.dropped(groupId);
-    this.stateLost.clear();
+    this.#stateLost.clear();
     this.nextSequence = 0;
   }
 
   /** Marks incomplete groups as damaged and discards their entries. */
   finish(): void {
     for (const group of this.groups.values()) {
-      if (!group.damaged && !this.stateLost.has(group.groupId) && !group.hasMissing()) continue;
+      if (!group.damaged && !this.#stateLost.has(group.groupId) && !group.hasMissing()) continue;
       group.reset(group.baseIndex, group.baseTerm);
       group.damaged = true;
     }
   }
 
-  private groupFor(groupId: number): SegmentedGroup {
-    const near = this.near[groupId % nearGroups];
+  #groupFor(groupId: number): SegmentedGroup {
+    const near = this.#near[groupId % nearGroups];
     if (near?.groupId === groupId) return near;
     let group = this.groups.get(groupId);
     if (group === undefined) {
-      group = new SegmentedGroup(groupId, this.host);
+      group = new SegmentedGroup(groupId, this.#host);
       this.groups.set(groupId, group);
     }
-    this.near[groupId % nearGroups] = group;
+    this.#near[groupId % nearGroups] = group;
     return group;
   }
 }

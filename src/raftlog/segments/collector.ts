@@ -37,78 +37,78 @@ export interface CollectedLog extends Pick<EntryAccess, 'table' | 'onDamagedEntr
  *   relocate live data ─▶ sync ─▶ write a batch with a higher `firstSegment` ─▶ sync ─▶ recycle the file
  */
 export class Collector {
-  private readonly log: CollectedLog;
-  private running: Promise<void> | null = null;
-  private stopped = false;
+  readonly #log: CollectedLog;
+  #running: Promise<void> | null = null;
+  #stopped = false;
   /** The bytes of relocated entries, and of relocated group records. */
-  private movedBytes = 0;
-  private restingBytes = 0;
-  private saidFull = false;
+  #movedBytes = 0;
+  #restingBytes = 0;
+  #saidFull = false;
 
   constructor(log: CollectedLog) {
-    this.log = log;
+    this.#log = log;
   }
 
   /** Starts a collection if one is needed and none is running. The check is cheap. */
   maybeStart(): void {
-    if (this.running !== null || this.stopped || !this.wanted()) return;
-    this.running = this.run()
-      .catch(this.log.writer.fail)
-      .finally(() => (this.running = null));
+    if (this.#running !== null || this.#stopped || !this.#wanted()) return;
+    this.#running = this.#run()
+      .catch(this.#log.writer.fail)
+      .finally(() => (this.#running = null));
   }
 
   /** Waits for the running collection to finish and prevents new ones. */
   async stop(): Promise<void> {
-    this.stopped = true;
-    await this.running;
+    this.#stopped = true;
+    await this.#running;
   }
 
-  private wanted(): boolean {
-    const first = this.log.table.first;
-    if (first.sequence >= this.log.writer.writtenSegment.sequence) return false;
+  #wanted(): boolean {
+    const first = this.#log.table.first;
+    if (first.sequence >= this.#log.writer.writtenSegment.sequence) return false;
     if (!first.needed) return true;
-    const { sealedBytes: sealed, liveBytes: needed, addedBytes } = this.log.table;
-    const above = sealed > this.log.logBytesMax;
-    if (above && !this.saidFull) this.log.logger.warn({ sealed, needed }, 'raft log exceeds its size limit');
-    this.saidFull = above;
+    const { sealedBytes: sealed, liveBytes: needed, addedBytes } = this.#log.table;
+    const above = sealed > this.#log.logBytesMax;
+    if (above && !this.#saidFull) this.#log.logger.warn({ sealed, needed }, 'raft log exceeds its size limit');
+    this.#saidFull = above;
     const cost = first.liveBytes + first.anchors * restingRecordBytes;
     // A mostly dead segment that a few groups pin is cheap to free, but not worth it in a small log.
-    const pinned = sealed * 2 > this.log.logBytesMax && cost * 4 <= first.sizeBytes;
+    const pinned = sealed * 2 > this.#log.logBytesMax && cost * 4 <= first.sizeBytes;
     const worthIt = pinned || (sealed - needed) * (above ? 8 : 2) >= sealed;
     // The bytes of entries that groups have discarded. Each one adds eight bytes of credit, which is meant to
     // cover the whole log when an eighth of it is garbage.
-    const released = addedBytes - needed - this.movedBytes;
-    const earned = this.log.writer.batchBytes.sum + released * 8 + first.sizeBytes;
-    const credit = earned - (this.movedBytes + this.restingBytes) * 2;
+    const released = addedBytes - needed - this.#movedBytes;
+    const earned = this.#log.writer.batchBytes.sum + released * 8 + first.sizeBytes;
+    const credit = earned - (this.#movedBytes + this.#restingBytes) * 2;
     return worthIt && cost <= credit;
   }
 
-  private async run(): Promise<void> {
-    while (!this.stopped && !this.log.writer.hasFailed() && this.wanted()) {
-      const segment = this.log.table.first;
-      if (segment.needed) await this.empty(segment);
-      if (this.log.writer.hasFailed()) return;
+  async #run(): Promise<void> {
+    while (!this.#stopped && !this.#log.writer.hasFailed() && this.#wanted()) {
+      const segment = this.#log.table.first;
+      if (segment.needed) await this.#empty(segment);
+      if (this.#log.writer.hasFailed()) return;
       if (segment.needed) continue;
-      this.log.table.shift();
+      this.#log.table.shift();
       // This batch records the new first segment. It must be durable before the old segment is recycled.
-      await this.log.writer.flush();
-      await this.log.files.recycle(segment);
+      await this.#log.writer.flush();
+      await this.#log.files.recycle(segment);
     }
   }
 
-  private async empty(segment: Segment): Promise<void> {
+  async #empty(segment: Segment): Promise<void> {
     // Group the entries by address, so that each window of the segment is read only once.
     const windows: WantedEntry[][] = [];
     const resting: SegmentedGroup[] = [];
     let groupsSeen = 0;
     let slotsSeen = 0;
-    for (const group of this.log.groups.values()) {
+    for (const group of this.#log.groups.values()) {
       slotsSeen += group.lastIndex() - group.baseIndex;
       if (++groupsSeen >= collectorGroupsPerTurn || slotsSeen >= collectorSlotsPerTurn) {
         groupsSeen = slotsSeen = 0;
-        await new Promise<void>((resolve) => this.log.runtime.nextTurn(resolve));
+        await new Promise<void>((resolve) => this.#log.runtime.nextTurn(resolve));
       }
-      if (this.log.groups.get(group.groupId) !== group) continue;
+      if (this.#log.groups.get(group.groupId) !== group) continue;
       if (group.anchor >= segment.base && group.anchor < segment.end) resting.push(group);
       group.eachEntryIn(segment.base + framesOffset, segment.end, (index, address) => {
         const window = Math.floor((address - segment.base) / collectorWindowBytes);
@@ -117,41 +117,41 @@ export class Collector {
     }
     for (const window of windows.filter((w) => w.length > 0)) {
       window.sort((a, b) => a.address - b.address);
-      for (const run of planReads(window, this.log.table)) {
-        const found = await readRun(run, this.log.table);
-        if (this.log.writer.hasFailed()) return;
-        this.rewriteFound(found);
-        await this.log.writer.synced();
+      for (const run of planReads(window, this.#log.table)) {
+        const found = await readRun(run, this.#log.table);
+        if (this.#log.writer.hasFailed()) return;
+        this.#rewriteFound(found);
+        await this.#log.writer.synced();
       }
     }
     for (const group of resting) {
       const rests = group.anchor >= segment.base && group.anchor < segment.end;
-      if (!rests || this.log.groups.get(group.groupId) !== group) continue;
-      this.log.rewrite(group, []);
-      this.restingBytes += restingRecordBytes;
+      if (!rests || this.#log.groups.get(group.groupId) !== group) continue;
+      this.#log.rewrite(group, []);
+      this.#restingBytes += restingRecordBytes;
     }
-    await this.log.writer.synced();
+    await this.#log.writer.synced();
   }
 
   /** Relocates the entries whose address has not changed since the read. Consecutive ones share a record. */
-  private rewriteFound(found: readonly FoundEntry[]): void {
+  #rewriteFound(found: readonly FoundEntry[]): void {
     let group: SegmentedGroup | null = null;
     let entries: Entry[] = [];
     const put = (): void => {
-      if (group !== null && entries.length > 0) this.log.rewrite(group, entries);
+      if (group !== null && entries.length > 0) this.#log.rewrite(group, entries);
       entries = [];
     };
     for (const f of found) {
-      if (this.log.groups.get(f.group.groupId) !== f.group || f.group.addressOf(f.index) !== f.address) continue;
+      if (this.#log.groups.get(f.group.groupId) !== f.group || f.group.addressOf(f.index) !== f.address) continue;
       if (f.entry === null) {
-        this.log.onDamagedEntry(f.group, f.index);
+        this.#log.onDamagedEntry(f.group, f.index);
         if (group === f.group) entries = [];
         continue;
       }
       if (group !== f.group || entries.at(-1)?.index !== f.index - 1) put();
       group = f.group;
       entries.push(f.entry);
-      this.movedBytes += f.length + entryHeaderBytes;
+      this.#movedBytes += f.length + entryHeaderBytes;
     }
     put();
   }

@@ -25,22 +25,22 @@ export class LogBuffer {
   buffer: Buffer = Buffer.alloc(0);
   pos = 0;
   /** The log address of a byte at the cursor, minus its position in `buffer`. */
-  private shift = 0;
-  private readonly pieces: Piece[] = [];
-  private readonly bytesMax: number;
-  private readonly arenaBytes: number;
-  private readonly spares: Buffer[] = [];
+  #shift = 0;
+  readonly #pieces: Piece[] = [];
+  readonly #bytesMax: number;
+  readonly #arenaBytes: number;
+  readonly #spares: Buffer[] = [];
   /** The total size of the arenas in use. */
   bytes = 0;
-  private hit: Piece | null = null;
+  #hit: Piece | null = null;
 
   constructor(bytesMax: number, arenaBytesMax: number) {
-    this.bytesMax = bytesMax;
-    this.arenaBytes = Math.max(4096, Math.min(arenaBytesMax, Math.floor(bytesMax / 4)));
+    this.#bytesMax = bytesMax;
+    this.#arenaBytes = Math.max(4096, Math.min(arenaBytesMax, Math.floor(bytesMax / 4)));
   }
 
   get address(): number {
-    return this.pos + this.shift;
+    return this.pos + this.#shift;
   }
 
   /** The contiguous bytes available after the cursor. */
@@ -50,62 +50,62 @@ export class LogBuffer {
 
   /** Moves the cursor to `address` and ensures that `bytes` contiguous bytes are available. */
   beginFrame(address: number, bytes: number): void {
-    const last = this.pieces.at(-1);
+    const last = this.#pieces.at(-1);
     if (last !== undefined) {
       last.end = this.address;
       assert(last.end <= address, 'addresses only grow');
     }
-    if (this.roomBytes < bytes) this.takeArena(bytes);
+    if (this.roomBytes < bytes) this.#takeArena(bytes);
     else if (last?.end === address) return;
-    this.shift = address - this.pos;
-    this.pieces.push({ start: address, end: address, buffer: this.buffer, shift: this.shift });
+    this.#shift = address - this.pos;
+    this.#pieces.push({ start: address, end: address, buffer: this.buffer, shift: this.#shift });
   }
 
   /** The piece that holds `address`, or null. */
   find(address: number): Piece | null {
-    const hit = this.hit;
-    if (hit !== null && address >= hit.start && address < this.endOf(hit)) return hit;
-    const piece = this.search(address);
-    if (piece === undefined || address >= this.endOf(piece)) return null;
-    this.hit = piece;
+    const hit = this.#hit;
+    if (hit !== null && address >= hit.start && address < this.#endOf(hit)) return hit;
+    const piece = this.#search(address);
+    if (piece === undefined || address >= this.#endOf(piece)) return null;
+    this.#hit = piece;
     return piece;
   }
 
   /** This is separate from find() so that a cache hit there does not allocate a closure. */
-  private search(address: number): Piece | undefined {
-    return this.pieces[firstIndex(this.pieces.length, (i) => must(this.pieces[i], 'piece').start > address) - 1];
+  #search(address: number): Piece | undefined {
+    return this.#pieces[firstIndex(this.#pieces.length, (i) => must(this.#pieces[i], 'piece').start > address) - 1];
   }
 
   /** Evicts the oldest bytes until the size is within the limit, but only bytes below `writtenAddress`. */
   trim(writtenAddress: number): void {
-    if (this.bytes <= this.bytesMax) return;
+    if (this.bytes <= this.#bytesMax) return;
     let count = 0;
-    while (this.bytes > this.bytesMax && count < this.pieces.length - 1) {
-      const { buffer, end } = must(this.pieces[count], 'piece');
+    while (this.bytes > this.#bytesMax && count < this.#pieces.length - 1) {
+      const { buffer, end } = must(this.#pieces[count], 'piece');
       if (end > writtenAddress) break;
       count++;
       // The next piece may lie in the same arena.
-      if (this.pieces[count]?.buffer !== buffer) this.giveArena(buffer);
+      if (this.#pieces[count]?.buffer !== buffer) this.#giveArena(buffer);
     }
-    this.pieces.splice(0, count);
-    this.hit = null;
+    this.#pieces.splice(0, count);
+    this.#hit = null;
   }
 
-  private endOf(piece: Piece): number {
-    return piece === this.pieces.at(-1) ? this.address : piece.end;
+  #endOf(piece: Piece): number {
+    return piece === this.#pieces.at(-1) ? this.address : piece.end;
   }
 
-  private takeArena(bytes: number): void {
+  #takeArena(bytes: number): void {
     // Bypass Node's pool of small buffers. An oversized frame gets its own arena.
     this.buffer =
-      (bytes <= this.arenaBytes ? this.spares.pop() : undefined) ??
-      Buffer.allocUnsafeSlow(Math.max(this.arenaBytes, bytes));
+      (bytes <= this.#arenaBytes ? this.#spares.pop() : undefined) ??
+      Buffer.allocUnsafeSlow(Math.max(this.#arenaBytes, bytes));
     this.pos = 0;
     this.bytes += this.buffer.length;
   }
 
-  private giveArena(buffer: Buffer): void {
+  #giveArena(buffer: Buffer): void {
     this.bytes -= buffer.length;
-    if (buffer.length === this.arenaBytes && this.spares.length < spareArenasMax) this.spares.push(buffer);
+    if (buffer.length === this.#arenaBytes && this.#spares.length < spareArenasMax) this.#spares.push(buffer);
   }
 }

@@ -33,8 +33,8 @@ export class Segment {
   liveBytes = 0;
   /** The number of groups whose newest record is in this segment. */
   anchors = 0;
-  private readers = 0;
-  private idleWaiters: (() => void)[] = [];
+  #readers = 0;
+  #idleWaiters: (() => void)[] = [];
 
   constructor(sequence: number, base: number, sizeBytes: number, seed: number) {
     this.sequence = sequence;
@@ -63,19 +63,19 @@ export class Segment {
 
   /** Reads from the segment (see DiskFile.read). The file is not recycled while a read is in progress. */
   async read(address: number, bytes: number, into?: Buffer): Promise<Buffer> {
-    this.readers++;
+    this.#readers++;
     try {
       return await this.openFile().read(address - this.base, bytes, into);
     } finally {
-      this.readers--;
-      if (this.readers === 0) for (const wake of this.idleWaiters.splice(0)) wake();
+      this.#readers--;
+      if (this.#readers === 0) for (const wake of this.#idleWaiters.splice(0)) wake();
     }
   }
 
   /** Resolves when no read is in progress. */
   idle(): Promise<void> {
-    if (this.readers === 0) return Promise.resolve();
-    return new Promise((resolve) => this.idleWaiters.push(resolve));
+    if (this.#readers === 0) return Promise.resolve();
+    return new Promise((resolve) => this.#idleWaiters.push(resolve));
   }
 }
 
@@ -88,8 +88,8 @@ export class SegmentTable {
   /** The total size of all segments. */
   sizeBytes = 0;
   /** Cached lookups: the segment last returned by find(), and the one last returned by findNew(). */
-  private hit: Segment | null = null;
-  private newest: Segment | null = null;
+  #hit: Segment | null = null;
+  #newest: Segment | null = null;
 
   get first(): Segment {
     return must(this.list[0], 'first segment');
@@ -112,28 +112,28 @@ export class SegmentTable {
   }
 
   shift(): Segment {
-    return this.removed(must(this.list.shift(), 'first segment'));
+    return this.#removed(must(this.list.shift(), 'first segment'));
   }
 
   pop(): Segment {
-    return this.removed(must(this.list.pop(), 'last segment'));
+    return this.#removed(must(this.list.pop(), 'last segment'));
   }
 
-  private removed(segment: Segment): Segment {
-    if (this.hit === segment) this.hit = null;
-    if (this.newest === segment) this.newest = null;
+  #removed(segment: Segment): Segment {
+    if (this.#hit === segment) this.#hit = null;
+    if (this.#newest === segment) this.#newest = null;
     this.sizeBytes -= segment.sizeBytes;
     return segment;
   }
 
   find(address: number): Segment | undefined {
-    const hit = this.hit;
+    const hit = this.#hit;
     if (hit !== null && address >= hit.base && address < hit.end) return hit;
     for (let i = this.list.length - 1; i >= 0; i--) {
       const segment = must(this.list[i], 'segment');
       if (address >= segment.base) {
         if (address >= segment.end) return undefined;
-        this.hit = segment;
+        this.#hit = segment;
         return segment;
       }
     }
@@ -141,7 +141,7 @@ export class SegmentTable {
   }
 
   addLive(address: number, bytes: number): void {
-    this.findNew(address).liveBytes += bytes;
+    this.#findNew(address).liveBytes += bytes;
     this.liveBytes += bytes;
     this.addedBytes += bytes;
   }
@@ -156,7 +156,7 @@ export class SegmentTable {
   /** Moves a group's anchor, the address of its newest record. Address 0 means none. */
   moveAnchor(from: number, to: number): void {
     if (to !== 0) {
-      const target = this.findNew(to);
+      const target = this.#findNew(to);
       if (from >= target.base && from < target.end && from !== 0) return;
       target.anchors++;
     }
@@ -164,11 +164,11 @@ export class SegmentTable {
   }
 
   /** Finds the segment of a newly written address, which is nearly always the same as last time. */
-  private findNew(address: number): Segment {
-    const { newest } = this;
+  #findNew(address: number): Segment {
+    const newest = this.#newest;
     if (newest !== null && address >= newest.base && address < newest.end) return newest;
-    this.newest = must(this.find(address), 'segment of a new record');
-    return this.newest;
+    this.#newest = must(this.find(address), 'segment of a new record');
+    return this.#newest;
   }
 }
 
@@ -182,114 +182,114 @@ export class SegmentFiles {
   readonly spares: { readonly name: string; readonly file: DiskFile }[] = [];
   /** The size of the segments that were removed from the log but are not yet recycled or deleted. */
   recyclingBytes = 0;
-  private readonly disk: Disk;
-  private readonly directory: string;
-  private readonly logId: Buffer;
-  private readonly segmentBytes: number;
-  private chain: Promise<void> = Promise.resolve();
+  readonly #disk: Disk;
+  readonly #directory: string;
+  readonly #logId: Buffer;
+  readonly #segmentBytes: number;
+  #chain: Promise<void> = Promise.resolve();
 
   constructor(disk: Disk, directory: string, logId: Buffer, segmentBytes: number) {
-    this.disk = disk;
-    this.directory = directory;
-    this.logId = logId;
-    this.segmentBytes = segmentBytes;
+    this.#disk = disk;
+    this.#directory = directory;
+    this.#logId = logId;
+    this.#segmentBytes = segmentBytes;
   }
 
   /** The size of the files outside the log: spares and segments that are being recycled. */
   get bytesBesides(): number {
-    return this.spares.length * this.segmentBytes + this.recyclingBytes;
+    return this.spares.length * this.#segmentBytes + this.recyclingBytes;
   }
 
   /** Plans the segment after `previous`, large enough for `frameBytes`, and starts creating its file. */
   plan(previous: Segment | null, frameBytes: number): Segment {
     const sequence = (previous?.sequence ?? 0) + 1;
     const size = this.sizeFor(frameBytes);
-    const segment = new Segment(sequence, previous?.end ?? 0, size, segmentSeed(this.logId, sequence));
-    segment.ready = this.enqueue(() => this.prepare(segment));
+    const segment = new Segment(sequence, previous?.end ?? 0, size, segmentSeed(this.#logId, sequence));
+    segment.ready = this.#enqueue(() => this.#prepare(segment));
     return segment;
   }
 
   /** Size of the segment that a frame of this length would get. */
   sizeFor(frameBytes: number): number {
     const needed = framesOffset + frameBytes + emptyFrameBytes;
-    return Math.max(this.segmentBytes, Math.ceil(needed / sizeAlignBytes) * sizeAlignBytes);
+    return Math.max(this.#segmentBytes, Math.ceil(needed / sizeAlignBytes) * sizeAlignBytes);
   }
 
   /** Turns an obsolete segment's file into a spare, or deletes it. */
   recycle(segment: Segment): Promise<void> {
     this.recyclingBytes += segment.sizeBytes;
-    return this.enqueue(async () => {
+    return this.#enqueue(async () => {
       await segment.idle();
       const file = segment.openFile();
       const name = segmentName(segment.sequence, 'log');
       segment.file = null;
-      if (segment.sizeBytes === this.segmentBytes && this.spares.length < spareSegmentsMax) {
-        const spare = this.spareName();
-        await this.disk.rename(this.path(name), this.path(spare));
+      if (segment.sizeBytes === this.#segmentBytes && this.spares.length < spareSegmentsMax) {
+        const spare = this.#spareName();
+        await this.#disk.rename(this.path(name), this.path(spare));
         this.spares.push({ name: spare, file });
       } else {
         await file.close();
-        await this.disk.unlink(this.path(name));
+        await this.#disk.unlink(this.path(name));
       }
-      await this.disk.syncDirectory(this.directory);
+      await this.#disk.syncDirectory(this.#directory);
       this.recyclingBytes -= segment.sizeBytes;
     });
   }
 
   dropSpares(): Promise<void> {
     if (this.spares.length === 0) return Promise.resolve();
-    return this.enqueue(async () => {
+    return this.#enqueue(async () => {
       for (const { name, file } of this.spares.splice(0)) {
         await file.close();
-        await this.disk.unlink(this.path(name));
+        await this.#disk.unlink(this.path(name));
       }
-      await this.disk.syncDirectory(this.directory);
+      await this.#disk.syncDirectory(this.#directory);
     });
   }
 
   /** Waits until no file operation is running, then closes the spares. */
   async close(): Promise<void> {
-    await this.enqueue(async () => {
+    await this.#enqueue(async () => {
       for (const spare of this.spares.splice(0)) await spare.file.close();
     });
   }
 
   path(name: string): string {
-    return `${this.directory}/${name}`;
+    return `${this.#directory}/${name}`;
   }
 
   /** Returns an unused name for a spare. It does not use the segment's number, which may be reused. */
-  private spareName(): string {
+  #spareName(): string {
     for (let n = 0; ; n++) {
       const name = segmentName(n, 'spare');
       if (!this.spares.some((spare) => spare.name === name)) return name;
     }
   }
 
-  private enqueue(work: () => Promise<void>): Promise<void> {
+  #enqueue(work: () => Promise<void>): Promise<void> {
     // After a failure, every later operation is skipped and rejects with the same error.
-    this.chain = this.chain.then(work);
-    this.chain.catch(() => undefined);
-    return this.chain;
+    this.#chain = this.#chain.then(work);
+    this.#chain.catch(() => undefined);
+    return this.#chain;
   }
 
-  private async prepare(segment: Segment): Promise<void> {
-    const spare = segment.sizeBytes === this.segmentBytes ? this.spares.shift() : undefined;
-    const { name, file } = spare ?? (await this.makeFile(segment));
+  async #prepare(segment: Segment): Promise<void> {
+    const spare = segment.sizeBytes === this.#segmentBytes ? this.spares.shift() : undefined;
+    const { name, file } = spare ?? (await this.#makeFile(segment));
     const { sequence, base, sizeBytes } = segment;
-    const header = encodeSegmentHeader({ logId: this.logId, sequence, base, sizeBytes });
+    const header = encodeSegmentHeader({ logId: this.#logId, sequence, base, sizeBytes });
     await file.write([header], 0);
     await file.write([header], headerCopyOffset);
     await file.datasync();
-    await this.disk.rename(this.path(name), this.path(segmentName(sequence, 'log')));
-    await this.disk.syncDirectory(this.directory);
+    await this.#disk.rename(this.path(name), this.path(segmentName(sequence, 'log')));
+    await this.#disk.syncDirectory(this.#directory);
     assert(segment.file === null, 'a segment is prepared once');
     segment.file = file;
   }
 
-  private async makeFile({ sequence, sizeBytes }: Segment) {
+  async #makeFile({ sequence, sizeBytes }: Segment) {
     const name = segmentName(sequence, 'new');
-    const file = await this.disk.open(this.path(name), { create: true });
+    const file = await this.#disk.open(this.path(name), { create: true });
     const zeros = Buffer.alloc(Math.min(fillBytes, sizeBytes));
     for (let at = 0; at < sizeBytes; at += zeros.length) {
       await file.write([zeros.subarray(0, Math.min(zeros.length, sizeBytes - at))], at);

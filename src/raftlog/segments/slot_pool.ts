@@ -24,40 +24,40 @@ export const blockSlots = 1 << blockShift;
  * grows without copying. The pool never shrinks.
  */
 export class SlotPool {
-  private readonly slabs: Float64Array[] = [];
-  private readonly free: number[] = [];
-  private blocks = 0;
+  readonly #slabs: Float64Array[] = [];
+  readonly #free: number[] = [];
+  #blocks = 0;
 
   /** Allocates a block and returns the number of its first slot. The slots are not cleared. */
   take(): number {
-    const free = this.free.pop();
+    const free = this.#free.pop();
     if (free !== undefined) return free;
-    if (this.blocks === this.slabs.length * slabBlocks) {
-      this.slabs.push(new Float64Array(slotNumbers << slabShift));
+    if (this.#blocks === this.#slabs.length * slabBlocks) {
+      this.#slabs.push(new Float64Array(slotNumbers << slabShift));
     }
-    const slot = this.blocks++ << blockShift;
+    const slot = this.#blocks++ << blockShift;
     assert(slot < slotsMax, 'entries of the log can be numbered');
     return slot;
   }
 
   give(block: number): void {
-    this.free.push(block);
+    this.#free.push(block);
   }
 
   address(slot: number): number {
-    return this.slab(slot)[(slot & slabMask) * slotNumbers] ?? 0;
+    return this.#slab(slot)[(slot & slabMask) * slotNumbers] ?? 0;
   }
 
   length(slot: number): number {
-    return smallInteger(this.slab(slot)[(slot & slabMask) * slotNumbers + atLength] ?? 0);
+    return smallInteger(this.#slab(slot)[(slot & slabMask) * slotNumbers + atLength] ?? 0);
   }
 
   term(slot: number): number {
-    return smallInteger(this.slab(slot)[(slot & slabMask) * slotNumbers + atTerm] ?? 0);
+    return smallInteger(this.#slab(slot)[(slot & slabMask) * slotNumbers + atTerm] ?? 0);
   }
 
   set(slot: number, address: number, length: number, term: number): void {
-    const slab = this.slab(slot);
+    const slab = this.#slab(slot);
     const at = (slot & slabMask) * slotNumbers;
     slab[at] = address;
     slab[at + atLength] = length;
@@ -66,10 +66,10 @@ export class SlotPool {
 
   /** The number of blocks in use. */
   get heldBlocks(): number {
-    return this.blocks - this.free.length;
+    return this.#blocks - this.#free.length;
   }
 
-  private slab(slot: number): Float64Array {
-    return must(this.slabs[slot >>> slabShift], 'slab');
+  #slab(slot: number): Float64Array {
+    return must(this.#slabs[slot >>> slabShift], 'slab');
   }
 }

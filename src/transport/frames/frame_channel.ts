@@ -43,24 +43,24 @@ export function dialFrames(runtime: Runtime, tls: TlsDialler | null = null): Str
 
 /** One connection, which is connecting, open or closed. */
 class Line {
-  private readonly address: string;
-  private readonly runtime: Runtime;
+  readonly #address: string;
+  readonly #runtime: Runtime;
   readonly stream: TcpStream;
-  private handlers: StreamHandlers<Buffer> | null = null;
+  #handlers: StreamHandlers<Buffer> | null = null;
   /** The reason why the connection closed, or null if it has not closed. */
-  private over: string | null = null;
-  private answer: ((failure: string | null) => void) | null = null;
-  private timer: TimerHandle | null = null;
+  #over: string | null = null;
+  #answer: ((failure: string | null) => void) | null = null;
+  #timer: TimerHandle | null = null;
 
   constructor(address: string, runtime: Runtime, tls: TlsDialler | null) {
-    this.address = address;
-    this.runtime = runtime;
+    this.#address = address;
+    this.#runtime = runtime;
     this.stream = new TcpStream(dial(address, tls), 'client', runtime, storePace);
     this.stream.listen({
-      opened: () => this.settle(null),
-      frame: (bytes) => this.handlers?.frame(bytes),
-      drained: () => this.handlers?.drained?.(),
-      closed: ({ reason }) => this.handleClosed(reason),
+      opened: () => this.#settle(null),
+      frame: (bytes) => this.#handlers?.frame(bytes),
+      drained: () => this.#handlers?.drained?.(),
+      closed: ({ reason }) => this.#handleClosed(reason),
     });
   }
 
@@ -70,36 +70,36 @@ class Line {
    */
   opened(timeoutMs: number): Promise<string | null> {
     return new Promise((resolve) => {
-      this.answer = resolve;
-      this.timer = this.runtime.after(timeoutMs, () => {
+      this.#answer = resolve;
+      this.#timer = this.#runtime.after(timeoutMs, () => {
         this.stream.destroy();
-        this.handleClosed(`no connection to ${this.address} within ${Math.round(timeoutMs)} ms`);
+        this.#handleClosed(`no connection to ${this.#address} within ${Math.round(timeoutMs)} ms`);
       });
     });
   }
 
   use(handlers: StreamHandlers<Buffer>): void {
-    this.handlers = handlers;
-    const { over } = this;
-    if (over !== null) this.runtime.nextTurn(() => this.handlers?.closed(over));
+    this.#handlers = handlers;
+    const over = this.#over;
+    if (over !== null) this.#runtime.nextTurn(() => this.#handlers?.closed(over));
   }
 
   cancel(): void {
-    this.handlers = null;
+    this.#handlers = null;
     this.stream.destroy();
-    this.handleClosed('the channel was closed');
+    this.#handleClosed('the channel was closed');
   }
 
-  private handleClosed(reason: string): void {
-    if (this.over !== null) return;
-    this.over = reason;
-    this.settle(`no connection to ${this.address}: ${reason}`);
-    this.handlers?.closed(reason);
+  #handleClosed(reason: string): void {
+    if (this.#over !== null) return;
+    this.#over = reason;
+    this.#settle(`no connection to ${this.#address}: ${reason}`);
+    this.#handlers?.closed(reason);
   }
 
-  private settle(failure: string | null): void {
-    this.timer?.cancel();
-    this.answer?.(failure);
-    this.answer = null;
+  #settle(failure: string | null): void {
+    this.#timer?.cancel();
+    this.#answer?.(failure);
+    this.#answer = null;
   }
 }

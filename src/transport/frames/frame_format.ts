@@ -92,80 +92,80 @@ export interface FrameTaker {
  * the basis of the announced length alone.
  */
 export class FrameParser {
-  private readonly taker: FrameTaker;
-  private expected: 'preamble' | 'head' | FrameKind = 'preamble';
+  readonly #taker: FrameTaker;
+  #expected: 'preamble' | 'head' | FrameKind = 'preamble';
   /** The size of the next expected unit: the preamble, a frame header or a payload. */
-  private neededBytes = preambleBytes;
+  #neededBytes = preambleBytes;
   /** The chunks of that unit that have arrived so far. */
-  private held: Buffer[] = [];
-  private heldBytes = 0;
+  #held: Buffer[] = [];
+  #heldBytes = 0;
   /** The maximum accepted frame size in bytes. It is small until the peer has been identified. */
   lengthBytesMax: number;
-  private readonly unfinished: UnfinishedBytes | null;
+  readonly #unfinished: UnfinishedBytes | null;
 
   constructor(taker: FrameTaker, lengthBytesMax: number, unfinished: UnfinishedBytes | null = null) {
-    this.taker = taker;
-    this.unfinished = unfinished;
+    this.#taker = taker;
+    this.#unfinished = unfinished;
     this.lengthBytesMax = lengthBytesMax;
   }
 
   /** True when no frame is incomplete. */
   isBetweenFrames(): boolean {
-    return this.heldBytes === 0 && this.expected === 'head';
+    return this.#heldBytes === 0 && this.#expected === 'head';
   }
 
   /** @throws FramingError, after which the parser must not be used again. */
   push(chunk: Buffer): void {
     let position = 0;
     for (;;) {
-      const end = position + this.neededBytes - this.heldBytes;
+      const end = position + this.#neededBytes - this.#heldBytes;
       if (end > chunk.length) break;
-      const unit = this.assemble(chunk.subarray(position, end));
+      const unit = this.#assemble(chunk.subarray(position, end));
       position = end;
-      this.step(unit);
+      this.#step(unit);
     }
     if (position === chunk.length) return;
-    this.held.push(position === 0 ? chunk : chunk.subarray(position));
-    this.heldBytes += chunk.length - position;
-    this.unfinished?.add(chunk.length - position, this.heldBytes);
+    this.#held.push(position === 0 ? chunk : chunk.subarray(position));
+    this.#heldBytes += chunk.length - position;
+    this.#unfinished?.add(chunk.length - position, this.#heldBytes);
   }
 
   /** Discards an incomplete frame and releases its share of the memory budget. */
   drop(): void {
-    this.unfinished?.add(-this.heldBytes, 0);
-    this.held = [];
-    this.heldBytes = 0;
+    this.#unfinished?.add(-this.#heldBytes, 0);
+    this.#held = [];
+    this.#heldBytes = 0;
   }
 
-  private assemble(last: Buffer): Buffer {
-    if (this.heldBytes === 0) return last;
-    this.held.push(last);
-    const unit = Buffer.concat(this.held, this.neededBytes);
+  #assemble(last: Buffer): Buffer {
+    if (this.#heldBytes === 0) return last;
+    this.#held.push(last);
+    const unit = Buffer.concat(this.#held, this.#neededBytes);
     this.drop();
     return unit;
   }
 
-  private step(unit: Buffer): void {
-    const { expected } = this;
+  #step(unit: Buffer): void {
+    const expected = this.#expected;
     if (expected === 'head') {
-      this.expectFrame(unit);
+      this.#expectFrame(unit);
       return;
     }
-    this.expected = 'head';
-    this.neededBytes = frameHeadBytes;
-    if (expected === 'preamble') this.taker.preamble(decodePreamble(unit));
-    else this.taker.frame(expected, unit);
+    this.#expected = 'head';
+    this.#neededBytes = frameHeadBytes;
+    if (expected === 'preamble') this.#taker.preamble(decodePreamble(unit));
+    else this.#taker.frame(expected, unit);
   }
 
-  private expectFrame(head: Buffer): void {
+  #expectFrame(head: Buffer): void {
     const kind = frameKinds[head[0] ?? -1];
     if (kind === undefined) throw new FramingError(`unknown kind of frame: ${String(head[0])}`);
     const neededBytes = head.readUInt32BE(1);
     if (neededBytes > this.lengthBytesMax) {
       throw new FramingError(`a frame of ${neededBytes} bytes exceeds the limit of ${this.lengthBytesMax}`);
     }
-    this.expected = kind;
-    this.neededBytes = neededBytes;
+    this.#expected = kind;
+    this.#neededBytes = neededBytes;
   }
 }
 
@@ -175,11 +175,11 @@ export class FrameParser {
  * that never complete their frames therefore use bounded memory, and small frames still get through.
  */
 export class UnfinishedBytes {
-  private readonly max: number;
-  private total = 0;
+  readonly #max: number;
+  #total = 0;
 
   constructor(max: number) {
-    this.max = max;
+    this.#max = max;
   }
 
   /**
@@ -187,8 +187,8 @@ export class UnfinishedBytes {
    * @throws FramingError if the connection exceeds its share
    */
   add(bytes: number, ofConnection: number): void {
-    this.total += bytes;
-    if (bytes <= 0 || ofConnection <= this.max - this.total) return;
+    this.#total += bytes;
+    if (bytes <= 0 || ofConnection <= this.#max - this.#total) return;
     throw new FramingError('too many clients are sending large frames concurrently: try again');
   }
 }

@@ -32,14 +32,14 @@ export function newEnvelope(): OpenEnvelope {
  * the size limit allows. The queue is bounded, and the add methods return false if they reject an item.
  */
 export class FrameQueue {
-  private readonly full: OpenEnvelope[] = [];
-  private open = newEnvelope();
+  readonly #full: OpenEnvelope[] = [];
+  #open = newEnvelope();
   length = 0;
-  private bytes = 0;
+  #bytes = 0;
 
   addMessage(message: GroupMessage): boolean {
-    if (!this.reserve(1, raftMessageSize(message.groupId, message.message))) return false;
-    this.open.messages.push(message);
+    if (!this.#reserve(1, raftMessageSize(message.groupId, message.message))) return false;
+    this.#open.messages.push(message);
     return true;
   }
 
@@ -49,9 +49,9 @@ export class FrameQueue {
    */
   addBeat(beat: Beat): boolean {
     const rows = beat.heartbeats.length + beat.responses.length;
-    if (!this.reserve(1 + rows, beatBytesMax(beat))) return false;
-    const waiting = this.open.beat;
-    this.open.beat =
+    if (!this.#reserve(1 + rows, beatBytesMax(beat))) return false;
+    const waiting = this.#open.beat;
+    this.#open.beat =
       waiting === null
         ? beat
         : {
@@ -63,44 +63,44 @@ export class FrameQueue {
   }
 
   addForward(list: 'forwards' | 'forwardResponses', item: Forwarded): boolean {
-    if (!this.reserve(1, forwardSize(item))) return false;
-    this.open[list].push(item);
+    if (!this.#reserve(1, forwardSize(item))) return false;
+    this.#open[list].push(item);
     return true;
   }
 
   addGone(gone: GoneNotice): boolean {
-    if (!this.reserve(1, noticeBytesMax)) return false;
-    this.open.gone.push(gone);
+    if (!this.#reserve(1, noticeBytesMax)) return false;
+    this.#open.gone.push(gone);
     return true;
   }
 
   /** Removes the oldest envelope and returns it as a frame, or returns null if the queue is empty. */
   takeFrame(): Buffer | null {
     if (this.length === 0) return null;
-    let envelope = this.full.shift();
+    let envelope = this.#full.shift();
     if (envelope === undefined) {
-      envelope = this.open;
-      this.open = newEnvelope();
+      envelope = this.#open;
+      this.#open = newEnvelope();
     }
     this.length -= envelope.items;
-    this.bytes -= envelope.bytes;
+    this.#bytes -= envelope.bytes;
     return encodeEnvelope({ hello: null, ...envelope });
   }
 
   /** Reserves `size` bytes for `count` items in the open envelope. Returns false if that exceeds a limit. */
-  private reserve(count: number, size: number): boolean {
+  #reserve(count: number, size: number): boolean {
     const bytes = size + itemOverheadBytes;
     if (bytes > itemBytesMax) return false;
     if (this.length + count > outboxMessagesMax) return false;
-    if (this.length > 0 && this.bytes + bytes > outboxBytesMax) return false;
-    if (this.open.bytes > 0 && this.open.bytes + bytes > envelopeBytesMax) {
-      this.full.push(this.open);
-      this.open = newEnvelope();
+    if (this.length > 0 && this.#bytes + bytes > outboxBytesMax) return false;
+    if (this.#open.bytes > 0 && this.#open.bytes + bytes > envelopeBytesMax) {
+      this.#full.push(this.#open);
+      this.#open = newEnvelope();
     }
     this.length += count;
-    this.open.items += count;
-    this.bytes += bytes;
-    this.open.bytes += bytes;
+    this.#open.items += count;
+    this.#bytes += bytes;
+    this.#open.bytes += bytes;
     return true;
   }
 }

@@ -37,23 +37,23 @@ const aliveFrame = encodeFrameHead('alive', 0);
  * alive as long as the peer keeps reading.
  */
 export class TcpStream implements FrameStream {
-  private readonly socket: Socket;
-  private readonly pace: Pace;
-  private readonly runtime: Runtime;
-  private readonly parser: FrameParser;
-  private readonly ticker: TimerHandle;
-  private linger: TimerHandle | null = null;
-  private listener: FrameListener | null = null;
-  private over = false;
-  private ended = false;
-  private blocked = false;
+  readonly #socket: Socket;
+  readonly #pace: Pace;
+  readonly #runtime: Runtime;
+  readonly #parser: FrameParser;
+  readonly #ticker: TimerHandle;
+  #linger: TimerHandle | null = null;
+  #listener: FrameListener | null = null;
+  #over = false;
+  #ended = false;
+  #blocked = false;
   /** `wrote` and `heard` record whether data was sent and received since the last tick. */
-  private wrote = true;
-  private heard = false;
-  private silentIntervals = 0;
-  private wasHeard = false;
+  #wrote = true;
+  #heard = false;
+  #silentIntervals = 0;
+  #wasHeard = false;
   /** How many of the written bytes the kernel had accepted at the last tick. */
-  private takenBytes = 0;
+  #takenBytes = 0;
 
   /** Takes ownership of a connected or connecting socket. Any bytes already read must have been put back. */
   constructor(
@@ -63,37 +63,37 @@ export class TcpStream implements FrameStream {
     pace = hostPace,
     unfinished: UnfinishedBytes | null = null,
   ) {
-    this.socket = socket;
-    this.runtime = runtime;
-    this.pace = pace;
+    this.#socket = socket;
+    this.#runtime = runtime;
+    this.#pace = pace;
     const taker: FrameTaker = {
       preamble: (stream) => {
         if (stream !== kind) throw new FramingError(`expected a stream of kind ${kind}, but received ${stream}`);
-        this.listener?.opened?.();
+        this.#listener?.opened?.();
       },
-      frame: (frameKind, payload) => this.handleFrame(frameKind, payload),
+      frame: (frameKind, payload) => this.#handleFrame(frameKind, payload),
     };
-    this.parser = new FrameParser(taker, pace.firstFrameBytesMax, unfinished);
-    socket.on('data', (chunk: Buffer) => this.handleData(chunk));
-    socket.on('drain', () => this.handleDrain());
-    socket.on('end', () => this.handleEnd());
-    socket.on('error', (error) => this.handleClose({ kind: 'failed', reason: reasonOfError(error) }));
-    socket.on('close', () => this.handleSocketClose());
+    this.#parser = new FrameParser(taker, pace.firstFrameBytesMax, unfinished);
+    socket.on('data', (chunk: Buffer) => this.#handleData(chunk));
+    socket.on('drain', () => this.#handleDrain());
+    socket.on('end', () => this.#handleEnd());
+    socket.on('error', (error) => this.#handleClose({ kind: 'failed', reason: reasonOfError(error) }));
+    socket.on('close', () => this.#handleSocketClose());
     socket.write(encodePreamble(kind));
     socket.resume();
-    this.ticker = runtime.every(pace.intervalMs, () => this.tick());
+    this.#ticker = runtime.every(pace.intervalMs, () => this.#tick());
   }
 
   listen(listener: FrameListener): void {
-    if (!this.over) this.listener = listener;
+    if (!this.#over) this.#listener = listener;
   }
 
   /** `tail` contains further buffers that are appended to the frame. */
   write(frame: Buffer, tail: readonly Buffer[] = []): boolean {
-    if (this.over || this.ended) return true;
-    this.send('data', frame, tail);
-    this.blocked = this.socket.writableLength > streamBytesInFlightMax;
-    return !this.blocked;
+    if (this.#over || this.#ended) return true;
+    this.#send('data', frame, tail);
+    this.#blocked = this.#socket.writableLength > streamBytesInFlightMax;
+    return !this.#blocked;
   }
 
   /**
@@ -101,126 +101,126 @@ export class TcpStream implements FrameStream {
    * authenticated. For all other peers it happens on the first data frame.
    */
   trust(): void {
-    this.parser.lengthBytesMax = frameBytesMax;
+    this.#parser.lengthBytesMax = frameBytesMax;
   }
 
   /** Stops reading until resume(). Frames that were already read are still delivered. */
   pause(): void {
-    this.socket.pause();
+    this.#socket.pause();
   }
 
   resume(): void {
-    this.socket.resume();
+    this.#socket.resume();
   }
 
   end(): void {
-    if (this.over || this.ended) return;
-    this.ended = true;
-    this.socket.end();
+    if (this.#over || this.#ended) return;
+    this.#ended = true;
+    this.#socket.end();
   }
 
   destroy(refusal?: string): void {
-    if (this.over) return;
-    this.over = true;
-    this.listener = null;
-    if (refusal === undefined) this.socket.destroy();
+    if (this.#over) return;
+    this.#over = true;
+    this.#listener = null;
+    if (refusal === undefined) this.#socket.destroy();
     else {
-      this.send('refusal', Buffer.from(refusal.slice(0, failureTextMax)));
-      this.finish();
+      this.#send('refusal', Buffer.from(refusal.slice(0, failureTextMax)));
+      this.#finish();
     }
   }
 
   /** Aborts the stream and notifies its listener. */
   cut(reason: string): void {
-    this.socket.destroy(new Error(reason));
+    this.#socket.destroy(new Error(reason));
   }
 
   /** Sends all parts in one system call, without copying the frame. */
-  private send(kind: FrameKind, payload: Buffer, tail: readonly Buffer[] = []): void {
-    const { socket } = this;
+  #send(kind: FrameKind, payload: Buffer, tail: readonly Buffer[] = []): void {
+    const socket = this.#socket;
     const bytes = tail.reduce((sum, piece) => sum + piece.length, payload.length);
     socket.cork();
     socket.write(encodeFrameHead(kind, bytes));
     socket.write(payload);
     for (const piece of tail) socket.write(piece);
     socket.uncork();
-    this.wrote = true;
+    this.#wrote = true;
   }
 
-  private handleData(chunk: Buffer): void {
-    this.heard = true;
+  #handleData(chunk: Buffer): void {
+    this.#heard = true;
     // A closed stream keeps reading, so that a TCP reset does not discard the last bytes that it sent.
-    if (this.over) return;
+    if (this.#over) return;
     try {
-      this.parser.push(chunk);
+      this.#parser.push(chunk);
     } catch (error) {
       if (!(error instanceof FramingError)) throw error;
       // The client's token may have expired or been revoked, so explain why the frame limit is so low.
-      if (this.pace === unauthenticatedPace)
-        this.send('refusal', Buffer.from(`${error.message}: the client has not presented a valid token`));
-      this.handleClose({ kind: error.otherVersion ? 'refused' : 'failed', reason: error.message });
-      this.finish();
+      if (this.#pace === unauthenticatedPace)
+        this.#send('refusal', Buffer.from(`${error.message}: the client has not presented a valid token`));
+      this.#handleClose({ kind: error.otherVersion ? 'refused' : 'failed', reason: error.message });
+      this.#finish();
     }
   }
 
-  private handleFrame(kind: FrameKind, payload: Buffer): void {
+  #handleFrame(kind: FrameKind, payload: Buffer): void {
     if (kind === 'data') {
-      if (this.pace !== unauthenticatedPace) this.trust();
-      this.listener?.frame(payload);
+      if (this.#pace !== unauthenticatedPace) this.trust();
+      this.#listener?.frame(payload);
     } else if (kind === 'refusal') {
-      this.handleClose({ kind: 'refused', reason: payload.subarray(0, failureTextMax).toString() });
-      this.finish();
+      this.#handleClose({ kind: 'refused', reason: payload.subarray(0, failureTextMax).toString() });
+      this.#finish();
     }
   }
 
-  private handleEnd(): void {
-    if (this.parser.isBetweenFrames()) this.handleClose({ kind: 'ended', reason: 'the other side ended it' });
-    else this.handleClose({ kind: 'failed', reason: 'the connection closed in the middle of a frame' });
-    this.finish();
+  #handleEnd(): void {
+    if (this.#parser.isBetweenFrames()) this.#handleClose({ kind: 'ended', reason: 'the other side ended it' });
+    else this.#handleClose({ kind: 'failed', reason: 'the connection closed in the middle of a frame' });
+    this.#finish();
   }
 
-  private handleDrain(): void {
-    if (!this.blocked || this.over) return;
-    this.blocked = false;
-    this.listener?.drained();
+  #handleDrain(): void {
+    if (!this.#blocked || this.#over) return;
+    this.#blocked = false;
+    this.#listener?.drained();
   }
 
-  private handleClose(close: StreamClose): void {
-    if (this.over) return;
-    this.over = true;
-    const { listener } = this;
-    this.listener = null;
+  #handleClose(close: StreamClose): void {
+    if (this.#over) return;
+    this.#over = true;
+    const listener = this.#listener;
+    this.#listener = null;
     listener?.closed(close);
   }
 
-  private handleSocketClose(): void {
-    this.parser.drop();
-    this.ticker.cancel();
-    this.linger?.cancel();
-    this.handleClose({ kind: 'failed', reason: 'the connection was closed' });
+  #handleSocketClose(): void {
+    this.#parser.drop();
+    this.#ticker.cancel();
+    this.#linger?.cancel();
+    this.#handleClose({ kind: 'failed', reason: 'the connection was closed' });
   }
 
   /** Gives pending bytes time to be sent, then destroys the socket. */
-  private finish(): void {
-    this.socket.end();
-    this.linger ??= this.runtime.after(lingerMs, () => this.socket.destroy());
+  #finish(): void {
+    this.#socket.end();
+    this.#linger ??= this.#runtime.after(lingerMs, () => this.#socket.destroy());
   }
 
-  private tick(): void {
-    const { socket } = this;
+  #tick(): void {
+    const socket = this.#socket;
     if (socket.connecting) return;
-    if (!this.wrote && !this.over && !this.ended && socket.writableLength === 0) socket.write(aliveFrame);
-    this.wrote = false;
-    this.wasHeard ||= this.heard;
+    if (!this.#wrote && !this.#over && !this.#ended && socket.writableLength === 0) socket.write(aliveFrame);
+    this.#wrote = false;
+    this.#wasHeard ||= this.#heard;
     const takenBytes = socket.bytesWritten - socket.writableLength;
-    const isAlive = this.heard || (socket.isPaused() && takenBytes !== this.takenBytes);
-    this.takenBytes = takenBytes;
-    this.silentIntervals = isAlive ? 0 : this.silentIntervals + 1;
-    this.heard = false;
-    const { silentIntervalsMax, intervalMs } = this.pace;
+    const isAlive = this.#heard || (socket.isPaused() && takenBytes !== this.#takenBytes);
+    this.#takenBytes = takenBytes;
+    this.#silentIntervals = isAlive ? 0 : this.#silentIntervals + 1;
+    this.#heard = false;
+    const { silentIntervalsMax, intervalMs } = this.#pace;
     // Until the peer first responds, the owner's timeout applies instead. After end(), the owner has no
     // timeout.
-    if ((this.wasHeard || this.ended) && this.silentIntervals >= silentIntervalsMax) {
+    if ((this.#wasHeard || this.#ended) && this.#silentIntervals >= silentIntervalsMax) {
       this.cut(`received no data for ${silentIntervalsMax * intervalMs} ms`);
     }
   }

@@ -13,7 +13,7 @@ import { TcpStream } from './tcp_stream.js';
  * its own connection, so that a snapshot never blocks Raft messages.
  */
 export class TcpTransport extends StreamTransport {
-  private readonly unfinished = new UnfinishedBytes(unfinishedBytesMax);
+  readonly #unfinished = new UnfinishedBytes(unfinishedBytesMax);
 
   /** @param tls the dialler for connections to other hosts, or null for unencrypted connections */
   constructor(options: StreamTransportOptions, tls: TlsDialler | null = null) {
@@ -29,7 +29,7 @@ export class TcpTransport extends StreamTransport {
       const isStranger = socket instanceof TLSSocket && identity.kind === 'anonymous';
       const stream =
         kind === 'client'
-          ? new TcpStream(socket, kind, this.runtime, isStranger ? unauthenticatedPace : clientPace, this.unfinished)
+          ? new TcpStream(socket, kind, this.runtime, isStranger ? unauthenticatedPace : clientPace, this.#unfinished)
           : new TcpStream(socket, kind ?? 'exchange', this.runtime);
       if (kind === 'exchange') this.acceptExchange(stream);
       else if (kind === 'snapshot') this.acceptSnapshot(stream);

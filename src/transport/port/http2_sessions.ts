@@ -67,23 +67,23 @@ export function boundCalls(session: ServerHttp2Session, unfinished: UnfinishedBy
 class MessageBytes {
   /** The bytes of the message that have arrived so far. */
   held = 0;
-  private readonly head = Buffer.alloc(headBytes);
+  readonly #head = Buffer.alloc(headBytes);
 
   /** Consumes a chunk and returns the change in `held`. */
   push(chunk: Buffer): number {
     const before = this.held;
     for (let at = 0; at < chunk.length;) {
       const isHead = this.held < headBytes;
-      const bytes = Math.min((isHead ? headBytes : this.wholeBytes()) - this.held, chunk.length - at);
-      if (isHead) chunk.copy(this.head, this.held, at, at + bytes);
+      const bytes = Math.min((isHead ? headBytes : this.#wholeBytes()) - this.held, chunk.length - at);
+      if (isHead) chunk.copy(this.#head, this.held, at, at + bytes);
       this.held += bytes;
       at += bytes;
-      if (this.held >= headBytes && this.held === this.wholeBytes()) this.held = 0;
+      if (this.held >= headBytes && this.held === this.#wholeBytes()) this.held = 0;
     }
     return this.held - before;
   }
 
-  private wholeBytes(): number {
-    return headBytes + this.head.readUInt32BE(1);
+  #wholeBytes(): number {
+    return headBytes + this.#head.readUInt32BE(1);
   }
 }

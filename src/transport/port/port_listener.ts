@@ -43,87 +43,87 @@ export interface Acceptors {
  * The port can be bound before its server is ready. Connections are closed until then, and clients retry.
  */
 export class PortListener {
-  private readonly options: PortListenerOptions;
-  private acceptors: Acceptors | null = null;
-  private readonly server: Server;
-  private readonly sockets = new Set<Socket>();
+  readonly #options: PortListenerOptions;
+  #acceptors: Acceptors | null = null;
+  readonly #server: Server;
+  readonly #sockets = new Set<Socket>();
   /** The connections whose protocol is not yet known, oldest first. */
-  private readonly unknown = new Set<Socket>();
-  private readonly bounds = descriptorBounds(openFilesMax());
-  private refusalLoggedMs = -Infinity;
-  private readonly tls: TlsAcceptor | null;
+  readonly #unknown = new Set<Socket>();
+  readonly #bounds = descriptorBounds(openFilesMax());
+  #refusalLoggedMs = -Infinity;
+  readonly #tls: TlsAcceptor | null;
 
   constructor(options: PortListenerOptions) {
-    this.options = options;
+    this.#options = options;
     const { tls = null, runtime } = options;
-    this.tls = tls === null ? null : new TlsAcceptor(tls, runtime);
-    this.server = createServer({ noDelay: true }, (socket) => this.accept(socket));
+    this.#tls = tls === null ? null : new TlsAcceptor(tls, runtime);
+    this.#server = createServer({ noDelay: true }, (socket) => this.#accept(socket));
   }
 
   get port(): number {
-    return (this.server.address() as AddressInfo).port;
+    return (this.#server.address() as AddressInfo).port;
   }
 
   serve(acceptors: Acceptors): void {
-    this.acceptors = acceptors;
+    this.#acceptors = acceptors;
   }
 
   /** @throws AddressInUseError, BindError */
   async listen(address: string): Promise<this> {
-    await listenAt(this.server, address, this.options.logger);
+    await listenAt(this.#server, address, this.#options.logger);
     return this;
   }
 
   /** Stops accepting and closes unidentified connections. Resolves once all connections have closed. */
   async close(): Promise<void> {
-    this.tls?.close();
-    const closed = new Promise<void>((resolve) => this.server.close(() => resolve()));
-    for (const socket of this.unknown) socket.destroy();
+    this.#tls?.close();
+    const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
+    for (const socket of this.#unknown) socket.destroy();
     await closed;
   }
 
   /** Destroys all connections, including those that were handed to an acceptor. */
   destroySockets(): void {
-    for (const socket of this.sockets) socket.destroy();
+    for (const socket of this.#sockets) socket.destroy();
   }
 
-  private refuse(socket: Socket): void {
+  #refuse(socket: Socket): void {
     socket.destroy();
-    const { runtime, logger } = this.options;
-    if (runtime.nowMs() - this.refusalLoggedMs < refusalLogMs) return;
-    this.refusalLoggedMs = runtime.nowMs();
+    const { runtime, logger } = this.#options;
+    if (runtime.nowMs() - this.#refusalLoggedMs < refusalLogMs) return;
+    this.#refusalLoggedMs = runtime.nowMs();
     logger.warn(
-      { connections: this.sockets.size },
+      { connections: this.#sockets.size },
       'connections are refused: the remaining file descriptors are kept for the disk; raise the limit (ulimit -n)',
     );
   }
 
-  private accept(socket: Socket): void {
-    if (this.acceptors === null) {
+  #accept(socket: Socket): void {
+    if (this.#acceptors === null) {
       socket.destroy();
       return;
     }
     const descriptor = descriptorOf(socket);
-    if (descriptor >= this.bounds.hosts) {
-      this.refuse(socket);
+    if (descriptor >= this.#bounds.hosts) {
+      this.#refuse(socket);
       return;
     }
-    this.sockets.add(socket);
-    this.unknown.add(socket);
-    const [oldest] = this.unknown;
-    if (this.unknown.size > unknownConnectionsMax) oldest?.destroy();
-    const timer = this.options.runtime.after(handshakeTimeoutMs, () => socket.destroy());
+    this.#sockets.add(socket);
+    this.#unknown.add(socket);
+    const [oldest] = this.#unknown;
+    if (this.#unknown.size > unknownConnectionsMax) oldest?.destroy();
+    const timer = this.#options.runtime.after(handshakeTimeoutMs, () => socket.destroy());
     const known = (): void => {
       timer.cancel();
-      this.unknown.delete(socket);
+      this.#unknown.delete(socket);
     };
     socket.once('close', () => {
-      this.sockets.delete(socket);
+      this.#sockets.delete(socket);
       known();
     });
-    const { tls } = this;
+    const tls = this.#tls;
     const readKind = (safe: Socket, refusal: () => string | null): void =>
-      this.readKind(safe, descriptor, known, refusal);
+      this.#readKind(safe, descriptor, known, refusal);
     if (tls === null) readKind(socket, () => null);
     else {
       readBeginning(
@@ -140,23 +140,23 @@ export class PortListener {
   /**
    * Detects the protocol, calls `known`, and hands the connection to an acceptor unless it must be rejected.
    */
-  private readKind(socket: Socket, descriptor: number, known: () => void, refusal: () => string | null): void {
+  #readKind(socket: Socket, descriptor: number, known: () => void, refusal: () => string | null): void {
     readBeginning(socket, recognize, (who, begun) => {
       known();
       const isHost = isOfHost(begun);
-      if (descriptor >= this.bounds.clients && !isHost) {
-        this.refuse(socket);
+      if (descriptor >= this.#bounds.clients && !isHost) {
+        this.#refuse(socket);
         return;
       }
       const preamble = begun.subarray(0, preambleBytes);
       const identity = identityOfSocket(socket);
-      const reason = refusal() ?? (isHost ? this.refusalOfHost(identity) : null);
+      const reason = refusal() ?? (isHost ? this.#refusalOfHost(identity) : null);
       if (reason === null) {
-        if (who === 'frames') this.acceptors?.acceptFrames(socket, preamble, identity);
-        else this.acceptors?.acceptOther(socket);
+        if (who === 'frames') this.#acceptors?.acceptFrames(socket, preamble, identity);
+        else this.#acceptors?.acceptOther(socket);
         return;
       }
-      const { runtime, logger } = this.options;
+      const { runtime, logger } = this.#options;
       logger.debug({ from: socket.remoteAddress, reason }, 'a connection was refused');
       if (who === 'frames') new TcpStream(socket, streamKindOf(preamble) ?? 'client', runtime).destroy(reason);
       else refuseCalls(socket, reason, runtime);
@@ -164,9 +164,9 @@ export class PortListener {
   }
 
   /** Returns why a peer may not connect as a host, or null if it may. Without TLS, any peer is accepted. */
-  private refusalOfHost(identity: Identity): string | null {
-    if (this.tls === null) return null;
-    const { role } = this.tls.settings;
+  #refusalOfHost(identity: Identity): string | null {
+    if (this.#tls === null) return null;
+    const { role } = this.#tls.settings;
     if (identity.kind === 'server' && identity.role === role) return null;
     return `only servers with the role ${role} in their certificate (skerry://${role}) may do this`;
   }

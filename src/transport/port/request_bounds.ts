@@ -37,17 +37,17 @@ class BoundedReader extends BinaryReader {
     this.left = numbersMax;
     const read = this.uint32;
     this.uint32 = () => {
-      this.count();
+      this.#count();
       return read.call(this);
     };
   }
 
   override uint64(): bigint | string {
-    this.count();
+    this.#count();
     return super.uint64();
   }
 
-  private count(): void {
+  #count(): void {
     if (--this.left < 0) throw new Error('a request with too many elements');
   }
 }
@@ -60,16 +60,16 @@ export function boundOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
   let openBytes = 0;
   let answerBytes = 0;
   class CountedCall extends ServerInterceptingCall {
-    private readonly hasOneAnswer: boolean;
-    private waiting = 0;
+    readonly #hasOneAnswer: boolean;
+    #waiting = 0;
 
     constructor(call: ConstructorParameters<typeof ServerInterceptingCall>[0], hasOneAnswer: boolean) {
       super(call);
-      this.hasOneAnswer = hasOneAnswer;
+      this.#hasOneAnswer = hasOneAnswer;
     }
 
     override sendMessage(answer: object, sent: () => void): void {
-      if (!this.hasOneAnswer) {
+      if (!this.#hasOneAnswer) {
         super.sendMessage(answer, sent);
         return;
       }
@@ -82,16 +82,16 @@ export function boundOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
         return;
       }
       super.sendMessage(answer, () => {
-        this.free();
+        this.#free();
         sent();
       });
-      this.waiting = memoryOf.get(answer) ?? 0;
-      answerBytes += this.waiting;
+      this.#waiting = memoryOf.get(answer) ?? 0;
+      answerBytes += this.#waiting;
     }
 
-    private free(): void {
-      answerBytes -= this.waiting;
-      this.waiting = 0;
+    #free(): void {
+      answerBytes -= this.#waiting;
+      this.#waiting = 0;
     }
 
     override start(listener: Parameters<ServerInterceptingCall['start']>[0]): void {
@@ -114,7 +114,7 @@ export function boundOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
         onCancel: () => {
           openBytes -= own;
           own = 0;
-          this.free();
+          this.#free();
           handler?.onCancel();
           handler = null;
         },
@@ -143,14 +143,14 @@ export function boundLibraries(services: readonly string[]): ServerInterceptor {
  * Reads the next request only after the previous response was sent. Reflection has no backpressure itself.
  */
 class PacedCall extends ServerInterceptingCall {
-  private taken = Promise.resolve();
+  #taken = Promise.resolve();
 
   override startRead(): void {
-    void this.taken.then(() => super.startRead());
+    void this.#taken.then(() => super.startRead());
   }
 
   override sendMessage(message: unknown, sent: () => void): void {
-    this.taken = new Promise((resolve) => {
+    this.#taken = new Promise((resolve) => {
       super.sendMessage(message, () => {
         sent();
         resolve();

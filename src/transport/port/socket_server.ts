@@ -20,8 +20,8 @@ export interface SocketServerOptions {
 
 /** A TCP or TLS listener for protocols that have their own port, such as Redis and HTTP. */
 export class SocketServer {
-  private readonly server: Server;
-  private readonly sockets = new Set<Socket>();
+  readonly #server: Server;
+  readonly #sockets = new Set<Socket>();
   port = 0;
   /** host:port */
   address = '';
@@ -30,7 +30,7 @@ export class SocketServer {
     const { tls, protocols, connectionsMax, accept } = options;
     const take = (socket: Socket): void => {
       // The server has closed during the handshake.
-      if (!this.server.listening) {
+      if (!this.#server.listening) {
         socket.destroy();
         return;
       }
@@ -39,17 +39,17 @@ export class SocketServer {
       accept(socket);
     };
     const ofSockets = { noDelay: true, keepAlive: true, keepAliveInitialDelay: clientKeepaliveMs };
-    if (tls === null) this.server = createServer(ofSockets, take);
+    if (tls === null) this.#server = createServer(ofSockets, take);
     else {
       const ofTls = { handshakeTimeout: httpRequestMsMax, ALPNProtocols: protocols && [...protocols] };
-      this.server = newTlsServer(tls, { ...ofSockets, ...ofTls }).on('secureConnection', take);
+      this.#server = newTlsServer(tls, { ...ofSockets, ...ofTls }).on('secureConnection', take);
     }
-    if (connectionsMax !== undefined) this.server.maxConnections = connectionsMax;
+    if (connectionsMax !== undefined) this.#server.maxConnections = connectionsMax;
     const { clients } = descriptorBounds(openFilesMax());
     // With TLS these are the underlying sockets, so close() also reaches unfinished handshakes.
-    this.server.on('connection', (socket) => {
-      this.sockets.add(socket);
-      socket.once('close', () => this.sockets.delete(socket));
+    this.#server.on('connection', (socket) => {
+      this.#sockets.add(socket);
+      socket.once('close', () => this.#sockets.delete(socket));
       if (descriptorOf(socket) >= clients) socket.destroy();
     });
   }
@@ -57,20 +57,20 @@ export class SocketServer {
   /** @throws AddressInUseError, BindError */
   static async start(options: SocketServerOptions): Promise<SocketServer> {
     const one = new SocketServer(options);
-    await listenAt(one.server, options.address, options.logger);
-    one.port = (one.server.address() as AddressInfo).port;
+    await listenAt(one.#server, options.address, options.logger);
+    one.port = (one.#server.address() as AddressInfo).port;
     one.address = withPort(options.address, one.port);
     return one;
   }
 
   /** Stops accepting connections. Resolves once the owners of all open connections have closed them. */
   refuse(): Promise<void> {
-    return new Promise((resolve) => void this.server.close(() => resolve()));
+    return new Promise((resolve) => void this.#server.close(() => resolve()));
   }
 
   async close(): Promise<void> {
     const closed = this.refuse();
-    for (const socket of this.sockets) socket.destroy();
+    for (const socket of this.#sockets) socket.destroy();
     await closed;
   }
 }

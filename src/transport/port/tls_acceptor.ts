@@ -114,57 +114,57 @@ export function newTlsServer(tls: ServerTls, options: TlsOptions): Server {
  */
 export class TlsAcceptor {
   readonly settings: ServerTls;
-  private readonly server: Server;
-  private readonly runtime: Runtime;
+  readonly #server: Server;
+  readonly #runtime: Runtime;
   /** The connections whose handshake has not started, with their arrival times, oldest first. */
-  private readonly queue = new Map<Socket, number>();
+  readonly #queue = new Map<Socket, number>();
   /** The callback to run after each handshake, keyed by nameOf(). */
-  private readonly waiting = new Map<string, (socket: TLSSocket) => void>();
-  private readonly looking: TimerHandle;
+  readonly #waiting = new Map<string, (socket: TLSSocket) => void>();
+  readonly #looking: TimerHandle;
 
   constructor(tls: ServerTls, runtime: Runtime) {
     this.settings = tls;
-    this.runtime = runtime;
+    this.#runtime = runtime;
     // Poll the files so that a revocation closes connections even when no new ones arrive.
-    this.looking = runtime.every(revocationCheckMs, () => tls.files.current());
-    this.server = newTlsServer(tls, { ALPNProtocols: ['h2'] });
-    this.server.on('secureConnection', (socket) => {
+    this.#looking = runtime.every(revocationCheckMs, () => tls.files.current());
+    this.#server = newTlsServer(tls, { ALPNProtocols: ['h2'] });
+    this.#server.on('secureConnection', (socket) => {
       const name = nameOf(socket);
-      const secured = this.waiting.get(name);
-      this.waiting.delete(name);
+      const secured = this.#waiting.get(name);
+      this.#waiting.delete(name);
       if (secured === undefined) socket.destroy();
       else secured(socket);
     });
   }
 
   close(): void {
-    this.looking.cancel();
+    this.#looking.cancel();
   }
 
   accept(socket: Socket, secured: (socket: TLSSocket) => void): void {
     const name = nameOf(socket);
-    this.waiting.set(name, secured);
+    this.#waiting.set(name, secured);
     // The TLS socket that wraps this one reports connection errors.
     socket.on('error', () => undefined);
     socket.once('close', () => {
-      if (this.waiting.get(name) === secured) this.waiting.delete(name);
+      if (this.#waiting.get(name) === secured) this.#waiting.delete(name);
     });
-    this.queue.set(socket, this.runtime.nowMs());
-    if (this.queue.size === 1) this.runtime.nextTurn(() => this.beginOne());
+    this.#queue.set(socket, this.#runtime.nowMs());
+    if (this.#queue.size === 1) this.#runtime.nextTurn(() => this.#beginOne());
   }
 
-  private beginOne(): void {
-    for (const [socket, sinceMs] of this.queue) {
-      this.queue.delete(socket);
+  #beginOne(): void {
+    for (const [socket, sinceMs] of this.#queue) {
+      this.#queue.delete(socket);
       if (socket.destroyed) continue;
-      if (this.runtime.nowMs() - sinceMs > handshakeWaitMsMax) {
+      if (this.#runtime.nowMs() - sinceMs > handshakeWaitMsMax) {
         socket.destroy();
         continue;
       }
-      this.server.emit('connection', socket);
+      this.#server.emit('connection', socket);
       break;
     }
-    if (this.queue.size > 0) this.runtime.nextTurn(() => this.beginOne());
+    if (this.#queue.size > 0) this.#runtime.nextTurn(() => this.#beginOne());
   }
 }
 

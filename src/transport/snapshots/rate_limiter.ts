@@ -6,21 +6,21 @@ import { snapshotBurstMs } from '../limits.js';
  * and the next one waits until the debt is repaid. This lets chunks larger than the bucket pass.
  */
 export class RateLimiter {
-  private readonly runtime: Runtime;
-  private readonly bytesPerMs: number;
+  readonly #runtime: Runtime;
+  readonly #bytesPerMs: number;
   /** The time at which the debt for all bytes taken so far is repaid. */
-  private paidAtMs = -Infinity;
+  #paidAtMs = -Infinity;
 
   constructor(runtime: Runtime, bytesPerSecond: number) {
-    this.runtime = runtime;
-    this.bytesPerMs = bytesPerSecond / 1000;
+    this.#runtime = runtime;
+    this.#bytesPerMs = bytesPerSecond / 1000;
   }
 
   /** Takes the bytes and returns the milliseconds to wait before sending them. */
   take(bytes: number): number {
-    const now = this.runtime.nowMs();
-    const start = Math.max(this.paidAtMs, now - snapshotBurstMs);
-    this.paidAtMs = start + bytes / this.bytesPerMs;
+    const now = this.#runtime.nowMs();
+    const start = Math.max(this.#paidAtMs, now - snapshotBurstMs);
+    this.#paidAtMs = start + bytes / this.#bytesPerMs;
     const waitMs = start - now;
     // Timers have no sub-millisecond resolution. The debt carries over to the next call.
     return waitMs < 1 ? 0 : waitMs;

@@ -44,96 +44,96 @@ type Awaited = 'frame' | 'room' | 'time';
  * A promise-based wrapper for a snapshot stream. All pending waits reject when the stream fails or times out.
  */
 export class SnapshotChannel {
-  private readonly stream: FrameStream;
-  private readonly runtime: Runtime;
-  private readonly received: { frame: SnapshotFrame; bytes: number }[] = [];
-  private receivedBytes = 0;
-  private blocked = false;
-  private failure: SnapshotError | null = null;
-  private ended = false;
-  private readonly waiting = new Map<Awaited, { resolve: () => void; reject: (error: SnapshotError) => void }>();
+  readonly #stream: FrameStream;
+  readonly #runtime: Runtime;
+  readonly #received: { frame: SnapshotFrame; bytes: number }[] = [];
+  #receivedBytes = 0;
+  #blocked = false;
+  #failure: SnapshotError | null = null;
+  #ended = false;
+  readonly #waiting = new Map<Awaited, { resolve: () => void; reject: (error: SnapshotError) => void }>();
 
   constructor(stream: FrameStream, runtime: Runtime) {
-    this.stream = stream;
-    this.runtime = runtime;
+    this.#stream = stream;
+    this.#runtime = runtime;
     stream.listen({
-      frame: (bytes) => this.handleFrame(bytes),
+      frame: (bytes) => this.#handleFrame(bytes),
       drained: () => {
-        this.blocked = false;
-        this.waiting.get('room')?.resolve();
+        this.#blocked = false;
+        this.#waiting.get('room')?.resolve();
       },
       closed: (close) => {
         const message = `the snapshot stream ${close.kind}: ${close.reason}`;
         // A network failure can look like a normal close, so both count as an interruption. A peer that
         // aborts deliberately sends its reason first.
-        if (close.kind === 'refused') this.fail(new SnapshotError('refused', message));
-        else this.fail(new SnapshotInterruptedError(message));
+        if (close.kind === 'refused') this.#fail(new SnapshotError('refused', message));
+        else this.#fail(new SnapshotInterruptedError(message));
       },
     });
   }
 
   /** @throws SnapshotError if the stream has closed, even if it still has unread frames. */
   check(): void {
-    if (this.failure !== null) throw this.failure;
+    if (this.#failure !== null) throw this.#failure;
   }
 
   /** True when next() would not wait. */
   hasFrame(): boolean {
-    return this.received.length > 0;
+    return this.#received.length > 0;
   }
 
   /**
    * Returns the next frame. @throws SnapshotError if the stream closes or no frame arrives within `limitMs`
    */
   async next(limitMs = snapshotIdleTimeoutMs): Promise<SnapshotFrame> {
-    if (this.received.length === 0) await this.waitAtMost('frame', limitMs, 'the other side sent nothing');
-    const item = this.received.shift();
-    if (item === undefined) throw this.failure ?? new SnapshotError('broken', 'the snapshot stream is closed');
-    this.receivedBytes -= item.bytes;
+    if (this.#received.length === 0) await this.#waitAtMost('frame', limitMs, 'the other side sent nothing');
+    const item = this.#received.shift();
+    if (item === undefined) throw this.#failure ?? new SnapshotError('broken', 'the snapshot stream is closed');
+    this.#receivedBytes -= item.bytes;
     return item.frame;
   }
 
   /** Sends a frame, then waits while the stream applies backpressure. @throws SnapshotError */
   async write(frame: SnapshotFrame): Promise<void> {
     this.check();
-    if (!this.stream.write(encodeSnapshotFrame(frame))) this.blocked = true;
-    if (this.blocked) await this.waitAtMost('room', snapshotIdleTimeoutMs, 'the other side read nothing');
+    if (!this.#stream.write(encodeSnapshotFrame(frame))) this.#blocked = true;
+    if (this.#blocked) await this.#waitAtMost('room', snapshotIdleTimeoutMs, 'the other side read nothing');
   }
 
   /** Waits for the delay, or rejects earlier if the stream fails. */
   async pause(delayMs: number): Promise<void> {
-    if (delayMs > 0) await this.wait('time', delayMs, () => this.waiting.get('time')?.resolve());
+    if (delayMs > 0) await this.#wait('time', delayMs, () => this.#waiting.get('time')?.resolve());
   }
 
   /** Closes the stream gracefully. Frames that were already written are still delivered. */
   end(): void {
-    if (this.failure !== null) return;
-    this.ended = true;
-    this.stream.end();
+    if (this.#failure !== null) return;
+    this.#ended = true;
+    this.#stream.end();
   }
 
   /** Aborts the transfer by sending the reason, ignoring backpressure, and then closing the stream. */
   leave(chunks: number, reason: string): void {
-    if (this.failure !== null) return;
+    if (this.#failure !== null) return;
     const failure = reason.slice(0, failureTextMax);
-    this.stream.write(encodeSnapshotFrame({ kind: 'ack', chunks, done: false, failure }));
+    this.#stream.write(encodeSnapshotFrame({ kind: 'ack', chunks, done: false, failure }));
     this.end();
   }
 
   /** Rejects the stream and sends the reason to the peer. */
   refuse(reason: string): void {
-    this.stream.destroy(reason);
-    this.fail(new SnapshotError('refused', reason));
+    this.#stream.destroy(reason);
+    this.#fail(new SnapshotError('refused', reason));
   }
 
   /** Destroys the stream unless end() was called, and rejects all pending waits with `error`. */
   destroy(error: SnapshotError): void {
-    if (!this.ended) this.stream.destroy();
-    this.fail(error);
+    if (!this.#ended) this.#stream.destroy();
+    this.#fail(error);
   }
 
-  private handleFrame(bytes: Buffer): void {
-    if (this.failure !== null) return;
+  #handleFrame(bytes: Buffer): void {
+    if (this.#failure !== null) return;
     let frame: SnapshotFrame;
     try {
       frame = decodeSnapshotFrame(bytes);
@@ -142,32 +142,32 @@ export class SnapshotChannel {
       this.destroy(new SnapshotError('broken', `malformed snapshot frame: ${error.message}`));
       return;
     }
-    this.received.push({ frame, bytes: bytes.length });
-    this.receivedBytes += bytes.length;
-    if (this.receivedBytes > receivedBytesMax) {
-      this.received.length = 0;
+    this.#received.push({ frame, bytes: bytes.length });
+    this.#receivedBytes += bytes.length;
+    if (this.#receivedBytes > receivedBytesMax) {
+      this.#received.length = 0;
       this.destroy(new SnapshotError('broken', 'the sender exceeded the flow control window'));
       return;
     }
-    this.waiting.get('frame')?.resolve();
+    this.#waiting.get('frame')?.resolve();
   }
 
-  private fail(error: SnapshotError): void {
-    if (this.failure !== null) return;
-    this.failure = error;
-    for (const { reject } of this.waiting.values()) reject(error);
+  #fail(error: SnapshotError): void {
+    if (this.#failure !== null) return;
+    this.#failure = error;
+    for (const { reject } of this.#waiting.values()) reject(error);
   }
 
-  private waitAtMost(awaited: Awaited, limitMs: number, what: string): Promise<void> {
-    return this.wait(awaited, limitMs, () => this.destroy(new SnapshotError('timeout', `${what} for ${limitMs} ms`)));
+  #waitAtMost(awaited: Awaited, limitMs: number, what: string): Promise<void> {
+    return this.#wait(awaited, limitMs, () => this.destroy(new SnapshotError('timeout', `${what} for ${limitMs} ms`)));
   }
 
   /** Waits for the event or for a failure. Calls `over` if neither occurs within `limitMs`. */
-  private async wait(awaited: Awaited, limitMs: number, over: () => void): Promise<void> {
+  async #wait(awaited: Awaited, limitMs: number, over: () => void): Promise<void> {
     this.check();
-    const timer = this.runtime.after(limitMs, over);
+    const timer = this.#runtime.after(limitMs, over);
     try {
-      await new Promise<void>((resolve, reject) => this.waiting.set(awaited, { resolve, reject }));
+      await new Promise<void>((resolve, reject) => this.#waiting.set(awaited, { resolve, reject }));
     } finally {
       timer.cancel();
     }

@@ -23,91 +23,92 @@ import type { SnapshotSource } from '../transport.js';
  */
 export class OutgoingSnapshot {
   readonly snapshotId: number;
-  private readonly source: SnapshotSource;
-  private readonly limiter: RateLimiter;
+  readonly #source: SnapshotSource;
+  readonly #limiter: RateLimiter;
   /** The chunks that were read from the source but not yet acknowledged. The first has the number `acked`. */
-  private readonly unacked: Buffer[] = [];
+  readonly #unacked: Buffer[] = [];
   /** The number of chunks that the receiver has acknowledged. */
   acked = 0;
-  private bytes = 0;
-  private exhausted = false;
+  #bytes = 0;
+  #exhausted = false;
   wasAccepted = false;
-  private done = false;
+  #done = false;
   /** The state of the current stream: the number of the next chunk, and the bytes in flight. */
-  private next = 0;
-  private onTheirWayBytes = 0;
+  #next = 0;
+  #onTheirWayBytes = 0;
 
   constructor(snapshotId: number, source: SnapshotSource, limiter: RateLimiter) {
     this.snapshotId = snapshotId;
-    this.source = source;
-    this.limiter = limiter;
+    this.#source = source;
+    this.#limiter = limiter;
   }
 
   /** Sends the missing chunks and resolves once the receiver has the whole snapshot. @throws SnapshotError */
   async sendOver(channel: SnapshotChannel, hello: Hello): Promise<void> {
     try {
-      await channel.write({ kind: 'head', hello, snapshotId: this.snapshotId, head: this.source.head });
+      await channel.write({ kind: 'head', hello, snapshotId: this.snapshotId, head: this.#source.head });
       // The first ack gives the chunk at which to resume.
-      this.next = this.acked + this.unacked.length;
+      this.#next = this.acked + this.#unacked.length;
       const ack = await nextAck(channel);
       if (ack.chunks < this.acked) {
         throw new SnapshotError('lost', `the receiver has ${ack.chunks} chunks, but had acknowledged ${this.acked}`);
       }
       this.wasAccepted = true;
-      this.take(ack);
-      this.next = this.acked;
-      this.onTheirWayBytes = 0;
-      await this.sendChunks(channel);
+      this.#take(ack);
+      this.#next = this.acked;
+      this.#onTheirWayBytes = 0;
+      await this.#sendChunks(channel);
     } catch (error) {
       // Prefer the receiver's reason if it sent one before the stream failed.
-      while (channel.hasFrame()) await this.readAck(channel);
+      while (channel.hasFrame()) await this.#readAck(channel);
       if (error instanceof SnapshotError && error.code === 'source') channel.leave(this.acked, error.message);
       throw error;
     }
   }
 
-  private async sendChunks(channel: SnapshotChannel): Promise<void> {
-    for (let data = await this.nextChunk(); data !== null; data = await this.nextChunk()) {
-      await this.reserve(channel, data.length);
-      await channel.pause(this.limiter.take(data.length));
-      this.onTheirWayBytes += data.length;
-      const sequence = this.next++;
+  async #sendChunks(channel: SnapshotChannel): Promise<void> {
+    for (let data = await this.#nextChunk(); data !== null; data = await this.#nextChunk()) {
+      await this.#reserve(channel, data.length);
+      await channel.pause(this.#limiter.take(data.length));
+      this.#onTheirWayBytes += data.length;
+      const sequence = this.#next++;
       await channel.write({ kind: 'chunk', sequence, crc32: crc32(data), data });
     }
-    await channel.write({ kind: 'end', chunks: this.next, bytes: this.bytes });
-    while (!this.done) await this.readAck(channel);
+    await channel.write({ kind: 'end', chunks: this.#next, bytes: this.#bytes });
+    while (!this.#done) await this.#readAck(channel);
   }
 
   /** Returns chunk number `next` from the retained chunks or the source, or null after the last chunk. */
-  private async nextChunk(): Promise<Buffer | null> {
-    const kept = this.unacked[this.next - this.acked];
+  async #nextChunk(): Promise<Buffer | null> {
+    const kept = this.#unacked[this.#next - this.acked];
     if (kept !== undefined) return kept;
-    const data = this.exhausted ? null : await readChunk(this.source);
-    this.exhausted = data === null;
+    const data = this.#exhausted ? null : await readChunk(this.#source);
+    this.#exhausted = data === null;
     if (data === null) return null;
-    this.unacked.push(data);
-    this.bytes += data.length;
+    this.#unacked.push(data);
+    this.#bytes += data.length;
     return data;
   }
 
   /** Waits until the window has space for a chunk of this length, or until no chunk is in flight. */
-  private async reserve(channel: SnapshotChannel, length: number): Promise<void> {
-    while (channel.hasFrame()) await this.readAck(channel);
-    while (this.next > this.acked && this.onTheirWayBytes + length > snapshotWindowBytes) await this.readAck(channel);
+  async #reserve(channel: SnapshotChannel, length: number): Promise<void> {
+    while (channel.hasFrame()) await this.#readAck(channel);
+    while (this.#next > this.acked && this.#onTheirWayBytes + length > snapshotWindowBytes)
+      await this.#readAck(channel);
   }
 
-  private async readAck(channel: SnapshotChannel): Promise<void> {
-    this.take(await nextAck(channel));
+  async #readAck(channel: SnapshotChannel): Promise<void> {
+    this.#take(await nextAck(channel));
   }
 
-  private take(ack: AckFrame): void {
-    if (ack.chunks < this.acked || ack.chunks > this.next) {
-      throw new SnapshotError('broken', `the receiver acknowledged ${ack.chunks} chunks of ${this.next}`);
+  #take(ack: AckFrame): void {
+    if (ack.chunks < this.acked || ack.chunks > this.#next) {
+      throw new SnapshotError('broken', `the receiver acknowledged ${ack.chunks} chunks of ${this.#next}`);
     }
     for (; this.acked < ack.chunks; this.acked++) {
-      this.onTheirWayBytes -= must(this.unacked.shift(), 'a chunk is kept until it is acknowledged').length;
+      this.#onTheirWayBytes -= must(this.#unacked.shift(), 'a chunk is kept until it is acknowledged').length;
     }
-    this.done = ack.done;
+    this.#done = ack.done;
   }
 }
 

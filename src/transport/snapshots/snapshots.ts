@@ -25,68 +25,68 @@ import type { SnapshotSink, SnapshotSource, TransportHandlers } from '../transpo
  * open.
  */
 export class Snapshots {
-  private readonly context: RemoteHostContext;
-  private readonly limiter: RateLimiter;
-  private readonly channels = new Set<SnapshotChannel>();
-  private readonly tasks = new Set<Promise<void>>();
+  readonly #context: RemoteHostContext;
+  readonly #limiter: RateLimiter;
+  readonly #channels = new Set<SnapshotChannel>();
+  readonly #tasks = new Set<Promise<void>>();
   /** Incoming snapshots that have a stream, by key. */
-  private readonly receiving = new Map<string, { readonly channel: SnapshotChannel; readonly over: Promise<void> }>();
+  readonly #receiving = new Map<string, { readonly channel: SnapshotChannel; readonly over: Promise<void> }>();
   /**
    * The partial snapshots of interrupted transfers by group id, oldest first. They are kept for
    * snapshotParkedMs so that their senders can resume instead of restarting.
    */
-  private readonly parked = new Map<number, { readonly incoming: IncomingSnapshot; readonly timer: TimerHandle }>();
-  private readonly aborting = new Set<Promise<void>>();
-  private lastSnapshotId = 0;
-  private closed = false;
+  readonly #parked = new Map<number, { readonly incoming: IncomingSnapshot; readonly timer: TimerHandle }>();
+  readonly #aborting = new Set<Promise<void>>();
+  #lastSnapshotId = 0;
+  #closed = false;
 
   /** @param bytesPerSecond the rate limit for all outgoing snapshots combined */
   constructor(context: RemoteHostContext, bytesPerSecond: number) {
-    this.context = context;
-    this.limiter = new RateLimiter(context.runtime, bytesPerSecond);
+    this.#context = context;
+    this.#limiter = new RateLimiter(context.runtime, bytesPerSecond);
   }
 
   /** Sends a snapshot to `peer`, which is null if the host is unknown. @throws SnapshotError */
   send(peer: RemoteHost | null, source: SnapshotSource): Promise<void> {
-    const sent = this.sendResuming(peer, new OutgoingSnapshot(++this.lastSnapshotId, source, this.limiter));
+    const sent = this.#sendResuming(peer, new OutgoingSnapshot(++this.#lastSnapshotId, source, this.#limiter));
     const close = (): Promise<void> =>
       source.close().catch((error: unknown) => {
-        this.context.logger.error({ error: messageOf(error) }, 'closing a snapshot failed');
+        this.#context.logger.error({ error: messageOf(error) }, 'closing a snapshot failed');
       });
-    return this.track(sent.finally(close));
+    return this.#track(sent.finally(close));
   }
 
   /** Resumes on a new stream after each interruption, as long as the transfer makes progress. */
-  private async sendResuming(peer: RemoteHost | null, outgoing: OutgoingSnapshot): Promise<void> {
+  async #sendResuming(peer: RemoteHost | null, outgoing: OutgoingSnapshot): Promise<void> {
     if (peer === null) throw new SnapshotError('unreachable', 'the receiver is not known');
     let fruitless = 0;
     for (;;) {
       const { acked } = outgoing;
       try {
-        if (this.closed) throw new SnapshotError('closed', 'the transport is closed');
+        if (this.#closed) throw new SnapshotError('closed', 'the transport is closed');
         const stream = peer.openSnapshot();
         if (stream === null) throw new SnapshotError('unreachable', 'the receiver is not connected');
-        const hello = helloTo(this.context.self, peer.hostId);
-        await this.run(stream, (channel) => outgoing.sendOver(channel, hello));
+        const hello = helloTo(this.#context.self, peer.hostId);
+        await this.#run(stream, (channel) => outgoing.sendOver(channel, hello));
         return;
       } catch (error) {
         fruitless = outgoing.acked > acked ? 0 : fruitless + 1;
         const goesOn = error instanceof SnapshotInterruptedError && outgoing.wasAccepted;
         if (!goesOn || fruitless > snapshotResumesFruitlessMax) throw error;
-        await this.untilUp(peer, error);
-        const { logger } = this.context;
+        await this.#untilUp(peer, error);
+        const { logger } = this.#context;
         logger.info({ peer: peer.hostId, chunks: outgoing.acked }, 'resuming the snapshot on a new stream');
       }
     }
   }
 
   /** Waits for the peer to reconnect. @throws `interruption` if it does not reconnect in time */
-  private async untilUp(peer: RemoteHost, interruption: SnapshotInterruptedError): Promise<void> {
-    const { runtime } = this.context;
+  async #untilUp(peer: RemoteHost, interruption: SnapshotInterruptedError): Promise<void> {
+    const { runtime } = this.#context;
     const deadlineMs = runtime.nowMs() + snapshotResumeWaitMs;
     do {
       await sleep(runtime, snapshotResumePauseMs);
-      if (this.closed) throw new SnapshotError('closed', 'the transport is closed');
+      if (this.#closed) throw new SnapshotError('closed', 'the transport is closed');
       if (peer.isUp()) return;
     } while (runtime.nowMs() < deadlineMs);
     throw interruption;
@@ -94,25 +94,25 @@ export class Snapshots {
 
   /** Handles a snapshot stream that another host has opened. */
   accept(stream: FrameStream, handlers: TransportHandlers): void {
-    const served = this.run(stream, (channel) => this.serve(channel, handlers)).catch((error: unknown) => {
-      this.context.logger.warn({ error: messageOf(error) }, 'incoming snapshot failed');
+    const served = this.#run(stream, (channel) => this.#serve(channel, handlers)).catch((error: unknown) => {
+      this.#context.logger.warn({ error: messageOf(error) }, 'incoming snapshot failed');
     });
-    void this.track(served);
+    void this.#track(served);
   }
 
   /** Aborts all streams and waits until all sinks and sources are closed. */
   async close(): Promise<void> {
-    this.closed = true;
-    for (const channel of this.channels) channel.destroy(new SnapshotError('closed', 'the transport is closed'));
-    await Promise.allSettled(this.tasks);
-    for (const groupId of [...this.parked.keys()]) this.drop(groupId, 'the transport is closed');
-    await Promise.all(this.aborting);
+    this.#closed = true;
+    for (const channel of this.#channels) channel.destroy(new SnapshotError('closed', 'the transport is closed'));
+    await Promise.allSettled(this.#tasks);
+    for (const groupId of [...this.#parked.keys()]) this.#drop(groupId, 'the transport is closed');
+    await Promise.all(this.#aborting);
   }
 
   /** Runs one side of a transfer to completion, and aborts the stream if it fails. */
-  private async run(stream: FrameStream, work: (channel: SnapshotChannel) => Promise<void>): Promise<void> {
-    const channel = new SnapshotChannel(stream, this.context.runtime);
-    this.channels.add(channel);
+  async #run(stream: FrameStream, work: (channel: SnapshotChannel) => Promise<void>): Promise<void> {
+    const channel = new SnapshotChannel(stream, this.#context.runtime);
+    this.#channels.add(channel);
     try {
       await work(channel);
       channel.end();
@@ -120,36 +120,36 @@ export class Snapshots {
       channel.destroy(new SnapshotError('broken', 'this host aborted the transfer'));
       throw error;
     } finally {
-      this.channels.delete(channel);
+      this.#channels.delete(channel);
     }
   }
 
-  private async serve(channel: SnapshotChannel, handlers: TransportHandlers): Promise<void> {
+  async #serve(channel: SnapshotChannel, handlers: TransportHandlers): Promise<void> {
     const frame = await channel.next(handshakeTimeoutMs);
     const hello = frame.kind === 'head' ? frame.hello : null;
-    const refusal = checkHello(this.context.self, hello);
+    const refusal = checkHello(this.#context.self, hello);
     if (frame.kind !== 'head' || hello === null || refusal !== null) {
-      this.context.logger.warn({ reason: refusal?.reason, detail: refusal?.message }, 'snapshot stream refused');
+      this.#context.logger.warn({ reason: refusal?.reason, detail: refusal?.message }, 'snapshot stream refused');
       channel.refuse(refusal?.message ?? '');
       return;
     }
     const { snapshotId, head } = frame;
     const key = `${hello.fromId}/${hello.incarnation}/${snapshotId}`;
     // A sender may reconnect before this side has detected the failure of the old stream.
-    for (let earlier = this.receiving.get(key); earlier !== undefined; earlier = this.receiving.get(key)) {
+    for (let earlier = this.#receiving.get(key); earlier !== undefined; earlier = this.#receiving.get(key)) {
       earlier.channel.destroy(new SnapshotInterruptedError('the sender reconnected on another stream'));
       await earlier.over;
     }
-    const received = this.receive(channel, key, head.groupId, () => handlers.snapshot(hello.fromId, head));
-    this.receiving.set(key, { channel, over: received.catch(() => undefined) });
-    await received.finally(() => this.receiving.delete(key));
+    const received = this.#receive(channel, key, head.groupId, () => handlers.snapshot(hello.fromId, head));
+    this.#receiving.set(key, { channel, over: received.catch(() => undefined) });
+    await received.finally(() => this.#receiving.delete(key));
   }
 
   /**
    * Resumes a partial snapshot or opens a new sink. Calls finish() on the sink when all chunks have arrived,
    * or abort() if the transfer cannot complete. After an interruption, the snapshot is parked instead.
    */
-  private async receive(
+  async #receive(
     channel: SnapshotChannel,
     key: string,
     groupId: number,
@@ -157,9 +157,9 @@ export class Snapshots {
   ): Promise<void> {
     let incoming: IncomingSnapshot;
     try {
-      incoming = (await this.unpark(key, groupId)) ?? { key, groupId, sink: await open(), chunks: 0, bytes: 0 };
+      incoming = (await this.#unpark(key, groupId)) ?? { key, groupId, sink: await open(), chunks: 0, bytes: 0 };
     } catch (error) {
-      this.context.logger.info({ groupId, error: String(error) }, 'snapshot refused');
+      this.#context.logger.info({ groupId, error: String(error) }, 'snapshot refused');
       channel.leave(0, `refused: ${messageOf(error)}`);
       return;
     }
@@ -167,8 +167,8 @@ export class Snapshots {
       await receiveChunks(channel, incoming);
       await incoming.sink.finish();
     } catch (error) {
-      if (error instanceof SnapshotInterruptedError && incoming.chunks > 0 && !this.closed) {
-        this.park(incoming);
+      if (error instanceof SnapshotInterruptedError && incoming.chunks > 0 && !this.#closed) {
+        this.#park(incoming);
       } else {
         await incoming.sink.abort();
         channel.leave(0, `failed: ${messageOf(error)}`);
@@ -181,52 +181,53 @@ export class Snapshots {
   /**
    * Keeps a partial snapshot, replacing any earlier one of the group. Above the limit, the oldest is dropped.
    */
-  private park(incoming: IncomingSnapshot): void {
+  #park(incoming: IncomingSnapshot): void {
     const { groupId, chunks } = incoming;
-    this.drop(groupId, 'replaced');
-    const { runtime, logger } = this.context;
-    const timer = runtime.after(snapshotParkedMs, () => this.drop(groupId, 'the sender did not reconnect'));
-    this.parked.set(groupId, { incoming, timer });
+    this.#drop(groupId, 'replaced');
+    const { runtime, logger } = this.#context;
+    const timer = runtime.after(snapshotParkedMs, () => this.#drop(groupId, 'the sender did not reconnect'));
+    this.#parked.set(groupId, { incoming, timer });
     logger.info({ groupId, chunks }, 'snapshot stream broke; the received part is kept for a while');
-    const [oldest] = this.parked.keys();
-    if (this.parked.size > snapshotsParkedMax && oldest !== undefined) this.drop(oldest, 'too many partial snapshots');
+    const [oldest] = this.#parked.keys();
+    if (this.#parked.size > snapshotsParkedMax && oldest !== undefined)
+      this.#drop(oldest, 'too many partial snapshots');
   }
 
   /**
    * Removes and returns the parked part of this snapshot, or returns null. A different parked snapshot of the
    * same group is dropped.
    */
-  private async unpark(key: string, groupId: number): Promise<IncomingSnapshot | null> {
-    const parked = this.parked.get(groupId);
+  async #unpark(key: string, groupId: number): Promise<IncomingSnapshot | null> {
+    const parked = this.#parked.get(groupId);
     if (parked?.incoming.key === key) {
       parked.timer.cancel();
-      this.parked.delete(groupId);
+      this.#parked.delete(groupId);
       return parked.incoming;
     }
-    this.drop(groupId, 'superseded by another snapshot');
-    await Promise.all(this.aborting);
+    this.#drop(groupId, 'superseded by another snapshot');
+    await Promise.all(this.#aborting);
     return null;
   }
 
-  private drop(groupId: number, reason: string): void {
-    const parked = this.parked.get(groupId);
+  #drop(groupId: number, reason: string): void {
+    const parked = this.#parked.get(groupId);
     if (parked === undefined) return;
     parked.timer.cancel();
-    this.parked.delete(groupId);
-    const { logger } = this.context;
+    this.#parked.delete(groupId);
+    const { logger } = this.#context;
     const { sink, chunks } = parked.incoming;
     logger.info({ groupId, chunks, reason }, 'a partly received snapshot is dropped');
     const aborted = sink.abort().catch((error: unknown) => {
       logger.warn({ groupId, error: String(error) }, 'a partly received snapshot could not be removed');
     });
-    this.aborting.add(aborted);
-    void aborted.then(() => this.aborting.delete(aborted));
+    this.#aborting.add(aborted);
+    void aborted.then(() => this.#aborting.delete(aborted));
   }
 
   /** Tracks a task so that close() can wait for it. */
-  private track(work: Promise<void>): Promise<void> {
-    const done = (): void => void this.tasks.delete(work);
-    this.tasks.add(work);
+  #track(work: Promise<void>): Promise<void> {
+    const done = (): void => void this.#tasks.delete(work);
+    this.#tasks.add(work);
     work.then(done, done);
     return work;
   }

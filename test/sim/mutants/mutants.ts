@@ -45,7 +45,7 @@ export const simMutants: readonly SimMutant[] = [
     name: 'acknowledge-before-sync',
     area: 'durability',
     file: 'src/multiraft/turn/turn_writer.js',
-    find: 'if (this.host.log.pendingSinceMs === null)',
+    find: 'if (this.#host.log.pendingSinceMs === null)',
     replace: 'if (true)',
     about: 'votes and entries count before they are on disk (INV-20)',
   },

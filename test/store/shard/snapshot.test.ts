@@ -122,35 +122,29 @@ t.test('a snapshot can carry the commit record of the largest transaction', asyn
 class PowerLoss extends Error {}
 
 /** Simulates a power failure after a given number of writes and syncs. */
-class FailingEngine {
-  readonly inner: MemoryEngine;
+class FailingEngine extends MemoryEngine {
   steps = 0;
-  private readonly failAt: number;
+  #failAt = Infinity;
 
-  constructor(inner: MemoryEngine, failAt: number) {
-    this.inner = inner;
-    this.failAt = failAt;
+  /** Starts counting steps, and fails at the given one. */
+  failAtStep(step: number): void {
+    this.steps = 0;
+    this.#failAt = step;
   }
 
-  /** The engine that a state machine sees. */
-  get engine(): Engine {
-    const { inner } = this;
-    const step = (): void => {
-      if (this.steps === this.failAt) throw new PowerLoss();
-      this.steps++;
-    };
-    return Object.assign(Object.create(inner) as Engine, {
-      write: async (batch: EngineBatch) => {
-        step();
-        await inner.write(batch);
-      },
-      sync: async () => {
-        step();
-        await inner.sync();
-      },
-      newBatch: () => inner.newBatch(),
-      getMany: (keys: readonly Buffer[]) => inner.getMany(keys),
-    });
+  override async write(batch: EngineBatch): Promise<void> {
+    this.#step();
+    await super.write(batch);
+  }
+
+  override async sync(): Promise<void> {
+    this.#step();
+    await super.sync();
+  }
+
+  #step(): void {
+    if (this.steps === this.#failAt) throw new PowerLoss();
+    this.steps++;
   }
 }
 
@@ -160,12 +154,12 @@ t.test('a crash at any step of an installation leaves the old state or is finish
   let steps = 0;
   for (let failAt = 0, done = false; !done; failAt++) {
     for (const luck of [0, 0.5, 0.999]) {
-      const memory = new MemoryEngine();
-      const before = new MachineDriver(memory, testShard());
+      const failing = new FailingEngine();
+      const before = new MachineDriver(failing, testShard());
       await before.entry(write([set('b', 'old-b'), set('x', 'old-x')]));
       await before.engine.sync();
-      const failing = new FailingEngine(memory, failAt);
-      const follower = await before.restarted(failing.engine);
+      failing.failAtStep(failAt);
+      const follower = await before.restarted(failing);
       try {
         await follower.machine.installSnapshot(snapshot.meta, snapshot.descriptor, staged(chunks));
         done = true;
@@ -173,7 +167,7 @@ t.test('a crash at any step of an installation leaves the old state or is finish
         if (!(error instanceof PowerLoss)) throw error;
       }
       steps = Math.max(steps, failing.steps);
-      const engine = failing.inner.crash(() => luck);
+      const engine = failing.crash(() => luck);
       const record = must(await recordOf(engine, 1), 'a record');
       const what = `crash at step ${failAt}, luck ${luck}`;
       if (record.state === ReplicaState.INSTALLING) {
