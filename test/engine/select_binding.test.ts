@@ -57,13 +57,16 @@ void t.test('a binary that needs newer system libraries is reported with the mis
 
 void t.test('no binding is loaded on musl', { skip: process.platform !== 'linux' && 'needs Linux' }, async (t) => {
   const { readFileSync } = fs;
-  const maps = '7f9cae3b3000-7f9cae3c7000 r--p 00000000 00:2f 41 /lib/ld-musl-x86_64.so.1\n';
+  let maps = '';
   const readOnMusl = (...args: Parameters<typeof readFileSync>) =>
     args[0] === '/proc/self/maps' ? maps : readFileSync(...args);
   Object.assign(fs, { readFileSync: readOnMusl });
   syncBuiltinESMExports();
   try {
-    await t.rejects(loadBinding(), /"nxtedition".* runs on musl.*"harper".* runs on musl/);
+    for (const path of ['/lib/ld-musl-x86_64.so.1', '/usr/lib/x86_64-linux-musl/libc.so']) {
+      maps = `7f9cae3b3000-7f9cae3c7000 r--p 00000000 00:2f 41 ${path}\n`;
+      await t.rejects(loadBinding(), /"nxtedition".* runs on musl.*"harper".* runs on musl/, path);
+    }
   } finally {
     Object.assign(fs, { readFileSync });
     syncBuiltinESMExports();

@@ -89,7 +89,9 @@ export function describeLoadFailure(error: unknown): string {
  * them, and then fail at the first call of a function that it lacks.
  */
 function usesMusl(): boolean {
-  return process.platform === 'linux' && readFileSync('/proc/self/maps', 'latin1').includes('/ld-musl-');
+  // On Debian the loader is a link to libc.so, and the memory map shows the target of the link.
+  const muslPath = /\/ld-musl-|-linux-musl\/libc\.so/;
+  return process.platform === 'linux' && muslPath.test(readFileSync('/proc/self/maps', 'latin1'));
 }
 
 /** The binary is built for x86-64-v3, and crashes with an illegal instruction on older processors. */
