@@ -16,11 +16,12 @@ import { deleteRangeOp, OpBatch, putOp } from './op_batch.js';
 import { refuseLarge } from './scan_options.js';
 import { ValueCache } from './value_cache.js';
 
+/** The engine's record of a held batch. The batch belongs to the caller of hold(). */
 interface Held {
   readonly batch: OpBatch;
   /** The cache's stamp before the batch's first operation. */
   readonly since: number;
-  readonly complete: () => void;
+  readonly flush: () => void;
 }
 
 /**
@@ -74,23 +75,23 @@ export class CachedEngine implements Engine {
     return this.#inner.write(batch);
   }
 
-  hold(batch: EngineBatch, complete: () => void): void {
+  hold(batch: EngineBatch, flush: () => void): boolean {
     assert(batch instanceof OpBatch, 'the batch is of this engine');
     assert(this.#held === null || this.#held.batch === batch, 'one batch is held at a time');
     const since = this.#held?.since ?? this.#cache.stamp;
     batch.visitNew(this.#note);
-    this.#held = { batch, since, complete };
-    if (batch.count < this.#heldOperations && batch.bytes < heldBytesMax) return;
+    this.#held = { batch, since, flush };
+    if (batch.count < this.#heldOperations && batch.bytes < heldBytesMax) return true;
     this.#heldOperations = Math.min(2 * this.#heldOperations, heldOperationsMax);
-    this.writeHeld();
+    return false;
   }
 
-  /** Makes the holder complete its batch and write it atomically (INV-21). */
+  /** Makes the owner finish the held batch and write it atomically (INV-21). */
   writeHeld(): void {
     const held = this.#held;
     if (held === null) return;
-    held.complete();
-    assert(this.#held !== held, 'the holder of a batch writes it when it is asked to');
+    held.flush();
+    assert(this.#held !== held, 'the owner of a held batch writes it on request');
   }
 
   sync(): Promise<void> {

@@ -30,12 +30,14 @@ export interface Engine {
   /** Applies the batch atomically. The engine takes ownership of the batch; do not use it again. */
   write(batch: EngineBatch): Promise<void>;
   /**
-   * Makes the batch's operations visible to reads without writing it yet. The caller keeps the batch, and may
-   * add operations and hold it again. The engine calls `complete` when a later call depends on the batch or
-   * the batch is large enough, and the caller must then write() it synchronously. An engine without a cache
-   * calls `complete` immediately. Only one batch can be held at a time.
+   * Makes the batch's operations visible to reads without writing it yet. The caller still owns the batch,
+   * and may add operations and hold it again. Only one batch can be held at a time.
+   *
+   * Returns false if the caller must write() the batch now, because it is full or the engine has no cache.
+   * Otherwise the engine calls `flush` if a later call depends on the batch, and the caller must then write()
+   * it synchronously.
    */
-  hold(batch: EngineBatch, complete: () => void): void;
+  hold(batch: EngineBatch, flush: () => void): boolean;
   /** Makes the holder write the held batch, if there is one. */
   writeHeld(): void;
   /** A durability barrier over all earlier writes. */

@@ -39,8 +39,8 @@ export abstract class UncachedEngine {
   }
 
   /** Without a cache, reads cannot see a held batch, so it must be written immediately. */
-  hold(_batch: EngineBatch, complete: () => void): void {
-    complete();
+  hold(): boolean {
+    return false;
   }
 
   writeHeld(): void {

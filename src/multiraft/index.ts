@@ -19,7 +19,7 @@
  *          │     reads into one round, then take the Ready                       reads.ts
  *          ├─ 3. appends of all groups ─▶ one log write ─▶ one sync ─▶ step 1    turn_writer.ts
  *          ├─ 4. messages and beats ─▶ one frame per host                        outbox.ts
- *          └─ 5. committed entries of all groups ─▶ one engine batch             apply_loop.ts, apply_pass.ts
+ *          └─ 5. committed entries of all groups ─▶ one engine batch             apply_loop.ts
  *                ─▶ outcomes to proposers, reads released, effects
  *
  * A core is stepped as soon as a message or tick arrives. This usually produces nothing or only a response,
@@ -32,8 +32,8 @@
  *
  * - turn/ does the work of a turn for all groups: the dirty set and the order of steps (turn.ts), the write
  *   to the shared log (turn_writer.ts), outgoing and incoming messages (outbox.ts, inbound.ts), applying
- *   entries (apply_loop.ts, apply_pass.ts), and request forwarding (forwarding.ts). It has no per-group state
- *   or rules, and a turn never waits for a promise.
+ *   entries (apply_loop.ts, apply_batches.ts), and request forwarding (forwarding.ts). It has no per-group
+ *   state or rules, and a turn never waits for a promise.
  * - replica/ implements one group's local replica: the driver of the core (peer.ts), its interface to the
  *   other components (replica.ts), its pending proposals and reads, its part of the log (replica_storage.ts),
  *   and the reconciliation of log and engine at startup (prepare_log.ts). A peer has no timers, files or

@@ -1,5 +1,6 @@
 import t from 'tap';
 import fc from 'fast-check';
+import { assert } from '../../src/base/assert.js';
 import { CachedEngine } from '../../src/engine/cached_engine.js';
 import { type Engine, type EngineBatch, EngineError } from '../../src/engine/engine.js';
 import { cacheBytesMin, heldBytesMax, heldOperationsMax, heldOperationsMin } from '../../src/engine/limits.js';
@@ -243,7 +244,7 @@ void t.test('a held batch is visible to reads without being written', (t) => {
   t.equal(now(engine, 'a'), 'held');
   batch.put(bytes('b'), bytes('later'));
   t.equal(now(engine, 'b'), undefined, 'not yet handed over');
-  engine.hold(batch, () => t.fail('nobody asked'));
+  engine.hold(batch, () => t.fail('no call depends on the batch'));
   t.equal(now(engine, 'b'), 'later');
   t.equal(asked(), 0);
   t.equal(inner.contents.get(bytes('a')), null);
@@ -296,14 +297,10 @@ function heldSizes(engine: Engine, batches: number, value: Buffer): number[] {
   const sizes: number[] = [];
   while (sizes.length < batches) {
     const batch = engine.newBatch();
-    const before = sizes.length;
-    while (sizes.length === before) {
-      batch.put(bytes('key'), value);
-      engine.hold(batch, () => {
-        sizes.push(batch.count);
-        void engine.write(batch);
-      });
-    }
+    do batch.put(bytes('key'), value);
+    while (engine.hold(batch, () => assert(false, 'no call depends on the batch')));
+    sizes.push(batch.count);
+    void engine.write(batch);
   }
   return sizes;
 }

@@ -254,12 +254,12 @@ const restartFaults: readonly Mutant[] = [
 const applyFaults: readonly Mutant[] = [
   {
     name: 'held-batch-with-nothing-in-it-is-not-written',
-    breaks: 'engine.ts hold: whoever holds a batch writes it when it is asked for (simulator, seed 175 at 25e0482)',
+    breaks: 'hold in engine.ts: the owner of a held batch writes it on request',
     edits: [
       {
-        file: 'src/multiraft/turn/apply_loop.ts',
-        find: 'if (batch.count === 0 && !this.#isHeld) return;',
-        replace: 'if (batch.count === 0) return;',
+        file: 'src/multiraft/turn/apply_batches.ts',
+        find: '    this.#submit(batch.rows);\n    pass.runEffects();',
+        replace: '    if (batch.rows.count > 0) this.#submit(batch.rows);\n    pass.runEffects();',
       },
     ],
     killedBy: ['multiraft/held_batch'],

@@ -1,6 +1,6 @@
 import { assert, must } from '../../base/assert.js';
 import { added } from '../../base/short_list.js';
-import { type EngineBatch, isDamage } from '../../engine/engine.js';
+import { isDamage } from '../../engine/engine.js';
 import { entriesBytes, type Entry, EntryType } from '../../raft/message.js';
 import {
   decodeEntryPayload,
@@ -9,6 +9,7 @@ import {
   hasAdminCommand,
   type Command,
 } from '../../wire/entry_codec.js';
+import { ApplyBatches } from './apply_batches.js';
 import { ApplyPass, overlayKey, type Overlay, readHeads, readKeys } from './apply_pass.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import type { Readiness } from '../host.js';
@@ -38,6 +39,9 @@ interface Prepared {
   readonly overlay: Overlay;
 }
 
+/** The stage of the current pass. Only `reading` lasts beyond the current call. */
+type Stage = 'idle' | 'reading' | 'evaluating';
+
 /** Returned by decode() instead of a count when the job was moved out of the queue to wait. */
 const held = -1;
 
@@ -45,7 +49,7 @@ const held = -1;
  * Applies the committed entries of all groups, in passes:
  *
  *     queue ─▶ take (bounded) ─▶ [one getMany of all declared keys] ─▶ evaluate into one engine batch
- *           ─▶ engine.hold, or engine.write (not awaited)
+ *           ─▶ hold or write the batch (not awaited)
  *           ─▶ outcomes, reads, the core's applied index, effects
  *
  * Client commands that no local caller is waiting for, as on followers, are deferred until the next tick,
@@ -55,11 +59,8 @@ const held = -1;
  * the writes of earlier passes because the engine preserves the order of calls. A pass is synchronous from
  * evaluation to effects, so an applied index is never visible before the engine has its writes.
  *
- * Passes that contain only client commands share a held batch (see hold in src/engine/engine.ts). It is
- * written after a few ticks or when the engine requests it. Just before that, each group adds its applied
- * position and sessions as of its last entry in the batch, so the batch is atomic like any other (INV-21). A
- * crash may lose a held batch, but the Raft log still has its entries. A pass with any other command gets its
- * own batch.
+ * Passes that contain only client commands share an engine batch (apply_batches.ts). A pass with any other
+ * command gets its own batch.
  */
 export class ApplyLoop {
   readonly #host: HostContext;
@@ -70,18 +71,12 @@ export class ApplyLoop {
   #deferredBytes = 0;
   /** Jobs of groups whose next entry has to wait for something outside the group. */
   readonly #held = new Map<Replica, ApplyJob[]>();
-  #reading = false;
-  #writing = 0;
-  /** The batch that passes share. `owing` lists the groups that have yet to call finishBatch() for it. */
-  #open: EngineBatch | null = null;
-  /** True once the engine holds the open batch and expects it to be written. */
-  #isHeld = false;
-  #openTicks = 0;
-  #owing: Replica[] = [];
-  #evaluating = false;
+  readonly #batches: ApplyBatches;
+  #stage: Stage = 'idle';
 
   constructor(host: HostContext) {
     this.#host = host;
+    this.#batches = new ApplyBatches(host, () => this.#wakeIfQueued());
   }
 
   /** Queues a group's committed entries for this turn, or for the next tick if no caller is waiting. */
@@ -134,22 +129,20 @@ export class ApplyLoop {
 
   /** Runs one pass, if there is something to do and the engine is not behind. */
   run(): void {
-    if (this.#queue.length === 0 || this.#reading) return;
-    if (this.#writing >= this.#host.options.limits.applyBatchesInFlight) return;
+    if (this.#queue.length === 0 || this.#stage !== 'idle' || this.#batches.isBacklogged) return;
     const jobs = this.#take();
     if (jobs.length === 0) return;
     const isPlain = jobs.every(({ commands }) => commands.every(areClients)) && jobs.every(hasOnlyNormal);
-    // Close the shared batch before a state machine sees commands that need a batch of their own.
-    if (!isPlain) this.#close();
+    // Write the shared batch before a state machine sees commands that need a batch of their own.
+    if (!isPlain) this.#batches.flush();
     const wanted = this.#wantedBy(jobs);
     if (wanted.length === 0) {
       this.#evaluate(jobs, null, isPlain);
       return;
     }
-    this.#reading = true;
+    this.#stage = 'reading';
     this.#prepare(jobs, wanted).then(
       (prepared) => {
-        this.#reading = false;
         if (!isRunning(this.#host)) return;
         try {
           this.#evaluate(prepared.jobs, prepared.overlay, isPlain);
@@ -292,11 +285,12 @@ export class ApplyLoop {
   }
 
   #evaluate(jobs: readonly ApplyJob[], overlay: Overlay | null, isPlain: boolean): void {
-    assert(isPlain || this.#open === null, 'a non-plain entry gets its own batch');
-    const batch = (this.#open ??= this.#host.engine.newBatch());
-    const pass = new ApplyPass(batch, overlay);
+    this.#stage = 'evaluating';
+    const batch = this.#batches.take();
+    assert(isPlain || batch.groups.length === 0, 'an entry with other than client commands gets its own batch');
+    const { rows } = batch;
+    const pass = new ApplyPass(rows, overlay);
     const touched: Replica[] = [];
-    this.#evaluating = true;
     for (const job of jobs) {
       const peer = job.peer;
       if (peer.stopped) continue;
@@ -306,22 +300,15 @@ export class ApplyLoop {
       }
       // Cache the writes on a leader, which serves reads, and if this pass read keys that a later one may
       // reread.
-      batch.keep = overlay !== null || peer.isLeader();
+      rows.keep = overlay !== null || peer.isLeader();
       this.#evaluateJob(job, pass);
     }
     for (const peer of touched) {
       peer.inPass = false;
-      if (peer.inOpenBatch) continue;
-      peer.inOpenBatch = true;
-      this.#owing.push(peer);
+      batch.addGroup(peer);
     }
-    this.#evaluating = false;
-    if (isPlain) {
-      this.#isHeld = true;
-      this.#host.engine.hold(batch, this.#close);
-    } else {
-      this.#writeOut(batch, pass);
-    }
+    if (isPlain) this.#batches.hold(batch);
+    else this.#batches.write(batch, pass);
     for (const { peer, entries } of jobs) {
       peer.applyJobs--;
       // Entries after a replica's own removal also count as applied.
@@ -331,45 +318,17 @@ export class ApplyLoop {
     for (const { proposals, entry, outcome } of pass.settlements) proposals.settle(entry, outcome);
     for (const peer of touched) peer.appliedAdvanced();
     pass.runEffects();
-    if (this.#queue.length > 0) this.#host.wake();
+    this.#stage = 'idle';
+    this.#wakeIfQueued();
   }
 
   tick(): void {
     this.#flushDeferred();
-    if (this.#open !== null && ++this.#openTicks >= this.#host.options.limits.heldTicks) this.#close();
+    this.#batches.tick();
   }
 
-  readonly #close = (): void => {
-    if (this.#open === null) return;
-    const pass = new ApplyPass(this.#open, null);
-    this.#writeOut(this.#open, pass);
-    pass.runEffects();
-  };
-
-  /** Lets each group in the batch add its per-batch records, then writes the batch (INV-21). */
-  #writeOut(batch: EngineBatch, pass: ApplyPass): void {
-    assert(!this.#evaluating, 'a batch is not written in the middle of a pass');
-    this.#open = null;
-    this.#openTicks = 0;
-    const owing = this.#owing;
-    this.#owing = [];
-    batch.keep = false;
-    for (const peer of owing) {
-      peer.inOpenBatch = false;
-      peer.stateMachine.finishBatch(pass);
-    }
-    this.#host.counters.applyBatches++;
-    // A held batch is written even if it is empty, as may happen when its groups are being destroyed.
-    if (batch.count === 0 && !this.#isHeld) return;
-    this.#isHeld = false;
-    this.#writing++;
-    this.#host.engine.write(batch).then(
-      () => {
-        this.#writing--;
-        if (this.#queue.length > 0) this.#host.wake();
-      },
-      (error: unknown) => this.#host.fail(error),
-    );
+  #wakeIfQueued(): void {
+    if (this.#queue.length > 0) this.#host.wake();
   }
 
   #evaluateJob(job: ApplyJob, pass: ApplyPass): void {
