@@ -195,6 +195,7 @@ export default tseslint.config(
     ...up('raft', 'raftlog', 'engine', 'multiraft', 'cli', 'store', 'placement'),
   ]),
   wall('src/backup', [...native, ...up('raft', 'raftlog', 'multiraft', 'cli', 'store', 'placement')]),
+  wall('src/salvage', [...native, ...up('cli')]),
   wall('src/adapters', [
     ...io,
     ...up('raft', 'raftlog', 'engine', 'transport', 'multiraft', 'cli', 'store', 'placement', 'wire', 'rpc', 'base'),
@@ -210,8 +211,8 @@ export default tseslint.config(
     ...up('raft', 'raftlog', 'engine', 'multiraft', 'cli', 'store', 'placement', 'rpc'),
   ]),
   wall('src/cli', [...native, ...up('raft', 'engine', 'multiraft', 'placement/state')]),
-  wall('store', ['^@nxtedition/rocksdb', ...up('client', 'cli', 'placement/state')]),
-  wall('placement', ['^@nxtedition/rocksdb', ...up('client', 'cli', 'store')]),
+  wall('store', ['^@nxtedition/rocksdb', ...up('client', 'cli', 'salvage', 'placement/state')]),
+  wall('placement', ['^@nxtedition/rocksdb', ...up('client', 'cli', 'salvage', 'store')]),
   ...['placement/state', 'placement/planning'].map((folder) =>
     wall(folder, up('client', 'cli', 'store', 'clock', 'group', 'leader', 'members', 'services')),
   ),

@@ -17,6 +17,7 @@ import {
   supportedVersions,
   versionConflict,
 } from '../src/base/cluster_version.js';
+import { needsMigration } from '../src/base/needs_migration.js';
 import { hasCode, messageOf } from '../src/base/thrown.js';
 import { type BindingName, bindingNames } from '../src/engine/rocksdb/load_binding.js';
 
@@ -141,11 +142,16 @@ export class StoreDirectory {
  * @throws StoreDirectoryError if its identity is corrupt or has another format version
  */
 export function peekStoreDirectory(path: string): StoreIdentity | null {
-  const holder = readHolder(join(path, 'lock'));
-  if (holder !== null && (isAlive(holder) || holder.pid === process.pid)) {
-    throw new StoreDirectoryInUseError(`data directory ${path} is in use by process ${holder.pid}: stop it first`);
-  }
+  const pid = findDirectoryHolder(path);
+  if (pid !== null)
+    throw new StoreDirectoryInUseError(`data directory ${path} is in use by process ${pid}: stop it first`);
   return readIdentity(path);
+}
+
+/** Returns the id of the running process that has a directory open, or null. */
+export function findDirectoryHolder(path: string): number | null {
+  const holder = readHolder(join(path, 'lock'));
+  return holder !== null && (isAlive(holder) || holder.pid === process.pid) ? holder.pid : null;
 }
 
 function readIdentity(path: string): StoreIdentity | null {
@@ -162,6 +168,7 @@ function readIdentity(path: string): StoreIdentity | null {
       `${join(path, 'identity')} is damaged: restore it, or start with an empty data directory`,
     );
   }
+  if (identity.formatVersion === 1) throw new StoreDirectoryError(needsMigration(path));
   const conflict = versionConflict('this store', supportedVersions, identity.clusterVersion ?? initialClusterVersion);
   if (conflict !== null) throw new StoreDirectoryError(`cannot open data directory ${path}: ${conflict}`);
   const expectedVersion = formatVersionOf(identity);

@@ -7,7 +7,7 @@ import { serverIsBusy } from '../../src/base/wire_errors.js';
 import { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import { busyRetryAfterMs, tokenCheckMs } from '../limits.js';
 
-const rowKey = storeKey('access_rules');
+export const accessRulesKey = storeKey('access_rules');
 
 /** The sender of the operations on a connection. */
 export interface Requester {
@@ -50,7 +50,7 @@ export class StoreAccess {
    * mean that authentication has never been enabled.
    */
   async load(mayHaveNone: boolean): Promise<void> {
-    const [row] = await this.engine.getMany([rowKey]);
+    const [row] = await this.engine.getMany([accessRulesKey]);
     if (row === null || row === undefined) {
       this.isUnknown = mayHaveNone;
       return;
@@ -76,7 +76,7 @@ export class StoreAccess {
     }
     if (!isNew) return false;
     const batch = this.engine.newBatch();
-    batch.put(rowKey, Buffer.from(AccessRules.encode(rules).finish()));
+    batch.put(accessRulesKey, Buffer.from(AccessRules.encode(rules).finish()));
     await this.engine.write(batch);
     await this.engine.sync();
     this.version = Math.max(this.version, rules.version);

@@ -8,6 +8,7 @@ import { CommandError, exitCodes } from '../command_errors.js';
 import { drainCheckMs } from '../limits.js';
 import { bytesForPeople, type Column, message, nameOfValue, printRows } from '../output.js';
 import { storeInspectCommand } from './store_inspect.js';
+import { storeSalvageCommand } from './store_salvage.js';
 import { whyCommand } from './why_command.js';
 
 export type StoreView = ReturnType<typeof storeView>;
@@ -136,6 +137,10 @@ export function storeCommand(): Command {
       message(`store ${storeId} is removed; its data directory cannot join again`);
     });
   const why = whyCommand('store', (admin, id) => admin.whyStore(id));
-  const verbs = [list, drain, remove, why, storeInspectCommand()];
-  return noun('store', 'list, drain and remove stores; inspect the data directory of a stopped store', verbs);
+  const verbs = [list, drain, remove, why, storeInspectCommand(), storeSalvageCommand()];
+  return noun(
+    'store',
+    'list, drain and remove stores; inspect or salvage the data directories of stopped stores',
+    verbs,
+  );
 }

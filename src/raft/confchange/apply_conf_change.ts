@@ -25,6 +25,12 @@ export function applyConfChange(core: Core, change: ConfChange): ConfState {
   return outcome.conf;
 }
 
+/** Returns the configuration after a committed change, for a caller that replays a log without a core. */
+export function confStateAfter(conf: ConfState, change: ConfChange): ConfState {
+  const outcome = outcomeOf(conf, change);
+  return outcome.ok ? outcome.conf : conf;
+}
+
 function outcomeOf(conf: ConfState, change: ConfChange): ChangeOutcome {
   if (change.changes.length === 0) return leaveJointChange(conf);
   if (change.transition === ConfChangeTransition.Auto && change.changes.length === 1) {

@@ -1,0 +1,126 @@
+import { existsSync, readdirSync, readFileSync, readlinkSync, realpathSync, statSync } from 'node:fs';
+import { basename, dirname, join, resolve, sep } from 'node:path';
+import { z } from 'zod';
+import { findDirectoryHolder } from '../../store/store_directory.js';
+import { supportedVersions } from '../base/cluster_version.js';
+import { hasCode } from '../base/thrown.js';
+import { type BindingName, bindingNames } from '../engine/rocksdb/load_binding.js';
+import { SalvageError } from './salvage_error.js';
+
+/** The data directory of a stopped store or placement member. */
+export interface SourceDirectory {
+  readonly kind: 'store' | 'placement';
+  readonly path: string;
+  /** The store id or member id. It is 0 for a store that never registered. */
+  readonly id: number;
+  /** The cluster id of a store. A member has it in its engine, so this is 0. */
+  readonly clusterId: number;
+  /** True for directory format 1, which the release 45cd09f wrote. */
+  readonly isFormat1: boolean;
+  readonly binding: BindingName | undefined;
+  readonly logPath: string;
+  /** The names, sizes and modification times of its files when it was identified. */
+  readonly fingerprint: string;
+}
+
+/** The fields that the identity files of all releases have in common. */
+const engineBinding = z.enum(bindingNames).optional();
+const storeIdentity = z.object({
+  formatVersion: z.int(),
+  clusterId: z.int(),
+  storeId: z.int(),
+  engineBinding,
+  clusterVersion: z.object({ required: z.int() }).optional(),
+});
+const memberIdentity = z.object({ memberId: z.int(), directoryId: z.string().optional(), engineBinding });
+
+/** Identifies a directory by its identity file. @throws SalvageError */
+export function identifyDirectory(path: string): SourceDirectory {
+  const source = { ...readIdentity(path), path, fingerprint: fingerprintOf(path) };
+  const pid = (source.kind === 'store' ? findDirectoryHolder(path) : null) ?? findEngineHolder(path);
+  if (pid !== null) throw new SalvageError('IN_USE', `${path} is in use by process ${pid}: stop it first`);
+  return source;
+}
+
+/** Detects a server that this machine cannot see, such as one in another container. @throws SalvageError */
+export function checkUnchanged({ path, fingerprint }: SourceDirectory): void {
+  if (fingerprintOf(path) === fingerprint) return;
+  throw new SalvageError('IN_USE', `${path} changed while it was read: stop its server, and run the command again`);
+}
+
+/** Rejects an output path inside a source directory. @throws SalvageError */
+export function checkOutside(output: string, sources: readonly SourceDirectory[]): void {
+  const inside = sources.find(({ path }) => `${realPathOf(output)}${sep}`.startsWith(`${realPathOf(path)}${sep}`));
+  if (inside === undefined) return;
+  throw new SalvageError('INVALID', `${output} is inside the data directory ${inside.path}: choose another path`);
+}
+
+function readIdentity(path: string): Omit<SourceDirectory, 'path' | 'fingerprint'> {
+  if (existsSync(join(path, 'identity.json'))) {
+    const { memberId, directoryId, engineBinding: binding } = parseFile(join(path, 'identity.json'), memberIdentity);
+    const isFormat1 = directoryId === undefined;
+    return { kind: 'placement', id: memberId, clusterId: 0, isFormat1, binding, logPath: join(path, 'raft') };
+  }
+  if (!existsSync(join(path, 'identity'))) {
+    const message = `${path} is not the data directory of a store or placement member: it has no identity file`;
+    throw new SalvageError('NOT_FOUND', message);
+  }
+  const identity = parseFile(join(path, 'identity'), storeIdentity);
+  const version = identity.clusterVersion?.required ?? 1;
+  if (version > supportedVersions.max) {
+    throw new SalvageError('UNREADABLE', `${path} has cluster version ${version}: use the release that wrote it`);
+  }
+  const { storeId: id, clusterId, formatVersion, engineBinding: binding } = identity;
+  return { kind: 'store', id, clusterId, isFormat1: formatVersion === 1, binding, logPath: join(path, 'raftlog') };
+}
+
+function parseFile<T>(path: string, schema: z.ZodType<T>): T {
+  const text = readFileSync(path, 'utf8');
+  try {
+    return schema.parse(JSON.parse(text));
+  } catch {
+    throw new SalvageError(
+      'UNREADABLE',
+      `${path} is corrupt: repair it as docs/salvage.md shows, or omit the directory`,
+    );
+  }
+}
+
+function fingerprintOf(path: string): string {
+  const folders = ['engine', 'raft', 'raftlog'].map((name) => join(path, name)).filter((one) => existsSync(one));
+  const files = folders.flatMap((folder) => readdirSync(folder).map((name) => join(folder, name)));
+  return files
+    .sort()
+    .map((file) => {
+      const stats = statSync(file, { throwIfNoEntry: false });
+      return `${file} ${stats?.size ?? 0} ${stats?.mtimeMs ?? 0}`;
+    })
+    .join('\n');
+}
+
+/** Returns a process that has the engine's lock file open. Placement members have no other lock. */
+function findEngineHolder(path: string): number | null {
+  const lock = realPathOf(join(path, 'engine', 'LOCK'));
+  for (const pid of ifVisible(() => readdirSync('/proc')) ?? []) {
+    if (!/^\d+$/.test(pid)) continue;
+    const descriptors = ifVisible(() => readdirSync(`/proc/${pid}/fd`)) ?? [];
+    if (descriptors.some((fd) => ifVisible(() => readlinkSync(`/proc/${pid}/fd/${fd}`)) === lock)) return Number(pid);
+  }
+  return null;
+}
+
+/** Returns null for a process that has exited or belongs to another user, and on systems without /proc. */
+function ifVisible<T>(read: () => T): T | null {
+  try {
+    return read();
+  } catch (error) {
+    if (['ENOENT', 'ESRCH', 'EACCES', 'EPERM'].some((code) => hasCode(error, code))) return null;
+    throw error;
+  }
+}
+
+/** Resolves the symbolic links in the part of a path that exists. */
+function realPathOf(path: string): string {
+  const absolute = resolve(path);
+  return existsSync(absolute) ? realpathSync(absolute) : join(realPathOf(dirname(absolute)), basename(absolute));
+}

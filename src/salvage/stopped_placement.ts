@@ -1,0 +1,100 @@
+import { PlacementStateMachine } from '../../placement/group/placement_state_machine.js';
+import type { ClusterState } from '../../placement/state/cluster_state.js';
+import { decodeCommand } from '../../placement/state/command_codec.js';
+import type { PlacementCommand } from '../../placement/state/commands.js';
+import { messageOf } from '../base/thrown.js';
+import { type ConfState, EntryType } from '../raft/message.js';
+import { decodeEntryPayload } from '../wire/entry_codec.js';
+import { findCommitPoint } from './commit_point.js';
+import { openEngineCopy } from './engine_copy.js';
+import { decodeFormat1PlacementEntry } from './format1/placement_commands.js';
+import { SalvageError } from './salvage_error.js';
+import type { SourceDirectory } from './source_directory.js';
+import { type LogPosition, type ReplicaLog, StoppedLog } from './stopped_log.js';
+
+const placementGroupId = 1;
+
+interface StoppedMember {
+  readonly source: SourceDirectory;
+  readonly state: ClusterState;
+  readonly applied: LogPosition;
+  /** Null if the engine has no applied entry. */
+  readonly conf: ConfState | null;
+  readonly log: ReplicaLog;
+}
+
+/**
+ * Returns the placement state of the most advanced member, with its committed log applied, or null if no
+ * member can be read. `warn` receives what is wrong with the directories.
+ * @throws SalvageError INVALID if the members belong to different clusters
+ */
+export async function readPlacementState(
+  sources: readonly SourceDirectory[],
+  workPath: string,
+  warn: (text: string) => void,
+): Promise<ClusterState | null> {
+  const logs: StoppedLog[] = [];
+  try {
+    const members: StoppedMember[] = [];
+    for (const source of sources) {
+      const log = await StoppedLog.open(source.logPath);
+      logs.push(log);
+      for (const problem of log.problems) warn(`${source.path}: ${problem}`);
+      await loadMember(source, log, workPath).then(
+        (member) => members.push(member),
+        (error: unknown) => warn(`${source.path} is skipped: ${messageOf(error)}`),
+      );
+    }
+    return members.length === 0 ? null : await replayMembers(members, warn);
+  } finally {
+    for (const log of logs) await log.close();
+  }
+}
+
+async function loadMember(source: SourceDirectory, log: StoppedLog, workPath: string): Promise<StoppedMember> {
+  const { engine, lostRows } = await openEngineCopy(source, workPath);
+  try {
+    if (lostRows !== null) throw new Error('a rebuild of its engine lost rows');
+    const { state, applied: recorded } = await PlacementStateMachine.load(engine);
+    const applied = recorded ?? log.startOf(placementGroupId);
+    if (applied === null) throw new Error('it has no placement state');
+    return {
+      source,
+      state,
+      applied,
+      conf: recorded?.confState ?? null,
+      log: log.replicaLog(placementGroupId, applied, false),
+    };
+  } finally {
+    await engine.close();
+  }
+}
+
+async function replayMembers(members: readonly StoppedMember[], warn: (text: string) => void): Promise<ClusterState> {
+  const clusterIds = new Set(members.map(({ state }) => state.clusterId).filter((id) => id !== 0));
+  if (clusterIds.size > 1) {
+    throw new SalvageError('INVALID', 'the placement members belong to different clusters: pass those of one cluster');
+  }
+  const latest = members.reduce((a, b) => (a.applied.index >= b.applied.index ? a : b));
+  const unknown = { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
+  const point = findCommitPoint(new Map(members.map(({ source, log }) => [source.id, log])), latest.conf ?? unknown);
+  const { source, state, applied, log } = members.reduce((a, b) =>
+    point.indexIn(a.log) >= point.indexIn(b.log) ? a : b,
+  );
+  const decode = source.isFormat1 ? decodeFormat1PlacementEntry : decodePlacementEntry;
+  let lastIndex = point.indexIn(log);
+  for await (const { index, type, data } of log.entries(applied.index + 1, log.last.index)) {
+    if (index > lastIndex) break;
+    // Another set of members decided on the entries after a membership change, so none can be ruled out.
+    if (type !== EntryType.EntryNormal) lastIndex = log.last.index;
+    else for (const command of decode(data)) state.apply(command);
+  }
+  if (point.mayBeBehind) {
+    warn('a majority of the placement members was not read, so the keyspaces, users and metadata may be behind');
+  }
+  return state;
+}
+
+function decodePlacementEntry(data: Buffer): PlacementCommand[] {
+  return decodeEntryPayload(data).map(({ bytes }) => decodeCommand(bytes));
+}

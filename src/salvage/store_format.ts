@@ -1,0 +1,43 @@
+import { SessionTable } from '../../store/shard/session_table.js';
+import type { ShardStateMachine } from '../../store/shard/shard_state_machine.js';
+import { loadSessions } from '../../store/snapshots/shard_snapshot.js';
+import type { Engine } from '../engine/engine.js';
+import { sessionRange } from '../engine/keys.js';
+import type { ApplyContext, StagedSnapshot } from '../multiraft/host.js';
+import { openStagedSnapshot } from '../multiraft/snapshots/staging.js';
+import type { Entry } from '../raft/message.js';
+import { NodeDisk, openReadOnly } from '../raftlog/node_disk.js';
+import { type Command, decodeEntryPayload, decodeEntryStamp, type EntryStamp } from '../wire/entry_codec.js';
+
+export interface DecodedPayload {
+  readonly commands: readonly Command[];
+  readonly stamp: EntryStamp;
+}
+
+/** The parts of reading a store that depend on its directory format. */
+export interface StoreFormat {
+  /** Loads the sessions of a shard, and returns the table for its state machine. */
+  loadSessions(engine: Engine, shardId: number): Promise<SessionTable>;
+  openStaged(path: string): Promise<StagedSnapshot>;
+  decode(data: Buffer): DecodedPayload;
+  /** See StateMachine.keysToRead(). */
+  keysToRead(machine: ShardStateMachine, commands: readonly Command[], isWhole: boolean): readonly Buffer[];
+  apply(machine: ShardStateMachine, entry: Entry, commands: readonly Command[], ctx: ApplyContext): void;
+  /** Converts a stored value to a row (src/wire/row_codec.ts). */
+  toRow(value: Buffer): Buffer;
+}
+
+class ReadOnlyDisk extends NodeDisk {
+  override open = openReadOnly;
+}
+
+/** Directory formats 2 and later, which the store's own code reads. */
+export const currentFormat: StoreFormat = {
+  loadSessions: async (engine, shardId) =>
+    SessionTable.load((await loadSessions(engine, sessionRange(shardId))).get(shardId) ?? []),
+  openStaged: (path) => openStagedSnapshot(new ReadOnlyDisk(), path),
+  decode: (data) => ({ commands: decodeEntryPayload(data), stamp: decodeEntryStamp(data) }),
+  keysToRead: (machine, commands, isWhole) => machine.keysToRead(commands, isWhole) ?? [],
+  apply: (machine, { index, term }, commands, ctx) => void machine.apply(index, term, commands, ctx),
+  toRow: (value) => value,
+};

@@ -1,0 +1,155 @@
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { AccessRules } from '../../src/gen/skerry/v1/access.js';
+import type { SalvageView } from '../../src/cli/commands/store_salvage.js';
+import { runSkerry } from '../cli/support/run_skerry.js';
+import { describeFiles, type Entries, salvageAndRead } from './support/backups.js';
+import { CrashableCluster, withEngine } from './support/crashed_cluster.js';
+
+t.setTimeout(300_000);
+
+const parent = t.testdir();
+const orders: Entries = {};
+for (let i = 0; i < 600; i++) orders[`order-${String(i).padStart(3, '0')}`] = `value-${i}-`.padEnd(400, String(i));
+
+const cluster = await CrashableCluster.start(1);
+await cluster.createKeyspace('orders', { splitKeys: ['order-500'], replicas: 3 });
+await cluster.createKeyspace('single', { shards: 3, replicas: 1 });
+await cluster.createKeyspace('dropped', { replicas: 3 });
+const { clock } = cluster;
+const [client, single] = [await cluster.client('orders'), await cluster.client('single')];
+await clock.resolve(Promise.all(Object.entries(orders).map(([key, value]) => client.set(key, value))));
+await clock.resolve(Promise.all(Array.from({ length: 30 }, (_, i) => single.set(`key-${i}`, 'x'))));
+await clock.resolve(client.set('a-expired', 'x', { expireInMs: 1 }));
+await cluster.setMetadata('service', 'web');
+await cluster.withAdmin((admin) => admin.setUser('ada', ['admin']));
+await clock.advance(3_000);
+for (const { engine } of cluster.stores) await clock.resolve(engine.sync());
+await cluster.withAdmin((admin) => admin.dropKeyspace('dropped'));
+// The power fails at the instant at which this write is acknowledged.
+await clock.resolve(client.set('last', (orders['last'] = 'acknowledged')));
+const { all, stores, placement } = await cluster.crash(parent);
+const [first = '', second = '', third = ''] = stores;
+for (const store of stores) await withEngine(store, () => Promise.resolve());
+
+let copies = 0;
+function copyOf(directory: string): string {
+  const copy = join(parent, `copy-${++copies}`);
+  cpSync(directory, copy, { recursive: true });
+  return copy;
+}
+
+/** Returns a copy of a store in which one block of the table file with the orders is corrupt. */
+function withCorruptTable(store: string, share: number): string {
+  const copy = copyOf(store);
+  const tables = readdirSync(join(copy, 'engine')).filter((name) => name.endsWith('.sst'));
+  const [largest = ''] = tables
+    .map((name) => join(copy, 'engine', name))
+    .sort((a, b) => statSync(b).size - statSync(a).size);
+  const bytes = readFileSync(largest);
+  const at = Math.floor(bytes.length * share);
+  writeFileSync(largest, bytes.fill(0xa5, at, at + 16));
+  return copy;
+}
+
+t.test('all directories give a complete backup, and stay unchanged', async (t) => {
+  // A crash during a flush leaves table files whose numbers RocksDB has not recorded as used.
+  for (let number = 20; number < 60; number++) {
+    const path = join(first, 'engine', `${String(number).padStart(6, '0')}.sst`);
+    if (!existsSync(path)) writeFileSync(path, 'unfinished');
+  }
+  const before = describeFiles(all);
+  const { statuses, entries, metadata, manifest, warnings } = await salvageAndRead(all, parent);
+  t.same([statuses, warnings], [['complete'], []]);
+  t.same(Object.keys(entries), ['orders', 'single'], 'the dropped keyspace is not included');
+  t.same(entries['orders'], orders);
+  t.equal(Object.keys(entries['single'] ?? {}).length, 30);
+  t.match(manifest.keyspaces, [
+    { isHash: false, replicas: 3 },
+    { isHash: true, replicas: 1 },
+  ]);
+  t.same(metadata, { service: 'web' });
+  t.match(AccessRules.decode(Buffer.from(manifest.access?.rules ?? '', 'base64')).users, [{ name: 'ada' }]);
+  t.same(describeFiles(all), before);
+});
+
+t.test('one store gives what it has, and the command reports the rest', async (t) => {
+  const args = ['store', 'salvage', second, '--to', join(parent, 'one'), '--output', 'json'];
+  const { code, stdout, stderr } = await runSkerry(args);
+  const { complete, ranges } = JSON.parse(stdout.toString()) as SalvageView;
+  t.same([code, complete], [1, false]);
+  t.match(ranges.slice(0, 2), [
+    { startKey: '', status: 'behind', storeId: 2, reason: /majority of its stores \(1, 2, 3\)/ },
+    { endKey: '', status: 'behind', entries: 100 },
+  ]);
+  t.ok(ranges.some(({ status, partitioning }) => status === 'missing' && partitioning === 'hash'));
+  t.match(stderr, /the metadata table is not included/);
+});
+
+t.test('corrupt rows are read from another replica', async (t) => {
+  const damaged = [withCorruptTable(first, 0.2), withCorruptTable(second, 0.4), withCorruptTable(third, 0.6)];
+  const { statuses, entries, ranges } = await salvageAndRead([...damaged, placement], parent);
+  t.same(entries['orders'], orders);
+  t.notOk(statuses.includes('corrupt'));
+  t.ok(ranges.filter(({ keyspace }) => keyspace === 'orders').length > 2, 'a shard came from two stores');
+});
+
+t.test('without another replica, only the corrupt block is lost', async (t) => {
+  const { entries, ranges } = await salvageAndRead([withCorruptTable(first, 0.4), placement], parent);
+  const corrupt = ranges.filter(({ status }) => status === 'corrupt');
+  t.equal(corrupt.length, 1);
+  const [start = '', end = ''] = [corrupt[0]?.startKey, corrupt[0]?.endKey].map(String);
+  const kept = Object.entries(orders).filter(([key]) => key !== 'last' && (key < start || key >= end));
+  t.ok(kept.length > 400 && kept.length < 600, `${kept.length} entries are outside the reported range`);
+  t.has(entries['orders'], Object.fromEntries(kept));
+});
+
+t.test('a store without its engine is skipped, and one without its log is still read', async (t) => {
+  const [noEngine, noLog] = [copyOf(first), copyOf(second)];
+  rmSync(join(noEngine, 'engine'), { recursive: true });
+  rmSync(join(noLog, 'raftlog'), { recursive: true });
+  const { warnings, ranges, entries } = await salvageAndRead([noEngine, noLog, placement], parent);
+  t.match(warnings, [/is skipped: the file engine\/CURRENT is missing/, /the Raft log cannot be read/]);
+  t.match(ranges[0], { status: 'behind', storeId: 2 });
+  t.equal(entries['orders']?.['order-007'], orders['order-007']);
+});
+
+t.test('wrong arguments are rejected before anything is written', async (t) => {
+  const withIdentity = (change: object): string => {
+    const path = join(copyOf(third), 'identity');
+    writeFileSync(path, JSON.stringify({ ...(JSON.parse(readFileSync(path, 'utf8')) as object), ...change }));
+    return join(path, '..');
+  };
+  const running = copyOf(third);
+  writeFileSync(join(running, 'lock'), `${process.pid} unknown\n`);
+  const cases = [
+    [[join(parent, 'absent')], 'NOT_FOUND', /has no identity file/],
+    [[placement], 'INVALID', /none of the directories belongs to a store/],
+    [[first, first], 'INVALID', /both belong to store 1/],
+    [[first, withIdentity({ clusterId: 7 })], 'INVALID', /different clusters/],
+    [[placement, withIdentity({ clusterId: 7 })], 'INVALID', /different clusters/],
+    [[withIdentity({ clusterVersion: { required: 99 } })], 'UNREADABLE', /cluster version 99/],
+    [[running], 'IN_USE', /in use by process/],
+  ] as const;
+  for (const [directories, code, message] of cases)
+    await t.rejects(salvageAndRead(directories, parent), { code, message });
+  await t.rejects(salvageAndRead([third], third), { code: 'INVALID', message: /is inside the data directory/ });
+  await withEngine(placement, () => t.rejects(salvageAndRead(all, parent), { code: 'IN_USE' }).then(() => undefined));
+});
+
+t.test('a write that reached only an isolated leader is not salvaged', async (t) => {
+  const cluster = await CrashableCluster.start(2);
+  await cluster.createKeyspace('orders', { replicas: 3 });
+  const client = await cluster.client('orders');
+  await cluster.clock.resolve(client.set('key', 'committed'));
+  const leader = cluster.running().find(({ store }) => store.multi.leaderCount > 0)?.machine;
+  for (const machine of cluster.stores) if (machine !== leader) machine.powerCut();
+  client.set('key', 'uncommitted').catch(() => undefined);
+  await cluster.clock.advance(100);
+  const parent = t.testdir();
+  const { all, stores, placement } = await cluster.crash(parent);
+  t.same((await salvageAndRead(all, parent)).entries, { orders: { key: 'committed' } });
+  const alone = await salvageAndRead([placement, stores[(leader?.storeId ?? 0) - 1] ?? ''], parent);
+  t.match(alone, { statuses: ['behind'], entries: { orders: { key: 'uncommitted' } } }, 'unless it may have committed');
+});
