@@ -4,7 +4,7 @@ import { ReplicaRole } from '../src/gen/skerry/v1/meta.js';
 import { type LabelledValues, createMeter } from '../src/transport/port/metrics.js';
 import type { PlacementMember } from './group/placement_member.js';
 import type { LeaderWork } from './leader/leader_work.js';
-import { backupReports } from './view/backup_reports.js';
+import { archiveReports, backupReports } from './view/backup_reports.js';
 
 /** Creates the member's metrics. Their values are computed at scrape time. */
 export function placementRegistry(member: PlacementMember): Registry {
@@ -39,8 +39,22 @@ export function placementRegistry(member: PlacementMember): Registry {
     return backups().filter(({ problem }) => problem !== null).length;
   });
   gauge('last_backup_seconds', 'Unix time at which the last successful backup finished, or 0 if there is none.', () => {
-    return Math.max(0, ...backups().map(({ problem, endedAtMs }) => (problem === null ? endedAtMs / 1000 : 0)));
+    return Math.max(0, ...backups().map(({ succeededAtMs }) => succeededAtMs / 1000));
   });
+  const age = (destination: string, timeMs: number): LabelledValues =>
+    timeMs === 0 ? [] : [[{ destination }, Math.max(0, member.options.runtime.wallMs() - timeMs) / 1000]];
+  gauge(
+    'backup_age_seconds',
+    'Time since the last successful backup finished, by destination.',
+    () => [...backupReports(member.state.metadata)].flatMap(({ place, report }) => age(place, report.succeededAtMs)),
+    ['destination'],
+  );
+  gauge(
+    'archive_lag_seconds',
+    'Time since the latest point that a continuous backup can restore, by destination.',
+    () => [...archiveReports(member.state.metadata)].flatMap(({ place, report }) => age(place, report.archivedToMs)),
+    ['destination'],
+  );
   // Both counters restart at zero in each leadership term, like the counters of a restarted process.
   counter(
     'commands_dropped_total',

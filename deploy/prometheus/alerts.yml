@@ -70,6 +70,16 @@ groups:
         expr: max(skerry_placement_backups_failed) > 0
         labels: { severity: warning }
         annotations: { summary: 'the last backup failed; skerry cluster health says why' }
+      # This threshold assumes a daily backup.
+      - alert: SkerryBackupOverdue
+        expr: min by (destination) (skerry_placement_backup_age_seconds) > 26 * 3600
+        labels: { severity: warning }
+        annotations: { summary: 'no backup to {{ $labels.destination }} has succeeded for 26 hours' }
+      - alert: SkerryArchiveLagging
+        expr: min by (destination) (skerry_placement_archive_lag_seconds) > 300
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: 'the archive at {{ $labels.destination }} is {{ $value | humanizeDuration }} behind' }
       - alert: SkerryCertificateOverdue
         expr: skerry_certificate_overdue == 1
         labels: { severity: critical }

@@ -1,4 +1,11 @@
-import { backupReportPrefix, readBackupReport, type BackupReport } from '../../src/base/backup_report.js';
+import {
+  type ArchiveReport,
+  archiveReportPrefix,
+  type BackupReport,
+  backupReportPrefix,
+  readArchiveReport,
+  readBackupReport,
+} from '../../src/base/backup_report.js';
 import type { MetadataTable } from '../state/metadata_table.js';
 
 /** Lists the reports that backup runs have written to the metadata table, by destination. */
@@ -8,5 +15,15 @@ export function* backupReports(
   for (const { key, value } of metadata.list(backupReportPrefix, '')) {
     const report = readBackupReport(value);
     if (report !== null) yield { place: key.slice(backupReportPrefix.length), report };
+  }
+}
+
+/** Lists the progress that continuous backups have written to the metadata table, by destination. */
+export function* archiveReports(
+  metadata: MetadataTable,
+): Generator<{ readonly place: string; readonly report: ArchiveReport }, void, undefined> {
+  for (const { key, value } of metadata.list(archiveReportPrefix, '')) {
+    const report = readArchiveReport(value);
+    if (report !== null) yield { place: key.slice(archiveReportPrefix.length), report };
   }
 }

@@ -7,21 +7,40 @@ export interface BackupReport {
   readonly endedAtMs: number;
   /** Null if the backup is complete. */
   readonly problem: string | null;
+  /** When the last complete backup to this destination ended, or 0 if there is none. */
+  readonly succeededAtMs: number;
 }
 
-/** The key prefix of all reports. The destination follows it. */
+/** The progress of the continuous archive at a destination. */
+export interface ArchiveReport {
+  /** All archived keyspaces can be restored up to this time, in milliseconds since the Unix epoch. */
+  readonly archivedToMs: number;
+}
+
+/** The key prefixes of the reports. The destination follows them. */
 export const backupReportPrefix = 'skerry/backup/';
+export const archiveReportPrefix = 'skerry/archive/';
 
 /** Parses a report. Returns null if the value is not one. */
 export function readBackupReport(value: Buffer): BackupReport | null {
-  let parsed: unknown;
-  try {
-    parsed = JSON.parse(value.toString('utf8'));
-  } catch {
-    return null;
-  }
-  if (typeof parsed !== 'object' || parsed === null || !('endedAtMs' in parsed) || !('problem' in parsed)) return null;
-  const { endedAtMs, problem } = parsed;
+  const { endedAtMs, problem, succeededAtMs } = parseFields(value);
   if (typeof endedAtMs !== 'number' || (problem !== null && typeof problem !== 'string')) return null;
-  return { endedAtMs, problem };
+  if (typeof succeededAtMs === 'number') return { endedAtMs, problem, succeededAtMs };
+  // The reports of earlier releases describe only the last attempt.
+  return { endedAtMs, problem, succeededAtMs: problem === null ? endedAtMs : 0 };
+}
+
+/** Parses a report. Returns null if the value is not one. */
+export function readArchiveReport(value: Buffer): ArchiveReport | null {
+  const { archivedToMs } = parseFields(value);
+  return typeof archivedToMs === 'number' ? { archivedToMs } : null;
+}
+
+/** Any client may write to the metadata table, so a value that is not a JSON object just has no fields. */
+function parseFields(value: Buffer): Readonly<Record<string, unknown>> {
+  try {
+    return { ...(JSON.parse(value.toString('utf8')) as object) };
+  } catch {
+    return {};
+  }
 }

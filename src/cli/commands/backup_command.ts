@@ -84,7 +84,7 @@ async function create(cluster: BackupCluster, flags: CreateFlags): Promise<Backu
 
 /** Creates a backup, and reports the outcome to the placement service. */
 async function createAndReport(command: Command, flags: CreateFlags): Promise<BackupView> {
-  let report: BackupReport = { endedAtMs: 0, problem: 'the backup did not start' };
+  let report: Omit<BackupReport, 'succeededAtMs'> = { endedAtMs: 0, problem: 'the backup did not start' };
   try {
     const view = await withCluster(command, (cluster) => create(cluster, flags));
     report = { endedAtMs: Date.now(), problem: null };
