@@ -21,6 +21,7 @@
  * - watch/: watches that span any number of shards.
  * - transactions/: two-phase commit for atomic writes across shards (transaction.ts).
  * - locks/: leases, locks and leader election, built on entries whose TTL the client keeps renewing.
+ * - queue/: durable message queues, built on ordered keys and checked writes (queue_consumer.ts).
  * - load/: admission control, which limits the operations in flight and sheds load early.
  *
  * client_core.ts provides the router with connections and timers.
@@ -78,6 +79,16 @@ export type { Lease } from './locks/lease.js';
 export type { Lock, LockOptions, LockRecord, Term, TermOptions } from './locks/lock.js';
 export { MetaClient } from './meta_client.js';
 export type { MetaEntry, MetaOptions, MetaReadOptions, MetaWriteOptions } from './meta_client.js';
+export type { Queue } from './queue/queue.js';
+export type {
+  ConsumeOptions,
+  Consumer,
+  Delivery,
+  EnqueueOptions,
+  ListedMessage,
+  MessageHandler,
+  QueueMessage,
+} from './queue/types.js';
 export { SkerryClient } from './skerry_client.js';
 export type { ClientMutation } from './mutations.js';
 export type { KeyChange } from './watch/watch_part.js';

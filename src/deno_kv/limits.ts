@@ -1,5 +1,4 @@
 import { assert } from '../base/assert.js';
-import type { DelayBounds } from '../base/backoff.js';
 import { commandBytesMax, commandOpsMax, keyBytesMax } from '../base/limits.js';
 
 /** The limits of the Deno KV frontend. Request limits match Deno's, because programs rely on them. */
@@ -32,12 +31,8 @@ export const backoffsDefault: readonly number[] = [100, 1_000, 5_000, 30_000, 60
 export const handledMessagesMax = 100;
 /** A message is redelivered this long after its lease was last renewed. */
 export const messageLeaseMs = 15_000;
-/** The interval at which a listener polls the queue without a notification. */
-export const queuePollMsMax = 5_000;
-/** The backoff of a listener that cannot reach the queue. */
-export const queueRetryDelays: DelayBounds = { firstMs: 100, maxMs: 5_000 };
-/** The keys that notify listeners of new messages. There are several to reduce write contention. */
-export const bellsMax = 16;
+/** The keys that notify listeners of new messages. Listeners of release 4643a14e watch exactly these. */
+export const denoNotificationKeys = 16;
 
 /** The attempts of a write that conflicts with concurrent writes. */
 export const conflictsMax = 256;

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import type { Kv as KvOfDeno, KvEntryMaybe } from '@deno/kv';
 import t from 'tap';
 import { type Kv, KvU64, openKv } from '../../src/adapters/deno_kv.js';
+import { SkerryClient } from '../../src/client/index.js';
 import { messageLeaseMs } from '../../src/deno_kv/limits.js';
 import { denoKvFor } from './support.js';
 
@@ -139,6 +140,22 @@ t.test('a message is delivered when it is due, and again if its listener closes'
   await cluster.advance(messageLeaseMs);
   t.equal(await again, 'late');
   second.close();
+});
+
+t.test('messages in the format of release 4643a14e are delivered', async (t) => {
+  const raw = await SkerryClient.connect({ ...cluster.connection, keyspace: 'deno' });
+  // The first is waiting. The second has an expired lease, and one attempt left. Their values are 1 and 2.
+  for (const [at, value] of ['0a04ff0f4902', '0a04ff0f49041001220164'].entries()) {
+    await raw.set(Buffer.from(`ff010000018000000000${`0${at}`.repeat(16)}`, 'hex'), Buffer.from(value, 'hex'));
+  }
+  raw.close();
+  const listener = await open();
+  const heard: unknown[] = [];
+  await new Promise<void>(
+    (resolve) => void listener.listenQueue((value) => (heard.push(value) === 2 ? resolve() : undefined)),
+  );
+  t.same(heard.sort(), [1, 2]);
+  listener.close();
 });
 
 t.test('operations fail after close()', async (t) => {

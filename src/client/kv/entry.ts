@@ -34,6 +34,8 @@ export interface Scope extends LeaseHost {
   readonly values: ValueCodec;
   /** The default timeout of a call. */
   readonly timeoutMs: number;
+  /** The running queue consumers, which close() aborts. */
+  readonly consumers: Set<{ abort(): void }>;
 }
 
 /** Decodes an entry. The cast to T is unchecked unless there is a schema. */

@@ -46,8 +46,9 @@ export function isInRange(key: Buffer, { prefix, start, end }: EncodedRange): bo
  *     tuple    f9, the parts, separated by 01
  *     lock     fa, the lock's name as a tuple (locks/lock.ts)
  *     waiter   fb, the tuple of an entry in a lock's wait queue
+ *     queue    fc, the queue's name as a tuple, and the key of a message (queue/queue_layout.ts)
  *
- * Only the first three are user keys, and user ranges end before the other two. UTF-8 has no byte above f4,
+ * Only the first three are user keys, and user ranges end before the others. UTF-8 has no byte above f4,
  * so strings sort first, then bytes, then tuples. Tuples are compared part by part, and a tuple sorts before
  * its extensions. The part types sort in this order:
  *
@@ -66,6 +67,7 @@ const bytesMark = 0xf8;
 const tupleMark = 0xf9;
 const lockMark = 0xfa;
 const placeMark = 0xfb;
+const queueMark = 0xfc;
 const separator = 1;
 const bytesCode = 1;
 const stringCode = 2;
@@ -105,24 +107,47 @@ export class KeyCodec {
     return new KeyCodec(rootBehind(this.#root, placeMark)).at(['{', ...partsOf(name), '}']);
   }
 
-  /** Returns the encoded prefixes that a grant on `prefix` must cover: entries, locks and wait queues. */
+  /**
+   * Returns the prefix of the keys of a message queue in this subspace. A hash tag keeps them in one shard,
+   * and therefore in order, in a hash keyspace.
+   */
+  queuePrefix(name: Key): Buffer {
+    // Encoding the name by itself validates it.
+    const whole = KeyCodec.whole.decode(this.encode(partsOf(name)));
+    return KeyCodec.#queues.at([...partsOf(whole), '}']).#root;
+  }
+
+  static get #queues(): KeyCodec {
+    return new KeyCodec(Buffer.of(queueMark)).at(['{']);
+  }
+
+  /**
+   * Returns the encoded prefixes that a grant on `prefix` must cover: entries, locks and both kinds of queue.
+   */
   static reachOf(prefix: string | readonly KeyPart[]): Buffer[] {
     const { whole } = KeyCodec;
     const places = new KeyCodec(Buffer.of(placeMark));
     const entries = whole.#encodePrefix(prefix);
-    const reach = [entries, whole.locks.#encodePrefix(prefix), places.at(['{']).#encodePrefix(prefix)];
+    const reach = [
+      entries,
+      whole.locks.#encodePrefix(prefix),
+      places.at(['{']).#encodePrefix(prefix),
+      KeyCodec.#queues.#encodePrefix(prefix),
+    ];
     // A tuple prefix also covers the wait queues of the subspace with that prefix.
     return typeof prefix === 'string' ? reach : [...reach, rootBehind(entries, placeMark)];
   }
 
-  /** Decodes a result of reachOf() to its tuple or string. Returns null for a lock or wait queue prefix. */
+  /** Decodes a result of reachOf() to its tuple or string. Returns null for a lock or queue prefix. */
   static prefixOf(reach: Buffer): Key | null {
     const mark = reach[0] ?? 0;
     if (mark >= lockMark) return null;
     return KeyCodec.whole.decode(mark === tupleMark ? reach.subarray(0, -1) : reach);
   }
 
-  /** Whether a key found in one of this codec's ranges belongs to it, and is not an internal lock key. */
+  /**
+   * Whether a key found in one of this codec's ranges belongs to it, and is not the key of a lock or queue.
+   */
   has(encoded: Buffer): boolean {
     return this.#root.length > 0 || (encoded[0] ?? 0) < lockMark;
   }
@@ -206,7 +231,7 @@ function rootBehind(root: Buffer, mark: number): Buffer {
 }
 
 /** In a subspace every key is a tuple. */
-function partsOf(key: Key): readonly KeyPart[] {
+export function partsOf(key: Key): readonly KeyPart[] {
   return typeof key === 'string' || key instanceof Uint8Array ? [key] : key;
 }
 

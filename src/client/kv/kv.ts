@@ -26,6 +26,8 @@ import {
   type TermOptions,
   terms,
 } from '../locks/lock.js';
+import { Queue } from '../queue/queue.js';
+import type { EnqueueOptions } from '../queue/types.js';
 import { connectOptionNames, SkerryClient, type ConnectOptions, type WriteAnswer } from '../skerry_client.js';
 import { Atomic, expiryNames, toExpiryOptions, type Expiry } from './atomic.js';
 import { codecs, type Codec } from './codecs.js';
@@ -65,7 +67,15 @@ export async function connect<T = unknown>(kvOptions: KvOptions<T>): Promise<Kv<
   const values = new ValueCodec(codec ?? codecs.json, null);
   const { runtime = libraryRuntime(), timeoutMs = timeoutMsDefault } = options;
   const raw = await SkerryClient.connect({ ...options, runtime });
-  return new Kv({ raw, keys: KeyCodec.whole, values, runtime, leases: new OpenLeases(), timeoutMs });
+  return new Kv({
+    raw,
+    keys: KeyCodec.whole,
+    values,
+    runtime,
+    leases: new OpenLeases(),
+    consumers: new Set(),
+    timeoutMs,
+  });
 }
 
 /**
@@ -254,6 +264,16 @@ export class Kv<V = unknown> implements AsyncDisposable {
     return new Atomic(this.#scope);
   }
 
+  /** Returns the durable queue with this name. Queues have their own namespace, separate from keys. */
+  queue<T extends V = V>(name: Key): Queue<T> {
+    return new Queue(this.#scope, name);
+  }
+
+  /** Adds a message to a queue, and resolves with its id. It is short for `queue(name).enqueue()`. */
+  async enqueue(name: Key, message: V, options?: EnqueueOptions & OperationOptions): Promise<string> {
+    return this.queue(name).enqueue(message, options);
+  }
+
   /**
    * Returns the subspace of the tuples with this prefix. Its keys are relative to the prefix, so
    * `kv.at('user').get([7])` equals `kv.get(['user', 7])`. All keys in a subspace are tuples. A string or
@@ -308,11 +328,13 @@ export class Kv<V = unknown> implements AsyncDisposable {
 
   /**
    * Releases all locks and leases and closes the connection, which views from at() and typed() share. While
-   * the client is closing, requests for new locks and leases fail with CLIENT_CLOSED.
+   * the client is closing, requests for new locks and leases fail with CLIENT_CLOSED. Queue consumers are
+   * aborted, so stop them first if their handlers should finish.
    */
   async close(): Promise<void> {
-    const { leases, raw } = this.#scope;
+    const { leases, raw, consumers } = this.#scope;
     leases.isClosed = true;
+    for (const consumer of consumers) consumer.abort();
     await Promise.all([...leases].map((lease) => lease.release()));
     await raw.settled();
     raw.close();

@@ -11,7 +11,7 @@ import { denoKeyspace } from '../limits.js';
 import { AtomicOperation } from './atomic_operation.js';
 import { decodeKey, encodeKey, type KvKey } from './key_codec.js';
 import { consistencyOf, KvList } from './list.js';
-import { QueueListener } from './queue_listener.js';
+import { createQueueListener } from './queue_listener.js';
 import type {
   KvCommitResult,
   KvEnqueueOptions,
@@ -46,7 +46,7 @@ export async function openKv(where: ConnectOptions['placement'] | ConnectOptions
 export class Kv implements Disposable {
   readonly #source: Source;
   readonly #over = new AbortController();
-  #queue: QueueListener | null = null;
+  #queue: { abort(): void } | null = null;
 
   /** Use openKv(). */
   constructor(client: SkerryClient, runtime: Runtime) {
@@ -137,9 +137,10 @@ export class Kv implements Disposable {
   async listenQueue(handler: (value: unknown) => Promise<void> | void): Promise<void> {
     this.#checkOpen();
     if (this.#queue !== null) throw new DenoKvError('this Kv already has a queue listener');
-    this.#queue = new QueueListener(this.#source.client, this.#source.runtime, handler, this.#over.signal);
+    const listener = createQueueListener(this.#source.client, this.#source.runtime, handler);
+    this.#queue = listener;
     try {
-      await this.#queue.run();
+      await listener.run();
     } finally {
       this.#queue = null;
     }
@@ -149,6 +150,7 @@ export class Kv implements Disposable {
   close(): void {
     this.#checkOpen();
     this.#over.abort();
+    this.#queue?.abort();
     this.#source.client.close();
   }
 

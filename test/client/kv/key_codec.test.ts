@@ -50,6 +50,10 @@ t.test('a prefix covers its entries, its locks and their wait queues', async (t)
     ['web/', whole.encode('web'), false],
     ['web/', whole.locks.encode('web'), false],
     ['web/', whole.placesFor('web').encode('place'), false],
+    ['web/', whole.queuePrefix('web/mail'), true],
+    ['web/', whole.queuePrefix('web'), false],
+    [['web'], web.queuePrefix('mail'), true],
+    [['web'], whole.queuePrefix(['web2', 'mail']), false],
     [['web'], web.encode([1]), true],
     [['web'], web.locks.encode('lock'), true],
     [['web'], web.placesFor('lock').encode('place'), true],
@@ -61,7 +65,7 @@ t.test('a prefix covers its entries, its locks and their wait queues', async (t)
   for (const [prefix, encoded, expected] of keys) t.equal(reaches(prefix, encoded), expected, encoded.toString('hex'));
   t.same(
     KeyCodec.reachOf(['web', 7]).map((one) => KeyCodec.prefixOf(one)),
-    [['web', 7], null, null, null],
+    [['web', 7], null, null, null, null],
   );
 });
 /** Keys do not distinguish -0 from 0. */

@@ -1,0 +1,244 @@
+import { backoffMs } from '../../base/backoff.js';
+import { type Runtime, sleep } from '../../base/runtime.js';
+import type { DecodedRow } from '../../wire/row_codec.js';
+import { SkerryError, type SkerryErrorCode } from '../errors.js';
+import type { ClientMutation } from '../mutations.js';
+import type { SkerryClient } from '../skerry_client.js';
+import { ClaimSpread } from './claim_spread.js';
+import { claimsMax, pollIntervalMs, pollRetryDelays } from './limits.js';
+import { expiredError, MessageLease } from './message_lease.js';
+import { MessageRow } from './message_row.js';
+import type { QueueLayout } from './queue_layout.js';
+
+/** The stored form and the retry policy of a queue's messages. The native API and Deno KV each have one. */
+export interface MessageFormat<M> {
+  decode(value: Buffer): { readonly message: M; readonly isLeased: boolean };
+  encode(message: M, isLeased: boolean): Buffer;
+  /** Returns the message for the next attempt and the delay before it, or null if no attempts are left. */
+  retry(message: M, error: unknown): { readonly message: M; readonly delayMs: number } | null;
+  /** Returns the mutations that store a message whose last attempt has failed. */
+  deadLetter(message: M, error: unknown, id: Buffer): ClientMutation[];
+}
+
+export interface QueueConsumerOptions<M> {
+  readonly client: SkerryClient;
+  readonly runtime: Runtime;
+  readonly layout: QueueLayout;
+  readonly format: MessageFormat<M>;
+  readonly concurrency: number;
+  readonly visibilityTimeoutMs: number;
+  /** Whether leases are renewed while their handlers run. */
+  readonly renew: boolean;
+  /** Handles a message. The attempt has failed if this rejects. */
+  handle(message: M, id: Buffer, signal: AbortSignal): Promise<void>;
+  /** Receives a failure of the cluster that the consumer will retry, once per outage and error code. */
+  warn(error: SkerryError): void;
+}
+
+/** Errors that no retry can fix. They stop the consumer. */
+const fatalCodes: ReadonlySet<SkerryErrorCode> = new Set([
+  'PERMISSION_DENIED',
+  'UNAUTHENTICATED',
+  'KEYSPACE_NOT_FOUND',
+  'CLUSTER_MISMATCH',
+  'UNREADABLE',
+]);
+
+/**
+ * Claims the due messages of a queue and passes them to a handler. Delivery is at least once.
+ *
+ *     due ──claim──▶ leased ──handled──▶ deleted
+ *      ▲               │ └─▶ renewed while the handler runs
+ *      └── backoff ◀───┤ failed
+ *                      └─ no attempts left ─▶ dead letter
+ *
+ * Each arrow is one atomic write. If a process dies while it holds a message, the message becomes due when
+ * the lease expires. That counts as a failed attempt, so a message that crashes every consumer is eventually
+ * dead-lettered. Due times are compared with the wall clocks of the clients.
+ */
+export class QueueConsumer<M> {
+  readonly #options: QueueConsumerOptions<M>;
+  readonly #spread: ClaimSpread;
+  /** The messages that are being handled, until their outcome is written. */
+  readonly #deliveries = new Set<MessageLease>();
+  /** The codes that were reported since the queue last worked. */
+  readonly #reported = new Set<SkerryErrorCode>();
+  /** Aborted when the consumer stops claiming messages, for any reason. */
+  readonly #stopped = new AbortController();
+  #failure: { readonly error: unknown } | null = null;
+  #isAborted = false;
+  /** True if there may be work that the last poll has not seen. */
+  #isWoken = false;
+  /** True if the last poll tried to claim every due message. */
+  #isDrained = false;
+  #interruptWait: () => void = () => undefined;
+  #resumeNotifications: () => void = () => undefined;
+
+  constructor(options: QueueConsumerOptions<M>) {
+    this.#options = options;
+    this.#spread = new ClaimSpread(options.runtime);
+  }
+
+  /** Resolves after stop() or abort(). Rejects after an error that no retry can fix. */
+  async run(): Promise<void> {
+    const { runtime } = this.#options;
+    void this.#followNotifications();
+    for (let failures = 0; !this.#stopped.signal.aborted;) {
+      this.#isWoken = false;
+      try {
+        const waitMs = await this.#poll();
+        failures = 0;
+        await this.#wait(waitMs);
+        const jitterMs = this.#isDrained ? this.#spread.jitterMs() : 0;
+        if (jitterMs > 0) await sleep(runtime, jitterMs);
+      } catch (error) {
+        this.#report(error);
+        await this.#wait(backoffMs(failures++, pollRetryDelays, runtime.random()));
+      }
+    }
+    while (this.#deliveries.size > 0 && !this.#isAborted && this.#failure === null) {
+      this.#isWoken = false;
+      await this.#wait(pollIntervalMs);
+    }
+    if (this.#failure !== null) throw this.#failure.error;
+  }
+
+  /** Stops claiming messages. run() resolves when the running handlers have finished. */
+  stop(): void {
+    this.#stopped.abort();
+    this.#resumeNotifications();
+    this.#wake();
+  }
+
+  /** Stops without waiting. The messages that are being handled are redelivered when their leases expire. */
+  abort(): void {
+    this.#isAborted = true;
+    this.stop();
+    for (const lease of this.#deliveries) lease.abort(new SkerryError('CLIENT_CLOSED', 'the client was closed'));
+  }
+
+  /** Stops claiming messages, and makes run() reject. The running handlers continue. */
+  fail(error: unknown): void {
+    this.#failure ??= { error };
+    this.stop();
+  }
+
+  /** Stops the consumer, or warns that it will retry. */
+  #report(error: unknown): void {
+    if (this.#isAborted) return;
+    if (!(error instanceof SkerryError) || fatalCodes.has(error.code)) this.fail(error);
+    else if (error.code === 'CLIENT_CLOSED') this.abort();
+    else if (!this.#reported.has(error.code)) {
+      this.#reported.add(error.code);
+      this.#options.warn(error);
+    }
+  }
+
+  #wake(): void {
+    this.#isWoken = true;
+    this.#interruptWait();
+  }
+
+  #wait(ms: number): Promise<void> {
+    if (this.#isWoken || ms <= 0) return Promise.resolve();
+    return new Promise((resolve) => {
+      const timer = this.#options.runtime.after(ms, resolve);
+      this.#interruptWait = () => {
+        timer.cancel();
+        resolve();
+      };
+    });
+  }
+
+  /**
+   * Watches the notification keys. A consumer with a backlog does not read the watch, so the store coalesces
+   * the notifications instead of sending one for every message.
+   */
+  async #followNotifications(): Promise<void> {
+    const { client, layout } = this.#options;
+    const { signal } = this.#stopped;
+    try {
+      const notifications = client.watch({ prefix: layout.notificationPrefix }, { signal });
+      while ((await notifications.next()).done !== true && !signal.aborted) {
+        this.#wake();
+        await new Promise<void>((resolve) => (this.#resumeNotifications = resolve));
+      }
+    } catch (error) {
+      // If the consumer continues without the watch, it finds messages by polling.
+      if (!signal.aborted) this.#report(error);
+    }
+  }
+
+  /** Claims due messages for the free slots. Returns the time until the next poll, in milliseconds. */
+  async #poll(): Promise<number> {
+    const { client, layout, runtime, concurrency } = this.#options;
+    const wanted = Math.min(concurrency - this.#deliveries.size, claimsMax);
+    if (wanted === 0) return pollIntervalMs;
+    const limit = this.#spread.candidates(wanted);
+    const keys: Buffer[] = [];
+    const scan = { prefix: layout.messagePrefix, keysOnly: true, limit, pageSize: limit };
+    for await (const { key } of client.scan(scan)) keys.push(key);
+    const nowMs = runtime.wallMs();
+    const due = keys.filter((key) => layout.readDueMs(key) <= nowMs);
+    if (due.length > 0) await this.#claimAll(this.#spread.choose(due, wanted));
+    else if (this.#deliveries.size === 0) this.#reported.clear();
+    this.#isDrained = due.length <= wanted && due.length < limit;
+    if (!this.#isDrained) return 0;
+    this.#resumeNotifications();
+    const next = keys[due.length];
+    return next === undefined ? pollIntervalMs : Math.min(pollIntervalMs, layout.readDueMs(next) - runtime.wallMs());
+  }
+
+  async #claimAll(keys: readonly Buffer[]): Promise<void> {
+    const rows = await this.#options.client.getEntries(keys);
+    if (this.#stopped.signal.aborted) return;
+    const claims = await Promise.allSettled(keys.map((key, at) => this.#claim(key, rows[at] ?? null)));
+    let lost = 0;
+    for (const claim of claims) {
+      if (claim.status === 'rejected') throw claim.reason;
+      if (!claim.value) lost++;
+    }
+    this.#spread.record(keys.length, lost);
+    this.#reported.clear();
+  }
+
+  /** Returns false if another consumer was faster. */
+  async #claim(key: Buffer, stored: DecodedRow | null): Promise<boolean> {
+    if (stored === null) return false;
+    const { client, layout, format, runtime, visibilityTimeoutMs, renew } = this.#options;
+    const row = new MessageRow(client, layout, key, stored.revision);
+    const found = format.decode(stored.value);
+    // An expired lease is a failed attempt. The visibility timeout has served as its backoff.
+    const next = found.isLeased ? format.retry(found.message, expiredError()) : found;
+    if (next === null) return row.remove(format.deadLetter(found.message, expiredError(), row.id));
+    const value = format.encode(next.message, true);
+    const dueMs = runtime.wallMs() + visibilityTimeoutMs;
+    if (!(await row.move(dueMs, value))) return false;
+    if (this.#isAborted) return true;
+    const report = (error: unknown): void => this.#report(error);
+    const lease = new MessageLease(row, value, dueMs, { runtime, visibilityTimeoutMs, renew, report });
+    this.#deliveries.add(lease);
+    void this.#deliver(row, next.message, lease)
+      .catch(report)
+      .finally(() => {
+        this.#deliveries.delete(lease);
+        this.#wake();
+      });
+    return true;
+  }
+
+  /** If the outcome cannot be written, the message is redelivered when its lease expires. */
+  async #deliver(row: MessageRow, message: M, lease: MessageLease): Promise<void> {
+    const { format, runtime } = this.#options;
+    const [outcome] = await Promise.allSettled([this.#options.handle(message, row.id, lease.signal)]);
+    await lease.end();
+    if (this.#isAborted) return;
+    if (outcome.status === 'fulfilled') {
+      await row.remove();
+      return;
+    }
+    const next = format.retry(message, outcome.reason);
+    if (next === null) await row.remove(format.deadLetter(message, outcome.reason, row.id));
+    else await row.move(runtime.wallMs() + next.delayMs, format.encode(next.message, false));
+  }
+}
