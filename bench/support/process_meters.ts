@@ -3,6 +3,9 @@ import { cpus, totalmem } from 'node:os';
 import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { GCProfiler, getHeapStatistics } from 'node:v8';
 
+/** The unit of CPU times in /proc. */
+const ticksPerSecond = 100;
+
 /** Returns the CPU time (user and system) of all threads of this process, in milliseconds. */
 export function ownCpuMs(): number {
   const { user, system } = process.cpuUsage();
@@ -16,8 +19,17 @@ export function cpuSeconds(pid: number): number {
   const stat = readFileSync(file, 'utf8');
   // Skip the command name, which may contain spaces. utime and stime are fields 14 and 15 of the whole line.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  const ticksPerSecond = 100;
   return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
+}
+
+/** Returns the CPU seconds that all processes and the kernel have used, or NaN if /proc does not exist. */
+export function machineCpuSeconds(): number {
+  if (!existsSync('/proc/stat')) return NaN;
+  const [user = 0, nice = 0, system = 0, , , irq = 0, softIrq = 0] = readFileSync('/proc/stat', 'utf8')
+    .split(/\s+/, 8)
+    .slice(1)
+    .map(Number);
+  return (user + nice + system + irq + softIrq) / ticksPerSecond;
 }
 
 /** Returns the resident size of a process in bytes, or NaN if /proc or the process does not exist. */

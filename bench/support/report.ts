@@ -17,6 +17,7 @@ export class Report {
   private readonly options: object;
   private readonly groups = new Map<string, Figures[]>();
   private readonly notes: string[] = [];
+  private summary: string | null = null;
   private readonly loadBefore = loadavg()[0] ?? NaN;
 
   constructor(workload: string, options: object) {
@@ -34,10 +35,21 @@ export class Report {
     console.log(`${group}, run ${runs.length}: ${name} ${showFigure(value)}`);
   }
 
+  /** Returns the value of a figure in each run of a group. */
+  values(group: string, figure: string): number[] {
+    return (this.groups.get(group) ?? []).map((run) => run[figure] ?? NaN);
+  }
+
   /** Returns the median of a figure over the runs of a group, or NaN if there are no runs. */
   median(group: string, figure: string): number {
-    const values = (this.groups.get(group) ?? []).map((run) => run[figure] ?? NaN);
+    const values = this.values(group, figure);
     return values.length === 0 ? NaN : spreadOf(values).median;
+  }
+
+  /** Formats a figure of a group as "median (min to max)". */
+  showRange(group: string, figure: string): string {
+    const spread = spreadOf(this.values(group, figure));
+    return showSpread(spread, decimalsFor(spread.median));
   }
 
   /** Divides a figure of one group by that of another, run by run, so that machine speed cancels out. */
@@ -52,14 +64,17 @@ export class Report {
     this.notes.push(line);
   }
 
+  /** Sets a text that is printed instead of the figures of each group. The JSON file still has them all. */
+  summarize(text: string): void {
+    this.summary = text;
+  }
+
   /** Prints the report and writes it as JSON to `file`, unless `file` is empty. */
   finish(file: string): void {
-    for (const [group, runs] of this.groups) {
+    if (this.summary !== null) console.log(`\n${this.workload}: median (min to max) of the rounds\n\n${this.summary}`);
+    for (const [group, runs] of this.summary === null ? this.groups : []) {
       console.log(`\n${this.workload}, ${group}: median (min to max) over ${runs.length} runs`);
-      for (const name of Object.keys(runs[0] ?? {})) {
-        const spread = spreadOf(runs.map((run) => run[name] ?? NaN));
-        console.log(`${name.padEnd(36)} ${showSpread(spread, decimalsFor(spread.median))}`);
-      }
+      for (const name of Object.keys(runs[0] ?? {})) console.log(`${name.padEnd(36)} ${this.showRange(group, name)}`);
     }
     if (this.notes.length > 0) console.log(`\n${this.notes.join('\n')}`);
     if (file === '') return;
@@ -104,6 +119,13 @@ export function showSpread(spread: Spread, decimals = 0): string {
   const show = (value: number): string =>
     value.toLocaleString('en-US', { minimumFractionDigits: decimals, maximumFractionDigits: decimals });
   return `${show(spread.median)} (${show(spread.min)} to ${show(spread.max)})`;
+}
+
+/** Formats rows of cells as aligned columns. */
+export function formatTable(rows: readonly (readonly string[])[]): string {
+  const width = (column: number): number => Math.max(...rows.map((row) => row[column]?.length ?? 0));
+  const formatRow = (row: readonly string[]): string => row.map((cell, i) => cell.padEnd(width(i))).join('  ');
+  return rows.map((row) => formatRow(row).trimEnd()).join('\n');
 }
 
 const product = ['src', 'store', 'placement', 'proto', 'bin', 'package-lock.json'];

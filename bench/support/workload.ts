@@ -54,6 +54,17 @@ export function readOptions<const S extends OptionSpecs>(args: readonly string[]
   return values as OptionsOf<S>;
 }
 
+/**
+ * Parses a comma-separated selection from `names`, and returns it in the order of `names`.
+ * @throws UsageError if it contains another name
+ */
+export function parseSelection<Name extends string>(option: string, text: string, names: readonly Name[]): Name[] {
+  const given = text.split(',').filter((name) => name !== '');
+  const unknown = given.find((name) => !names.some((known) => known === name));
+  if (unknown === undefined) return names.filter((name) => given.includes(name));
+  throw new UsageError(`--${option} takes a list of ${names.join(', ')}, not ${JSON.stringify(unknown)}`);
+}
+
 function parse(args: readonly string[], specs: OptionSpecs): Readonly<Record<string, string | undefined>> {
   const options = Object.fromEntries(Object.keys(specs).map((name) => [name, { type: 'string' as const }]));
   try {

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { packageRoot } from '../../../src/base/package_root.js';
 import { UsageError } from '../workload.js';
@@ -21,10 +21,8 @@ export async function startRevisionTarget(
   const directory = mkdtempSync(join(tmpdir(), 'skerry-revision-'));
   const remove = (): void => rmSync(directory, { recursive: true, force: true });
   try {
-    const tree = takeOut(revision, repository, directory);
-    console.log(`${revision}: is built`);
-    command('npm', ['run', '--silent', 'build'], tree);
-    const module = (await import(moduleOf(revision, tree))) as { startSkerryTarget: typeof startSkerryTarget };
+    const tree = prepareCheckout(revision, repository, directory);
+    const module = (await import(findTargetModule(revision, tree))) as { startSkerryTarget: typeof startSkerryTarget };
     const target = await module.startSkerryTarget(options);
     return { ...target, name: revision, stop: () => target.stop().finally(remove) };
   } catch (error) {
@@ -33,18 +31,34 @@ export async function startRevisionTarget(
   }
 }
 
+/**
+ * Returns the root of a built checkout. `source` is either such a directory, or a git revision, which is
+ * exported to `directory` and built there.
+ * @throws UsageError if `source` is neither
+ */
+export function prepareCheckout(source: string, repository = packageRoot, directory?: string): string {
+  if (existsSync(join(source, 'package.json'))) {
+    if (existsSync(join(source, 'dist', 'src', 'client', 'index.js'))) return resolve(source);
+    throw new UsageError(`--against ${source}: the checkout is not built; run "npm ci" in it`);
+  }
+  const tree = exportRevision(source, repository, directory ?? mkdtempSync(join(tmpdir(), 'skerry-revision-')));
+  console.log(`building ${source}`);
+  runCommand('npm', ['run', '--silent', 'build'], tree);
+  return tree;
+}
+
 /** Exports the revision with `git archive`, which unlike a worktree leaves nothing in the repository. */
-function takeOut(revision: string, repository: string, directory: string): string {
+function exportRevision(revision: string, repository: string, directory: string): string {
   const [archive, tree] = [join(directory, 'files.tar'), join(directory, 'tree')];
-  command('git', ['archive', '--output', archive, '--end-of-options', revision], repository);
+  runCommand('git', ['archive', '--output', archive, '--end-of-options', revision], repository);
   mkdirSync(tree);
-  command('tar', ['-xf', archive], tree);
+  runCommand('tar', ['-xf', archive], tree);
   symlinkSync(join(repository, 'node_modules'), join(tree, 'node_modules'));
   return tree;
 }
 
 /** Returns the URL of the revision's compiled `skerry_target` module, whose location varies by revision. */
-function moduleOf(revision: string, tree: string): string {
+function findTargetModule(revision: string, tree: string): string {
   const bench = join(tree, 'dist', 'bench');
   const files = existsSync(bench) ? readdirSync(bench, { recursive: true, encoding: 'utf8' }) : [];
   const file = files.find((name) => name.endsWith('skerry_target.js'));
@@ -52,7 +66,7 @@ function moduleOf(revision: string, tree: string): string {
   return pathToFileURL(join(bench, file)).href;
 }
 
-function command(name: string, args: readonly string[], cwd: string): void {
+function runCommand(name: string, args: readonly string[], cwd: string): void {
   const { status, error, stdout, stderr } = spawnSync(name, args, { cwd, encoding: 'utf8' });
   if (status === 0) return;
   throw new UsageError(`--against: "${name} ${args.join(' ')}" failed: ${error?.message ?? `${stdout}${stderr}`}`);

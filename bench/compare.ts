@@ -1,0 +1,114 @@
+import { must } from '../src/base/assert.js';
+import { type LoadCase, measureInRounds, rate, summarizeCases } from './support/load/rounds.js';
+import { buildGoPrograms, type Skerry, type System, Systems } from './support/load/systems.js';
+import { requireEtcd } from './support/peers/etcd_target.js';
+import { formatTable, showSpread } from './support/report.js';
+import { type OptionsOf, parseSelection, workload } from './support/workload.js';
+
+const operationNames = ['put', 'get'] as const;
+const peerNames = ['etcd', 'dragonboat'] as const;
+const clientNames = ['bytes', 'json', 'grpc'] as const;
+
+const specs = {
+  operations: { kind: 'text', about: 'operations to measure', default: operationNames.join(',') },
+  callers: { kind: 'integers', about: 'numbers of concurrent callers', default: '1,256', max: 4_096 },
+  peers: { kind: 'text', about: 'systems to compare with', default: peerNames.join(',') },
+  clients: { kind: 'text', about: "Skerry's clients to measure", default: clientNames.join(',') },
+  uncached: { kind: 'text', about: 'also measure gets without the value cache', default: 'yes', among: ['yes', 'no'] },
+  shards: { kind: 'integer', about: 'shards of Skerry and dragonboat', default: 64, min: 1, max: 1_024 },
+  keys: { kind: 'integer', about: 'distinct keys', default: 20_000, min: 1, max: 100_000_000 },
+  value: { kind: 'integer', about: 'bytes per value', default: 256, min: 81, max: 65_536 },
+  rounds: { kind: 'integer', about: 'rounds', default: 5, min: 1, max: 1_000 },
+  seconds: { kind: 'number', about: 'measured seconds per case and round', default: 1, min: 0.1, max: 3_600 },
+  warmup: { kind: 'number', about: 'seconds of warm-up per case', default: 3, min: 0, max: 3_600 },
+} as const;
+
+/** A system with one of its clients. */
+interface Contender extends System {
+  readonly name: string;
+  readonly isPeer: boolean;
+  readonly operations: readonly string[];
+  /** Selects the byte-level variant of an operation in the Node.js load generator. */
+  readonly suffix?: string;
+}
+
+/**
+ * `npm run bench -- compare` measures durable puts and linearizable gets of Skerry, etcd and dragonboat. Each
+ * peer is driven by a Go client. Skerry is driven by its byte-level client, by `connect()` with tuple keys
+ * and JSON values, and by unary gRPC calls from Go. All systems run at the same time and take the load in
+ * alternating rounds. It needs Go, and etcd on the PATH.
+ */
+export const run = workload('compare', specs, async (options, report) => {
+  const { keys, value: valueBytes } = options;
+  const operations = parseSelection('operations', options.operations, operationNames);
+  await using systems = new Systems();
+  const contenders = await startContenders(systems, options, operations.includes('get'));
+  const tables: string[] = [];
+  let { warmup } = options;
+  for (const operation of operations) {
+    // The highest load comes first, because it warms up the code fastest.
+    for (const callers of [...options.callers].sort((a, b) => b - a)) {
+      const caseName = ({ name }: Contender): string => `${operation}, ${callers} callers, ${name}`;
+      const taking = contenders.filter((contender) => contender.operations.includes(operation));
+      const cases = taking.map((contender): LoadCase => {
+        const load = { operation: operation + (contender.suffix ?? ''), callers, keys, valueBytes };
+        return { ...contender, ...load, name: caseName(contender) };
+      });
+      await measureInRounds(cases, { ...options, warmup }, report);
+      warmup = 0;
+      const peers = taking.filter(({ isPeer }) => isPeer);
+      const ratios = [
+        peers.map(({ name }) => `ratio to ${name}`),
+        ...taking.map((own) =>
+          peers.map((peer) => (own.isPeer ? '' : showSpread(report.ratio(caseName(own), caseName(peer), rate), 2))),
+        ),
+      ];
+      const rows = summarizeCases(report, taking.map(caseName));
+      tables.push(formatTable(rows.map((row, i) => [...row, ...(ratios[i] ?? [])])));
+    }
+    ({ warmup } = options);
+  }
+  report.summarize(tables.join('\n\n'));
+});
+
+async function startContenders(
+  systems: Systems,
+  options: OptionsOf<typeof specs>,
+  measuresGets: boolean,
+): Promise<Contender[]> {
+  const { shards } = options;
+  const peers = parseSelection('peers', options.peers, peerNames);
+  const clients = parseSelection('clients', options.clients, clientNames);
+  if (peers.includes('etcd')) await requireEtcd();
+  if (peers.includes('dragonboat')) buildGoPrograms('load', 'dragonboat');
+  else if (peers.length > 0 || clients.includes('grpc')) buildGoPrograms('load');
+
+  const contenders: Contender[] = [];
+  const fill = async ({ generators }: System, operation: string): Promise<void> => {
+    await must(generators[0], 'a load generator').fill(operation, { keys: options.keys, valueBytes: options.value });
+  };
+  const addSkerry = async (skerry: Skerry, label: string, operations: readonly string[]): Promise<void> => {
+    if (clients.includes('bytes') || clients.includes('grpc')) await fill(skerry, 'fill bytes');
+    if (clients.includes('json')) await fill(skerry, 'fill');
+    const common = { isPeer: false, operations };
+    if (clients.includes('bytes')) contenders.push({ ...skerry, ...common, name: `${label} bytes`, suffix: ' bytes' });
+    if (clients.includes('json')) contenders.push({ ...skerry, ...common, name: `${label} JSON` });
+    if (clients.includes('grpc'))
+      contenders.push({ ...(await skerry.startGrpcClient()), ...common, name: `${label} gRPC` });
+  };
+  const addPeer = async (peer: System, name: string): Promise<void> => {
+    await fill(peer, 'fill');
+    contenders.push({ ...peer, name, isPeer: true, operations: operationNames });
+  };
+  await addSkerry(await systems.startSkerry({ shards }), 'Skerry', operationNames);
+  if (measuresGets && options.uncached === 'yes') {
+    const storeFlags = ['--engine-value-cache-bytes', '0'];
+    await addSkerry(await systems.startSkerry({ shards, storeFlags }), 'Skerry uncached', ['get']);
+  }
+  if (peers.includes('etcd')) {
+    const etcd = await systems.startEtcd();
+    await addPeer(etcd, etcd.name);
+  }
+  if (peers.includes('dragonboat')) await addPeer(await systems.startDragonboat(shards), 'dragonboat');
+  return contenders;
+}

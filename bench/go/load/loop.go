@@ -1,0 +1,123 @@
+package main
+
+import (
+	"context"
+	cryptorand "crypto/rand"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+)
+
+// callTimeout equals the default timeout of Skerry's client.
+const callTimeout = 10 * time.Second
+
+// connections is the number of gRPC connections. A single HTTP/2 connection would limit throughput.
+const connections = 6
+
+var errMissingKey = errors.New("a preloaded key is missing")
+
+type result struct {
+	Measured   int     `json:"measured"`
+	Succeeded  int     `json:"succeeded"`
+	Failed     int     `json:"failed"`
+	FirstError string  `json:"firstError"`
+	P50Ms      float64 `json:"p50Ms"`
+	P99Ms      float64 `json:"p99Ms"`
+}
+
+// recorder chooses the keys of a run, decides when it ends, and collects the outcomes of its calls.
+type recorder struct {
+	request    request
+	start, end time.Time
+	value      []byte
+
+	mutex     sync.Mutex
+	filled    int
+	counts    result
+	latencies []time.Duration
+}
+
+func newRecorder(r request) *recorder {
+	value := make([]byte, r.ValueBytes)
+	cryptorand.Read(value)
+	start := time.Now().Add(time.Duration(r.SettleSeconds * float64(time.Second)))
+	return &recorder{request: r, start: start, end: start.Add(time.Duration(r.Seconds * float64(time.Second))), value: value}
+}
+
+// nextKey returns the number of the key for the next call, or false when the run is over.
+func (r *recorder) nextKey(now time.Time) (int, bool) {
+	if r.request.Operation != "fill" {
+		return rand.IntN(r.request.Keys), now.Before(r.end)
+	}
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	r.filled++
+	return r.filled - 1, r.filled <= r.request.Keys
+}
+
+func (r *recorder) record(began, ended time.Time, err error) {
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	if err != nil {
+		if r.counts.Failed++; r.counts.Failed == 1 {
+			r.counts.FirstError = err.Error()
+		}
+		return
+	}
+	r.counts.Succeeded++
+	if ended.After(r.start) {
+		r.latencies = append(r.latencies, ended.Sub(began))
+		if ended.Before(r.end) {
+			r.counts.Measured++
+		}
+	}
+}
+
+func (r *recorder) result() result {
+	if count := len(r.latencies); count > 0 {
+		slices.Sort(r.latencies)
+		r.counts.P50Ms = r.latencies[count/2].Seconds() * 1000
+		r.counts.P99Ms = r.latencies[count*99/100].Seconds() * 1000
+	}
+	return r.counts
+}
+
+// runCallers runs one goroutine per caller, each of which makes one call after another.
+func (r *recorder) runCallers(call func(ctx context.Context, caller, key int) error) *recorder {
+	// One cancellation for the whole run is cheaper than a timer and a deadline header for each call.
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	if r.request.Operation != "fill" {
+		defer time.AfterFunc(time.Until(r.end)+callTimeout, cancel).Stop()
+	}
+	var callers sync.WaitGroup
+	for caller := range r.request.Callers {
+		callers.Go(func() {
+			for began := time.Now(); ; {
+				key, more := r.nextKey(began)
+				if !more {
+					return
+				}
+				err := call(ctx, caller, key)
+				ended := time.Now()
+				r.record(began, ended, err)
+				began = ended
+			}
+		})
+	}
+	callers.Wait()
+	return r
+}
+
+// appendKey appends the same key that the byte-level Node.js client uses for this number.
+func appendKey(b []byte, number int) []byte {
+	return strconv.AppendInt(append(b, "user"...), int64(number), 10)
+}
+
+func unknownOperation(r request) error {
+	return fmt.Errorf("this system has no operation %q", r.Operation)
+}

@@ -1,0 +1,70 @@
+// Command load generates closed-loop load for etcd, for the dragonboat server and for Skerry's gRPC service.
+//
+// It reads one JSON request per line from stdin and writes one JSON result per line to stdout, as described
+// in bench/support/load/protocol.ts. It exits when stdin ends.
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"log"
+	"os"
+	"runtime/debug"
+	"strings"
+)
+
+type request struct {
+	Operation                 string
+	Callers, Keys, ValueBytes int
+	SettleSeconds, Seconds    float64
+}
+
+// generator runs requests against one system. The operation "fill" writes every key once.
+type generator interface {
+	run(request) (*recorder, error)
+}
+
+func main() {
+	system := flag.String("system", "", "etcd, dragonboat or skerry")
+	addresses := flag.String("addresses", "", "the addresses of the servers, separated by commas")
+	cluster := flag.Uint64("cluster", 0, "Skerry's cluster id")
+	keyspace := flag.Uint64("keyspace", 0, "Skerry's keyspace id")
+	flag.Parse()
+	debug.SetGCPercent(400)
+	g, err := connect(*system, strings.Split(*addresses, ","), *cluster, *keyspace)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("ready")
+	input, output := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	for {
+		var r request
+		if err := input.Decode(&r); errors.Is(err, io.EOF) {
+			return
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		recorded, err := g.run(r)
+		if err != nil {
+			log.Fatal(err)
+		}
+		if err := output.Encode(recorded.result()); err != nil {
+			log.Fatal(err)
+		}
+	}
+}
+
+func connect(system string, addresses []string, cluster, keyspace uint64) (generator, error) {
+	switch system {
+	case "etcd":
+		return connectEtcd(addresses[0])
+	case "dragonboat":
+		return connectDragonboat(addresses)
+	case "skerry":
+		return connectSkerry(addresses, cluster, keyspace)
+	}
+	return nil, fmt.Errorf("-system must be etcd, dragonboat or skerry, not %q", system)
+}

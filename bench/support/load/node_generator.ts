@@ -1,0 +1,50 @@
+import { createHistogram } from 'node:perf_hooks';
+import { createInterface } from 'node:readline';
+import type * as client from '../../../src/client/index.js';
+import { microsecondsSince } from '../drive.js';
+import { type Operation, Operations } from './operations.js';
+import { loadRequest, type LoadRequest, type LoadResult } from './protocol.js';
+
+/**
+ * The Node.js load generator (see protocol.ts). Its arguments are the URL of the client's module, which may
+ * belong to another checkout, and the placement address. The client has its default settings.
+ */
+const [moduleUrl = '', placement = ''] = process.argv.slice(2);
+const { connect } = (await import(moduleUrl)) as typeof client;
+const kv = await connect({ placement: [placement] });
+const operations = new Operations(kv);
+console.log('transaction' in kv ? 'ready with transactions' : 'ready');
+for await (const line of createInterface({ input: process.stdin })) {
+  const request = loadRequest.parse(JSON.parse(line));
+  const result = await runCallers(request, operations.create(request));
+  await operations.verify(request);
+  console.log(JSON.stringify(result));
+}
+await kv.close();
+
+async function runCallers(request: LoadRequest, operation: Operation): Promise<LoadResult> {
+  const startMs = performance.now() + request.settleSeconds * 1000;
+  const endMs = startMs + request.seconds * 1000;
+  const isFill = request.operation.startsWith('fill');
+  const counts = { measured: 0, succeeded: 0, failed: 0, firstError: '' };
+  const latency = createHistogram();
+  let filled = 0;
+  const runCaller = async (caller: number): Promise<void> => {
+    for (let nowMs = performance.now(); isFill ? filled < request.keys : nowMs < endMs;) {
+      const beganMs = nowMs;
+      try {
+        await operation(isFill ? filled++ : Math.floor(Math.random() * request.keys), caller);
+        nowMs = performance.now();
+        counts.succeeded++;
+        if (nowMs < startMs) continue;
+        latency.record(microsecondsSince(beganMs));
+        if (nowMs < endMs) counts.measured++;
+      } catch (error) {
+        nowMs = performance.now();
+        if (++counts.failed === 1) counts.firstError = String(error);
+      }
+    }
+  };
+  await Promise.all(Array.from({ length: request.callers }, (_, caller) => runCaller(caller)));
+  return { ...counts, p50Ms: latency.percentile(50) / 1000, p99Ms: latency.percentile(99) / 1000 };
+}

@@ -1,0 +1,141 @@
+import { randomBytes } from 'node:crypto';
+import { must } from '../../../src/base/assert.js';
+import type { Key, Kv, MaybeEntry } from '../../../src/client/index.js';
+import { Chooser, mixes } from '../ycsb.js';
+import type { LoadRequest } from './protocol.js';
+
+/** Makes one call. `key` is a number below the request's `keys`. */
+export type Operation = (key: number, caller: number) => Promise<unknown>;
+
+/** The part of `kv.transaction()` that a transfer uses. Older builds do not have the method. */
+interface Transactional {
+  transaction(
+    callback: (tx: {
+      getMany<T>(keys: readonly Key[]): Promise<MaybeEntry<T>[]>;
+      set(key: Key, value: unknown): unknown;
+    }) => Promise<void>,
+  ): Promise<void>;
+}
+
+/** The operations of the Node.js load generator, written as an application would write them. */
+export class Operations {
+  readonly #kv: Kv;
+  /** The number of records that YCSB has inserted in addition to the preloaded ones. */
+  #inserted = 0;
+
+  constructor(kv: Kv) {
+    this.#kv = kv;
+  }
+
+  create(request: LoadRequest): Operation {
+    const kv = this.#kv;
+    const bytes = randomBytes(request.valueBytes);
+    const record = createRecord(request.valueBytes);
+    switch (request.operation) {
+      case 'fill bytes':
+      case 'put bytes':
+        return (key) => kv.raw.set(`user${key}`, bytes);
+      case 'get bytes':
+        return async (key) => must(await kv.raw.get(`user${key}`), 'a preloaded value');
+      case 'fill':
+      case 'put':
+        return (key) => kv.set(['user', key], record);
+      case 'get':
+        return async (key) => must((await kv.get(['user', key])).value, 'a preloaded value');
+      case 'atomic':
+        return async (_, caller) => {
+          const write = kv.atomic().check({ key: ['order', caller, 'lock'], revision: null });
+          const { ok } = await write
+            .set(['order', caller, 'head'], record)
+            .set(['order', caller, 'line'], record)
+            .commit();
+          if (!ok) throw new Error('the check of an absent key failed');
+        };
+      case 'update':
+        return () => kv.update<number>(['updated'], (old) => (old ?? 0) + 1);
+      case 'increment':
+        return () => kv.increment(['incremented']);
+      case 'transfer':
+        return (from) => this.#transferInTransaction(chooseAccounts(from, request.keys));
+      case 'transfer with atomic':
+        return (from) => this.#transferWithAtomic(chooseAccounts(from, request.keys));
+      default:
+        return this.#ycsb(request, record);
+    }
+  }
+
+  /** Checks the invariant of an operation after a run. @throws Error if transfers have changed the total */
+  async verify({ operation, keys }: LoadRequest): Promise<void> {
+    if (!operation.startsWith('transfer')) return;
+    const accounts = await this.#kv.getMany<number>(Array.from({ length: keys }, (_, i) => ['account', i]));
+    const total = accounts.reduce((sum, { value }) => sum + (value ?? 0), 0);
+    if (total !== 0) throw new Error(`the balances add up to ${total} instead of 0`);
+  }
+
+  #transferInTransaction(accounts: readonly Key[]): Promise<void> {
+    return (this.#kv as unknown as Transactional).transaction(async (tx) => {
+      const [from, to] = await tx.getMany<number>(accounts);
+      tx.set(must(from, 'an account').key, (from?.value ?? 0) - 1);
+      tx.set(must(to, 'an account').key, (to?.value ?? 0) + 1);
+    });
+  }
+
+  async #transferWithAtomic(accounts: readonly Key[]): Promise<void> {
+    for (;;) {
+      const entries = await this.#kv.getMany<number>(accounts);
+      const [from, to] = [must(entries[0], 'an account'), must(entries[1], 'an account')];
+      const write = this.#kv.atomic().check(from, to);
+      if (
+        (
+          await write
+            .set(from.key, (from.value ?? 0) - 1)
+            .set(to.key, (to.value ?? 0) + 1)
+            .commit()
+        ).ok
+      )
+        return;
+    }
+  }
+
+  #ycsb({ operation, keys }: LoadRequest, record: Readonly<Record<string, string>>): Operation {
+    const kv = this.#kv;
+    const mix = must(mixes[operation.replace('YCSB ', '')], `an operation named "${operation}"`);
+    const chooser = new Chooser(mix, keys + this.#inserted, Math.floor(performance.now()));
+    return async () => {
+      switch (chooser.kind()) {
+        case 'read':
+          return kv.get(['user', chooser.record()]);
+        case 'update':
+          return kv.set(['user', chooser.record()], record);
+        case 'insert':
+          this.#inserted++;
+          return kv.set(['user', chooser.insert()], record);
+        case 'readModifyWrite':
+          return kv.update<object>(['user', chooser.record()], (old) => ({ ...old, f1: record['f2'] }));
+        case 'scan': {
+          const range = { prefix: ['user'], start: ['user', chooser.record()] };
+          const values: unknown[] = [];
+          for await (const { value } of kv.list(range, { limit: chooser.scanRows() })) values.push(value);
+          return values;
+        }
+      }
+    };
+  }
+}
+
+/** Returns the key of the account `from` and that of another random account. */
+function chooseAccounts(from: number, accounts: number): Key[] {
+  const to = (from + 1 + Math.floor(Math.random() * (accounts - 1))) % accounts;
+  return [from, to].map((account) => ['account', account]);
+}
+
+/** Returns ten text fields, as in YCSB, whose JSON encoding has `bytes` bytes (at least 81). */
+export function createRecord(bytes: number): Record<string, string> {
+  const fields = 10;
+  const textBytes = Math.max(0, bytes - '{}'.length - fields * '"f0":"",'.length + ','.length);
+  const entries = Array.from({ length: fields }, (_, i): [string, string] => {
+    const length = Math.floor((textBytes + i) / fields);
+    return [`f${i}`, randomBytes(length).toString('base64url').slice(0, length)];
+  });
+  return Object.fromEntries(entries);
+}

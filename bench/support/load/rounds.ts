@@ -1,0 +1,87 @@
+import { settleSeconds } from '../limits.js';
+import { cpuSeconds, machineCpuSeconds } from '../process_meters.js';
+import { type Figures, type Report, showFigure } from '../report.js';
+import type { LoadGenerator } from './generator.js';
+import type { LoadRequest } from './protocol.js';
+
+/** One load on one system. */
+export interface LoadCase extends Pick<LoadRequest, 'operation' | 'callers' | 'keys' | 'valueBytes'> {
+  /** The name of the case in the report. */
+  readonly name: string;
+  /** The generators, among which the callers are divided equally. */
+  readonly generators: readonly LoadGenerator[];
+  readonly serverPids: readonly number[];
+}
+
+export interface Schedule {
+  readonly rounds: number;
+  /** The measured time of a case in each round. */
+  readonly seconds: number;
+  /** The time for which each case runs before the first round, so that its code is compiled. */
+  readonly warmup: number;
+}
+
+export const rate = 'calls/s';
+const cpu = 'CPU us/call';
+const otherCores = 'cores used by other processes';
+const failed = 'failed calls';
+
+/**
+ * Measures each case once per round, and reverses the order in every other round. Changes in the speed of the
+ * machine then affect all cases alike, and cancel out of the ratios within a round.
+ */
+export async function measureInRounds(cases: readonly LoadCase[], schedule: Schedule, report: Report): Promise<void> {
+  const failedInWarmup = new Map<LoadCase, number>();
+  for (const load of schedule.warmup > 0 ? cases : []) {
+    failedInWarmup.set(load, (await measure(load, 0, schedule.warmup))[failed] ?? 0);
+  }
+  for (let round = 0; round < schedule.rounds; round++) {
+    for (const load of round % 2 === 0 ? cases : [...cases].reverse()) {
+      const figures = await measure(load, settleSeconds, schedule.seconds);
+      const earlier = round === 0 ? (failedInWarmup.get(load) ?? 0) : 0;
+      report.add(load.name, { ...figures, [failed]: (figures[failed] ?? 0) + earlier });
+    }
+  }
+}
+
+async function measure(load: LoadCase, settle: number, seconds: number): Promise<Figures> {
+  const { operation, keys, valueBytes, generators } = load;
+  const callers = Math.ceil(load.callers / generators.length);
+  const request = { operation, keys, valueBytes, callers, settleSeconds: settle, seconds };
+  const pids = [...load.serverPids, ...generators.map(({ pid }) => pid)];
+  const before = { own: sum(pids.map(cpuSeconds)), machine: machineCpuSeconds(), ms: performance.now() };
+  const results = await Promise.all(generators.map((generator) => generator.run(request)));
+  const ownSeconds = sum(pids.map(cpuSeconds)) - before.own;
+  const otherSeconds = Math.max(0, machineCpuSeconds() - before.machine - ownSeconds);
+  const failure = results.find((result) => result.failed > 0);
+  if (failure !== undefined) console.log(`${load.name}: a call failed: ${failure.firstError}`);
+  return {
+    [rate]: sum(results.map((result) => result.measured)) / seconds,
+    // With several generators, these are the percentiles of the slowest one.
+    'p50 ms': Math.max(...results.map((result) => result.p50Ms)),
+    'p99 ms': Math.max(...results.map((result) => result.p99Ms)),
+    [cpu]: (ownSeconds * 1e6) / sum(results.map((result) => result.succeeded)),
+    [otherCores]: (otherSeconds * 1000) / (performance.now() - before.ms),
+    [failed]: sum(results.map((result) => result.failed)),
+  };
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((a, b) => a + b, 0);
+}
+
+/** Returns the number of failed calls of a case in all rounds and in the warm-up. */
+export function countFailedCalls(report: Report, name: string): number {
+  return sum(report.values(name, failed));
+}
+
+/** Returns a table with a header and one row per case. */
+export function summarizeCases(report: Report, names: readonly string[]): string[][] {
+  const rows = names.map((name) => [
+    name,
+    report.showRange(name, rate),
+    ...['p50 ms', 'p99 ms', cpu, otherCores].map((figure) => showFigure(report.median(name, figure))),
+    showFigure(countFailedCalls(report, name)),
+  ]);
+  return [['case', rate, 'p50 ms', 'p99 ms', cpu, 'other cores', failed], ...rows];
+}

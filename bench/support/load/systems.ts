@@ -1,0 +1,130 @@
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath, pathToFileURL } from 'node:url';
+import { freePorts } from '../../../src/cli/playground/free_ports.js';
+import { startLocalCluster } from '../../../src/cli/playground/local_cluster.js';
+import { packageRoot } from '../../../src/config/package_root.js';
+import { startEtcdTarget } from '../peers/etcd_target.js';
+import { UsageError } from '../workload.js';
+import { LoadGenerator } from './generator.js';
+
+/** A running system with a connected load generator. */
+export interface System {
+  readonly generators: readonly LoadGenerator[];
+  readonly serverPids: readonly number[];
+}
+
+export interface Skerry extends System {
+  /** Whether the client of this build has `kv.transaction()`. */
+  readonly hasTransactions: boolean;
+  /** Starts more Node.js client processes. */
+  startClients(count: number): Promise<System>;
+  /** Starts a Go client that makes unary gRPC calls. */
+  startGrpcClient(): Promise<System>;
+}
+
+const goSources = join(packageRoot, 'bench', 'go');
+const goBinaries = join(packageRoot, '.build', 'bench');
+
+/**
+ * Builds programs of bench/go. Go's cache makes this quick after the first time.
+ * @throws UsageError if Go is not installed or the build fails
+ */
+export function buildGoPrograms(...names: readonly ('load' | 'dragonboat')[]): void {
+  console.log(`building the Go programs (${names.join(', ')}); the first build takes a few minutes`);
+  const args = ['build', '-o', `${goBinaries}/`, ...names.map((name) => `./${name}`)];
+  const { status, error } = spawnSync('go', args, { cwd: goSources, stdio: 'inherit' });
+  if (error !== undefined) {
+    throw new UsageError(
+      `Go cannot be run (${error.message}). Install Go 1.26 or newer from https://go.dev/dl, or with ` +
+        '"micromamba create -p DIR -c conda-forge go", and add its bin directory to the PATH.',
+    );
+  }
+  if (status !== 0) throw new UsageError('The programs in bench/go did not build. They need Go 1.26 and a C compiler.');
+}
+
+/** Starts systems and their load generators, and stops them in reverse order when it is disposed. */
+export class Systems implements AsyncDisposable {
+  readonly #cleanups: (() => PromiseLike<unknown>)[] = [];
+
+  /**
+   * Starts three stores and a placement member from the checkout in `root`, and creates the default keyspace.
+   */
+  async startSkerry(options: { root?: string; shards?: number; storeFlags?: readonly string[] } = {}): Promise<Skerry> {
+    const { root = packageRoot, shards, storeFlags } = options;
+    const cluster = await startLocalCluster({ root: () => root, storeFlags });
+    this.#cleanups.push(() => cluster.stop());
+    await cluster.createKeyspace('default', shards === undefined ? {} : { shards });
+    const serverPids = [...cluster.stores, ...cluster.placements].map(({ pid }) => pid);
+    const clientUrl = pathToFileURL(join(root, 'dist', 'src', 'client', 'index.js')).href;
+    const args = [fileURLToPath(new URL('./node_generator.js', import.meta.url)), clientUrl, cluster.placement];
+    const startClients = async (count: number): Promise<System> => {
+      const started = Array.from({ length: count }, () => this.#startGenerator(process.execPath, args));
+      return { generators: await Promise.all(started), serverPids };
+    };
+    const startGrpcClient = async (): Promise<System> => {
+      const flags = await cluster.withAdmin(async (admin) => {
+        const keyspace = (await admin.listKeyspaces()).find(({ name }) => name === 'default');
+        return [`-cluster=${admin.clusterId}`, `-keyspace=${keyspace?.keyspaceId ?? 0}`];
+      });
+      const addresses = cluster.stores.map(({ address }) => address);
+      return { generators: [await this.#startGoGenerator('skerry', addresses, flags)], serverPids };
+    };
+    const first = await startClients(1);
+    const hasTransactions = first.generators.some(({ greeting }) => greeting.includes('transactions'));
+    return { ...first, hasTransactions, startClients, startGrpcClient };
+  }
+
+  /** Starts three members of the etcd on the PATH, and etcd's Go client. `name` includes the version. */
+  async startEtcd(): Promise<System & { readonly name: string }> {
+    const etcd = await startEtcdTarget();
+    this.#cleanups.push(() => etcd.stop());
+    const generator = await this.#startGoGenerator('etcd', [etcd.leaderAddress]);
+    return { name: etcd.name, generators: [generator], serverPids: etcd.pids };
+  }
+
+  /** Starts three members of the server in bench/go/dragonboat, and its pipelining Go client. */
+  async startDragonboat(shards: number): Promise<System> {
+    const directory = await mkdtemp(join(tmpdir(), 'dragonboat-'));
+    this.#cleanups.push(() => rm(directory, { recursive: true, force: true }));
+    const all = (await freePorts(6)).map((port) => `127.0.0.1:${port}`);
+    const [addresses, raft] = [all.slice(0, 3), all.slice(3).join(',')];
+    const serverPids = addresses.map((address, i) => {
+      const flags = { id: i + 1, address, raft, shards, dir: join(directory, String(i + 1)) };
+      const args = Object.entries(flags).map(([name, value]) => `-${name}=${value}`);
+      // Linux shares CPU time among sessions, so each server gets its own, as Skerry's servers do.
+      const member = spawn(join(goBinaries, 'dragonboat'), args, {
+        detached: true,
+        stdio: ['ignore', 'ignore', 'inherit'],
+      });
+      const closed = once(member, 'close');
+      const kill = (): void => void member.kill('SIGKILL');
+      process.once('exit', kill);
+      this.#cleanups.push(() => {
+        process.removeListener('exit', kill);
+        kill();
+        return closed;
+      });
+      return member.pid ?? 0;
+    });
+    return { generators: [await this.#startGoGenerator('dragonboat', addresses)], serverPids };
+  }
+
+  #startGoGenerator(system: string, addresses: readonly string[], flags: string[] = []): Promise<LoadGenerator> {
+    const args = [`-system=${system}`, `-addresses=${addresses.join(',')}`, ...flags];
+    return this.#startGenerator(join(goBinaries, 'load'), args);
+  }
+
+  async #startGenerator(command: string, args: readonly string[]): Promise<LoadGenerator> {
+    const generator = await LoadGenerator.start(command, args);
+    this.#cleanups.push(() => generator[Symbol.asyncDispose]());
+    return generator;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const cleanup of this.#cleanups.splice(0).reverse()) await cleanup();
+  }
+}
