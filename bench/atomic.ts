@@ -6,17 +6,17 @@ import { keyPerShard } from './support/shard_keys.js';
 import { workload } from './support/workload.js';
 
 const specs = {
-  clients: { kind: 'integer', about: 'operations outstanding', default: 256, min: 1, max: 65_536 },
+  clients: { kind: 'integer', about: 'operations in flight', default: 256, min: 1, max: 65_536 },
   shards: { kind: 'integer', about: 'shards', default: 64, min: 2, max: 16_384 },
   keys: { kind: 'integer', about: 'keys in each shard', default: 1_000, min: 1, max: 1_000_000 },
-  value: { kind: 'integer', about: 'bytes of a value', default: 256, min: 0, max: 1_048_576 },
-  seconds: { kind: 'number', about: 'seconds of a turn', default: 2, min: 0.1, max: 3_600 },
-  runs: { kind: 'integer', about: 'turns of each', default: 5, min: 1, max: 1_000 },
+  value: { kind: 'integer', about: 'bytes per value', default: 256, min: 0, max: 1_048_576 },
+  seconds: { kind: 'number', about: 'seconds per run', default: 2, min: 0.1, max: 3_600 },
+  runs: { kind: 'integer', about: 'runs of each case', default: 5, min: 1, max: 1_000 },
 } as const;
 
 const puts = 'single puts';
-const oneShard = 'two keys of one shard';
-const twoShards = 'two keys of two shards';
+const oneShard = 'two keys in one shard';
+const twoShards = 'two keys in two shards';
 
 /**
  * `npm run bench -- atomic` compares atomic writes of two keys in one shard, atomic writes across two shards,
@@ -40,13 +40,13 @@ export const run = workload('atomic', specs, async (options, report) => {
   await keepOutstanding(options.clients, 2, () => write(keyIn(0), keyIn(1), keyIn(2)));
   for (let i = 0; i < options.runs; i++) {
     for (const [name, load] of loads) {
-      const turn = (): Promise<unknown> => load(prng.int(0, tags.length - 1));
-      const drive = () => keepOutstanding(options.clients, options.seconds, turn);
+      const operation = (): Promise<unknown> => load(prng.int(0, tags.length - 1));
+      const drive = () => keepOutstanding(options.clients, options.seconds, operation);
       report.add(name, (await measureLoad('write', () => cluster.counters(), drive)).figures);
     }
   }
-  report.add('two shards beside others', {
-    'writes/s, of those in one shard': report.ratio(twoShards, oneShard, 'writes/s').median,
-    'p50, of a single put': report.ratio(twoShards, puts, 'p50 ms').median,
+  report.add('two shards, ratios', {
+    'writes/s relative to one shard': report.ratio(twoShards, oneShard, 'writes/s').median,
+    'p50 relative to a put': report.ratio(twoShards, puts, 'p50 ms').median,
   });
 });

@@ -3,14 +3,14 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { packageRoot } from '../src/base/package_root.js';
 import { BenchCluster, keyspace } from './support/bench_cluster.js';
-import { figuresOf, keepRate, repeat } from './support/drive.js';
+import { loadFigures, keepRate, repeat } from './support/drive.js';
 import { workload } from './support/workload.js';
 
 const specs = {
-  mib: { kind: 'integer', about: 'MiB of entries', default: 512, min: 1, max: 1_000_000 },
-  value: { kind: 'integer', about: 'bytes of a value', default: 1_024, min: 1, max: 1_048_576 },
+  mib: { kind: 'integer', about: 'MiB of data', default: 512, min: 1, max: 1_000_000 },
+  value: { kind: 'integer', about: 'bytes per value', default: 1_024, min: 1, max: 1_048_576 },
   shards: { kind: 'integer', about: 'shards', default: 16, min: 1, max: 16_384 },
-  rate: { kind: 'integer', about: 'puts a second beside it', default: 1_000, min: 1, max: 1_000_000 },
+  rate: { kind: 'integer', about: 'concurrent puts per second', default: 1_000, min: 1, max: 1_000_000 },
   runs: { kind: 'integer', about: 'backups', default: 3, min: 1, max: 1_000 },
 } as const;
 
@@ -31,8 +31,16 @@ export const run = workload('backup', specs, async (options, report) => {
     );
   });
   const save = async (niceness: number, ...flags: string[]): Promise<Record<string, number>> => {
-    const place = ['--to', join(cluster.local.dataDir, 'backups'), '--keep', '1', '--keyspace', keyspace];
-    const command = [join(packageRoot, 'bin/skerry.js'), 'backup', 'create', ...place, ...flags, '--output', 'json'];
+    const destination = ['--to', join(cluster.local.dataDir, 'backups'), '--keep', '1', '--keyspace', keyspace];
+    const command = [
+      join(packageRoot, 'bin/skerry.js'),
+      'backup',
+      'create',
+      ...destination,
+      ...flags,
+      '--output',
+      'json',
+    ];
     const env = { ...process.env, SKERRY_PLACEMENT: cluster.local.placement };
     const all = ['-n', String(niceness), process.execPath, ...command];
     const { stdout } = await promisify(execFile)('nice', all, { env });
@@ -40,23 +48,26 @@ export const run = workload('backup', specs, async (options, report) => {
     return { 'MiB/s': bytes / 2 ** 20 / seconds, seconds };
   };
   const value = Buffer.alloc(100);
-  const puts = async (seconds: number, ended = new AbortController().signal): Promise<Record<string, number>> => {
+  const puts = async (seconds: number, finished = new AbortController().signal): Promise<Record<string, number>> => {
     const put = (): Promise<number> => client.set(`k/${Math.floor(Math.random() * entries)}`, value);
-    return figuresOf(await keepRate(options.rate, seconds, put, { signal: ended }), 'puts');
+    return loadFigures(await keepRate(options.rate, seconds, put, { signal: finished }), 'puts');
   };
-  const beside = async (name: string, ...how: Parameters<typeof save>): Promise<void> => {
+  const measureWithPuts = async (name: string, ...args: Parameters<typeof save>): Promise<void> => {
     const without = await puts(5);
-    const ended = new AbortController();
-    const during = puts(3_600, ended.signal);
-    report.add(name, await save(...how));
-    ended.abort();
+    const finished = new AbortController();
+    const during = puts(3_600, finished.signal);
+    report.add(name, await save(...args));
+    finished.abort();
     const figures = await during;
     report.add('puts without a backup', without);
-    report.add(`puts, ${name}`, { ...figures, 'p99, ratio': (figures['p99 ms'] ?? NaN) / (without['p99 ms'] ?? NaN) });
+    report.add(`puts, with ${name}`, {
+      ...figures,
+      'p99, ratio': (figures['p99 ms'] ?? NaN) / (without['p99 ms'] ?? NaN),
+    });
   };
   for (let run = 0; run < options.runs; run++) {
-    report.add('alone', await save(0));
-    await beside('beside puts', 0);
-    await beside('giving way to puts', 10, '--parallel', '1', '--bytes-per-second', '50000000');
+    report.add('idle cluster', await save(0));
+    await measureWithPuts('unthrottled backup', 0);
+    await measureWithPuts('throttled backup', 10, '--parallel', '1', '--bytes-per-second', '50000000');
   }
 });

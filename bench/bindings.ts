@@ -24,7 +24,7 @@ export const run = workload('bindings', specs, ({ runs, rows }, report) => {
       const unsupported = /cannot load a RocksDB binding.*/.exec(child.stderr)?.[0];
       if (unsupported !== undefined) throw new UsageError(unsupported);
       if (child.status !== 0)
-        throw new Error(`the run of ${binding} ended with ${String(child.signal ?? child.status)}: ${child.stderr}`);
+        throw new Error(`the run of ${binding} exited with ${String(child.signal ?? child.status)}: ${child.stderr}`);
       figures = JSON.parse(child.stdout) as Figures;
       report.add(binding, figures);
     }

@@ -1,6 +1,6 @@
 import { must } from '../src/base/assert.js';
 import { type LoadCase, measureInRounds, rate, summarizeCases } from './support/load/rounds.js';
-import { buildGoPrograms, type Skerry, type System, Systems } from './support/load/systems.js';
+import { buildGoPrograms, type System, Systems } from './support/load/systems.js';
 import { requireEtcd } from './support/peers/etcd_target.js';
 import { formatTable, showSpread } from './support/report.js';
 import { type OptionsOf, parseSelection, workload } from './support/workload.js';
@@ -83,32 +83,35 @@ async function startContenders(
   if (peers.includes('dragonboat')) buildGoPrograms('load', 'dragonboat');
   else if (peers.length > 0 || clients.includes('grpc')) buildGoPrograms('load');
 
-  const contenders: Contender[] = [];
   const fill = async ({ generators }: System, operation: string): Promise<void> => {
     await must(generators[0], 'a load generator').fill(operation, { keys: options.keys, valueBytes: options.value });
   };
-  const addSkerry = async (skerry: Skerry, label: string, operations: readonly string[]): Promise<void> => {
+  const startSkerry = async (
+    label: string,
+    operations: readonly string[],
+    ...storeFlags: string[]
+  ): Promise<Contender[]> => {
+    const skerry = await systems.startSkerry({ shards, storeFlags });
     if (clients.includes('bytes') || clients.includes('grpc')) await fill(skerry, 'fill bytes');
     if (clients.includes('json')) await fill(skerry, 'fill');
-    const common = { isPeer: false, operations };
-    if (clients.includes('bytes')) contenders.push({ ...skerry, ...common, name: `${label} bytes`, suffix: ' bytes' });
-    if (clients.includes('json')) contenders.push({ ...skerry, ...common, name: `${label} JSON` });
-    if (clients.includes('grpc'))
-      contenders.push({ ...(await skerry.startGrpcClient()), ...common, name: `${label} gRPC` });
+    const common = { ...skerry, isPeer: false, operations };
+    return [
+      ...(clients.includes('bytes') ? [{ ...common, name: `${label} bytes`, suffix: ' bytes' }] : []),
+      ...(clients.includes('json') ? [{ ...common, name: `${label} JSON` }] : []),
+      ...(clients.includes('grpc') ? [{ ...common, ...(await skerry.startGrpcClient()), name: `${label} gRPC` }] : []),
+    ];
   };
-  const addPeer = async (peer: System, name: string): Promise<void> => {
+  const startPeer = async (name: (typeof peerNames)[number]): Promise<Contender[]> => {
+    const peer = await (name === 'etcd' ? systems.startEtcd() : systems.startDragonboat(shards));
     await fill(peer, 'fill');
-    contenders.push({ ...peer, name, isPeer: true, operations: operationNames });
+    return [{ name, ...peer, isPeer: true, operations: operationNames }];
   };
-  await addSkerry(await systems.startSkerry({ shards }), 'Skerry', operationNames);
+  const starts = [startSkerry('Skerry', operationNames)];
   if (measuresGets && options.uncached === 'yes') {
-    const storeFlags = ['--engine-value-cache-bytes', '0'];
-    await addSkerry(await systems.startSkerry({ shards, storeFlags }), 'Skerry uncached', ['get']);
+    starts.push(startSkerry('Skerry uncached', ['get'], '--engine-value-cache-bytes', '0'));
   }
-  if (peers.includes('etcd')) {
-    const etcd = await systems.startEtcd();
-    await addPeer(etcd, etcd.name);
-  }
-  if (peers.includes('dragonboat')) await addPeer(await systems.startDragonboat(shards), 'dragonboat');
-  return contenders;
+  starts.push(...peers.map(startPeer));
+  // Let every start finish before reporting a failure, so that all processes are known and can be stopped.
+  await Promise.allSettled(starts);
+  return (await Promise.all(starts)).flat();
 }

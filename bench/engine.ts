@@ -21,7 +21,7 @@ const batchPuts = 256;
 const valueBytes = 256;
 const keys = 200_000;
 const getKeys = 100;
-const atHandKeys = 50_000;
+const cachedKeys = 50_000;
 const puts = batchPuts * 800;
 const gets = getKeys * 1_000;
 const syncedBatches = 200;
@@ -46,16 +46,18 @@ export const run = workload('engine', specs, async ({ runs }, report) => {
       ...(await benchPuts(engine, prng)),
       ...(await benchGets(engine, prng, 1)),
       ...(await benchGets(engine, prng, 8)),
-      ...(await benchAtHand(engine, prng)),
-      ...(await benchHop(engine)),
+      ...(await benchCachedGets(engine, prng)),
+      ...(await benchSingleGet(engine)),
     };
     const alone = benchRaw(raw, prng);
     if (run === 0) continue;
-    report.add('a store', figures);
+    report.add('engine', figures);
     report.add('RocksDB alone', alone);
   }
   for (const figure of ['puts/s', 'puts/s, each batch synced', 'gets/s'] as const) {
-    report.note(`${figure}, of RocksDB alone: ${report.ratio('a store', 'RocksDB alone', figure).median.toFixed(2)}`);
+    report.note(
+      `${figure}, relative to RocksDB alone: ${report.ratio('engine', 'RocksDB alone', figure).median.toFixed(2)}`,
+    );
   }
   await engine.close();
   await raw.close();
@@ -101,26 +103,26 @@ async function benchPuts(engine: Engine, prng: Prng): Promise<Figures> {
 async function benchGets(engine: Engine, prng: Prng, width: number): Promise<Figures> {
   const get = (): Promise<unknown> => engine.getMany(Array.from({ length: getKeys }, () => randomKey(prng)));
   const { seconds, loopUs } = await timed(() => repeat(gets / getKeys, width, get));
-  const suffix = width === 1 ? ', one call under way' : '';
+  const suffix = width === 1 ? ', one call in flight' : '';
   return { [`gets/s${suffix}`]: gets / seconds, [`loop us/get${suffix}`]: loopUs / gets };
 }
 
 /** Measures gets that hit the value cache, one key at a time as a store issues them. */
-async function benchAtHand(engine: Engine, prng: Prng): Promise<Figures> {
+async function benchCachedGets(engine: Engine, prng: Prng): Promise<Figures> {
   const cached = new CachedEngine(engine, cacheBytesDefault);
-  const wanted = Array.from({ length: atHandKeys }, () => randomKey(prng));
+  const wanted = Array.from({ length: cachedKeys }, () => randomKey(prng));
   for (let at = 0; at < wanted.length; at += getKeys) await cached.getMany(wanted.slice(at, at + getKeys));
   let found = 0;
   const { loopUs } = await timed(() => {
     for (let n = 0; n < gets; n++) {
-      if (cached.getNow([must(wanted[n % atHandKeys], 'a key')]) !== null) found++;
+      if (cached.getNow([must(wanted[n % cachedKeys], 'a key')]) !== null) found++;
     }
     return Promise.resolve();
   });
-  return { 'gets at hand, found %': (100 * found) / gets, 'loop us/get at hand': loopUs / gets };
+  return { 'cache hits %': (100 * found) / gets, 'loop us/cached get': loopUs / gets };
 }
 
-async function benchHop(engine: Engine): Promise<Figures> {
+async function benchSingleGet(engine: Engine): Promise<Figures> {
   const times: number[] = [];
   for (let i = 0; i < 1_000; i++) {
     const startMs = performance.now();
@@ -128,7 +130,7 @@ async function benchHop(engine: Engine): Promise<Figures> {
     times.push((performance.now() - startMs) * 1e3);
   }
   times.sort((a, b) => a - b);
-  return { 'a key alone, p50 us': times[500] ?? NaN, 'a key alone, p99 us': times[990] ?? NaN };
+  return { 'single get, p50 us': times[500] ?? NaN, 'single get, p99 us': times[990] ?? NaN };
 }
 
 interface Raw {

@@ -10,9 +10,9 @@ import { keyPerShard } from './support/shard_keys.js';
 
 const specs = {
   shards: { kind: 'integer', about: 'shards', default: 10_000, min: 3, max: 16_384 },
-  runs: { kind: 'integer', about: 'kills, one store after the other', default: 3, min: 1, max: 1_000 },
-  stall: { kind: 'number', about: 'seconds of SIGSTOP in place of a kill', default: 0, min: 0, max: 600 },
-  'held-disk': { kind: 'number', about: 'seconds of a held disk in place of a kill', default: 0, min: 0, max: 600 },
+  runs: { kind: 'integer', about: 'faults, each on the next store', default: 3, min: 1, max: 1_000 },
+  stall: { kind: 'number', about: 'seconds of SIGSTOP instead of a kill', default: 0, min: 0, max: 600 },
+  'held-disk': { kind: 'number', about: 'seconds of a disk stall instead of a kill', default: 0, min: 0, max: 600 },
 } as const;
 
 /** A fault that is injected into a store and later removed. */
@@ -20,34 +20,34 @@ interface Fault {
   /** The Node.js options that the stores need for this fault. */
   readonly nodeOptions: string;
   begin(store: ServerProcess): Promise<void>;
-  /** `begunMs` is the value of performance.now() when the fault began. */
-  end(store: ServerProcess, begunMs: number): Promise<void>;
+  /** `startMs` is the value of performance.now() when the fault began. */
+  end(store: ServerProcess, startMs: number): Promise<void>;
 }
 
 const killed: Fault = { nodeOptions: '', begin: (store) => store.kill(), end: (store) => store.start() };
 
 /** Returns a fault that starts with one signal and ends with another after `seconds`. */
-function lasting(seconds: number, begin: NodeJS.Signals, end: NodeJS.Signals, nodeOptions = ''): Fault {
+function temporaryFault(seconds: number, begin: NodeJS.Signals, end: NodeJS.Signals, nodeOptions = ''): Fault {
   return {
     nodeOptions,
     begin: async (store) => {
       process.kill(store.pid, begin);
       await pause(signalMs);
     },
-    end: async (store, begunMs) => {
-      await pause(Math.max(0, begunMs + seconds * 1_000 - performance.now()));
+    end: async (store, startMs) => {
+      await pause(Math.max(0, startMs + seconds * 1_000 - performance.now()));
       process.kill(store.pid, end);
     },
   };
 }
 
-function faultOf(options: OptionsOf<typeof specs>): Fault {
+function chooseFault(options: OptionsOf<typeof specs>): Fault {
   const { stall, 'held-disk': heldDisk } = options;
-  if (stall > 0 && heldDisk > 0) throw new UsageError('--stall and --held-disk exclude each other');
-  if (stall > 0) return lasting(stall, 'SIGSTOP', 'SIGCONT');
+  if (stall > 0 && heldDisk > 0) throw new UsageError('--stall and --held-disk cannot be used together');
+  if (stall > 0) return temporaryFault(stall, 'SIGSTOP', 'SIGCONT');
   if (heldDisk === 0) return killed;
-  const module = new URL('./support/held_disk.js', import.meta.url).href;
-  return lasting(heldDisk, 'SIGUSR2', 'SIGUSR2', `--import=${module}`);
+  const module = new URL('./support/stalled_disk.js', import.meta.url).href;
+  return temporaryFault(heldDisk, 'SIGUSR2', 'SIGUSR2', `--import=${module}`);
 }
 
 /**
@@ -58,17 +58,17 @@ function faultOf(options: OptionsOf<typeof specs>): Fault {
  */
 export const run = workload('failover', specs, async (options, report) => {
   const { shards, runs } = options;
-  const fault = faultOf(options);
+  const fault = chooseFault(options);
   await using cluster = await BenchCluster.start({ nodeOptions: fault.nodeOptions });
   await cluster.createKeyspace({ shards });
   const client = await cluster.connect({ timeoutMs: writableMsMax, inFlightOps: 65_536 });
   const keys = keyPerShard(shards);
   for (let run = 0; run < runs; run++) {
-    report.add(`${shards} shards`, await once(cluster, client, keys, run % 3, fault));
+    report.add(`${shards} shards`, await measureFailover(cluster, client, keys, run % 3, fault));
   }
 });
 
-async function once(
+async function measureFailover(
   cluster: BenchCluster,
   client: SkerryClient,
   keys: readonly string[],
@@ -77,19 +77,19 @@ async function once(
 ): Promise<Record<string, number>> {
   // Fill the route cache and use every shard once, then wait until all shards hibernate.
   await writeAll(client, keys, performance.now());
-  await cluster.untilIdle();
+  await cluster.waitUntilIdle();
   const leaders = await leaderStores(cluster);
   const store = cluster.local.stores[victim];
-  if (store === undefined) throw new Error('there are three stores');
+  if (store === undefined) throw new Error('the cluster must have three stores');
   const others = cluster.local.stores.filter((other) => other !== store);
-  const beforeWithout = Math.max(...(await writeAll(client, keys, performance.now())));
-  await cluster.untilIdle();
-  const [before, electionsBefore] = [await cluster.counters(), await electionsOf(others)];
-  const begunMs = performance.now();
+  const baselineMs = Math.max(...(await writeAll(client, keys, performance.now())));
+  await cluster.waitUntilIdle();
+  const [before, electionsBefore] = [await cluster.counters(), await countElections(others)];
+  const startMs = performance.now();
   await fault.begin(store);
-  const times = await writeAll(client, keys, begunMs);
-  const [after, electionsAfter] = [await cluster.counters(), await electionsOf(others)];
-  await fault.end(store, begunMs);
+  const times = await writeAll(client, keys, startMs);
+  const [after, electionsAfter] = [await cluster.counters(), await countElections(others)];
+  await fault.end(store, startMs);
   await pause(1_000);
   const wasLed = (at: number): boolean => leaders[at] === store.ready.storeId;
   const led = times.filter((_, at) => wasLed(at));
@@ -101,10 +101,10 @@ async function once(
     'all shards writable s': secondsAt(times, 1),
     'half of the shards writable s': secondsAt(times, 0.5),
     'shards that the store led': led.length,
-    'half of those writable s': secondsAt(led, 0.5),
-    '99% of those writable s': secondsAt(led, 0.99),
-    '99% of the others writable s': secondsAt(notLed, 0.99),
-    'the same writes without a fault, all s': beforeWithout / 1_000,
+    'half of its shards writable s': secondsAt(led, 0.5),
+    '99% of its shards writable s': secondsAt(led, 0.99),
+    '99% of other shards writable s': secondsAt(notLed, 0.99),
+    'all writes without a fault s': baselineMs / 1_000,
     'elections started': electionsAfter - electionsBefore,
     'CPU of the other stores s': cpu.reduce((sum, seconds) => sum + seconds, 0),
     'CPU client s': grown('CPU client'),
@@ -123,14 +123,14 @@ function secondsAt(times: readonly number[], share: number): number {
 function writeAll(client: SkerryClient, keys: readonly string[], sinceMs: number): Promise<number[]> {
   return Promise.all(
     keys.map(async (key) => {
-      await setPatiently(client, key);
+      await setWithRetries(client, key);
       return performance.now() - sinceMs;
     }),
   );
 }
 
 /** Writes a key and retries on retryable errors. The backoff counts towards the measured time. */
-async function setPatiently(client: SkerryClient, key: string): Promise<void> {
+async function setWithRetries(client: SkerryClient, key: string): Promise<void> {
   for (;;) {
     try {
       await client.set(key, 'x');
@@ -154,7 +154,7 @@ function leaderStores(cluster: BenchCluster): Promise<number[]> {
   });
 }
 
-async function electionsOf(stores: readonly ServerProcess[]): Promise<number> {
+async function countElections(stores: readonly ServerProcess[]): Promise<number> {
   const pages = await Promise.all(stores.map((store) => scrape(store.ready.metrics ?? '')));
   return pages.reduce((sum, page) => sum + (page.get('skerry_elections_started_total') ?? 0), 0);
 }

@@ -8,12 +8,12 @@ import { keyPerShard } from './support/shard_keys.js';
 
 const specs = {
   active: { kind: 'integers', about: 'numbers of shards under load', default: '16,256,4096', max: 16_384 },
-  idle: { kind: 'integers', about: 'numbers of shards at rest', default: '16,10000', max: 16_384 },
-  clients: { kind: 'integer', about: 'puts outstanding', default: 256, min: 1, max: 65_536 },
-  value: { kind: 'integer', about: 'bytes of a value', default: 256, min: 0, max: 1_048_576 },
-  seconds: { kind: 'number', about: 'seconds of a run', default: 10, min: 0.1, max: 3_600 },
+  idle: { kind: 'integers', about: 'numbers of idle shards', default: '16,10000', max: 16_384 },
+  clients: { kind: 'integer', about: 'puts in flight', default: 256, min: 1, max: 65_536 },
+  value: { kind: 'integer', about: 'bytes per value', default: 256, min: 0, max: 1_048_576 },
+  seconds: { kind: 'number', about: 'seconds per run', default: 10, min: 0.1, max: 3_600 },
   warmup: { kind: 'number', about: 'seconds of load before the first run', default: 5, min: 0, max: 3_600 },
-  runs: { kind: 'integer', about: 'runs of each', default: 3, min: 1, max: 1_000 },
+  runs: { kind: 'integer', about: 'runs of each case', default: 3, min: 1, max: 1_000 },
 } as const;
 
 type Options = OptionsOf<typeof specs>;
@@ -34,7 +34,7 @@ const bytes = 'skerry_transport_sent_bytes_total';
 export const run = workload('groups', specs, async (options, report) => {
   for (const shards of options.active) await active(shards, options, report);
   for (const shards of options.idle) await idle(shards, options, report);
-  conclude(report, options);
+  addRatios(report, options);
 });
 
 async function active(shards: number, options: Options, report: Report): Promise<void> {
@@ -64,8 +64,8 @@ async function idle(shards: number, options: Options, report: Report): Promise<v
   const nodeOptions = `--heapsnapshot-signal=SIGUSR2 --diagnostic-dir=${tmpdir()}`;
   await using cluster = await BenchCluster.start({ nodeOptions });
   await cluster.createKeyspace({ shards });
-  const settledMs = await cluster.untilIdle();
-  console.log(`${shards} shards: all hibernate after ${(settledMs / 1000).toFixed(1)} s`);
+  const settledMs = await cluster.waitUntilIdle();
+  console.log(`${shards} shards: all replicas hibernated after ${(settledMs / 1000).toFixed(1)} s`);
   // Wait for the compactions and the reports to placement that follow the creation of the shards.
   await pause(options.warmup * 1000);
   for (let run = 0; run < options.runs; run++) {
@@ -92,7 +92,7 @@ async function idle(shards: number, options: Options, report: Report): Promise<v
 async function memory(cluster: BenchCluster, shards: number): Promise<Record<string, number>> {
   const resident = cluster.memory();
   const [store] = cluster.local.stores;
-  if (store === undefined) throw new Error('there are three stores');
+  if (store === undefined) throw new Error('the cluster must have three stores');
   process.kill(store.pid, 'SIGUSR2');
   // The metrics endpoint responds only after the snapshot has been written.
   await pause(1_000);
@@ -105,21 +105,21 @@ async function memory(cluster: BenchCluster, shards: number): Promise<Record<str
 }
 
 /** Reports the cost of additional shards relative to the baseline shard count. */
-function conclude(report: Report, options: Options): void {
+function addRatios(report: Report, options: Options): void {
   const [fewest, most] = [Math.min(...options.idle), Math.max(...options.idle)];
   if (most > fewest) {
     const heap = (shards: number): number => report.median(`${shards} idle shards, memory`, heapFigure) * 1024;
     const cpu = (shards: number): number => report.median(`${shards} idle shards`, 'CPU per store % of a core');
-    report.add(`${most} idle shards beside ${fewest}`, {
+    report.add(`${most} idle shards relative to ${fewest}`, {
       'heap per hibernating replica KiB': (heap(most) - heap(fewest)) / (most - fewest),
-      'more CPU per store % of a core': cpu(most) - cpu(fewest),
+      'additional CPU per store % of a core': cpu(most) - cpu(fewest),
     });
   }
   const first = options.active[0] ?? 0;
   for (const shards of options.active.slice(1)) {
     const ratio = (figure: string): number =>
       report.ratio(`${shards} active shards`, `${first} active shards`, figure).median;
-    report.add(`${shards} active shards beside ${first}`, {
+    report.add(`${shards} active shards relative to ${first}`, {
       'puts/s, ratio': ratio('puts/s'),
       'CPU per put, ratio': ratio('CPU all us/put'),
     });

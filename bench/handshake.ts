@@ -15,8 +15,8 @@ import { repeat } from './support/drive.js';
 import { workload } from './support/workload.js';
 
 const specs = {
-  connections: { kind: 'integer', about: 'connections of a run', default: 500, min: 1, max: 100_000 },
-  outstanding: { kind: 'integers', about: 'handshakes at a time, in turns', default: '1,100', max: 10_000 },
+  connections: { kind: 'integer', about: 'connections per run', default: 500, min: 1, max: 100_000 },
+  outstanding: { kind: 'integers', about: 'numbers of concurrent handshakes', default: '1,100', max: 10_000 },
   runs: { kind: 'integer', about: 'runs', default: 5, min: 1, max: 1_000 },
 } as const;
 
@@ -28,23 +28,23 @@ export const run = workload('handshake', specs, async ({ connections, outstandin
   const dialler = new TlsDialler(new TlsFiles(sources, nodeRuntime(), () => undefined), 'store');
   const child = fork(new URL('./support/parts/handshake_port.js', import.meta.url), [directory]);
   const [address] = (await once(child, 'message')) as [string];
-  const cpuOfPort = async (): Promise<PortCpu> => {
+  const sampleListenerCpu = async (): Promise<PortCpu> => {
     child.send('');
     return ((await once(child, 'message')) as [PortCpu])[0];
   };
   for (let round = 0; round <= runs; round++) {
     for (const width of outstanding) {
-      await cpuOfPort();
+      await sampleListenerCpu();
       const startMs = performance.now();
       await repeat(connections, width, () => connect(address, dialler));
       const seconds = (performance.now() - startMs) / 1_000;
-      const { allMs, turnMs } = await cpuOfPort();
+      const { allMs, turnMs } = await sampleListenerCpu();
       // The first round warms up.
       if (round === 0) continue;
       report.add(`${width} at a time`, {
-        'p99 of a turn, CPU ms': turnMs.p99,
-        'longest turn, CPU ms': turnMs.max,
-        'CPU of a connection, ms': allMs / connections,
+        'p99 event loop iteration, CPU ms': turnMs.p99,
+        'longest event loop iteration, CPU ms': turnMs.max,
+        'CPU per connection ms': allMs / connections,
         'connections/s': connections / seconds,
       });
     }
@@ -54,11 +54,11 @@ export const run = workload('handshake', specs, async ({ connections, outstandin
 
 /** Resolves once the server has responded. Reconnects if the server closes the connection under overload. */
 async function connect(address: string, dialler: TlsDialler): Promise<void> {
-  let isAnswered = false;
-  while (!isAnswered) {
+  let hasResponded = false;
+  while (!hasResponded) {
     const socket = dial(address, dialler);
     socket.on('error', () => undefined);
-    socket.on('data', () => (isAnswered = true));
+    socket.on('data', () => (hasResponded = true));
     socket.write(encodePreamble('client'));
     await new Promise((resolve) => socket.once('close', resolve));
   }

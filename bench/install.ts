@@ -7,7 +7,7 @@ import type { startedCluster } from './support/parts/test_cluster_process.js';
 import { workload } from './support/workload.js';
 
 const specs = {
-  runs: { kind: 'integer', about: 'starts of a cluster', default: 9, min: 1, max: 1_000 },
+  runs: { kind: 'integer', about: 'cluster starts', default: 9, min: 1, max: 1_000 },
 } as const;
 
 /**
@@ -18,16 +18,16 @@ export const run = workload('install', specs, ({ runs }, report) => {
   const part = join(packageRoot, 'dist/bench/support/parts/test_cluster_process.js');
   for (let run = 0; run < runs; run++) {
     const printed = execFileSync(process.execPath, [part], { encoding: 'utf8' });
-    report.add('a cluster in this process', JSON.parse(printed) as Awaited<ReturnType<typeof startedCluster>>);
+    report.add('in-process test cluster', JSON.parse(printed) as Awaited<ReturnType<typeof startedCluster>>);
   }
   const packed = join(tmpdir(), 'packed');
   const lines = execFileSync(process.execPath, ['scripts/pack.js', packed], { cwd: packageRoot, encoding: 'utf8' });
   const tarballs = [...lines.matchAll(/^\S+\.tgz/gm)].map(([path]) => path);
-  report.add('skerry-client', installed('client', tarballs.slice(0, 1)));
-  report.add('skerry', installed('all', tarballs.slice(1)));
+  report.add('skerry-client', measureInstallation('client', tarballs.slice(0, 1)));
+  report.add('skerry', measureInstallation('all', tarballs.slice(1)));
 });
 
-function installed(name: string, tarballs: readonly string[]): Record<string, number> {
+function measureInstallation(name: string, tarballs: readonly string[]): Record<string, number> {
   const directory = join(tmpdir(), name);
   mkdirSync(directory);
   writeFileSync(join(directory, 'package.json'), '{}');

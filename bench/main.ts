@@ -47,6 +47,9 @@ if (!Object.hasOwn(workloads, name)) {
   process.exit(2);
 }
 
+// Every server and load generator registers an exit handler that kills it.
+process.setMaxListeners(64);
+
 /** All temporary files go into one directory, so that an interrupted run can remove them all. */
 const temporary = mkdtempSync(join(tmpdir(), 'skerry-bench-'));
 process.env['TMPDIR'] = temporary;

@@ -7,12 +7,12 @@ import { UsageError, workload } from './support/workload.js';
 import { Chooser, type Kind, kinds, mixes, recordKey, recordSplitKeys } from './support/ycsb.js';
 
 const specs = {
-  workloads: { kind: 'text', about: 'which of A, B, C, D, E, F, in this order', default: 'ABCDFE' },
-  clients: { kind: 'integer', about: 'operations outstanding', default: 64, min: 1, max: 65_536 },
-  records: { kind: 'integer', about: 'records loaded first', default: 100_000, min: 1, max: 100_000_000 },
-  value: { kind: 'integer', about: 'bytes of a record', default: 1_000, min: 1, max: 1_048_576 },
+  workloads: { kind: 'text', about: 'letters from A to F, in the order to run', default: 'ABCDFE' },
+  clients: { kind: 'integer', about: 'operations in flight', default: 64, min: 1, max: 65_536 },
+  records: { kind: 'integer', about: 'preloaded records', default: 100_000, min: 1, max: 100_000_000 },
+  value: { kind: 'integer', about: 'bytes per record', default: 1_000, min: 1, max: 1_048_576 },
   shards: { kind: 'integer', about: 'shards', default: 64, min: 1, max: 16_384 },
-  seconds: { kind: 'number', about: 'seconds of a run', default: 10, min: 0.1, max: 86_400 },
+  seconds: { kind: 'number', about: 'seconds per run', default: 10, min: 0.1, max: 86_400 },
   runs: { kind: 'integer', about: 'runs of each workload', default: 3, min: 1, max: 1_000 },
 } as const;
 
@@ -25,7 +25,7 @@ export const run = workload('mixed', specs, async (options, report) => {
   const { clients, seconds, runs, value: valueBytes } = options;
   const chosen = Array.from(options.workloads.toUpperCase(), (name) => {
     const mix = mixes[name];
-    if (mix === undefined) throw new UsageError(`--workloads has letters from A to F, not ${JSON.stringify(name)}`);
+    if (mix === undefined) throw new UsageError(`--workloads takes letters from A to F, not ${JSON.stringify(name)}`);
     return { name, mix };
   });
   await using cluster = await BenchCluster.start();

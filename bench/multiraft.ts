@@ -6,13 +6,13 @@ import type { Figures } from './support/report.js';
 import { workload } from './support/workload.js';
 
 const specs = {
-  clients: { kind: 'integer', about: 'proposals outstanding', default: 256, min: 1, max: 65_536 },
-  groups: { kind: 'integer', about: 'groups that take them', default: 64, min: 1, max: 16_384 },
-  idle: { kind: 'integer', about: 'groups without work; 0: leave them out', default: 10_000, min: 0, max: 16_384 },
-  quiet: { kind: 'integer', about: 'ticks until those hibernate; 0: never', default: 5, min: 0, max: 1_000 },
-  value: { kind: 'integer', about: 'bytes of a proposal', default: 256, min: 0, max: 1_048_576 },
-  seconds: { kind: 'number', about: 'seconds of a run; 0: only idle groups', default: 2, min: 0, max: 3_600 },
-  runs: { kind: 'integer', about: 'runs of each', default: 7, min: 1, max: 1_000 },
+  clients: { kind: 'integer', about: 'proposals in flight', default: 256, min: 1, max: 65_536 },
+  groups: { kind: 'integer', about: 'groups that receive proposals', default: 64, min: 1, max: 16_384 },
+  idle: { kind: 'integer', about: 'idle groups; 0 skips this phase', default: 10_000, min: 0, max: 16_384 },
+  quiet: { kind: 'integer', about: 'ticks before hibernation; 0 disables it', default: 5, min: 0, max: 1_000 },
+  value: { kind: 'integer', about: 'bytes per proposal', default: 256, min: 0, max: 1_048_576 },
+  seconds: { kind: 'number', about: 'seconds per run; 0 skips the proposals', default: 2, min: 0, max: 3_600 },
+  runs: { kind: 'integer', about: 'runs of each case', default: 7, min: 1, max: 1_000 },
 } as const;
 
 /** The number of ticks in one run with idle groups. */
@@ -47,7 +47,7 @@ export const run = workload('multiraft', specs, async (options, report) => {
   const heapPerReplica = (heapBytes() - heapBefore) / (idle * trio.hosts.length);
   report.add(`${idle} idle groups`, {
     'hibernating replicas': trio.hosts.reduce((sum, host) => sum + host.stats().hibernating, 0),
-    'heap of a replica, bytes': heapPerReplica,
+    'heap per replica, bytes': heapPerReplica,
   });
   await trio.close();
 });
@@ -100,7 +100,7 @@ async function idleTicks(trio: HostTrio): Promise<Figures> {
     await trio.settle();
   }
   const wholeMs = (ownCpuMs() - cpuMs) / trio.hosts.length;
-  return { 'the walk, CPU ms': walkMs / ticks, 'with heartbeats, CPU ms': wholeMs / ticks };
+  return { 'ticker pass, CPU ms': walkMs / ticks, 'with heartbeats, CPU ms': wholeMs / ticks };
 }
 
 /** Returns the heap in use after garbage collection, or NaN without --expose-gc. */

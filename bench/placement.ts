@@ -5,14 +5,14 @@ import { ClusterView } from '../placement/view/cluster_view.js';
 import { LeaderTable } from '../placement/view/leader_table.js';
 import { ClusterState } from '../placement/state/cluster_state.js';
 import { toShardRecord } from '../placement/state/state_records.js';
-import { evenCluster } from '../test/placement/simulator/even_cluster.js';
+import { evenCluster } from './support/placement_model/even_cluster.js';
 import { ownCpuMs } from './support/process_meters.js';
 import type { Figures } from './support/report.js';
 import { workload } from './support/workload.js';
 
 const specs = {
-  shards: { kind: 'integer', about: 'shards to decide about', default: 100_000, min: 1, max: 10_000_000 },
-  rounds: { kind: 'integer', about: 'decisions of a run', default: 200, min: 1, max: 100_000 },
+  shards: { kind: 'integer', about: 'shards in the cluster', default: 100_000, min: 1, max: 10_000_000 },
+  rounds: { kind: 'integer', about: 'scheduler rounds per run', default: 200, min: 1, max: 100_000 },
   heartbeats: { kind: 'integer', about: 'shard reports', default: 1_000_000, min: 1, max: 100_000_000 },
 } as const;
 
@@ -46,13 +46,13 @@ export const run = workload('placement', specs, ({ shards, rounds, heartbeats },
     const at = (share: number): number => must(decisions[Math.floor(decisions.length * share)], 'a decision');
     return { 'CPU p50 ms': at(0.5), 'CPU p99 ms': at(0.99) };
   };
-  report.add(`decisions at rest, ${shards} shards`, decide());
+  report.add(`decisions in a balanced cluster, ${shards} shards`, decide());
   cluster.addStore();
   report.add('decisions while a new store is filled', decide());
-  report.add(`heartbeats of ${heartbeats} shards`, takeReports(heartbeats));
+  report.add(`heartbeats of ${heartbeats} shards`, measureHeartbeats(heartbeats));
 });
 
-function takeReports(count: number): Figures {
+function measureHeartbeats(count: number): Figures {
   const state = new ClusterState();
   const times = { storeDisconnectMs: 10_000, storeDownMs: 1_800_000 };
   const view = new ClusterView({ state: () => state, leaders: new LeaderTable(), times, sinceMs: 0 });
@@ -66,7 +66,7 @@ function takeReports(count: number): Figures {
   const cpuMs = ownCpuMs() - startMs;
   const { heapUsed, external, rss } = process.memoryUsage();
   return {
-    'CPU us each, decoding included': (cpuMs * 1e3) / count,
+    'CPU us per report, decoding included': (cpuMs * 1e3) / count,
     'heap MiB': heapUsed / 2 ** 20,
     'buffers MiB': external / 2 ** 20,
     'resident MiB': rss / 2 ** 20,

@@ -7,10 +7,10 @@ import type { Figures } from './support/report.js';
 import { workload } from './support/workload.js';
 
 const specs = {
-  value: { kind: 'integer', about: 'bytes of an entry', default: 256, min: 0, max: 1_048_576 },
+  value: { kind: 'integer', about: 'bytes per entry', default: 256, min: 0, max: 1_048_576 },
   groups: { kind: 'integer', about: 'idle groups', default: 10_000, min: 1, max: 100_000 },
-  seconds: { kind: 'number', about: 'seconds of a run', default: 1, min: 0.1, max: 3_600 },
-  runs: { kind: 'integer', about: 'runs of each', default: 7, min: 1, max: 1_000 },
+  seconds: { kind: 'number', about: 'seconds per run', default: 1, min: 0.1, max: 3_600 },
+  runs: { kind: 'integer', about: 'runs of each case', default: 7, min: 1, max: 1_000 },
 } as const;
 
 const batches = [1, 16, 256] as const;
@@ -32,7 +32,7 @@ type Population = (typeof populations)[number];
 export const run = workload('raft-core', specs, ({ value, groups, seconds, runs }, report) => {
   const payloads = Array.from({ length: 1024 }, (_, i) => Buffer.alloc(value, i));
   const group = new RaftGroup(1);
-  for (const batch of batches) roundsFor(group, payloads, batch, seconds);
+  for (const batch of batches) runRounds(group, payloads, batch, seconds);
   for (let i = 0; i < runs; i++) {
     for (const batch of batches) report.add(`${batch} entries per Ready`, entryRun(group, payloads, batch, seconds));
   }
@@ -48,7 +48,7 @@ export const run = workload('raft-core', specs, ({ value, groups, seconds, runs 
 
 function entryRun(group: RaftGroup, payloads: readonly Buffer[], batch: number, seconds: number): Figures {
   const startMs = ownCpuMs();
-  const { rounds, elapsedSeconds } = roundsFor(group, payloads, batch, seconds);
+  const { rounds, elapsedSeconds } = runRounds(group, payloads, batch, seconds);
   const cpuMs = ownCpuMs() - startMs;
   const entries = rounds * batch;
   const heapRounds = Math.ceil(200_000 / batch);
@@ -60,24 +60,24 @@ function entryRun(group: RaftGroup, payloads: readonly Buffer[], batch: number, 
     'entries/s': rate,
     'CPU of all replicas us/entry': (cpuMs * 1e3) / entries,
     'heap bytes allocated per entry': heapBytes / (heapRounds * batch),
-    'of three plain arrays': rate / plainEntriesPerSecond(payloads, batch, seconds / 2),
+    'relative to three plain arrays': rate / plainEntriesPerSecond(payloads, batch, seconds / 2),
   };
 }
 
 /** Runs rounds for `seconds`. The elapsed time includes applying all entries on all replicas. */
-function roundsFor(
+function runRounds(
   group: RaftGroup,
   payloads: readonly Buffer[],
   batch: number,
   seconds: number,
 ): { rounds: number; elapsedSeconds: number } {
   const before = group.finish();
-  const roundsPerLook = Math.ceil(4096 / batch);
+  const roundsPerClockCheck = Math.ceil(4096 / batch);
   const start = performance.now();
   let rounds = 0;
   while (performance.now() - start < seconds * 1000) {
-    for (let i = 0; i < roundsPerLook; i++) group.round(payloads, batch);
-    rounds += roundsPerLook;
+    for (let i = 0; i < roundsPerClockCheck; i++) group.round(payloads, batch);
+    rounds += roundsPerClockCheck;
   }
   const entries = group.finish() - before;
   const elapsedSeconds = (performance.now() - start) / 1000;
@@ -88,11 +88,11 @@ function roundsFor(
 /** An upper bound for replication: appends entries to three arrays, which are truncated like logs. */
 function plainEntriesPerSecond(payloads: readonly Buffer[], batch: number, seconds: number): number {
   const logs: Entry[][] = [[], [], []];
-  const roundsPerLook = Math.ceil(4096 / batch);
+  const roundsPerClockCheck = Math.ceil(4096 / batch);
   const start = performance.now();
   let index = 0;
   while (performance.now() - start < seconds * 1000) {
-    for (let i = 0; i < roundsPerLook; i++) {
+    for (let i = 0; i < roundsPerClockCheck; i++) {
       const entries: Entry[] = [];
       for (let n = 0; n < batch; n++)
         entries.push({ term: 1, index: ++index, type: 0, data: must(payloads[n], 'data') });

@@ -14,13 +14,13 @@ import { loopCpuMs, ownCpuMs } from './support/process_meters.js';
 import type { Figures } from './support/report.js';
 
 const specs = {
-  groups: { kind: 'integer', about: 'groups that entries go to', default: 64, min: 1, max: 16_384 },
-  value: { kind: 'integer', about: 'bytes of an entry', default: 256, min: 0, max: 1_048_576 },
-  batch: { kind: 'integer', about: 'entries of a write() in the batched runs', default: 256, min: 1, max: 65_536 },
-  depth: { kind: 'integer', about: 'write() calls outstanding in them', default: 2, min: 1, max: 1_024 },
-  seconds: { kind: 'number', about: 'seconds of a run', default: 1, min: 0.1, max: 3_600 },
+  groups: { kind: 'integer', about: 'groups that receive entries', default: 64, min: 1, max: 16_384 },
+  value: { kind: 'integer', about: 'bytes per entry', default: 256, min: 0, max: 1_048_576 },
+  batch: { kind: 'integer', about: 'entries per write() in batched runs', default: 256, min: 1, max: 65_536 },
+  depth: { kind: 'integer', about: 'write() calls in flight in batched runs', default: 2, min: 1, max: 1_024 },
+  seconds: { kind: 'number', about: 'seconds per run', default: 1, min: 0.1, max: 3_600 },
   runs: { kind: 'integer', about: 'runs', default: 9, min: 1, max: 1_000 },
-  'open-mib': { kind: 'integer', about: 'MiB of the log that is opened; 0: none', default: 1_024, min: 0, max: 65_536 },
+  'open-mib': { kind: 'integer', about: 'MiB of the log to open; 0 skips this', default: 1_024, min: 0, max: 65_536 },
 } as const;
 type Options = OptionsOf<typeof specs>;
 
@@ -44,8 +44,8 @@ export const run = workload('raftlog', specs, async (options, report) => {
   }
   const { batch, depth, value } = options;
   for (let i = 0; i < options.runs; i++) {
-    report.add('one entry per write()', await beside(log, load, options, 1, 1, 4_096));
-    report.add(`${batch} entries`, await beside(log, load, options, batch, depth, batch * (value + 17)));
+    report.add('one entry per write()', await measureWithBaselines(log, load, options, 1, 1, 4_096));
+    report.add(`${batch} entries`, await measureWithBaselines(log, load, options, batch, depth, batch * (value + 17)));
   }
   await log.close();
   const bytes = options['open-mib'] * 2 ** 20;
@@ -104,7 +104,7 @@ class Load {
  * Compares the log with raw synced file writes and with RocksDB. The CPU figures are those of the log and
  * exclude generating the records.
  */
-async function beside(
+async function measureWithBaselines(
   log: RaftLog,
   load: Load,
   options: Options,
@@ -112,18 +112,18 @@ async function beside(
   depth: number,
   rawBytes: number,
 ): Promise<Figures> {
-  const makingUs = makingUsPerEntry(options, count);
+  const generationUs = generationUsPerEntry(options, count);
   const before = log.stats();
   const cpuMs = ownCpuMs();
   const loop = loopCpuMs();
   const start = performance.now();
   let calls = 0;
-  const lane = async (): Promise<void> => {
+  const worker = async (): Promise<void> => {
     while (performance.now() - start < options.seconds * 1000) {
       await log.write(++calls % 256 === 0 ? load.compactions(1000) : load.turn(count));
     }
   };
-  await repeat(depth, depth, lane);
+  await repeat(depth, depth, worker);
   const seconds = (performance.now() - start) / 1000;
   const loopUs = (loopCpuMs() - loop) * 1000;
   const allUs = (ownCpuMs() - cpuMs) * 1000;
@@ -136,18 +136,18 @@ async function beside(
   return {
     'entries/s': entries / seconds,
     'synced batches/s': (after.syncs - before.syncs) / seconds,
-    'raw write of as many bytes + fdatasync/s': raw,
-    'entries, of raw': entries / seconds / (raw * count),
+    'raw synced writes of the same size/s': raw,
+    'entries/s relative to raw writes': entries / seconds / (raw * count),
     'RocksDB, entries/s in synced batches': rocksdb * count,
-    'entries, of RocksDB': entries / seconds / (rocksdb * count),
+    'entries/s relative to RocksDB': entries / seconds / (rocksdb * count),
     'sync p50 ms': after.syncMsP50,
-    'CPU of the event loop us/entry': loopUs / entries - makingUs,
-    'CPU of all threads us/entry': allUs / entries - makingUs,
+    'CPU of the event loop us/entry': loopUs / entries - generationUs,
+    'CPU of all threads us/entry': allUs / entries - generationUs,
   };
 }
 
 /** Returns the CPU time needed to generate the record of one entry, in microseconds. */
-function makingUsPerEntry(options: Options, count: number): number {
+function generationUsPerEntry(options: Options, count: number): number {
   const load = new Load(options);
   load.create();
   const turns = Math.ceil(200_000 / count);
@@ -169,7 +169,7 @@ function open(directory: string): Promise<RaftLog> {
 }
 
 /** Measures opening a log. The files may be in the page cache, so this reflects CPU work, not disk speed. */
-async function measureOpening(options: Options, bytes: number, tell: (figures: Figures) => void): Promise<void> {
+async function measureOpening(options: Options, bytes: number, onFigures: (figures: Figures) => void): Promise<void> {
   const directory = await mkdtemp(join(tmpdir(), 'raftlog-'));
   const log = await open(directory);
   const load = new Load({ ...options, groups: openGroups });
@@ -181,12 +181,13 @@ async function measureOpening(options: Options, bytes: number, tell: (figures: F
     for (const name of await readdir(directory)) await readFile(join(directory, name));
     const readMs = performance.now() - startMs;
     const cpuMs = ownCpuMs();
-    const again = await open(directory);
+    const reopened = await open(directory);
     const openMs = performance.now() - startMs - readMs;
     const openCpuMs = ownCpuMs() - cpuMs;
-    if (again.stats().groups !== openGroups) throw new Error(`${again.stats().groups} groups came back`);
-    await again.close();
-    tell({
+    if (reopened.stats().groups !== openGroups)
+      throw new Error(`${reopened.stats().groups} groups were recovered instead of ${openGroups}`);
+    await reopened.close();
+    onFigures({
       seconds: openMs / 1e3,
       'reading the same files alone, seconds': readMs / 1e3,
       ratio: openMs / readMs,

@@ -1,7 +1,7 @@
 import type { AdminClient } from '../src/client/index.js';
 import { BenchCluster, keyspace, pause } from './support/bench_cluster.js';
 import { keepRate, measureLoad } from './support/drive.js';
-import { placementRestMs, rebalanceMsMax, writableMsMax } from './support/limits.js';
+import { placementIdleMs, rebalanceMsMax, writableMsMax } from './support/limits.js';
 import { type OptionsOf, workload } from './support/workload.js';
 import { keyPerShard } from './support/shard_keys.js';
 import type { LocalCluster } from '../src/local_cluster/local_cluster.js';
@@ -10,8 +10,8 @@ import { ReplicaRole, StoreState } from '../src/gen/skerry/v1/meta.js';
 
 const specs = {
   shards: { kind: 'integer', about: 'shards', default: 3_000, min: 3, max: 16_384 },
-  rate: { kind: 'integer', about: 'puts per second meanwhile', default: 100, min: 1, max: 100_000 },
-  keys: { kind: 'integer', about: 'shards that they go to, in turn', default: 64, min: 1, max: 16_384 },
+  rate: { kind: 'integer', about: 'puts per second during each step', default: 100, min: 1, max: 100_000 },
+  keys: { kind: 'integer', about: 'shards that receive the puts', default: 64, min: 1, max: 16_384 },
 } as const;
 
 /**
@@ -24,11 +24,11 @@ export const run = workload('rebalance', specs, async (options, report) => {
   await using cluster = await BenchCluster.start();
   const { local } = cluster;
   await cluster.createKeyspace({ shards: options.shards });
-  await untilPlacementRests(local);
+  await waitUntilPlacementIsIdle(local);
   await local.withAdmin(async (admin) => {
-    report.add('a fourth store', await change(cluster, admin, options, () => local.addStore()));
+    report.add('adding a fourth store', await change(cluster, admin, options, () => local.addStore()));
     const first = local.stores[0]?.ready.storeId ?? 0;
-    report.add('a drain', await change(cluster, admin, options, () => admin.drainStore(first)));
+    report.add('draining a store', await change(cluster, admin, options, () => admin.drainStore(first)));
   });
 });
 
@@ -37,7 +37,7 @@ async function change(
   cluster: BenchCluster,
   admin: AdminClient,
   options: OptionsOf<typeof specs>,
-  make: () => Promise<unknown>,
+  applyChange: () => Promise<unknown>,
 ): Promise<Record<string, number>> {
   const client = await cluster.connect({ timeoutMs: writableMsMax });
   const all = keyPerShard(options.shards);
@@ -47,21 +47,21 @@ async function change(
   const put = (): Promise<unknown> => client.set(keys[next++ % keys.length] ?? '', 'x');
   const before = await ReplicaMap.read(admin);
   const startMs = performance.now();
-  let restedMs = NaN;
+  let finishedMs = NaN;
   const { figures } = await measureLoad(
     'put',
     () => cluster.counters(),
     async () => {
-      const over = new AbortController();
-      const load = keepRate(options.rate, Infinity, put, { outstandingMax: 4_096, signal: over.signal });
-      await make();
-      restedMs = await untilPlacementRests(cluster.local);
-      over.abort();
+      const stopLoad = new AbortController();
+      const load = keepRate(options.rate, Infinity, put, { outstandingMax: 4_096, signal: stopLoad.signal });
+      await applyChange();
+      finishedMs = await waitUntilPlacementIsIdle(cluster.local);
+      stopLoad.abort();
       return load;
     },
   );
   const changes = (await ReplicaMap.read(admin)).changesSince(before);
-  return { 'until nothing moves s': (restedMs - startMs) / 1_000, ...changes, ...figures };
+  return { 'duration s': (finishedMs - startMs) / 1_000, ...changes, ...figures };
 }
 
 /**
@@ -69,7 +69,7 @@ async function change(
  * interval. Returns the value of performance.now() when an operator was last seen running.
  * @throws Error if rebalancing does not finish in time
  */
-async function untilPlacementRests(cluster: LocalCluster): Promise<number> {
+async function waitUntilPlacementIsIdle(cluster: LocalCluster): Promise<number> {
   const startMs = performance.now();
   let busyMs = startMs;
   for (;;) {
@@ -78,13 +78,13 @@ async function untilPlacementRests(cluster: LocalCluster): Promise<number> {
     const pages = await Promise.all(cluster.placements.map((member) => scrape(member.ready.metrics ?? '')));
     const running = pages.reduce((sum, page) => sum + (page.get('skerry_placement_operators_running') ?? 0), 0);
     if (running > 0) busyMs = nowMs;
-    if (nowMs - busyMs > placementRestMs) return busyMs;
-    if (nowMs - startMs > rebalanceMsMax) throw new Error(`placement still moves things after ${rebalanceMsMax} ms`);
+    if (nowMs - busyMs > placementIdleMs) return busyMs;
+    if (nowMs - startMs > rebalanceMsMax) throw new Error(`rebalancing did not finish within ${rebalanceMsMax} ms`);
     await pause(100);
   }
 }
 
-interface Held {
+interface ShardLocation {
   readonly stores: readonly number[];
   readonly leader: number;
   /** Increases by one with each configuration change of the shard. */
@@ -96,18 +96,18 @@ const changesPerMove = 3;
 
 /** A snapshot of the locations of the keyspace's replicas and leaders. */
 class ReplicaMap {
-  private readonly shards: ReadonlyMap<number, Held>;
+  private readonly shards: ReadonlyMap<number, ShardLocation>;
   /** The stores that should hold a share of the replicas. */
   private readonly stores: readonly number[];
 
-  private constructor(shards: ReadonlyMap<number, Held>, stores: readonly number[]) {
+  private constructor(shards: ReadonlyMap<number, ShardLocation>, stores: readonly number[]) {
     this.shards = shards;
     this.stores = stores;
   }
 
   /** @throws Error if a shard is being moved, because the counts are valid only in a stable cluster */
   static async read(admin: AdminClient): Promise<ReplicaMap> {
-    const shards = new Map<number, Held>();
+    const shards = new Map<number, ShardLocation>();
     for await (const { route } of admin.listShards(keyspace)) {
       const { shardId = 0, replicas = [], epoch } = route?.shard ?? {};
       if (replicas.some((r) => r.role !== ReplicaRole.VOTER)) throw new Error(`shard ${shardId} is being moved`);
@@ -125,37 +125,37 @@ class ReplicaMap {
   changesSince(before: ReplicaMap): Record<string, number> {
     let moves = 0;
     let twice = 0;
-    let ledElsewhere = 0;
+    let leaderChanges = 0;
     for (const [shardId, now] of this.shards) {
       const then = before.shards.get(shardId);
       const moved = ((now.confVer - (then?.confVer ?? 0)) / changesPerMove) | 0;
       moves += moved;
       if (moved > 1) twice++;
-      if (then?.leader !== now.leader) ledElsewhere++;
+      if (then?.leader !== now.leader) leaderChanges++;
     }
-    const held = this.count((shard) => shard.stores);
-    const heldBefore = before.count((shard) => shard.stores);
+    const replicaCounts = this.count((shard) => shard.stores);
+    const countsBefore = before.count((shard) => shard.stores);
     let least = 0;
-    for (const [storeId, count] of held) least += Math.max(0, count - (heldBefore.get(storeId) ?? 0));
+    for (const [storeId, count] of replicaCounts) least += Math.max(0, count - (countsBefore.get(storeId) ?? 0));
     return {
       'replicas moved': moves,
-      'fewest that lead there': least,
-      'moved more than needed %': (moves / least - 1) * 100,
+      'minimum moves needed': least,
+      'excess moves %': (moves / least - 1) * 100,
       'shards moved twice': twice,
-      'shards led elsewhere': ledElsewhere,
-      'replicas furthest from even %': this.furthest(held),
-      'leaders furthest from even %': this.furthest(this.count((shard) => [shard.leader])),
+      'shards with a new leader': leaderChanges,
+      'max replica imbalance %': this.maxImbalancePercent(replicaCounts),
+      'max leader imbalance %': this.maxImbalancePercent(this.count((shard) => [shard.leader])),
     };
   }
 
-  private count(storesOf: (shard: Held) => readonly number[]): Map<number, number> {
+  private count(storesOf: (shard: ShardLocation) => readonly number[]): Map<number, number> {
     const counts = new Map<number, number>();
     for (const shard of this.shards.values())
       for (const storeId of storesOf(shard)) counts.set(storeId, (counts.get(storeId) ?? 0) + 1);
     return counts;
   }
 
-  private furthest(counts: ReadonlyMap<number, number>): number {
+  private maxImbalancePercent(counts: ReadonlyMap<number, number>): number {
     const total = [...counts.values()].reduce((a, b) => a + b, 0);
     const even = total / this.stores.length;
     return Math.max(...this.stores.map((id) => Math.abs((counts.get(id) ?? 0) - even) / even)) * 100;

@@ -5,10 +5,10 @@ import { cpuSeconds } from './support/process_meters.js';
 import { workload } from './support/workload.js';
 
 const specs = {
-  requests: { kind: 'integer', about: 'requests of a turn', default: 50_000, min: 1, max: 1_000_000_000 },
-  value: { kind: 'integer', about: 'bytes of a value', default: 256, min: 1, max: 1_048_576 },
-  keys: { kind: 'integer', about: 'different keys', default: 100_000, min: 1, max: 100_000_000 },
-  runs: { kind: 'integer', about: 'turns of each', default: 3, min: 1, max: 1_000 },
+  requests: { kind: 'integer', about: 'requests per run', default: 50_000, min: 1, max: 1_000_000_000 },
+  value: { kind: 'integer', about: 'bytes per value', default: 256, min: 1, max: 1_048_576 },
+  keys: { kind: 'integer', about: 'distinct keys', default: 100_000, min: 1, max: 100_000_000 },
+  runs: { kind: 'integer', about: 'runs of each case', default: 3, min: 1, max: 1_000 },
 } as const;
 
 const shapes = [
@@ -18,7 +18,7 @@ const shapes = [
 ] as const;
 
 /** One of the systems under comparison. */
-interface Side {
+interface Contender {
   readonly name: string;
   readonly port: number;
   readonly isCluster: boolean;
@@ -33,9 +33,9 @@ export const run = workload('redis', specs, async ({ requests, value: valueBytes
   await using redis = await RedisServerProcess.start();
   await using cluster = await BenchCluster.start({ redis: true });
   const port = Number(new URL(cluster.local.redisUrls[0] ?? '').port);
-  await untilComplete(port, cluster.local.stores.length);
+  await waitForAllNodes(port, cluster.local.stores.length);
   const pids = cluster.servers().map(([, { pid }]) => pid);
-  const sides: readonly Side[] = [
+  const contenders: readonly Contender[] = [
     { name: 'Redis', port: redis.port, isCluster: false, pids: [redis.pid] },
     { name: 'Skerry', port, isCluster: true, pids },
   ];
@@ -44,20 +44,20 @@ export const run = workload('redis', specs, async ({ requests, value: valueBytes
       const load = { command, clients, pipeline, requests, valueBytes, keys };
       const what = `${command}, ${clients} clients${pipeline > 1 ? `, pipelines of ${pipeline}` : ''}`;
       // The first round warms up.
-      for (let turn = 0; turn <= runs; turn++) {
-        for (const side of sides) {
-          const figures = await measure(side, load);
-          if (turn > 0) report.add(`${side.name}, ${what}`, figures);
+      for (let round = 0; round <= runs; round++) {
+        for (const contender of contenders) {
+          const figures = await measure(contender, load);
+          if (round > 0) report.add(`${contender.name}, ${what}`, figures);
         }
       }
       const ratio = report.ratio(`Skerry, ${what}`, `Redis, ${what}`, 'requests/s').median;
-      report.note(`${what}: ${ratio.toFixed(2)} of the rate of one synced Redis`);
+      report.note(`${what}: ${ratio.toFixed(2)} times the rate of one Redis server that syncs every write`);
     }
   }
 });
 
 /** Waits until the stores know each other's addresses. */
-async function untilComplete(port: number, stores: number): Promise<void> {
+async function waitForAllNodes(port: number, stores: number): Promise<void> {
   const client = new Redis(port);
   const nodes = async (): Promise<string[]> =>
     String(await client.cluster('NODES'))
@@ -67,9 +67,9 @@ async function untilComplete(port: number, stores: number): Promise<void> {
   client.disconnect();
 }
 
-async function measure(side: Side, load: Omit<RedisLoad, 'isCluster'>): Promise<Record<string, number>> {
-  const cpu = (): number => side.pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
+async function measure(contender: Contender, load: Omit<RedisLoad, 'isCluster'>): Promise<Record<string, number>> {
+  const cpu = (): number => contender.pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
   const before = cpu();
-  const figures = await redisBenchmark(side.port, { ...load, isCluster: side.isCluster });
+  const figures = await redisBenchmark(contender.port, { ...load, isCluster: contender.isCluster });
   return { ...figures, 'CPU us/request': ((cpu() - before) * 1e6) / load.requests };
 }

@@ -5,20 +5,20 @@ import { fileURLToPath } from 'node:url';
 import { format, resolveConfig } from 'prettier';
 import { packageRoot } from '../src/base/package_root.js';
 import { pageLinesMax } from './support/limits.js';
-import { readOptions, UsageError } from './support/workload.js';
+import { parseSelection, readOptions, UsageError } from './support/workload.js';
 import { fillPage, result, type Result } from './support/page.js';
-import { etcdOnPath } from './support/peers/etcd_target.js';
 
 /**
  * `npm run bench -- report` regenerates docs/benchmarks.md. It runs the workloads below in sequence and
  * inserts their results into the template bench/report.md, which holds the page's text.
  *
- * `--measure put,get` reruns only those workloads and reuses the previous results of the others. `--measure
+ * `--measure puts,gets` reruns only those workloads and reuses the previous results of the others. `--measure
  * none` only fills in the template.
  */
 const workloads: Readonly<Record<string, string>> = {
-  put: 'put --clients 1,64,256,1024 --runs 6',
-  get: 'get --clients 256 --keys 20000 --runs 6',
+  puts: 'compare --operations put --callers 1,256 --rounds 4',
+  morePuts: 'compare --operations put --callers 64,1024 --rounds 4',
+  gets: 'compare --operations get --callers 256 --rounds 4 --warmup 2',
   active: 'groups --active 16,4096 --idle= --warmup 10 --seconds 5 --runs 2',
   idle: 'groups --active= --idle 16,10000 --warmup 15 --seconds 10 --runs 1',
   snapshot: 'snapshot --mib 256 --rounds 2',
@@ -27,13 +27,9 @@ const workloads: Readonly<Record<string, string>> = {
   transaction: 'transaction --runs 6',
   watch: 'watch --runs 3',
   atomic: 'atomic --runs 6',
-  atomicAlone: 'atomic --clients 1 --runs 6',
+  singleAtomic: 'atomic --clients 1 --runs 6',
   backup: 'backup --runs 4',
-  // Use a lower rate, which etcd can sustain.
-  watchBeside: 'watch --runs 3 --rate 1000 --idle 1',
 };
-
-const besideEtcd: ReadonlySet<string> = new Set(['put', 'get', 'lease', 'transaction', 'watchBeside']);
 
 const specs = {
   measure: { kind: 'text', about: `"all", "none", or some of ${Object.keys(workloads).join(',')}`, default: 'all' },
@@ -44,29 +40,18 @@ const template = join(packageRoot, 'bench', 'report.md');
 const page = join(packageRoot, 'docs', 'benchmarks.md');
 
 export async function run(args: string[]): Promise<void> {
-  const names = namesOf(readOptions(args, specs).measure);
+  const { measure: selection } = readOptions(args, specs);
+  const all = Object.keys(workloads);
+  const names = selection === 'all' ? all : parseSelection('measure', selection === 'none' ? '' : selection, all);
   mkdirSync(resultsDirectory, { recursive: true });
-  const peer = (await etcdOnPath()) === null ? '' : ' --peer etcd';
-  if (peer === '' && names.length > 0) console.log('etcd is not on the PATH: nothing runs beside Skerry');
-  for (const name of names) {
-    const workload = workloads[name] ?? '';
-    await measure(name, besideEtcd.has(name) ? workload + peer : workload);
-  }
-  const text = fillPage(readFileSync(template, 'utf8'), readResults());
+  for (const name of names) await measure(name, workloads[name] ?? '');
+  const text = fillPage(readFileSync(template, 'utf8'), readResults(), readFileSync(page, 'utf8'));
   const formatted = await format(text, { ...(await resolveConfig(page)), filepath: page });
   const lines = formatted.split('\n').length - 1;
-  if (lines > pageLinesMax) throw new UsageError(`${template} makes ${lines} lines; ${pageLinesMax} are allowed`);
+  if (lines > pageLinesMax)
+    throw new UsageError(`${template} produces ${lines} lines, but the limit is ${pageLinesMax}`);
   writeFileSync(page, formatted);
-  console.log(`\nwritten: ${page}`);
-}
-
-function namesOf(measure: string): string[] {
-  if (measure === 'none') return [];
-  if (measure === 'all') return Object.keys(workloads);
-  const names = measure.split(',');
-  const unknown = names.find((name) => !(name in workloads));
-  if (unknown !== undefined) throw new UsageError(`--measure: there is no ${JSON.stringify(unknown)}`);
-  return names;
+  console.log(`\nwrote ${page}`);
 }
 
 /** Runs a workload in its own process. If it fails, the page omits its results and the others still run. */
@@ -80,7 +65,7 @@ async function measure(name: string, workload: string): Promise<void> {
   process.once('exit', stop);
   const code = await new Promise((resolve, reject) => child.once('error', reject).once('close', resolve));
   process.removeListener('exit', stop);
-  if (code !== 0) console.log(`--- it failed; the page will say that ${name} was not run`);
+  if (code !== 0) console.log(`--- ${name} failed, so the page gets no new results from it`);
 }
 
 function readResults(): Map<string, Result> {

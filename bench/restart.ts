@@ -18,25 +18,25 @@ export const run = workload('restart', specs, async ({ shards, runs }, report) =
   const client = await cluster.connect({ timeoutMs: 60_000, inFlightOps: 65_536 });
   await Promise.all(keyPerShard(shards).map((key) => client.set(key, 'x')));
   client.close();
-  for (let run = 0; run < runs; run++) report.add(`${shards} shards`, await once(cluster, run % 3));
+  for (let run = 0; run < runs; run++) report.add(`${shards} shards`, await measureRestart(cluster, run % 3));
 });
 
-async function once(cluster: BenchCluster, victim: number): Promise<Record<string, number>> {
-  await cluster.untilIdle();
+async function measureRestart(cluster: BenchCluster, victim: number): Promise<Record<string, number>> {
+  await cluster.waitUntilIdle();
   const store = cluster.local.stores[victim];
-  if (store === undefined) throw new Error('there are three stores');
+  if (store === undefined) throw new Error('the cluster must have three stores');
   await store.kill();
   await pause(2_000);
   const startMs = performance.now();
   await store.start();
   const servingMs = performance.now() - startMs;
   const cpuServing = cpuSeconds(store.pid);
-  const settledMs = await cluster.untilIdle();
+  const settledMs = await cluster.waitUntilIdle();
   return {
-    'serving s': servingMs / 1000,
-    'CPU until it serves s': cpuServing,
-    'all replicas rest again s': (servingMs + settledMs) / 1000,
-    'CPU until then s': cpuSeconds(store.pid),
+    'time until ready s': servingMs / 1000,
+    'CPU until ready s': cpuServing,
+    'time until all replicas hibernate s': (servingMs + settledMs) / 1000,
+    'CPU until all replicas hibernate s': cpuSeconds(store.pid),
     'resident MiB': rssBytes(store.pid) / 2 ** 20,
   };
 }

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { Prng } from '../src/base/prng.js';
 import type { ServerProcess } from '../src/local_cluster/server_process.js';
 import { BenchCluster, pause } from './support/bench_cluster.js';
-import { changeAgainAndAgain } from './support/changes.js';
-import { figuresOf, keepOutstanding, keepRate } from './support/drive.js';
+import { changeRepeatedly } from './support/changes.js';
+import { loadFigures, keepOutstanding, keepRate } from './support/drive.js';
 import { rssBytes } from './support/process_meters.js';
 import { scrape } from './support/prometheus_text.js';
 import type { Report } from './support/report.js';
@@ -13,16 +13,16 @@ import { Trend } from './support/trend.js';
 import { workload } from './support/workload.js';
 
 const specs = {
-  minutes: { kind: 'number', about: 'how long', default: 15, min: 0.1, max: 10_000 },
-  share: { kind: 'number', about: 'of the measured load', default: 0.7, min: 0.01, max: 1 },
-  rate: { kind: 'number', about: 'operations/s instead of a share; 0: none named', default: 0, min: 0, max: 1_000_000 },
-  window: { kind: 'number', about: 'seconds of a window', default: 60, min: 1, max: 3_600 },
-  sample: { kind: 'number', about: 'seconds between two looks at memory and disk', default: 2, min: 0.1, max: 600 },
-  changes: { kind: 'number', about: 'seconds between changes of the cluster; 0: none', default: 0, min: 0, max: 600 },
-  clients: { kind: 'integer', about: 'outstanding while the load is measured', default: 256, min: 1, max: 65_536 },
+  minutes: { kind: 'number', about: 'duration in minutes', default: 15, min: 0.1, max: 10_000 },
+  share: { kind: 'number', about: 'fraction of the peak rate', default: 0.7, min: 0.01, max: 1 },
+  rate: { kind: 'number', about: 'operations per second; 0 uses --share', default: 0, min: 0, max: 1_000_000 },
+  window: { kind: 'number', about: 'seconds per window', default: 60, min: 1, max: 3_600 },
+  sample: { kind: 'number', about: 'seconds between memory and disk samples', default: 2, min: 0.1, max: 600 },
+  changes: { kind: 'number', about: 'seconds between cluster changes; 0 disables them', default: 0, min: 0, max: 600 },
+  clients: { kind: 'integer', about: 'operations in flight at the peak rate', default: 256, min: 1, max: 65_536 },
   shards: { kind: 'integer', about: 'shards', default: 64, min: 1, max: 16_384 },
   keys: { kind: 'integer', about: 'distinct keys', default: 20_000, min: 1, max: 100_000_000 },
-  value: { kind: 'integer', about: 'bytes of a value', default: 256, min: 0, max: 1_048_576 },
+  value: { kind: 'integer', about: 'bytes per value', default: 256, min: 0, max: 1_048_576 },
 } as const;
 
 const mib = 2 ** 20;
@@ -48,24 +48,24 @@ export const run = workload('soak', specs, async (options, report) => {
   await keepOutstanding(options.clients, 3, operate);
   const peak = await keepOutstanding(options.clients, 10, operate);
   const rate = options.rate > 0 ? options.rate : (peak.done / peak.seconds) * options.share;
-  console.log(`${Math.round(peak.done / peak.seconds)} operations/s sustained; going on with ${Math.round(rate)}`);
+  console.log(`${Math.round(peak.done / peak.seconds)} operations/s sustained; continuing at ${Math.round(rate)}`);
   const windows = Math.max(3, Math.round((options.minutes * 60) / options.window));
   const growth = new Growth(cluster);
   const end = new AbortController();
   const watch = growth.watch(options.sample * 1_000, end.signal);
-  const changes = options.changes > 0 ? changeAgainAndAgain(cluster, options.changes * 1_000, end.signal) : null;
+  const changes = options.changes > 0 ? changeRepeatedly(cluster, options.changes * 1_000, end.signal) : null;
   for (let i = 0; i < windows; i++) {
     const driven = await keepRate(rate, options.window, operate);
     if (driven.firstError !== null) console.log(`an operation failed: ${driven.firstError}`);
-    const figures = figuresOf(driven, 'operations');
+    const figures = loadFigures(driven, 'operations');
     report.add(`windows of ${options.window} s`, { ...figures, ...growth.latest });
     const shown = ['p50 ms', 'p99 ms', 'p99.9 ms'].map((name) => `${name} ${figures[name]?.toFixed(1)}`);
     report.note(`window ${i + 1}: ${shown.join(', ')}, failed operations ${figures['failed operations']}`);
   }
   end.abort();
   await watch;
-  growth.tell(report);
-  if (changes !== null) report.note(`changes of the cluster: ${JSON.stringify(await changes)}`);
+  growth.addToReport(report);
+  if (changes !== null) report.note(`cluster changes: ${JSON.stringify(await changes)}`);
 });
 
 /** The metrics sampled from each server, with their names in the report. */
@@ -91,7 +91,7 @@ class Growth {
   /** Takes a sample every `everyMs` until the signal is aborted. */
   async watch(everyMs: number, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      const figures = await this.#look();
+      const figures = await this.#sample();
       for (const [name, value] of Object.entries(figures)) this.#trend(name).add(this.#minute, value);
       // A store that is down reports nothing, so keep its previous figures.
       this.latest = { ...this.latest, ...figures };
@@ -100,14 +100,14 @@ class Growth {
   }
 
   /** Adds one line per figure to the report. */
-  tell(report: Report): void {
+  addToReport(report: Report): void {
     const fromMinute = this.#minute / 3;
     for (const [name, trend] of this.#trends) {
       const slope = trend.slopePerMinute(fromMinute);
       const mean = trend.mean(fromMinute);
       report.note(
-        `${name}: mean ${mean.toFixed(1)}, most ${trend.max.toFixed(1)}, ` +
-          `grows by ${slope.toFixed(3)} a minute (${((slope / mean) * 100).toFixed(2)}%) after minute ${fromMinute.toFixed(1)}`,
+        `${name}: mean ${mean.toFixed(1)}, max ${trend.max.toFixed(1)}, ` +
+          `grows by ${slope.toFixed(3)} per minute (${((slope / mean) * 100).toFixed(2)}%) after minute ${fromMinute.toFixed(1)}`,
       );
     }
   }
@@ -116,7 +116,7 @@ class Growth {
     return (performance.now() - this.#startMs) / 60_000;
   }
 
-  async #look(): Promise<Record<string, number>> {
+  async #sample(): Promise<Record<string, number>> {
     const own = process.memoryUsage();
     const figures: Record<string, number> = {
       'resident client MiB': own.rss / mib,
@@ -124,9 +124,9 @@ class Growth {
     };
     for (const [name, server] of this.#cluster.servers()) {
       try {
-        if (server.running) Object.assign(figures, await figuresOfServer(name, server));
+        if (server.running) Object.assign(figures, await sampleServer(name, server));
       } catch (error) {
-        console.log(`${name} tells nothing: ${String(error)}`);
+        console.log(`${name} could not be sampled: ${String(error)}`);
       }
     }
     figures['disk of all servers MiB'] = treeBytes(this.#cluster.local.dataDir) / mib;
@@ -143,7 +143,7 @@ class Growth {
   }
 }
 
-async function figuresOfServer(name: string, { ready, pid }: ServerProcess): Promise<Record<string, number>> {
+async function sampleServer(name: string, { ready, pid }: ServerProcess): Promise<Record<string, number>> {
   const metrics = await scrape(ready.metrics ?? '');
   const figures = { [`resident ${name} MiB`]: rssBytes(pid) / mib };
   for (const [metric, what] of watched) {

@@ -8,5 +8,5 @@ import { comparison } from './support/peers/key_value.js';
 export const run = comparison('transaction', async (target, key, value) => {
   // Keys with the same {tag} share a shard.
   const isWritten = await target.putUnless(`{${key}}/lock`, [`{${key}}`, `{other ${key}}`], value);
-  if (!isWritten) throw new Error('a key has an entry that nobody wrote');
+  if (!isWritten) throw new Error('the check of an absent key failed');
 });

@@ -3,7 +3,7 @@ import type { ServerProcess } from '../../src/local_cluster/server_process.js';
 import { type CreateKeyspaceOptions, SkerryClient } from '../../src/client/index.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { TlsFiles } from '../../src/tls/tls_files.js';
-import { settleMsMax } from './limits.js';
+import { hibernationMsMax } from './limits.js';
 import type { Counters } from './drive.js';
 import { cpuSeconds, ownCpuMs, rssBytes } from './process_meters.js';
 import { scrape } from './prometheus_text.js';
@@ -82,14 +82,15 @@ export class BenchCluster implements AsyncDisposable {
   }
 
   /** Waits until all replicas hibernate and returns the elapsed milliseconds. @throws Error on timeout */
-  async untilIdle(): Promise<number> {
+  async waitUntilIdle(): Promise<number> {
     const startMs = performance.now();
     for (;;) {
       const stores = await this.storeMetrics();
       const awake = stores.map((m) => (m.get('skerry_groups') ?? 0) - (m.get('skerry_shards_hibernating') ?? 0));
       const tookMs = performance.now() - startMs;
       if (awake.every((count) => count === 0)) return tookMs;
-      if (tookMs > settleMsMax) throw new Error(`replicas still awake after ${settleMsMax} ms: ${awake.join(', ')}`);
+      if (tookMs > hibernationMsMax)
+        throw new Error(`some replicas did not hibernate within ${hibernationMsMax} ms: ${awake.join(', ')}`);
       await pause(250);
     }
   }

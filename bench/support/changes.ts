@@ -17,7 +17,12 @@ const changes: Readonly<Record<string, Change>> = {
     const from = must(replicas[round % replicas.length], 'a replica').storeId;
     const stores = cluster.local.stores.map(({ ready }) => ready.storeId ?? 0);
     const to = stores.find((id) => replicas.every(({ storeId }) => storeId !== id));
-    await admin.moveReplica({ shardId, fromStoreId: from, toStoreId: must(to, 'a store without it'), wait: true });
+    await admin.moveReplica({
+      shardId,
+      fromStoreId: from,
+      toStoreId: must(to, 'a store without a replica'),
+      wait: true,
+    });
   },
   kills: async ({ local }, _, round) => {
     const store = must(local.stores[round % local.stores.length], 'a store');
@@ -35,21 +40,21 @@ const changes: Readonly<Record<string, Change>> = {
  * Applies the changes in sequence until the signal is aborted, and returns how many of each kind succeeded. A
  * change may be rejected, because the cluster is rebalancing at the same time.
  */
-export async function changeAgainAndAgain(
+export async function changeRepeatedly(
   cluster: BenchCluster,
   everyMs: number,
   signal: AbortSignal,
 ): Promise<Record<string, number>> {
-  const made: Record<string, number> = {};
+  const counts: Record<string, number> = {};
   for (let round = 0; ; round++) {
     for (const [name, change] of Object.entries(changes)) {
       await pause(everyMs);
-      if (signal.aborted) return made;
+      if (signal.aborted) return counts;
       try {
         await cluster.local.withAdmin((admin) => change(cluster, admin, round));
-        made[name] = (made[name] ?? 0) + 1;
+        counts[name] = (counts[name] ?? 0) + 1;
       } catch (error) {
-        console.log(`none of the ${name}: ${String(error)}`);
+        console.log(`one of the ${name} failed: ${String(error)}`);
       }
     }
   }
@@ -61,8 +66,8 @@ async function neighbours(admin: AdminClient, round: number, together = false): 
   for await (const { route } of admin.listShards(keyspace)) if (route?.shard !== undefined) shards.push(route.shard);
   shards.sort((a, b) => Buffer.compare(a.startKey, b.startKey));
   const pairs = shards.slice(1).map((right, at) => [must(shards[at], 'its neighbour'), right] as const);
-  const fitting = together ? pairs.filter(([left, right]) => storesOf(left) === storesOf(right)) : pairs;
-  return must(fitting[(round * 19) % fitting.length], 'two neighbours');
+  const candidates = together ? pairs.filter(([left, right]) => storesOf(left) === storesOf(right)) : pairs;
+  return must(candidates[(round * 19) % candidates.length], 'two neighbours');
 }
 
 function storesOf({ replicas }: Shard): string {

@@ -2,7 +2,7 @@ import { openLoopOutstandingMax } from './limits.js';
 import { createHistogram, type Histogram } from 'node:perf_hooks';
 
 /** The result of running a load. */
-export interface Driven {
+export interface LoadOutcome {
   readonly done: number;
   readonly seconds: number;
   /** The latency of successful operations in microseconds. An open loop measures from the scheduled start. */
@@ -36,7 +36,7 @@ class Tally {
     }
   }
 
-  finish(): Driven {
+  finish(): LoadOutcome {
     const { done, latency, errors, firstError, skipped } = this;
     return { done, latency, errors, firstError, skipped, seconds: (performance.now() - this.startMs) / 1000 };
   }
@@ -56,14 +56,18 @@ export function microsecondsSince(startMs: number): number {
 /** Calls `step` with each number from 0 to `count` - 1, keeping `width` calls in flight. */
 export async function repeat(count: number, width: number, step: (number: number) => Promise<unknown>): Promise<void> {
   let next = 0;
-  const lane = async (): Promise<void> => {
+  const worker = async (): Promise<void> => {
     while (next < count) await step(next++);
   };
-  await Promise.all(Array.from({ length: width }, lane));
+  await Promise.all(Array.from({ length: width }, worker));
 }
 
 /** Runs a closed loop, which keeps `outstanding` operations in flight for `seconds`. */
-export async function keepOutstanding(outstanding: number, seconds: number, operation: Operation): Promise<Driven> {
+export async function keepOutstanding(
+  outstanding: number,
+  seconds: number,
+  operation: Operation,
+): Promise<LoadOutcome> {
   const tally = new Tally();
   const endMs = performance.now() + seconds * 1000;
   const worker = async (index: number): Promise<void> => {
@@ -87,19 +91,19 @@ export async function keepRate(
   seconds: number,
   operation: Operation,
   { outstandingMax = openLoopOutstandingMax, signal }: { outstandingMax?: number; signal?: AbortSignal } = {},
-): Promise<Driven> {
+): Promise<LoadOutcome> {
   const tally = new Tally();
   const startMs = performance.now();
   const total = Math.floor(perSecond * seconds);
   const running = new Set<Promise<void>>();
-  for (let begun = 0; begun < total && signal?.aborted !== true;) {
+  for (let started = 0; started < total && signal?.aborted !== true;) {
     const due = Math.min(total, Math.floor(((performance.now() - startMs) * perSecond) / 1000) + 1);
-    for (; begun < due; begun++) {
+    for (; started < due; started++) {
       if (running.size >= outstandingMax) {
         tally.skipped++;
         continue;
       }
-      const run = tally.run(operation, begun, startMs + (begun * 1000) / perSecond);
+      const run = tally.run(operation, started, startMs + (started * 1000) / perSecond);
       running.add(run);
       void run.then(() => running.delete(run));
     }
@@ -110,7 +114,7 @@ export async function keepRate(
 }
 
 /** Returns the figures of a load, starting with its throughput. */
-export function figuresOf(driven: Driven, what: string): Record<string, number> {
+export function loadFigures(driven: LoadOutcome, what: string): Record<string, number> {
   const ms = (percent: number): number => driven.latency.percentile(percent) / 1000;
   const failed = [...driven.errors.values()].reduce((a, b) => a + b, 0);
   return {
@@ -127,7 +131,7 @@ export function figuresOf(driven: Driven, what: string): Record<string, number> 
 export type Counters = ReadonlyMap<string, number>;
 
 interface MeasuredLoad {
-  readonly driven: Driven;
+  readonly driven: LoadOutcome;
   readonly before: Counters;
   readonly after: Counters;
   /** The figures of the load, the cores used by each process, and the total CPU time per operation. */
@@ -138,7 +142,7 @@ interface MeasuredLoad {
 export async function measureLoad(
   what: string,
   counters: () => Promise<Counters>,
-  load: () => Promise<Driven>,
+  load: () => Promise<LoadOutcome>,
 ): Promise<MeasuredLoad> {
   const before = await counters();
   const driven = await load();
@@ -148,7 +152,7 @@ export async function measureLoad(
   const cpu = [...after.keys()].filter((name) => name.startsWith('CPU '));
   const all = cpu.reduce((sum, name) => sum + grown(name), 0);
   const figures = {
-    ...figuresOf(driven, `${what}s`),
+    ...loadFigures(driven, `${what}s`),
     ...Object.fromEntries(cpu.map((name) => [`${name} cores`, grown(name) / driven.seconds])),
     'CPU all cores': all / driven.seconds,
     [`CPU all us/${what}`]: (all * 1e6) / driven.done,

@@ -1,7 +1,7 @@
 /** Limits of the benchmarks. */
 
 /** The timeout for all replicas of an idle cluster to hibernate, in milliseconds. */
-export const settleMsMax = 300_000;
+export const hibernationMsMax = 300_000;
 /** The timeout for a shard to become writable after a fault, in milliseconds. */
 export const writableMsMax = 120_000;
 /** How long a killed store stays down during a load, in milliseconds. */
@@ -12,7 +12,7 @@ export const openLoopOutstandingMax = 65_536;
  * Placement counts as idle when no operator has run for this many milliseconds. This exceeds a shard's
  * cooldown after a transfer.
  */
-export const placementRestMs = 20_000;
+export const placementIdleMs = 20_000;
 /** The timeout for rebalancing to finish after a store is added or drained, in milliseconds. */
 export const rebalanceMsMax = 3_600_000;
 /** The backoff before retrying a write that was rejected without a retry delay, in milliseconds. */
@@ -22,4 +22,4 @@ export const signalMs = 100;
 /** The warm-up before each run, in seconds. A target is idle while the other targets are measured. */
 export const settleSeconds = 0.3;
 /** The maximum number of lines in docs/benchmarks.md. */
-export const pageLinesMax = 120;
+export const pageLinesMax = 180;

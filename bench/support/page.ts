@@ -1,79 +1,99 @@
 import { z } from 'zod';
 import { UsageError } from './workload.js';
-import { showFigure, showSpread, spreadOf } from './report.js';
+import { showFigure, computeSpread } from './report.js';
 
 /** The fields of a workload's JSON report that a page uses. */
 export const result = z.object({
   machine: z.string(),
   commit: z.string(),
   date: z.string(),
-  load: z.object({ before: z.number() }),
   command: z.string(),
   groups: z.record(z.string(), z.array(z.record(z.string(), z.number().nullable()))),
 });
 export type Result = z.infer<typeof result>;
 
 const notRun = 'not run';
+const placeholder = /\{\{([^}]+)\}\}/g;
 
 /**
  * Fills in a page template. Each `{{...}}` is a placeholder for a measurement. Its fields are separated by
  * semicolons, and `*` in a group name matches any text:
  *
- *     {{machine}} {{commit}} {{date}} {{load}}       where and when the results were measured
- *     {{peer}}                                       the system used for comparison, with its version
+ *     {{conditions}}                                 where and when the results of the section were measured
+ *     {{etcd}}                                       etcd with its version
  *     {{command; RUN}}                               the command line of a run
  *     {{RUN; GROUP; FIGURE}}                         median and range
- *     {{ratio; RUN; GROUP; OTHER GROUP; FIGURE}}     median of the per-run ratios
- *     {{goal; RUN; GROUP; FIGURE; at least 5}}       median, and whether it meets the goal (or "at most")
+ *     {{median; RUN; GROUP; FIGURE}}                 median
+ *     {{ratio; RUN; GROUP; OTHER GROUP; FIGURE}}     median and range of the per-run ratios
  *
- * A missing result is shown as "not run".
- * @throws UsageError if the results come from more than one commit or machine
+ * A section for which there are no results at all keeps its text from `published`, the current page, so that
+ * sections can be measured separately. Any other missing result is shown as "not run".
+ * @throws UsageError if the results of one section come from more than one commit or machine
  */
-export function fillPage(template: string, results: ReadonlyMap<string, Result>): string {
-  const all = [...results.values()];
-  const one = (name: 'machine' | 'commit'): string => {
-    const values = [...new Set(all.map((run) => run[name]))];
-    if (values.length > 1) {
-      throw new UsageError(`the results are of more than one ${name}: ${values.join('; ')}; measure all again`);
+export function fillPage(template: string, results: ReadonlyMap<string, Result>, published = ''): string {
+  const fillSection = (section: string): string => {
+    const placeholders = Array.from(section.matchAll(placeholder), ([, text = '']) => splitFields(text));
+    const used = [...results].filter(([run]) => placeholders.some((fields) => runName(fields) === run));
+    const heading = section.slice(0, section.indexOf('\n') + 1);
+    const kept = splitSections(published).find((text) => heading !== '' && text.startsWith(heading));
+    if (placeholders.length > 0 && used.length === 0 && kept !== undefined) return kept;
+    return section.replace(placeholder, (_, text: string) => fillPlaceholder(splitFields(text), new Map(used)));
+  };
+  return splitSections(template).map(fillSection).join('');
+}
+
+function splitSections(page: string): string[] {
+  return page.split(/^(?=## )/m);
+}
+
+function splitFields(text: string): string[] {
+  return text.split(';').map((field) => field.trim());
+}
+
+function runName([first = '', second = '']: readonly string[]): string {
+  return ['command', 'median', 'ratio'].includes(first) ? second : first;
+}
+
+function fillPlaceholder(fields: readonly string[], results: ReadonlyMap<string, Result>): string {
+  const run = results.get(runName(fields));
+  const values = (group = '', figure = ''): number[] => findRuns(run, group).map((figures) => figures[figure] ?? NaN);
+  switch (fields[0]) {
+    case 'conditions':
+      return describeConditions([...results.values()]);
+    case 'etcd': {
+      const groups = [...results.values()].flatMap((one) => Object.keys(one.groups));
+      return /etcd [^\s,]+/.exec(groups.join('\n'))?.[0] ?? 'etcd';
     }
-    return values[0] ?? notRun;
-  };
-  const facts: Readonly<Record<string, () => string>> = {
-    machine: () => one('machine'),
-    commit: () => one('commit'),
-    date: () =>
-      all
-        .map(({ date }) => date.slice(0, 10))
-        .sort()
-        .at(-1) ?? notRun,
-    load: () => (all.length === 0 ? notRun : showSpread(spreadOf(all.map(({ load }) => load.before)), 1)),
-    peer: () => {
-      const group = all.flatMap(({ groups }) => Object.keys(groups)).find((name) => name.startsWith('etcd'));
-      return group?.split(',')[0] ?? 'etcd';
-    },
-  };
-  return template.replace(/\{\{([^}]+)\}\}/g, (_, text: string) => {
-    const fields = text.split(';').map((field) => field.trim());
-    return facts[fields[0] ?? '']?.() ?? cell(fields, results);
-  });
-}
-
-function cell(fields: readonly string[], results: ReadonlyMap<string, Result>): string {
-  const [kind = '', ...rest] = fields;
-  if (kind === 'command') return results.get(rest[0] ?? '')?.command ?? notRun;
-  const [run = '', group = '', ...more] = kind === 'ratio' || kind === 'goal' ? rest : fields;
-  const valuesOf = (name: string, figure = ''): number[] =>
-    runsOf(results.get(run), name).map((figures) => figures[figure] ?? NaN);
-  if (kind === 'ratio') {
-    const [other = '', figure] = more;
-    const others = valuesOf(other, figure);
-    return shown(valuesOf(group, figure).map((value, i) => value / (others[i] ?? NaN)));
+    case 'command':
+      return run?.command ?? notRun;
+    case 'median': {
+      const all = values(fields[2], fields[3]);
+      return formatValues(isComplete(all) ? [computeSpread(all).median] : []);
+    }
+    case 'ratio': {
+      const others = values(fields[3], fields[4]);
+      return formatValues(values(fields[2], fields[4]).map((value, i) => value / (others[i] ?? NaN)));
+    }
+    default:
+      return formatValues(values(fields[1], fields[2]));
   }
-  const values = valuesOf(group, more[0]);
-  return kind === 'goal' ? judged(spreadOf(values).median, values.length, more[1] ?? '') : shown(values);
 }
 
-function runsOf(run: Result | undefined, group: string): Result['groups'][string] {
+function describeConditions(results: readonly Result[]): string {
+  const date = results
+    .map((run) => run.date.slice(0, 10))
+    .sort()
+    .at(-1);
+  if (date === undefined) return notRun;
+  const common = (name: 'machine' | 'commit'): string => {
+    const values = [...new Set(results.map((run) => run[name]))];
+    if (values.length === 1) return values.join();
+    throw new UsageError(`the results of a section come from more than one ${name}: ${values.join('; ')}; rerun them`);
+  };
+  return `Measured at commit ${common('commit')} on ${date}, on ${common('machine')}.`;
+}
+
+function findRuns(run: Result | undefined, group: string): Result['groups'][string] {
   const [start = '', end = ''] = group.split('*');
   const name = Object.keys(run?.groups ?? {}).find((key) =>
     group.includes('*') ? key.startsWith(start) && key.endsWith(end) : key === group,
@@ -81,16 +101,12 @@ function runsOf(run: Result | undefined, group: string): Result['groups'][string
   return run?.groups[name ?? ''] ?? [];
 }
 
-function shown(values: readonly number[]): string {
-  if (values.length === 0 || values.some(Number.isNaN)) return notRun;
-  const { min, median, max } = spreadOf(values);
-  return values.length === 1 ? showFigure(median) : `${showFigure(median)} (${showFigure(min)} to ${showFigure(max)})`;
+function isComplete(values: readonly number[]): boolean {
+  return values.length > 0 && !values.some(Number.isNaN);
 }
 
-function judged(value: number, runs: number, goal: string): string {
-  const [, bound, number] = /^at (least|most) ([\d.]+)$/.exec(goal) ?? [];
-  if (number === undefined) throw new Error(`a goal is "at least" or "at most" a number, not "${goal}"`);
-  if (runs === 0 || Number.isNaN(value)) return notRun;
-  const met = bound === 'least' ? value >= Number(number) : value <= Number(number);
-  return `${showFigure(value)}, ${met ? 'met' : '**missed**'}`;
+function formatValues(values: readonly number[]): string {
+  if (!isComplete(values)) return notRun;
+  const { min, median, max } = computeSpread(values);
+  return values.length === 1 ? showFigure(median) : `${showFigure(median)} (${showFigure(min)} to ${showFigure(max)})`;
 }

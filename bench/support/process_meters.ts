@@ -48,7 +48,7 @@ export function loopCpuMs(): number {
 }
 
 /** Describes the machine for the header of a report. */
-export function machineShape(): string {
+export function describeMachine(): string {
   const list = cpus();
   return `${list.length} x ${list[0]?.model.trim() ?? 'unknown CPU'}, ${Math.round(totalmem() / 2 ** 30)} GiB, Node ${process.versions.node}, ${process.platform}`;
 }

@@ -1,7 +1,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { loadavg } from 'node:os';
-import { machineShape } from './process_meters.js';
+import { describeMachine } from './process_meters.js';
 import { execFileSync } from 'node:child_process';
 import { packageRoot } from '../../src/base/package_root.js';
 
@@ -23,7 +23,7 @@ export class Report {
   constructor(workload: string, options: object) {
     this.workload = workload;
     this.options = options;
-    console.log(`machine: ${machineShape()}, load average ${this.loadBefore.toFixed(1)} before`);
+    console.log(`machine: ${describeMachine()}, load average ${this.loadBefore.toFixed(1)} before`);
   }
 
   /** Records one run and prints its first figure. */
@@ -43,12 +43,12 @@ export class Report {
   /** Returns the median of a figure over the runs of a group, or NaN if there are no runs. */
   median(group: string, figure: string): number {
     const values = this.values(group, figure);
-    return values.length === 0 ? NaN : spreadOf(values).median;
+    return values.length === 0 ? NaN : computeSpread(values).median;
   }
 
   /** Formats a figure of a group as "median (min to max)". */
   showRange(group: string, figure: string): string {
-    const spread = spreadOf(this.values(group, figure));
+    const spread = computeSpread(this.values(group, figure));
     return showSpread(spread, decimalsFor(spread.median));
   }
 
@@ -56,7 +56,7 @@ export class Report {
   ratio(group: string, other: string, figure: string): Spread {
     const others = this.groups.get(other) ?? [];
     const runs = this.groups.get(group) ?? [];
-    return spreadOf(runs.map((run, i) => (run[figure] ?? NaN) / (others[i]?.[figure] ?? NaN)));
+    return computeSpread(runs.map((run, i) => (run[figure] ?? NaN) / (others[i]?.[figure] ?? NaN)));
   }
 
   /** Adds a line to the end of the report. */
@@ -83,7 +83,7 @@ export class Report {
     const { workload, options, notes } = this;
     const groups = Object.fromEntries(this.groups);
     const command = ['npm run bench --', ...process.argv.slice(2)].join(' ').replace(/ --json \S+/, '');
-    const made = { commit: productCommit(), date: new Date().toISOString(), machine: machineShape(), load, command };
+    const made = { commit: productCommit(), date: new Date().toISOString(), machine: describeMachine(), load, command };
     writeFileSync(file, `${JSON.stringify({ workload, ...made, options, groups, notes }, null, 2)}\n`);
     console.log(`\nreport: ${file}`);
   }
@@ -106,7 +106,7 @@ export interface Spread {
   readonly max: number;
 }
 
-export function spreadOf(values: readonly number[]): Spread {
+export function computeSpread(values: readonly number[]): Spread {
   const sorted = [...values].sort((a, b) => a - b);
   const middle = sorted.length >> 1;
   const median =

@@ -10,7 +10,7 @@ export function workload<const S extends OptionSpecs>(
   specs: S,
   measure: (options: OptionsOf<S>, report: Report) => Promise<void> | void,
 ): Workload {
-  const json = { kind: 'text', about: 'file for the report', default: `bench-results/${name}.json` } as const;
+  const json = { kind: 'text', about: 'output file for the report', default: `bench-results/${name}.json` } as const;
   return async (args) => {
     const options = readOptions(args, { ...specs, json }) as OptionsOf<S> & { readonly json: string };
     const report = new Report(name, options);
@@ -50,7 +50,7 @@ export type OptionsOf<S extends OptionSpecs> = { readonly [K in keyof S]: ValueO
 export function readOptions<const S extends OptionSpecs>(args: readonly string[], specs: S): OptionsOf<S> {
   const given = parse(args, specs);
   const values: Record<string, number | string | readonly number[]> = {};
-  for (const [name, spec] of Object.entries<OptionSpec>(specs)) values[name] = valueOf(name, spec, given[name]);
+  for (const [name, spec] of Object.entries<OptionSpec>(specs)) values[name] = parseValue(name, spec, given[name]);
   return values as OptionsOf<S>;
 }
 
@@ -76,31 +76,31 @@ function parse(args: readonly string[], specs: OptionSpecs): Readonly<Record<str
   }
 }
 
-function valueOf(name: string, spec: OptionSpec, text: string | undefined): number | string | readonly number[] {
+function parseValue(name: string, spec: OptionSpec, text: string | undefined): number | string | readonly number[] {
   switch (spec.kind) {
     case 'text': {
       const value = text ?? spec.default;
       if (spec.among !== undefined && !spec.among.includes(value)) {
-        throw new UsageError(`--${name} is one of ${spec.among.join(', ')}, not ${JSON.stringify(value)}`);
+        throw new UsageError(`--${name} must be one of ${spec.among.join(', ')}, not ${JSON.stringify(value)}`);
       }
       return value;
     }
     case 'integers': {
       const parts = (text ?? spec.default).split(',').filter((part) => part !== '');
-      return parts.map((part) => numberOf(name, part, { ...spec, min: 1 }, true));
+      return parts.map((part) => parseNumber(name, part, { ...spec, min: 1 }, true));
     }
     case 'integer':
     case 'number':
-      return text === undefined ? spec.default : numberOf(name, text, spec, spec.kind === 'integer');
+      return text === undefined ? spec.default : parseNumber(name, text, spec, spec.kind === 'integer');
   }
 }
 
-function numberOf(name: string, text: string, range: { min: number; max: number }, whole: boolean): number {
+function parseNumber(name: string, text: string, range: { min: number; max: number }, whole: boolean): number {
   const value = text.trim() === '' ? NaN : Number(text);
   const fits = value >= range.min && value <= range.max && (!whole || Number.isInteger(value));
   if (fits) return value;
   const kind = whole ? 'a whole number' : 'a number';
-  throw new UsageError(`--${name} is ${kind} from ${range.min} to ${range.max}, not ${JSON.stringify(text)}`);
+  throw new UsageError(`--${name} must be ${kind} from ${range.min} to ${range.max}, not ${JSON.stringify(text)}`);
 }
 
 /** Returns the usage text, with one line per option. */

@@ -13,7 +13,7 @@ import { packageRoot } from '../../src/base/package_root.js';
 t.setTimeout(280_000);
 
 // Check this before the first test starts, because the tests put a fake etcd on the PATH.
-const noRealEtcd = (await etcdOnPath()) === null && 'no etcd on the PATH; only the stand-in was asked';
+const noRealEtcd = (await etcdOnPath()) === null && 'no etcd on the PATH; only the fake etcd was tested';
 
 /** A test that can register cleanup functions. */
 interface Owner {
@@ -72,7 +72,7 @@ t.test('starts three members from the PATH, sends all puts and gets to the leade
 async function checkTransactionAndLease(t: Test, target: Target): Promise<void> {
   const value = Buffer.from('v');
   t.equal(await target.putUnless('lock', ['a', 'b'], value), true);
-  await target.putBriefly('lock', value);
+  await target.putWithTtl('lock', value);
   t.equal(await target.putUnless('lock', ['a', 'c'], value), false);
   const found = await Promise.all(['a', 'b', 'c', 'lock'].map((key) => target.get(key)));
   t.same(found, [value, value, null, value]);
@@ -129,7 +129,7 @@ t.test('alternates the same load between two targets, and reports both and their
     dataDir: directory,
     put: () => Promise.resolve(),
     get: () => Promise.resolve(null),
-    putBriefly: () => Promise.resolve(),
+    putWithTtl: () => Promise.resolve(),
     putUnless: () => Promise.resolve(true),
     counters: () => Promise.resolve(new Map([['CPU client', process.cpuUsage().user / 1e6]])),
     figures: () => ({}),
@@ -179,11 +179,11 @@ t.test('explains how to install etcd if it is missing', async (t) => {
 
 t.test('rejects invalid options by name and exits with code 2', async (t) => {
   for (const [args, message] of [
-    [['--clients', '0'], /--clients is a whole number from 1 to 65536, not "0"/],
-    [['--clients', '1.5'], /--clients is a whole number/],
-    [['--seconds', 'long'], /--seconds is a number from/],
-    [['--seconds', ''], /--seconds is a number from/],
-    [['--peer', 'redis'], /--peer is one of .*etcd/],
+    [['--clients', '0'], /--clients must be a whole number from 1 to 65536, not "0"/],
+    [['--clients', '1.5'], /--clients must be a whole number/],
+    [['--seconds', 'long'], /--seconds must be a number from/],
+    [['--seconds', ''], /--seconds must be a number from/],
+    [['--peer', 'redis'], /--peer must be one of .*etcd/],
     [['--outstanding', '5'], /--outstanding[^]*options:[^]*--clients/],
     [['positional'], /positional/],
   ] as const) {

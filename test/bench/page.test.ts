@@ -5,7 +5,6 @@ const put: Result = {
   machine: 'a machine',
   commit: 'abc',
   date: '2026-01-02T03:04:05Z',
-  load: { before: 0.5 },
   command: 'npm run bench -- put',
   groups: {
     'skerry, 1': [{ rate: 100 }, { rate: 300 }],
@@ -23,14 +22,15 @@ const fill = (template: string, other: Partial<Result> = {}): string =>
     ]),
   );
 
-t.test('fills in figures, ratios, goals and run metadata', async (t) => {
+t.test('fills in figures, ratios and run metadata', async (t) => {
   for (const [template, expected] of [
-    ['{{machine}}, {{commit}}, {{date}}, {{load}}, {{peer}}', 'a machine, abc, 2026-01-02, 0.5 (0.5 to 0.5), etcd 3'],
+    [
+      '{{conditions}} {{etcd}} {{median; put; skerry, 1; rate}}',
+      'Measured at commit abc on 2026-01-02, on a machine. etcd 3 200',
+    ],
     ['`{{command; put}}`', '`npm run bench -- put`'],
     ['{{put; skerry, 1; rate}}', '200 (100 to 300)'],
     ['{{ratio; put; skerry, 1; etcd*, 1; rate}}', '2.5 (2 to 3)'],
-    ['{{goal; put; skerry, 1; rate; at least 201}}', '200, **missed**'],
-    ['{{goal; put; skerry, 1; rate; at most 200}}', '200, met'],
   ] as const) {
     t.equal(fill(template), expected);
   }
@@ -43,14 +43,37 @@ t.test('shows a missing result as "not run"', async (t) => {
     'put; skerry, 1; none',
     'put; odd; rate',
     'ratio; put; skerry, 1; none; rate',
-    'goal; put; none; rate; at least 1',
+    'median; put; none; rate',
     'command; none',
   ]) {
     t.equal(fill(`{{${fields}}}`), 'not run', fields);
   }
 });
 
-t.test('rejects results from different commits or machines', async (t) => {
-  t.throws(() => fill('{{commit}}', { commit: 'def' }), /more than one commit: abc; def/);
-  t.throws(() => fill('{{machine}}', { machine: 'another' }), /more than one machine/);
+t.test('rejects results from different commits or machines within a section', async (t) => {
+  const both = '{{conditions}} {{command; put}} {{command; get}}';
+  t.throws(() => fill(both, { commit: 'def' }), /more than one commit: abc; def/);
+  t.throws(() => fill(both, { machine: 'another' }), /more than one machine/);
+});
+
+t.test('each section has its own conditions, and keeps its published text if it has no results', async (t) => {
+  const section = (name: string): string => `## ${name}\n{{conditions}} {{median; ${name}; skerry, 1; rate}}\n`;
+  const results = new Map([
+    ['put', put],
+    ['get', { ...put, commit: 'def' }],
+  ]);
+  const published = 'old introduction\n## put\nold puts\n## watch\nold watches\n## get\nold gets\n';
+  t.same(
+    fillPage(`introduction\n${section('put')}${section('watch')}${section('get')}`, results, published).split('\n'),
+    [
+      'introduction',
+      '## put',
+      'Measured at commit abc on 2026-01-02, on a machine. 200',
+      '## watch',
+      'old watches',
+      '## get',
+      'Measured at commit def on 2026-01-02, on a machine. 200',
+      '',
+    ],
+  );
 });

@@ -56,6 +56,18 @@ t.test('the development engine has a single entry point', async (t) => {
   t.same(entered, [join('src', 'engine', 'open_engine.ts')]);
 });
 
+t.test('only tests import from test/', async (t) => {
+  const isTest = (file: string): boolean => file.startsWith(join('test', '/'));
+  const imports = files
+    .filter((file) => !isTest(file))
+    .flatMap((file) =>
+      importsOf(file)
+        .filter(isTest)
+        .map((target) => `${file} imports ${target}`),
+    );
+  t.same(imports, []);
+});
+
 t.test('comments have at most 110 columns', async (t) => {
   const wide = [...text].flatMap(([file, content]) =>
     content

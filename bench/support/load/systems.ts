@@ -4,9 +4,9 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
-import { freePorts } from '../../../src/cli/playground/free_ports.js';
-import { startLocalCluster } from '../../../src/cli/playground/local_cluster.js';
-import { packageRoot } from '../../../src/config/package_root.js';
+import { freePorts } from '../../../src/local_cluster/free_ports.js';
+import { startLocalCluster } from '../../../src/local_cluster/local_cluster.js';
+import { packageRoot } from '../../../src/base/package_root.js';
 import { startEtcdTarget } from '../peers/etcd_target.js';
 import { UsageError } from '../workload.js';
 import { LoadGenerator } from './generator.js';
@@ -55,6 +55,7 @@ export class Systems implements AsyncDisposable {
    */
   async startSkerry(options: { root?: string; shards?: number; storeFlags?: readonly string[] } = {}): Promise<Skerry> {
     const { root = packageRoot, shards, storeFlags } = options;
+    console.log(`starting Skerry from ${root}`);
     const cluster = await startLocalCluster({ root: () => root, storeFlags });
     this.#cleanups.push(() => cluster.stop());
     await cluster.createKeyspace('default', shards === undefined ? {} : { shards });
@@ -80,6 +81,7 @@ export class Systems implements AsyncDisposable {
 
   /** Starts three members of the etcd on the PATH, and etcd's Go client. `name` includes the version. */
   async startEtcd(): Promise<System & { readonly name: string }> {
+    console.log('starting etcd');
     const etcd = await startEtcdTarget();
     this.#cleanups.push(() => etcd.stop());
     const generator = await this.#startGoGenerator('etcd', [etcd.leaderAddress]);
@@ -88,6 +90,7 @@ export class Systems implements AsyncDisposable {
 
   /** Starts three members of the server in bench/go/dragonboat, and its pipelining Go client. */
   async startDragonboat(shards: number): Promise<System> {
+    console.log('starting dragonboat');
     const directory = await mkdtemp(join(tmpdir(), 'dragonboat-'));
     this.#cleanups.push(() => rm(directory, { recursive: true, force: true }));
     const all = (await freePorts(6)).map((port) => `127.0.0.1:${port}`);

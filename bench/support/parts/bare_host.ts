@@ -32,7 +32,7 @@ export function listen(transport: TcpTransport): Promise<GrpcServer> {
 const nothing = (): void => undefined;
 
 /** Default handlers that ignore all events and reject snapshots. */
-export const unheard: TransportHandlers = {
+export const ignoringHandlers: TransportHandlers = {
   peerUp: nothing,
   peerDown: nothing,
   messages: nothing,
@@ -40,5 +40,5 @@ export const unheard: TransportHandlers = {
   forward: nothing,
   forwardResponse: nothing,
   gone: nothing,
-  snapshot: () => Promise.reject(new Error('no snapshots here')),
+  snapshot: () => Promise.reject(new Error('this host does not accept snapshots')),
 };

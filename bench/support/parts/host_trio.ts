@@ -63,11 +63,11 @@ class PutMachine implements StateMachine {
   readonly snapshotFormatVersion = 1;
 
   openSnapshot(): Promise<StateSnapshot> {
-    return Promise.reject(new Error('nobody falls behind here'));
+    return Promise.reject(new Error('this benchmark does not use snapshots'));
   }
 
   installSnapshot(): Promise<void> {
-    return Promise.reject(new Error('nobody falls behind here'));
+    return Promise.reject(new Error('this benchmark does not use snapshots'));
   }
 
   leaderChanged(): void {
@@ -94,7 +94,7 @@ export class HostTrio {
       await Promise.all(trio.hosts.map((host) => trio.addReplica(host, groupId)));
     }
     for (let i = 0; trio.leaders().some((leader) => leader === null); i++) {
-      if (i > 1000) throw new Error('groups without leaders');
+      if (i > 1000) throw new Error('some groups elected no leader');
       await trio.tick();
     }
     return trio;
@@ -183,7 +183,7 @@ async function makeHost(
       unknownGroup: () => null,
       dataLost: () => undefined,
       gone: () => undefined,
-      forwarded: () => Promise.reject(new Error('nothing is forwarded')),
+      forwarded: () => Promise.reject(new Error('this benchmark does not forward requests')),
       fatal: onFatal,
     },
     options: { tickMs, compaction: { checkMs: 1_000, entriesMin: 8_192 }, ...options },

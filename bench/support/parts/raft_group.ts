@@ -10,7 +10,7 @@ import type { Message } from '../../../src/raft/message.js';
 import { entriesBytes } from '../../../src/raft/message.js';
 import { RawNode } from '../../../src/raft/raw_node.js';
 import type { Ready } from '../../../src/raft/ready.js';
-import { MemoryRaftStorage } from '../../../test/raft/support/memory_storage.js';
+import { ArrayLog } from './array_log.js';
 
 const options = { ...defaultOptions, leases: false };
 export const { electionTicks, heartbeatTicks } = options;
@@ -31,7 +31,7 @@ class Replica {
   /** The index of the last applied entry. */
   appliedIndex = 0;
   private readonly id: number;
-  private readonly log = new MemoryRaftStorage(confState);
+  private readonly log = new ArrayLog(confState);
   private readonly send: (m: Message) => void;
 
   constructor(id: number, seed: number, send: (m: Message) => void) {
@@ -75,11 +75,11 @@ export class RaftGroup {
   readonly nodes: readonly RawNode[];
   private readonly replicas: readonly Replica[];
   private readonly leader: Replica;
-  private moving = 0;
+  private messagesSent = 0;
 
   constructor(seed: number) {
     const send = (m: Message): void => {
-      this.moving++;
+      this.messagesSent++;
       must(this.replicas[m.to - 1], 'receiver').inbox.push(m);
     };
     this.replicas = [1, 2, 3].map((id) => new Replica(id, seed, send));
@@ -87,14 +87,14 @@ export class RaftGroup {
     this.leader = must(this.replicas[0], 'leader');
     this.leader.node.campaign();
     this.settle();
-    assert(this.leader.node.role === 'leader', 'the first replica leads');
+    assert(this.leader.node.role === 'leader', 'the first replica is the leader');
   }
 
   /** Proposes `count` entries and runs until every replica has them and the leader has applied them. */
   round(payloads: readonly Buffer[], count: number): void {
     for (let i = 0; i < count; i++) {
-      const taken = this.leader.node.propose(must(payloads[i], 'payload'));
-      assert(taken.ok, 'the leader takes proposals');
+      const result = this.leader.node.propose(must(payloads[i], 'payload'));
+      assert(result.ok, 'the leader accepts proposals');
     }
     this.settle();
     assert(this.leader.appliedIndex === this.leader.node.lastIndex, 'the leader has applied what was proposed');
@@ -113,8 +113,8 @@ export class RaftGroup {
   /** Runs the replicas until no message is in flight. */
   settle(): void {
     do {
-      this.moving = 0;
+      this.messagesSent = 0;
       for (const replica of this.replicas) replica.work();
-    } while (this.moving > 0);
+    } while (this.messagesSent > 0);
   }
 }

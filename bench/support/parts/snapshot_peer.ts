@@ -14,7 +14,7 @@ import type { TcpTransport } from '../../../src/transport/frames/tcp_transport.j
 import type { SnapshotHeadInfo, SnapshotSink } from '../../../src/transport/transport.js';
 import { TtlIndex } from '../../../store/expiry/ttl_index.js';
 import { installShardSnapshot } from '../../../store/snapshots/shard_snapshot.js';
-import { listen, newTransport, receiverId, senderId, unheard } from './bare_host.js';
+import { listen, newTransport, receiverId, senderId, ignoringHandlers } from './bare_host.js';
 
 export function benchShard(): Shard {
   return {
@@ -58,7 +58,7 @@ export class ListeningServer {
     const transport = newTransport(receiverId);
     const server = await listen(transport);
     const listening = new ListeningServer(path, server, transport);
-    transport.start({ ...unheard, snapshot: (_from, head) => listening.sink(head) });
+    transport.start({ ...ignoringHandlers, snapshot: (_from, head) => listening.sink(head) });
     return listening;
   }
 
@@ -79,7 +79,7 @@ export class ListeningServer {
 
   /** Resolves once the most recently staged snapshot is installed. */
   installed(): Promise<void> {
-    return must(this.installation, 'a snapshot that came');
+    return must(this.installation, 'a received snapshot');
   }
 
   async close(): Promise<void> {

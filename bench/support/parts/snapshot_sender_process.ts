@@ -11,7 +11,7 @@ import { snapshotChunkBytesMax } from '../../../store/limits.js';
 import { encodeReplicaRecord } from '../../../store/shard/replica_records.js';
 import { openShardSnapshot } from '../../../store/snapshots/shard_snapshot.js';
 import { LoopAndMemory, type Watched } from '../process_meters.js';
-import { newTransport, receiverId, senderId, unheard } from './bare_host.js';
+import { newTransport, receiverId, senderId, ignoringHandlers } from './bare_host.js';
 import { benchShard, openEngine } from './snapshot_peer.js';
 
 export interface SenderSettings {
@@ -26,7 +26,7 @@ export type SenderRequest =
   | { readonly kind: 'bare'; readonly port: number }
   | { readonly kind: 'snapshot' };
 
-export interface SenderAnswer extends Watched {
+export interface SenderResponse extends Watched {
   /** The total size of the chunks sent. */
   readonly bytes: number;
 }
@@ -44,7 +44,7 @@ async function fill(settings: SenderSettings): Promise<number> {
   const engine = await openEngine(settings.path);
   const transport = newTransport(senderId);
   const up = new Promise<void>((resolve) => {
-    transport.start({ ...unheard, peerUp: () => resolve() });
+    transport.start({ ...ignoringHandlers, peerUp: () => resolve() });
   });
   transport.setPeer(receiverId, settings.address);
   await up;
@@ -105,12 +105,12 @@ async function sendSnapshot({ engine, transport }: Ready): Promise<number> {
 
 function handle(request: SenderRequest): Promise<number> {
   if (request.kind === 'fill') return fill(request.settings);
-  return request.kind === 'bare' ? sendBare(request.port) : sendSnapshot(must(ready, 'filled first'));
+  return request.kind === 'bare' ? sendBare(request.port) : sendSnapshot(must(ready, 'a filled engine'));
 }
 
 process.on('message', (request: SenderRequest) => {
   const meter = new LoopAndMemory();
-  void handle(request).then((bytes) => process.send?.({ bytes, ...meter.stop() } satisfies SenderAnswer));
+  void handle(request).then((bytes) => process.send?.({ bytes, ...meter.stop() } satisfies SenderResponse));
 });
 
 // Exit when the parent has finished or crashed.

@@ -3,7 +3,7 @@ import type { MethodDefinition, ServiceDefinition } from '@grpc/grpc-js';
 import { loadSync } from '@grpc/proto-loader';
 import { packageRoot } from '../../../src/base/package_root.js';
 
-interface WatchAnswer {
+interface WatchResponse {
   readonly watchId: string;
   readonly created: boolean;
   readonly events: readonly { readonly kv: { readonly value: Buffer } }[];
@@ -18,18 +18,18 @@ export function etcdService(name: 'KV' | 'Lease' | 'Maintenance' | 'Watch'): Ser
 
 const definition = loadSync(`${packageRoot}/bench/support/peers/etcd.proto`, { longs: String, defaults: true });
 
-function methodOf(service: Parameters<typeof etcdService>[0], name: string): MethodDefinition<object, object> {
+function findMethod(service: Parameters<typeof etcdService>[0], name: string): MethodDefinition<object, object> {
   const method = etcdService(service)[name];
   if (method === undefined) throw new Error(`etcd.proto has no method ${name}`);
   return method as MethodDefinition<object, object>;
 }
 
-const put = methodOf('KV', 'Put');
-const range = methodOf('KV', 'Range');
-const transact = methodOf('KV', 'Txn');
-const grantLease = methodOf('Lease', 'LeaseGrant');
-const status = methodOf('Maintenance', 'Status');
-const watch = methodOf('Watch', 'Watch');
+const put = findMethod('KV', 'Put');
+const range = findMethod('KV', 'Range');
+const transact = findMethod('KV', 'Txn');
+const grantLease = findMethod('Lease', 'LeaseGrant');
+const status = findMethod('Maintenance', 'Status');
+const watch = findMethod('Watch', 'Watch');
 
 /** A client for one etcd member. Calls are distributed round-robin over several connections. */
 export class EtcdClient {
@@ -60,23 +60,23 @@ export class EtcdClient {
 
   /** Resolves with the id of a new lease. */
   async grantLease(seconds: number): Promise<string> {
-    const answer = await this.call(grantLease, { TTL: seconds });
-    return (answer as { readonly ID: string }).ID;
+    const response = await this.call(grantLease, { TTL: seconds });
+    return (response as { readonly ID: string }).ID;
   }
 
   /** Puts all `keys` if the key `absent` does not exist. Returns false if it exists. */
   async putUnless(absent: string, keys: readonly string[], value: Buffer): Promise<boolean> {
-    const answer = await this.call(transact, {
+    const response = await this.call(transact, {
       compare: [{ result: 0, target: 0, key: Buffer.from(absent), version: 0 }],
       success: keys.map((key) => ({ requestPut: { key: Buffer.from(key), value } })),
     });
-    return (answer as { readonly succeeded: boolean }).succeeded;
+    return (response as { readonly succeeded: boolean }).succeeded;
   }
 
   /** Performs a linearizable read. Returns null if the key does not exist. */
   async get(key: string): Promise<Buffer | null> {
-    const answer = await this.call(range, { key: Buffer.from(key) });
-    const first: unknown = (answer as { readonly kvs: readonly unknown[] }).kvs[0];
+    const response = await this.call(range, { key: Buffer.from(key) });
+    const first: unknown = (response as { readonly kvs: readonly unknown[] }).kvs[0];
     return first === undefined ? null : (first as { readonly value: Buffer }).value;
   }
 
@@ -84,15 +84,15 @@ export class EtcdClient {
    * Watches a range, or a single key if `rangeEnd` is empty. Resolves once the watch is established, with a
    * function that stops it.
    */
-  watch(key: Buffer, rangeEnd: Buffer, told: (value: string) => void): Promise<() => void> {
+  watch(key: Buffer, rangeEnd: Buffer, onChange: (value: string) => void): Promise<() => void> {
     this.watches ??= new EtcdWatches(this.connection());
-    return this.watches.add(key, rangeEnd, told);
+    return this.watches.add(key, rangeEnd, onChange);
   }
 
   /** Returns whether this member is the leader. A leader id of '0' means that it knows of no leader. */
-  async leads(): Promise<boolean> {
-    const answer = await this.call(status, {}, this.probe);
-    const { header, leader } = answer as { header: { readonly memberId: string } | null; leader: string };
+  async isLeader(): Promise<boolean> {
+    const response = await this.call(status, {}, this.probe);
+    const { header, leader } = response as { header: { readonly memberId: string } | null; leader: string };
     return leader !== '0' && leader === header?.memberId;
   }
 
@@ -103,7 +103,7 @@ export class EtcdClient {
 
   private connection(): Client {
     const client = this.connections[this.next++ % this.connections.length];
-    if (client === undefined) throw new Error('a client has a connection');
+    if (client === undefined) throw new Error('the client has no connection');
     return client;
   }
 
@@ -119,7 +119,7 @@ export class EtcdClient {
         method.responseDeserialize,
         request,
         { deadline: Date.now() + 30_000 },
-        (error, answer: unknown) => (error === null ? resolve(answer) : reject(error)),
+        (error, response: unknown) => (error === null ? resolve(response) : reject(error)),
       );
     });
   }
@@ -129,19 +129,20 @@ export class EtcdClient {
 class EtcdWatches {
   private readonly stream: ClientDuplexStream<object, object>;
   /** The watches that await a creation response, in request order. */
-  private readonly asked: { readonly told: (value: string) => void; readonly created: (id: string) => void }[] = [];
+  private readonly pending: { readonly onChange: (value: string) => void; readonly created: (id: string) => void }[] =
+    [];
   private readonly open = new Map<string, (value: string) => void>();
 
   constructor(client: Client) {
     this.stream = client.makeBidiStreamRequest(watch.path, watch.requestSerialize, watch.responseDeserialize);
-    this.stream.on('data', (answer: object) => this.heard(answer as WatchAnswer));
+    this.stream.on('data', (response: object) => this.onResponse(response as WatchResponse));
     // The stream fails when it is cancelled at the end of the benchmark.
     this.stream.on('error', () => undefined);
   }
 
-  async add(key: Buffer, rangeEnd: Buffer, told: (value: string) => void): Promise<() => void> {
+  async add(key: Buffer, rangeEnd: Buffer, onChange: (value: string) => void): Promise<() => void> {
     const id = await new Promise<string>((created) => {
-      this.asked.push({ told, created });
+      this.pending.push({ onChange, created });
       this.stream.write({ createRequest: { key, rangeEnd } });
     });
     return () => void this.open.delete(id);
@@ -151,13 +152,13 @@ class EtcdWatches {
     this.stream.cancel();
   }
 
-  private heard({ watchId, created, events }: WatchAnswer): void {
-    const first = created ? this.asked.shift() : undefined;
+  private onResponse({ watchId, created, events }: WatchResponse): void {
+    const first = created ? this.pending.shift() : undefined;
     if (first !== undefined) {
-      this.open.set(watchId, first.told);
+      this.open.set(watchId, first.onChange);
       first.created(watchId);
     }
-    const told = this.open.get(watchId);
-    for (const { kv } of events) told?.(kv.value.toString());
+    const onChange = this.open.get(watchId);
+    for (const { kv } of events) onChange?.(kv.value.toString());
   }
 }

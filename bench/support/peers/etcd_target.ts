@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 import { freePorts } from '../../../src/local_cluster/free_ports.js';
 import { pause } from '../bench_cluster.js';
 import { EtcdClient } from './etcd_client.js';
-import { briefSeconds, type WatchedTarget } from './target.js';
+import { ttlSeconds, type WatchedTarget } from './target.js';
 import { UsageError } from '../workload.js';
 import { cpuSeconds, ownCpuMs } from '../process_meters.js';
 
@@ -115,8 +115,8 @@ class EtcdCluster implements EtcdTarget {
     return this.leaderClient().get(key);
   }
 
-  async putBriefly(key: string, value: Buffer): Promise<void> {
-    const lease = await this.leaderClient().grantLease(briefSeconds);
+  async putWithTtl(key: string, value: Buffer): Promise<void> {
+    const lease = await this.leaderClient().grantLease(ttlSeconds);
     await this.leaderClient().put(key, value, lease);
   }
 
@@ -188,7 +188,7 @@ class EtcdCluster implements EtcdTarget {
     const deadline = performance.now() + readyMsMax;
     while (performance.now() < deadline) {
       if (this.failure !== null) throw new Error(`etcd: ${this.failure}`);
-      const responses = await Promise.allSettled(this.clients.map((client) => client.leads()));
+      const responses = await Promise.allSettled(this.clients.map((client) => client.isLeader()));
       const leader = this.clients[responses.findIndex((result) => result.status === 'fulfilled' && result.value)];
       if (leader !== undefined) return leader;
       await pause(100);

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { Prng } from '../../../src/base/prng.js';
-import { type Driven, keepOutstanding, measureLoad, repeat } from '../drive.js';
+import { type LoadOutcome, keepOutstanding, measureLoad, repeat } from '../drive.js';
 import { settleSeconds } from '../limits.js';
 import { rawSyncsPerSecond } from '../raw_sync.js';
 import { type Report, showFigure, showSpread } from '../report.js';
@@ -44,20 +44,20 @@ export async function compareTargets(
   report: Report,
 ): Promise<void> {
   const value = randomBytes(options.value);
-  const drive = (target: Target, clients: number, seconds: number): Promise<Driven> => {
+  const drive = (target: Target, clients: number, seconds: number): Promise<LoadOutcome> => {
     const prng = new Prng(Math.floor(performance.now()));
-    return keepOutstanding(clients, seconds, () => work(target, keyOf(prng.int(0, options.keys - 1)), value));
+    return keepOutstanding(clients, seconds, () => work(target, formatKey(prng.int(0, options.keys - 1)), value));
   };
   const measure = async (target: Target, clients: number): Promise<void> => {
     // Warm up again, because this target was idle while the others were measured.
     await drive(target, clients, settleSeconds);
-    const load = (): Promise<Driven> => drive(target, clients, options.seconds);
+    const load = (): Promise<LoadOutcome> => drive(target, clients, options.seconds);
     const { driven, before, after, figures } = await measureLoad(what, () => target.counters(), load);
-    report.add(groupOf(target, clients), { ...figures, ...target.figures(before, after, driven) });
+    report.add(groupName(target, clients), { ...figures, ...target.figures(before, after, driven) });
   };
   for (const target of targets) {
     // Load the keys that gets will read, and warm up the code, caches and routes.
-    if (what === 'get') await repeat(options.keys, 256, (number) => target.put(keyOf(number), value));
+    if (what === 'get') await repeat(options.keys, 256, (number) => target.put(formatKey(number), value));
     if (options.warmup > 0) await drive(target, Math.max(...options.clients), options.warmup);
   }
   for (const clients of options.clients) {
@@ -66,31 +66,32 @@ export async function compareTargets(
       for (const target of run % 2 === 0 ? targets : [...targets].reverse()) await measure(target, clients);
     }
   }
-  await conclude(report, what, targets, options);
+  await addSummary(report, what, targets, options);
 }
 
 /** Returns the name of the report group for a target at a given concurrency. */
-function groupOf({ name }: Pick<Target, 'name'>, clients: number): string {
+function groupName({ name }: Pick<Target, 'name'>, clients: number): string {
   return `${name}, ${clients} outstanding`;
 }
 
-async function conclude(
+async function addSummary(
   report: Report,
   what: What,
   targets: readonly Target[],
   options: KeyValueOptions,
 ): Promise<void> {
-  const [ours, ...others] = targets;
-  if (ours === undefined) return;
-  const raw = await rawSyncsPerSecond(ours.dataDir, 2000);
-  report.note(`fdatasync of 4 KiB in one file beside it: ${Math.round(raw).toLocaleString('en-US')}/s`);
+  const [own, ...others] = targets;
+  if (own === undefined) return;
+  const raw = await rawSyncsPerSecond(own.dataDir, 2000);
+  report.note(`fdatasync of 4 KiB on the same disk: ${Math.round(raw).toLocaleString('en-US')}/s`);
   for (const clients of options.clients) {
-    const group = groupOf(ours, clients);
+    const group = groupName(own, clients);
     const busy = report.median(group, 'CPU all cores');
-    report.note(`${group}: ${busy.toFixed(2)} cores used; for the rest of the machine it waited, or others had it`);
+    report.note(`${group}: ${busy.toFixed(2)} cores used`);
     for (const other of others) {
       report.note(`${group}, and ${other.name}; ratio: median (min to max) of ${options.runs} pairs of runs`);
-      for (const figure of comparedFigures(what)) report.note(pairLine(report, group, groupOf(other, clients), figure));
+      for (const figure of comparedFigures(what))
+        report.note(pairLine(report, group, groupName(other, clients), figure));
     }
   }
 }
@@ -105,6 +106,6 @@ function comparedFigures(what: What): string[] {
   return [`${what}s/s`, `CPU all us/${what}`, 'p50 ms', 'p99 ms'];
 }
 
-function keyOf(number: number): string {
+function formatKey(number: number): string {
   return `user${number}`;
 }

@@ -10,8 +10,8 @@ import { slots } from '../../../src/redis/data/rows.js';
 import { UsageError } from '../workload.js';
 
 const missing =
-  'redis-server and redis-benchmark are needed on the PATH (Debian and Ubuntu: apt-get install redis-server ' +
-  'redis-tools), then run this again.';
+  'redis-server and redis-benchmark must be on the PATH. On Debian and Ubuntu, install them with ' +
+  '"apt-get install redis-server redis-tools".';
 
 /** A single Redis server that syncs each write before replying, with a temporary data directory. */
 export class RedisServerProcess implements AsyncDisposable {
@@ -36,23 +36,23 @@ export class RedisServerProcess implements AsyncDisposable {
     const child = spawn('redis-server', [...address, ...synced], { stdio: ['ignore', 'pipe', 'inherit'] });
     process.once('exit', () => child.kill('SIGKILL'));
     const failed = once(child, 'error').then(() => Promise.reject(new UsageError(missing)));
-    await Promise.race([failed, isReady(child)]);
+    await Promise.race([failed, waitUntilReady(child)]);
     return new RedisServerProcess(child, port, directory);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    const ended = once(this.child, 'exit');
+    const exited = once(this.child, 'exit');
     this.child.kill('SIGKILL');
-    await ended;
+    await exited;
     await rm(this.directory, { recursive: true, force: true });
   }
 }
 
-async function isReady(child: ChildProcess): Promise<void> {
+async function waitUntilReady(child: ChildProcess): Promise<void> {
   for await (const line of createInterface({ input: child.stdout ?? process.stdin })) {
     if (line.includes('Ready to accept connections')) return;
   }
-  throw new Error('redis-server ended before it was ready');
+  throw new Error('redis-server exited before it was ready');
 }
 
 export interface RedisLoad {

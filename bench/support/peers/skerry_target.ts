@@ -1,7 +1,7 @@
 import type { SkerryClient } from '../../../src/client/index.js';
 import { BenchCluster } from '../bench_cluster.js';
-import { type Counters, type Driven, growth } from '../drive.js';
-import { briefSeconds, type Target } from './target.js';
+import { type Counters, type LoadOutcome, growth } from '../drive.js';
+import { ttlSeconds, type Target } from './target.js';
 
 const syncs = 'skerry_raftlog_syncs_total';
 const frames = 'skerry_transport_frames_sent_total';
@@ -22,7 +22,7 @@ export async function startSkerryTarget(
   const cluster = await BenchCluster.start({ tls });
   try {
     await cluster.createKeyspace({ shards: options.shards });
-    return targetOf(
+    return createTarget(
       tls ? 'skerry with TLS' : 'skerry',
       cluster,
       await cluster.connect({ inFlightOps: Math.max(4_096, options.clients) }),
@@ -33,24 +33,24 @@ export async function startSkerryTarget(
   }
 }
 
-function targetOf(name: string, cluster: BenchCluster, client: SkerryClient): Target {
+function createTarget(name: string, cluster: BenchCluster, client: SkerryClient): Target {
   return {
     name,
     dataDir: cluster.local.dataDir,
     put: (key, value) => client.set(key, value),
     get: (key) => client.get(key),
-    putBriefly: (key, value) => client.set(key, value, { expireInMs: briefSeconds * 1_000 }),
+    putWithTtl: (key, value) => client.set(key, value, { expireInMs: ttlSeconds * 1_000 }),
     putUnless: async (absent, keys, value) => {
       const mutations = keys.map((key) => ({ type: 'set', key, value }) as const);
       return (await client.write({ checks: [{ key: absent, revision: 0 }], mutations })).ok;
     },
     counters: () => cluster.counters(syncs, frames, turns, entries, applyBatches, leaseReads, roundReads),
-    figures: (before, after, driven) => ratesOf(before, after, driven),
+    figures: (before, after, driven) => computeRates(before, after, driven),
     stop: () => cluster.stop(),
   };
 }
 
-function ratesOf(before: Counters, after: Counters, { seconds, done }: Driven): Record<string, number> {
+function computeRates(before: Counters, after: Counters, { seconds, done }: LoadOutcome): Record<string, number> {
   const grown = growth(before, after);
   return {
     'syncs/s per store': grown(syncs) / 3 / seconds,

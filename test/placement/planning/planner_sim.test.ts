@@ -1,7 +1,7 @@
 import t from 'tap';
 import { distinctHosts } from '../../../placement/planning/isolation.js';
 import { moveLimitsDefault } from '../../../placement/planning/planning_settings.js';
-import { SimCluster } from '../simulator/sim_cluster.js';
+import { SimCluster } from '../../../bench/support/placement_model/sim_cluster.js';
 
 function spread(counts: ReadonlyMap<number, number>): number {
   return Math.max(...counts.values()) - Math.min(...counts.values());

@@ -1,4 +1,4 @@
-import type { SimCluster, SimOptions } from './sim_cluster.js';
+import type { SimCluster, SimOptions } from '../../../bench/support/placement_model/sim_cluster.js';
 
 /** The size of a case. Tests run small sizes, and the benchmark runs the full size. */
 export interface Scale {

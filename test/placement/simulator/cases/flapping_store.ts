@@ -1,4 +1,4 @@
-import { evenCluster } from '../even_cluster.js';
+import { evenCluster } from '../../../../bench/support/placement_model/even_cluster.js';
 import type { SimCase } from '../sim_case.js';
 
 export const flappingStore: SimCase = {

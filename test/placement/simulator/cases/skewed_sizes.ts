@@ -1,6 +1,6 @@
-import { settleTicks } from '../even_cluster.js';
+import { settleTicks } from '../../../../bench/support/placement_model/even_cluster.js';
 import type { SimCase } from '../sim_case.js';
-import { SimCluster } from '../sim_cluster.js';
+import { SimCluster } from '../../../../bench/support/placement_model/sim_cluster.js';
 
 export const skewedSizes: SimCase = {
   name: 'skewed-sizes',

@@ -1,11 +1,11 @@
-import { listen, newTransport, receiverId, unheard } from './bare_host.js';
+import { listen, newTransport, receiverId, ignoringHandlers } from './bare_host.js';
 
 /** This process replies to each frame with an empty frame. */
 const transport = newTransport(receiverId);
 const server = await listen(transport);
 const empty = Buffer.alloc(0);
 transport.start({
-  ...unheard,
+  ...ignoringHandlers,
   forward: (from, id) => {
     transport.sendForwardResponse(from, id, empty);
     transport.flush();

@@ -1,4 +1,3 @@
-import type { Scale } from './sim_case.js';
 import type { SimOptions } from './sim_cluster.js';
 import { SimCluster } from './sim_cluster.js';
 
@@ -6,7 +5,10 @@ import { SimCluster } from './sim_cluster.js';
 export const settleTicks = 8;
 
 /** Creates equal stores and shards with three replicas, using the initial placement of a new keyspace. */
-export function evenCluster({ stores, shards }: Scale, options: SimOptions): SimCluster {
+export function evenCluster(
+  { stores, shards }: { readonly stores: number; readonly shards: number },
+  options: SimOptions,
+): SimCluster {
   const cluster = new SimCluster(options);
   for (let i = 0; i < stores; i++) cluster.addStore();
   for (let left = shards; left > 0; left -= shardsPerKeyspace)

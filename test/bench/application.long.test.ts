@@ -1,0 +1,36 @@
+import { execFile } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { packageRoot } from '../../src/base/package_root.js';
+
+// This timeout only guards against hangs. Processes start slowly on a busy machine.
+t.setTimeout(280_000);
+
+function bench(command: string, env: NodeJS.ProcessEnv = {}): Promise<{ code: unknown; output: string }> {
+  const args = [join(packageRoot, 'dist/bench/main.js'), ...command.split(' '), '--json='];
+  return new Promise((resolve) => {
+    execFile(process.execPath, args, { cwd: packageRoot, env: { ...process.env, ...env } }, (error, stdout, stderr) =>
+      resolve({ code: error?.code ?? 0, output: stdout + stderr }),
+    );
+  });
+}
+
+t.test('the application benchmark runs the selected scenarios against another checkout', async (t) => {
+  const { code, output } = await bench(
+    'application --only uncontended,transfer,ycsb --mixes D,E --keys 2000 --rounds 1 --seconds 0.1 --against .',
+  );
+  t.equal(code, 0, output);
+  for (const name of ['uncontended atomic\\(\\), baseline', 'transfers, baseline', 'YCSB D', 'YCSB E']) {
+    t.match(output, new RegExp(`^${name}.* 0$`, 'm'), `${name} has no failed calls`);
+  }
+  t.match(output, /^transfers, .* not measured: needs --peer etcd$/m);
+  t.notMatch(output, /increment|YCSB A/);
+});
+
+t.test('the comparison explains how to install a missing etcd or Go', async (t) => {
+  const PATH = t.testdir();
+  t.match(await bench('compare', { PATH }), { code: 2, output: /etcd is not on the PATH.*conda-forge etcd/ });
+  writeFileSync(join(PATH, 'etcd'), '', { mode: 0o755 });
+  t.match(await bench('compare', { PATH }), { code: 2, output: /Go cannot be run.*Install Go/ });
+});
