@@ -16,7 +16,7 @@ const specs = {
   clients: { kind: 'text', about: "Skerry's clients to measure", default: clientNames.join(',') },
   uncached: { kind: 'text', about: 'also measure gets without the value cache', default: 'yes', among: ['yes', 'no'] },
   shards: { kind: 'integer', about: 'shards of Skerry and dragonboat', default: 64, min: 1, max: 1_024 },
-  keys: { kind: 'integer', about: 'distinct keys', default: 20_000, min: 1, max: 100_000_000 },
+  keys: { kind: 'integer', about: 'distinct keys', default: 10_000, min: 1, max: 100_000_000 },
   value: { kind: 'integer', about: 'bytes per value', default: 256, min: 81, max: 65_536 },
   rounds: { kind: 'integer', about: 'rounds', default: 5, min: 1, max: 1_000 },
   seconds: { kind: 'number', about: 'measured seconds per case and round', default: 1, min: 0.1, max: 3_600 },
@@ -94,6 +94,7 @@ async function startContenders(
     const skerry = await systems.startSkerry({ shards, storeFlags });
     if (clients.includes('bytes') || clients.includes('grpc')) await fill(skerry, 'fill bytes');
     if (clients.includes('json')) await fill(skerry, 'fill');
+    console.log(`${label} is loaded`);
     const common = { ...skerry, isPeer: false, operations };
     return [
       ...(clients.includes('bytes') ? [{ ...common, name: `${label} bytes`, suffix: ' bytes' }] : []),
@@ -104,6 +105,7 @@ async function startContenders(
   const startPeer = async (name: (typeof peerNames)[number]): Promise<Contender[]> => {
     const peer = await (name === 'etcd' ? systems.startEtcd() : systems.startDragonboat(shards));
     await fill(peer, 'fill');
+    console.log(`${name} is loaded`);
     return [{ name, ...peer, isPeer: true, operations: operationNames }];
   };
   const starts = [startSkerry('Skerry', operationNames)];

@@ -58,7 +58,7 @@ export class Systems implements AsyncDisposable {
     console.log(`starting Skerry from ${root}`);
     const cluster = await startLocalCluster({ root: () => root, storeFlags });
     this.#cleanups.push(() => cluster.stop());
-    await cluster.createKeyspace('default', shards === undefined ? {} : { shards });
+    await cluster.withAdmin((admin) => admin.createKeyspace('default', { shards, wait: true }));
     const serverPids = [...cluster.stores, ...cluster.placements].map(({ pid }) => pid);
     const clientUrl = pathToFileURL(join(root, 'dist', 'src', 'client', 'index.js')).href;
     const args = [fileURLToPath(new URL('./node_generator.js', import.meta.url)), clientUrl, cluster.placement];
