@@ -14,26 +14,26 @@ export class DiskWatch {
   /** Bytes that this store uses. */
   usedBytes = 0;
   private readonly parts: StoreParts;
-  private readonly setRoom: (room: DiskSpaceLevel) => void;
+  private readonly setLevel: (level: DiskSpaceLevel) => void;
   private timer: TimerHandle | null = null;
   private reclaimTimer: TimerHandle | null = null;
-  private room: DiskSpaceLevel = 'enough';
+  private level: DiskSpaceLevel = 'enough';
   private pausedUntilMs = 0;
 
-  constructor(parts: StoreParts, setRoom: (room: DiskSpaceLevel) => void) {
+  constructor(parts: StoreParts, setLevel: (level: DiskSpaceLevel) => void) {
     this.parts = parts;
-    this.setRoom = setRoom;
+    this.setLevel = setLevel;
   }
 
   async start(): Promise<void> {
-    await this.look();
+    await this.check();
     this.timer = this.parts.runtime.every(diskWatchMs, () => {
-      this.look().catch((error: unknown) => {
+      this.check().catch((error: unknown) => {
         if (this.timer !== null) this.parts.logger.warn({ err: error }, 'cannot read the free disk space');
       });
     });
     this.reclaimTimer = this.parts.runtime.every(reclaimSpaceMs, () => {
-      this.parts.engine.reclaimSpace(this.room !== 'enough').catch((error: unknown) => {
+      this.parts.engine.reclaimSpace(this.level !== 'enough').catch((error: unknown) => {
         // A failed write stops the store through the engine's own failure callback.
         if (this.timer !== null) this.parts.logger.warn({ err: error }, 'cannot free the space of deleted rows');
       });
@@ -48,7 +48,7 @@ export class DiskWatch {
 
   /** Also false for a while after a snapshot did not fit, because an immediate retry would fail again. */
   get takesReplicas(): boolean {
-    return this.room === 'enough' && this.parts.runtime.nowMs() >= this.pausedUntilMs;
+    return this.level === 'enough' && this.parts.runtime.nowMs() >= this.pausedUntilMs;
   }
 
   /**
@@ -57,13 +57,13 @@ export class DiskWatch {
    * may start.
    */
   hasRoomFor(stagedBytes: number): boolean {
-    if (stagedBytes === 0 || this.room !== 'enough') return this.takesReplicas;
+    if (stagedBytes === 0 || this.level !== 'enough') return this.takesReplicas;
     const fits = this.freeBytes - 2 * stagedBytes >= this.parts.diskReserveBytes;
     if (!fits) this.pausedUntilMs = this.parts.runtime.nowMs() + snapshotPauseMs;
     return fits;
   }
 
-  private async look(): Promise<void> {
+  private async check(): Promise<void> {
     const { disk, engine, raftLog, logger, dataDirectory, diskReserveBytes } = this.parts;
     const { freeBytes, totalBytes } = await disk.space(dataDirectory);
     this.totalBytes = totalBytes;
@@ -73,20 +73,21 @@ export class DiskWatch {
     const reserveLeft = freeBytes / Math.max(1, diskReserveBytes);
     const scarce = diskReserveBytes > 0 && reserveLeft < this.limit(1, 'full');
     const critical = diskReserveBytes > 0 && reserveLeft < this.limit(0.5, 'critical');
-    const room = critical ? 'critical' : scarce || log.underPressure ? 'full' : 'enough';
-    if (room === this.room) return;
-    this.room = room;
-    if (scarce) logger.error({ room, freeBytes, diskReserveBytes }, 'the disk is nearly full: writes are refused');
-    else if (room === 'full') {
+    const level = critical ? 'critical' : scarce || log.underPressure ? 'full' : 'enough';
+    if (level === this.level) return;
+    this.level = level;
+    if (scarce)
+      logger.error({ room: level, freeBytes, diskReserveBytes }, 'the disk is nearly full: writes are refused');
+    else if (level === 'full') {
       const { diskBytes, diskBytesMax, liveBytes } = log;
       logger.error({ diskBytes, diskBytesMax, liveBytes }, 'the Raft log is near its size bound: writes are refused');
     } else logger.info({ freeBytes }, 'the disk has free space again: writes are accepted');
-    this.setRoom(room);
+    this.setLevel(level);
   }
 
   /** Adds hysteresis, so that a disk near a threshold does not change state at every check. */
-  private limit(share: number, room: DiskSpaceLevel): number {
-    const within = this.room === room || this.room === 'critical';
+  private limit(share: number, level: DiskSpaceLevel): number {
+    const within = this.level === level || this.level === 'critical';
     return within ? share * 1.1 : share;
   }
 }

@@ -88,7 +88,7 @@ export function startDashboardServer(options: DashboardServerOptions): Promise<S
   };
   const { logger } = member.options;
   const connectionsMax = browserConnectionsMax;
-  return startHttpServer({ address, tls, logger, answer, judgesCertificates: true, connectionsMax });
+  return startHttpServer({ address, tls, logger, answer, verifiesCertificates: true, connectionsMax });
 }
 
 /** With authentication enabled, a token is enough, because few browsers have a client certificate. */
@@ -156,14 +156,14 @@ function ask(
   return new Promise((resolve) => {
     look(call, (failure, answer) => {
       const error = answer?.error;
-      if (error !== undefined) resolve({ status: statusOf(error), json: JSON.stringify({ error: error.message }) });
+      if (error !== undefined) resolve({ status: toHttpStatus(error), json: JSON.stringify({ error: error.message }) });
       else if (answer?.json !== undefined) resolve({ status: 200, json: answer.json });
       else resolve({ status: 500, json: JSON.stringify({ error: failure?.details ?? 'no response' }) });
     });
   });
 }
 
-function statusOf({ detail }: TypedError): number {
+function toHttpStatus({ detail }: TypedError): number {
   switch (detail?.$case) {
     case 'unauthenticated':
       return 401;

@@ -4,7 +4,7 @@ import type { PlacementMember } from '../group/placement_member.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { answerReuseMs, answersKeptMax, answerTimeShare } from '../limits.js';
 import { atLeader, type UnaryHandler } from '../services/unary.js';
-import { dataOf } from './data.js';
+import { readDataPage } from './data.js';
 import { answerPage } from './pages.js';
 
 interface Answered {
@@ -26,7 +26,7 @@ export function dashboardService(member: PlacementMember, dial: Dial): Dashboard
   return {
     look: atLeader(member, DashboardService.look, async ({ page, about }, context) => {
       // User data depends on the caller's permissions, so it is never cached.
-      if (page === 'data') return { json: JSON.stringify(await dataOf(context, about, dial)) };
+      if (page === 'data') return { json: JSON.stringify(await readDataPage(context, about, dial)) };
       const { work } = context;
       if (answeredBy !== work) answered.clear();
       answeredBy = work;

@@ -27,12 +27,12 @@ interface Part {
  * and the store sees a request from a server. The caller is therefore authorized here as well.
  * @throws TypedFailure
  */
-export async function dataOf(context: LeaderContext, about: About, dial: Dial): Promise<Data> {
+export async function readDataPage(context: LeaderContext, about: About, dial: Dial): Promise<Data> {
   const { state } = context.member;
   const { shown, ...choice } = chooseKeyspace(state, about['keyspace'] ?? '');
   if (shown === undefined) return { ...choice, entries: [], next: '' };
   const part = partOf(shown, bytesOf(about, 'prefix'), bytesOf(about, 'from'));
-  judge(context, shown.keyspaceId, part.prefix);
+  authorizeRead(context, shown.keyspaceId, part.prefix);
   const withValues = about['values'] === 'yes';
   const entries: EntryRow[] = [];
   let { start } = part;
@@ -81,7 +81,7 @@ function partOf({ partitioning }: KeyspaceRecord, prefix: Buffer, from: Buffer):
   return { prefix, start: from.compare(encoded) > 0 ? from : encoded, end };
 }
 
-function judge({ caller: { admission } }: LeaderContext, keyspaceId: number, prefix: Buffer): void {
+function authorizeRead({ caller: { admission } }: LeaderContext, keyspaceId: number, prefix: Buffer): void {
   if (admission.error !== undefined) throw new TypedFailure(admission.error);
   const { rights } = admission;
   if (rights === null) return;

@@ -16,7 +16,7 @@ type Observed = Pick<LeaderWork, 'view' | 'history'>;
  * several shards per row if there are many. Columns recorded before a split or merge are projected onto these
  * rows.
  */
-export function keyMapOf(
+export function buildKeyMap(
   work: Observed,
   { keyspace: wanted = '', by = 'writes' }: Readonly<Record<string, string>>,
 ): KeyMap {
@@ -27,7 +27,7 @@ export function keyMapOf(
   return {
     ...choice,
     measure,
-    ...(shown === undefined ? { columnsAtS: [], rows: [], hottest: [] } : mapOf(work, shown, measure)),
+    ...(shown === undefined ? { columnsAtS: [], rows: [], hottest: [] } : buildHeatMap(work, shown, measure)),
   };
 }
 
@@ -48,7 +48,7 @@ export function chooseKeyspace(state: ClusterState, wanted: string): KeyspaceCho
   };
 }
 
-function mapOf(
+function buildHeatMap(
   { view, history }: Observed,
   { keyspaceId }: KeyspaceRecord,
   measure: KeyMeasure,
@@ -86,7 +86,7 @@ function mapOf(
       start: keyTextOf(starts[at] ?? noKey),
       values: columns.map(({ values }) => Number((values[at] ?? 0).toPrecision(3))),
     })),
-    hottest: hottest.map(({ shard }) => shardRowOf(view, shard)),
+    hottest: hottest.map(({ shard }) => buildShardRow(view, shard)),
   };
 }
 
@@ -110,7 +110,7 @@ export function keyTextOf(key: Buffer, bytesMax = keyBytesShownMax): KeyText {
   return { hex: key.subarray(0, bytesMax).toString('hex'), isCut: key.length > bytesMax };
 }
 
-export function shardRowOf(view: ClusterView, { shardId, startKey, endKey }: ShardRecord): ShardRow {
+export function buildShardRow(view: ClusterView, { shardId, startKey, endKey }: ShardRecord): ShardRow {
   const status = view.status(shardId);
   return {
     shardId,

@@ -21,7 +21,7 @@ import { examineCluster } from '../services/cluster_status.js';
 import type { LeaderContext } from '../services/unary.js';
 import type { StoreRecord } from '../state/state_records.js';
 import { refuseArgument } from '../typed_failure.js';
-import { keyMapOf, shardRowOf } from './key_map.js';
+import { buildKeyMap, buildShardRow } from './key_map.js';
 
 /** The query parameters of a page, as the browser sent them. */
 export type About = Readonly<Record<string, string>>;
@@ -31,12 +31,12 @@ type ViewPage = Exclude<Page, 'data'>;
 
 /** The handlers of the pages. They only read the leader's state and view. */
 const pages: { readonly [P in ViewPage]: (seen: Seen, about: About) => Answers[P] } = {
-  overview: overviewOf,
-  stores: storesOf,
+  overview: buildOverview,
+  stores: buildStoreList,
   store: storeDetailOf,
-  keys: ({ work }, about) => keyMapOf(work, about),
-  shard: shardDetailOf,
-  moves: movesOf,
+  keys: ({ work }, about) => buildKeyMap(work, about),
+  shard: buildShardDetail,
+  moves: buildMovesPage,
 };
 
 /** @throws TypedFailure */
@@ -45,7 +45,7 @@ export function answerPage(seen: Seen, page: string, about: About): Answers[View
   return pages[page as ViewPage](seen, about);
 }
 
-function overviewOf({ member, work }: Seen): Overview {
+function buildOverview({ member, work }: Seen): Overview {
   const { view, history, planner } = work;
   const { findings } = examineCluster(member, work);
   const stores = presentStores(member.state.stores.all());
@@ -55,7 +55,7 @@ function overviewOf({ member, work }: Seen): Overview {
     health: !view.isSettled() ? 'not known yet' : findings.length === 0 ? 'sound' : 'unsound',
     problems: findings.slice(0, problemsShownMax),
     problemsLeftOut: Math.max(0, findings.length - problemsShownMax),
-    drains: drainsOf({ member, work }).slice(0, drainsShownMax),
+    drains: listDrains({ member, work }).slice(0, drainsShownMax),
     insecure: member.options.insecure ?? false,
     storesUp: stores.filter(({ storeId }) => view.isConnected(storeId)).length,
     stores: stores.length,
@@ -80,8 +80,8 @@ function presentStores(stores: Iterable<StoreRecord>): StoreRecord[] {
   return [...stores].filter(({ state }) => state !== 'tombstone');
 }
 
-function storesOf({ member, work }: Seen, { find = '' }: About): StoreList {
-  const rows = presentStores(member.state.stores.all()).map((store) => storeRowOf(work, store));
+function buildStoreList({ member, work }: Seen, { find = '' }: About): StoreList {
+  const rows = presentStores(member.state.stores.all()).map((store) => buildStoreRow(work, store));
   const isWanted = ({ storeId, address, labels, state }: StoreRow): boolean =>
     [`store ${storeId}`, address, labels, state].some((text) => text.includes(find));
   const wanted = rows.filter(isWanted);
@@ -89,7 +89,7 @@ function storesOf({ member, work }: Seen, { find = '' }: About): StoreList {
   return { stores: wanted.slice(0, rowsShownMax), matching: wanted.length };
 }
 
-function storeRowOf({ view }: Seen['work'], store: StoreRecord): StoreRow {
+function buildStoreRow({ view }: Seen['work'], store: StoreRecord): StoreRow {
   const { storeId, address, labels } = store;
   const report = view.report(storeId);
   const isConnected = view.isConnected(storeId);
@@ -124,20 +124,23 @@ function storeRowOf({ view }: Seen['work'], store: StoreRecord): StoreRow {
 
 function storeDetailOf({ member, work }: Seen, about: About): StoreDetail {
   const store = member.state.stores.find(Number(about['store']));
-  return { storeId: store.storeId, wishes: wishesOf(work, explainStore(work.planner.explainContext(), store)) };
+  return {
+    storeId: store.storeId,
+    wishes: listPendingChanges(work, explainStore(work.planner.explainContext(), store)),
+  };
 }
 
 /** Omits decisions that have neither a goal nor a blocking reason. */
-function wishesOf({ view }: Seen['work'], decisions: readonly Decision[]): Wish[] {
-  const said = decisions.filter(({ wants, obstacle }) => wants !== '' || obstacle !== null);
-  return said.slice(0, rowsShownMax).map(({ by, wants, obstacle }) => ({
+function listPendingChanges({ view }: Seen['work'], decisions: readonly Decision[]): Wish[] {
+  const said = decisions.filter(({ wants, blocker: obstacle }) => wants !== '' || obstacle !== null);
+  return said.slice(0, rowsShownMax).map(({ by, wants, blocker: obstacle }) => ({
     by,
     wants,
     heldBy: obstacle === null ? '' : describeBlockingReason(obstacle, view.nowMs),
   }));
 }
 
-function shardDetailOf({ member, work }: Seen, about: About): ShardDetail {
+function buildShardDetail({ member, work }: Seen, about: About): ShardDetail {
   const shard = member.state.shards.find(Number(about['shard']));
   const { shardId } = shard;
   const { view, planner } = work;
@@ -145,7 +148,7 @@ function shardDetailOf({ member, work }: Seen, about: About): ShardDetail {
   const { table } = planner;
   const history = [...table.history(), ...table.running()].filter(({ plan }) => shardsOf(plan).includes(shardId));
   return {
-    shard: shardRowOf(view, shard),
+    shard: buildShardRow(view, shard),
     keyspace: member.state.keyspaces.get(shard.keyspaceId)?.name ?? '',
     isHash: shard.partitioning === Partitioning.HASH,
     replicas: shard.replicas.map(({ replicaId, storeId, role }) => ({
@@ -153,15 +156,15 @@ function shardDetailOf({ member, work }: Seen, about: About): ShardDetail {
       role: leader?.leaderReplicaId === replicaId ? 'leader' : nameOf(ReplicaRole, role),
       state: !view.isConnected(storeId) ? 'silent' : view.isCaughtUp(shardId, replicaId) ? 'up to date' : 'behind',
     })),
-    wishes: wishesOf(work, explainShard(planner.explainContext(), shard)),
+    wishes: listPendingChanges(work, explainShard(planner.explainContext(), shard)),
     operators: history
       .slice(-rowsShownMax)
       .reverse()
-      .map((operator) => operatorRowOf(operator, view.nowMs)),
+      .map((operator) => buildOperatorRow(operator, view.nowMs)),
   };
 }
 
-function operatorRowOf(operator: Operator, nowMs: number): OperatorRow {
+function buildOperatorRow(operator: Operator, nowMs: number): OperatorRow {
   const { operatorId, plan, currentStep, state, reason, createdAtMs, finishedAtMs } = operator;
   const step = plan.steps[currentStep];
   const hasEnded = isFinished(operator);
@@ -180,7 +183,7 @@ function operatorRowOf(operator: Operator, nowMs: number): OperatorRow {
   };
 }
 
-function drainsOf({ member, work: { drains } }: Seen): Drain[] {
+function listDrains({ member, work: { drains } }: Seen): Drain[] {
   return presentStores(member.state.stores.all()).flatMap((store): Drain[] => {
     const progress = drains.progress(store.storeId);
     if (progress === null) return [];
@@ -188,16 +191,16 @@ function drainsOf({ member, work: { drains } }: Seen): Drain[] {
   });
 }
 
-function movesOf({ member, work }: Seen): Answers['moves'] {
+function buildMovesPage({ member, work }: Seen): Answers['moves'] {
   const { view, planner } = work;
   const running = [...planner.table.running()];
   const rows = (operators: readonly Operator[]): OperatorRow[] =>
-    operators.map((operator) => operatorRowOf(operator, view.nowMs));
+    operators.map((operator) => buildOperatorRow(operator, view.nowMs));
   return {
     running: rows(running.slice(0, rowsShownMax)),
     runningLeftOut: Math.max(0, running.length - rowsShownMax),
     ended: rows(planner.table.history().slice(-rowsShownMax).reverse()),
-    drains: drainsOf({ member, work }).slice(0, rowsShownMax),
+    drains: listDrains({ member, work }).slice(0, rowsShownMax),
   };
 }
 

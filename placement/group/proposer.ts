@@ -36,7 +36,7 @@ export class Proposer {
       const outcome = await new Promise<ProposalOutcome>((resolve) =>
         this.group.propose({ kind: placementCommandKind, bytes: encodeCommand(command) }, resolve),
       );
-      return this.resultOf(outcome, unknownOutcomeError);
+      return this.toCommandOutcome(outcome, unknownOutcomeError);
     } finally {
       this.inFlight--;
     }
@@ -54,7 +54,7 @@ export class Proposer {
     return this.propose(command, undetermined(0, 0));
   }
 
-  private resultOf(outcome: ProposalOutcome, unknownOutcomeError: TypedError | null): CommandOutcome {
+  private toCommandOutcome(outcome: ProposalOutcome, unknownOutcomeError: TypedError | null): CommandOutcome {
     switch (outcome.status) {
       case 'applied':
         return outcome.result as CommandOutcome;

@@ -198,7 +198,7 @@ function planShards(work: LeaderWork, { name, startKeys, rules }: KeyspaceSpec):
   );
   const stores = loads.map((load) => load.store);
   const placed = placeInitially({ seed: name, shards: startKeys.length, rules, loads });
-  const refusal = placed === null ? tooFewStores(stores, rules) : refusalOfPlaces(stores, rules);
+  const refusal = placed === null ? tooFewStores(stores, rules) : checkPlacementRules(stores, rules);
   if (placed === null || refusal !== null) throw new TypedFailure(must(refusal, 'a refusal'));
   return startKeys.map((startKey, i) => ({
     startKey,
@@ -232,7 +232,7 @@ function storesThatAccept(work: LeaderWork, rules: PlacementRules): StoreRecord[
  * Returns an error if the stores' labels cannot satisfy the policy of a new keyspace. A policy that is set
  * later is allowed to wait for suitable stores.
  */
-function refusalOfPlaces(
+function checkPlacementRules(
   stores: readonly StoreRecord[],
   { spread, spreadOver, leaderOn }: PlacementRules,
 ): TypedError | null {

@@ -105,11 +105,11 @@ export class KeyspaceProgress {
 
   /** Starts the next shards once there is capacity for a full command or for all remaining shards. */
   private nameMore({ unnamed, waiting }: Creation): void {
-    const room = shardsCreatingMax - waiting.size;
-    if (unnamed.size === 0 || room < Math.min(shardsPerCreateMax, unnamed.size)) return;
+    const freeSlots = shardsCreatingMax - waiting.size;
+    if (unnamed.size === 0 || freeSlots < Math.min(shardsPerCreateMax, unnamed.size)) return;
     const named: number[] = [];
     for (const shardId of unnamed) {
-      if (named.length === room) break;
+      if (named.length === freeSlots) break;
       unnamed.delete(shardId);
       waiting.add(shardId);
       named.push(shardId);

@@ -48,11 +48,11 @@ export class MemberRemovals {
       this.view,
       members.all().filter((member) => stays(member) && voters.includes(member.memberId)),
     );
-    return uninformed.length === 0 ? null : storesNotTold(memberId, uninformed);
+    return uninformed.length === 0 ? null : storesNotNotified(memberId, uninformed);
   }
 }
 
-function storesNotTold(memberId: number, storeIds: readonly number[]): TypedError {
+function storesNotNotified(memberId: number, storeIds: readonly number[]): TypedError {
   const named = storeIds.slice(0, storesNamedMax).join(', ');
   const more = storeIds.length > storesNamedMax ? ` and ${storeIds.length - storesNamedMax} more` : '';
   const message = `placement member ${memberId} cannot be removed until these stores know the address of a remaining voter: ${named}${more}`;
@@ -77,7 +77,7 @@ type View = Pick<ClusterView, 'state' | 'report' | 'isDown'>;
 export function uninformedStores(view: View, members: readonly MemberRecord[]): number[] {
   const { state } = view;
   const listedFrom = Math.min(...members.map((member) => member.listedFrom));
-  const isTold = (storeId: number): boolean => (view.report(storeId)?.membersVersion ?? -1) >= listedFrom;
+  const isNotified = (storeId: number): boolean => (view.report(storeId)?.membersVersion ?? -1) >= listedFrom;
   const ids = Array.from(state.stores.all(), ({ storeId }) => storeId);
-  return ids.filter((storeId) => !view.isDown(storeId) && !isTold(storeId));
+  return ids.filter((storeId) => !view.isDown(storeId) && !isNotified(storeId));
 }

@@ -117,12 +117,12 @@ export class OperatorController {
   cancel(operatorId: number, reason: string): Operator | null {
     const operator = this.options.table.byOperatorId(operatorId);
     if (operator === undefined) return null;
-    if (this.mayHaveBegunToMerge(operator)) this.takeBack(operator, { to: 'canceled', why: reason });
+    if (this.mayHaveStartedMerge(operator)) this.rollBack(operator, { to: 'canceled', why: reason });
     else this.finish(operator, 'canceled', reason);
     return operator;
   }
 
-  private mayHaveBegunToMerge({ plan, currentStep, mergeSent, hold }: Operator): boolean {
+  private mayHaveStartedMerge({ plan, currentStep, mergeSent, hold }: Operator): boolean {
     // This operator has sent no command. If the shard is merging, another operator started the merge.
     if (hold === 'record') return false;
     const merging = this.options.view.state.shards.get(plan.shardId)?.merge?.into !== undefined;
@@ -132,13 +132,13 @@ export class OperatorController {
   /**
    * Starts a merge rollback. Canceling a rollback that a timeout started changes the final state to canceled.
    */
-  private takeBack(operator: Operator, takingBack: MergeRollback): void {
+  private rollBack(operator: Operator, rollback: MergeRollback): void {
     if (operator.takingBack === null) {
       operator.stepStartedAtMs = this.options.view.nowMs;
       operator.sentAtMs = -Infinity;
     }
-    operator.takingBack = takingBack;
-    operator.reason = `rolling back: ${takingBack.why}`;
+    operator.takingBack = rollback;
+    operator.reason = `rolling back: ${rollback.why}`;
     this.options.progressed?.(operator);
     this.drive(operator);
   }
@@ -220,7 +220,7 @@ export class OperatorController {
     const timeoutMs = timeoutOf(step);
     if (this.options.view.nowMs - operator.stepStartedAtMs <= timeoutMs) return;
     const late = `${describeStep(step)} took more than ${timeoutMs} ms: ${why}`;
-    if (this.mayHaveBegunToMerge(operator)) this.takeBack(operator, { to: 'timeout', why: late });
+    if (this.mayHaveStartedMerge(operator)) this.rollBack(operator, { to: 'timeout', why: late });
     else this.finish(operator, 'timeout', late);
   }
 

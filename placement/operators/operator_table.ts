@@ -10,15 +10,15 @@ export class OperatorTable {
   private readonly byId = new Map<number, Operator>();
   private readonly finished: Operator[] = [];
   /** When the cooldown ends for shards whose replica or leader a scheduler has just moved. */
-  private readonly moveRests = new Map<number, number>();
-  private readonly transferRests = new Map<number, number>();
+  private readonly moveCooldowns = new Map<number, number>();
+  private readonly transferCooldowns = new Map<number, number>();
   /** When the cooldown ends for shards that were split or merged, manually or automatically. */
-  private readonly reshapeRests = new Map<number, number>();
-  private readonly reshapeRestMs: number;
+  private readonly reshapeCooldowns = new Map<number, number>();
+  private readonly reshapeCooldownMs: number;
 
-  /** `reshapeRestMs` is the cooldown of a shard after a split or merge. */
-  constructor(reshapeRestMs = shardSizesDefault.restMs) {
-    this.reshapeRestMs = reshapeRestMs;
+  /** `reshapeCooldownMs` is the cooldown of a shard after a split or merge. */
+  constructor(reshapeCooldownMs = shardSizesDefault.restMs) {
+    this.reshapeCooldownMs = reshapeCooldownMs;
   }
 
   get size(): number {
@@ -59,62 +59,62 @@ export class OperatorTable {
   remember(operator: Operator, endedAtMs: number): void {
     this.finished.push(operator);
     if (this.finished.length > operatorHistoryMax) this.finished.shift();
-    if (operator.plan.source === 'scheduler') this.rest(operator, endedAtMs);
-    this.restReshaped(operator, endedAtMs);
+    if (operator.plan.source === 'scheduler') this.startCooldown(operator, endedAtMs);
+    this.startReshapeCooldown(operator, endedAtMs);
   }
 
   /** Returns why a scheduler may not move the shard now (an operator or a cooldown), or null if it may. */
-  moveObstacle(shardId: number, nowMs: number): BlockingReason | null {
-    return this.obstacle(shardId, this.moveRests, nowMs);
+  moveBlocker(shardId: number, nowMs: number): BlockingReason | null {
+    return this.blocker(shardId, this.moveCooldowns, nowMs);
   }
 
   /** Returns why a scheduler may not transfer the shard's leadership now, or null if it may. */
-  transferObstacle(shardId: number, nowMs: number): BlockingReason | null {
-    return this.obstacle(shardId, this.transferRests, nowMs);
+  transferBlocker(shardId: number, nowMs: number): BlockingReason | null {
+    return this.blocker(shardId, this.transferCooldowns, nowMs);
   }
 
   /** Returns why the shard may not be split or merged automatically now, or null if it may. */
-  reshapeObstacle(shardId: number, nowMs: number): BlockingReason | null {
-    return this.obstacle(shardId, this.reshapeRests, nowMs);
+  reshapeBlocker(shardId: number, nowMs: number): BlockingReason | null {
+    return this.blocker(shardId, this.reshapeCooldowns, nowMs);
   }
 
-  private obstacle(shardId: number, rests: ReadonlyMap<number, number>, nowMs: number): BlockingReason | null {
+  private blocker(shardId: number, cooldowns: ReadonlyMap<number, number>, nowMs: number): BlockingReason | null {
     const operator = this.byShard.get(shardId);
     if (operator !== undefined) return { kind: 'operatorRunning', operatorId: operator.operatorId };
-    const untilMs = rests.get(shardId) ?? -Infinity;
+    const untilMs = cooldowns.get(shardId) ?? -Infinity;
     return untilMs > nowMs ? { kind: 'resting', untilMs } : null;
   }
 
   /** Removes expired cooldowns. */
   prune(nowMs: number): void {
-    for (const rests of [this.moveRests, this.transferRests]) {
+    for (const cooldowns of [this.moveCooldowns, this.transferCooldowns]) {
       // The map is in order of expiry, because all cooldowns of one kind have the same length.
-      for (const [shardId, untilMs] of rests) {
+      for (const [shardId, untilMs] of cooldowns) {
         if (untilMs > nowMs) break;
-        rests.delete(shardId);
+        cooldowns.delete(shardId);
       }
     }
     // These cooldowns differ in length, but there are few of them.
-    for (const [shardId, untilMs] of this.reshapeRests) if (untilMs <= nowMs) this.reshapeRests.delete(shardId);
+    for (const [shardId, untilMs] of this.reshapeCooldowns) if (untilMs <= nowMs) this.reshapeCooldowns.delete(shardId);
   }
 
-  private rest(operator: Operator, nowMs: number): void {
+  private startCooldown(operator: Operator, nowMs: number): void {
     const { shardId } = operator.plan;
     const moved = computePlanEffect(operator.plan).adds.length > 0;
-    const rests = moved ? this.moveRests : this.transferRests;
-    rests.delete(shardId);
-    rests.set(shardId, nowMs + (moved ? movedShardRestMs : transferredShardRestMs));
+    const cooldowns = moved ? this.moveCooldowns : this.transferCooldowns;
+    cooldowns.delete(shardId);
+    cooldowns.set(shardId, nowMs + (moved ? movedShardRestMs : transferredShardRestMs));
   }
 
   /** Starts the cooldown of both shards of a split or merge. It is shorter if the operator failed. */
-  private restReshaped({ plan, state }: Operator, nowMs: number): void {
+  private startReshapeCooldown({ plan, state }: Operator, nowMs: number): void {
     const untilMs =
-      nowMs + (state === 'success' ? this.reshapeRestMs : Math.min(failedReshapeRestMs, this.reshapeRestMs));
+      nowMs + (state === 'success' ? this.reshapeCooldownMs : Math.min(failedReshapeRestMs, this.reshapeCooldownMs));
     for (const step of plan.steps) {
-      if (step.kind === 'mergeShards') for (const id of shardsOf(plan)) this.reshapeRests.set(id, untilMs);
+      if (step.kind === 'mergeShards') for (const id of shardsOf(plan)) this.reshapeCooldowns.set(id, untilMs);
       if (step.kind !== 'splitShard') continue;
-      this.reshapeRests.set(plan.shardId, untilMs);
-      this.reshapeRests.set(step.newShardId, untilMs);
+      this.reshapeCooldowns.set(plan.shardId, untilMs);
+      this.reshapeCooldowns.set(step.newShardId, untilMs);
     }
   }
 }

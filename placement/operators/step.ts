@@ -110,16 +110,16 @@ function addLearner({ storeId, replicaId }: StepOf<'addLearner'>, shard: ShardRe
     // If the operator is abandoned, the learner checker removes the learner.
     const hasAnswered = (view.progressOf(shard.shardId, present.replicaId)?.matchIndex ?? 0) > 0;
     const why = hasAnswered ? 'the learner is catching up' : "the learner has not received the shard's data yet";
-    return absence([storeId], view) ?? wait(why);
+    return checkStoresPresent([storeId], view) ?? wait(why);
   }
   if (isJointShard(shard)) return broken('the shard is in a joint configuration');
   if (replicaId <= highestId(shard)) return broken('a newer replica has been added to the shard');
   const added = { role: ReplicaRole.LEARNER, replicaId, storeId };
-  return absence([storeId], view) ?? changeReplicas(shard, [added], false);
+  return checkStoresPresent([storeId], view) ?? changeReplicas(shard, [added], false);
 }
 
 /** Returns null if all stores are present. Waits for a store that may be restarting, and otherwise fails. */
-function absence(storeIds: readonly number[], view: ClusterView): StepState | null {
+function checkStoresPresent(storeIds: readonly number[], view: ClusterView): StepState | null {
   const storeId = storeIds.find((id) => !view.isPresent(id));
   if (storeId === undefined) return null;
   return view.isConnected(storeId)
@@ -132,7 +132,7 @@ function promoteLearner({ storeId }: StepOf<'promoteLearner'>, shard: ShardRecor
   if (present === undefined) return broken(`no replica on store ${storeId}`);
   if (present.role === ReplicaRole.VOTER) return done;
   if (present.role !== ReplicaRole.LEARNER) return broken('the shard is in a joint configuration');
-  return absence([storeId], view) ?? changeReplicas(shard, [{ ...present, role: ReplicaRole.VOTER }], false);
+  return checkStoresPresent([storeId], view) ?? changeReplicas(shard, [{ ...present, role: ReplicaRole.VOTER }], false);
 }
 
 function enterJoint({ promote, remove }: StepOf<'enterJoint'>, shard: ShardRecord, view: ClusterView): StepState {
@@ -152,7 +152,9 @@ function enterJoint({ promote, remove }: StepOf<'enterJoint'>, shard: ShardRecor
     if (replica?.role !== ReplicaRole.VOTER) return broken('a replica to remove is not a voter');
     changes.push({ ...replica, role: ReplicaRole.UNSPECIFIED });
   }
-  return absence(promote, view) ?? transferFirst(remove, shard, view) ?? changeReplicas(shard, changes, true);
+  return (
+    checkStoresPresent(promote, view) ?? transferFirst(remove, shard, view) ?? changeReplicas(shard, changes, true)
+  );
 }
 
 function removePeer({ storeId, replicaId }: StepOf<'removePeer'>, shard: ShardRecord, view: ClusterView): StepState {
@@ -185,7 +187,7 @@ function transferLeader({ storeId }: StepOf<'transferLeader'>, shard: ShardRecor
   if (successor.role !== ReplicaRole.VOTER && successor.role !== ReplicaRole.INCOMING_VOTER) {
     return broken(`the replica on store ${storeId} is not a voter`);
   }
-  return absence([storeId], view) ?? transferTo(shard, successor);
+  return checkStoresPresent([storeId], view) ?? transferTo(shard, successor);
 }
 
 function splitShard(step: StepOf<'splitShard'>, shard: ShardRecord): StepState {
@@ -213,18 +215,18 @@ function mergeShards(
   if (shard.epoch.version > version) return broken('the stores rolled the merge back, or the shard was split');
   const target = view.state.shards.get(targetShardId);
   if (target === undefined) return broken(`shard ${targetShardId} no longer exists`);
-  const obstacle = mergeObstacle(shard, target);
-  if (obstacle !== null) return broken(obstacle);
+  const blocker = mergeBlocker(shard, target);
+  if (blocker !== null) return broken(blocker);
   const there = view.liveLeaderOf(targetShardId)?.leaderStoreId;
   const successor = there === undefined ? undefined : replicaOn(shard, there);
   if (successor === undefined) return wait(`shard ${targetShardId} has no leader`);
   const together = view.leaderOf(shard.shardId)?.leaderStoreId === there;
-  if (!together) return absence([successor.storeId], view) ?? transferTo(shard, successor);
+  if (!together) return checkStoresPresent([successor.storeId], view) ?? transferTo(shard, successor);
   return send({ $case: 'mergeShard', value: { shardId: shard.shardId, epoch: shard.epoch, targetShardId } });
 }
 
 /** Returns why two shards cannot be merged in their current state, or null if they can. */
-export function mergeObstacle(shard: ShardRecord, target: ShardRecord): string | null {
+export function mergeBlocker(shard: ShardRecord, target: ShardRecord): string | null {
   switch (unmetMergePrecondition(shard, target)) {
     case 'notMerging':
       return `shard ${(target.merge?.into === undefined ? shard : target).shardId} is already being merged`;

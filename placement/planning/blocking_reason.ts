@@ -80,29 +80,29 @@ export interface NeighbourRejection {
 const namedStoresMax = 8;
 
 /** Returns a human-readable description. `nowMs` is used to compute the remaining cooldown. */
-export function describeBlockingReason(obstacle: BlockingReason, nowMs: number): string {
-  switch (obstacle.kind) {
+export function describeBlockingReason(blocker: BlockingReason, nowMs: number): string {
+  switch (blocker.kind) {
     case 'noCandidate':
-      if (obstacle.rejected.length === 0) return 'there is no other store';
-      return `no store can accept the replica: ${describeRejections(obstacle.rejected)}`;
+      if (blocker.rejected.length === 0) return 'there is no other store';
+      return `no store can accept the replica: ${describeRejections(blocker.rejected)}`;
     case 'limit': {
-      const where = obstacle.storeId === 0 ? '' : ` at store ${obstacle.storeId}`;
-      return `limits.${snakeCase(obstacle.limit)} (${obstacle.max}) is reached${where}`;
+      const where = blocker.storeId === 0 ? '' : ` at store ${blocker.storeId}`;
+      return `limits.${snakeCase(blocker.limit)} (${blocker.max}) is reached${where}`;
     }
     case 'order':
-      return `${obstacle.first} must be added first`;
+      return `${blocker.first} must be added first`;
     case 'label':
-      return `${obstacle.label} requires ${obstacle.wanted}, which the stores do not provide`;
+      return `${blocker.label} requires ${blocker.wanted}, which the stores do not provide`;
     case 'tolerance':
-      return `within tolerance: ${shown(obstacle.larger)} and ${shown(obstacle.smaller)} differ by no more than ${shown(obstacle.tolerance)}`;
+      return `within tolerance: ${shown(blocker.larger)} and ${shown(blocker.smaller)} differ by no more than ${shown(blocker.tolerance)}`;
     case 'noNeighbour':
-      return describeNeighbours(obstacle.rejected);
+      return describeNeighbours(blocker.rejected);
     case 'resting':
-      return `it was changed recently and is in cooldown for another ${Math.ceil((obstacle.untilMs - nowMs) / 1_000)} s`;
+      return `it was changed recently and is in cooldown for another ${Math.ceil((blocker.untilMs - nowMs) / 1_000)} s`;
     case 'operatorRunning':
-      return `operator ${obstacle.operatorId} is running on it`;
+      return `operator ${blocker.operatorId} is running on it`;
     default:
-      return plainTexts[obstacle.kind];
+      return plainTexts[blocker.kind];
   }
 }
 

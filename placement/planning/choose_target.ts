@@ -35,15 +35,15 @@ export function leaderScore(load: StoreLoad): number {
 
 /** The stores that hold the shard, except one that is about to lose its replica. */
 export function holders(view: ClusterView, shard: ShardRecord, withoutStoreId: number): StoreRecord[] {
-  return recordsOf(view, shard, (replica) => replica.storeId !== withoutStoreId);
+  return findStoreRecords(view, shard, (replica) => replica.storeId !== withoutStoreId);
 }
 
 /** The stores that hold a voter, or a replica that is becoming one. */
 export function voterHolders(view: ClusterView, shard: ShardRecord, withoutStoreId: number): StoreRecord[] {
-  return recordsOf(view, shard, (r) => r.role !== ReplicaRole.LEARNER && r.storeId !== withoutStoreId);
+  return findStoreRecords(view, shard, (r) => r.role !== ReplicaRole.LEARNER && r.storeId !== withoutStoreId);
 }
 
-function recordsOf(
+function findStoreRecords(
   view: ClusterView,
   shard: ShardRecord,
   wanted: (replica: ShardRecord['replicas'][number]) => boolean,
@@ -95,11 +95,11 @@ export function findTarget(
   loads: StoreLoads,
   role: TargetRole = asVoter,
 ): TargetChoice {
-  const rules = view.rulesOf(shard);
+  const rules = view.effectiveRules(shard);
   const others = holders(view, shard, withoutStoreId);
   const voters = voterHolders(view, shard, withoutStoreId);
   const present = new Set(shard.replicas.map((r) => r.storeId));
-  const wantsLeaderPlace =
+  const wantsLeaderLocation =
     role.for === 'voter' && rules.leaderOn.length > 0 && !voters.some((s) => hasLabels(s, rules.leaderOn));
   const labels = role.for === 'voter' ? rules.votersOn : role.on;
   const rejected: Rejection[] = [];
@@ -112,12 +112,12 @@ export function findTarget(
       if (store.storeId !== withoutStoreId) rejected.push({ storeId: store.storeId, kind });
       continue;
     }
-    const leaderPlace = wantsLeaderPlace && hasLabels(store, rules.leaderOn) ? leaderPlaceRank : 0;
+    const leaderLocation = wantsLeaderLocation && hasLabels(store, rules.leaderOn) ? leaderLocationRank : 0;
     const after = [...voters, store];
     const zones = spreadCounted(rules, distinctValues(after, rules.spread)) - crowdOf(rules, after);
     const space = hasSpace(load) ? 1 : 0;
     // If the policy requires a number of zones, zones take precedence over free space.
-    const rank = leaderPlace + (rules.spreadOver > 0 ? 2 * zones + space : zones + space * spaceRank);
+    const rank = leaderLocation + (rules.spreadOver > 0 ? 2 * zones + space : zones + space * spaceRank);
     if (best === null || rank > bestRank || (rank === bestRank && replicaScore(load) < replicaScore(best))) {
       best = load;
       bestRank = rank;
@@ -128,7 +128,7 @@ export function findTarget(
 
 /** More than the number of zones that a shard's voters can be in. */
 const spaceRank = 1_000;
-const leaderPlaceRank = 2 * spaceRank;
+const leaderLocationRank = 2 * spaceRank;
 
 function rejectionFor(
   view: ClusterView,
@@ -161,7 +161,7 @@ export function rankSuccessors(
   shard: ShardRecord,
   fromStoreId: number,
 ): StoreLoad[] {
-  const { leaderOn } = view.rulesOf(shard);
+  const { leaderOn } = view.effectiveRules(shard);
   return candidates(view, shard, fromStoreId, loads).filter(({ store }) => hasLabels(store, leaderOn));
 }
 

@@ -14,7 +14,7 @@ import type { StoreLoads } from '../view/store_loads.js';
 export function refusalOfDrain(view: ClusterView, loads: StoreLoads, storeId: number): TypedError | null {
   for (const keyspace of view.state.keyspaces.all()) {
     if (view.state.shards.replicasOf(keyspace.keyspaceId, storeId) === 0) continue;
-    const problem = problemOf(view, loads, keyspace, storeId);
+    const problem = findProblem(view, loads, keyspace, storeId);
     if (problem !== null) {
       return failedPrecondition('TOO_FEW_STORES', `store ${storeId} cannot be drained: ${problem}`);
     }
@@ -23,7 +23,7 @@ export function refusalOfDrain(view: ClusterView, loads: StoreLoads, storeId: nu
 }
 
 /** Each kind of replica needs enough hosts with its labels, and all replicas together need one host each. */
-function problemOf(view: ClusterView, loads: StoreLoads, keyspace: KeyspaceRecord, storeId: number): string | null {
+function findProblem(view: ClusterView, loads: StoreLoads, keyspace: KeyspaceRecord, storeId: number): string | null {
   const { voters, votersOn, learners } = view.rulesOfKeyspace(keyspace);
   const needs: { count: number; on: readonly LabelRule[] }[] = [{ count: voters, on: votersOn }, ...learners];
   needs.push({ count: needs.reduce((sum, need) => sum + need.count, 0), on: [] });

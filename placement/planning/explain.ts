@@ -13,8 +13,8 @@ import {
 import type { BlockingReason, Rejection } from './blocking_reason.js';
 import { checkLimitReached } from './move_limits.js';
 import { describeStep, evaluateStep } from '../operators/step.js';
-import { successorObstacle, leaderPairObstacle, transferableObstacle } from './schedulers/balance_leaders.js';
-import { mayRelieve, movableObstacle, pairObstacle, placeRejection } from './schedulers/balance_replicas.js';
+import { successorBlocker, leaderPairBlocker, transferBlocker } from './schedulers/balance_leaders.js';
+import { mayRelieve, moveBlocker, pairBlocker, locationRejection } from './schedulers/balance_replicas.js';
 import { evictionReason } from './schedulers/evict_leaders.js';
 import { fairShare } from './schedulers/scheduler.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
@@ -27,7 +27,7 @@ export interface Decision {
   /** The desired change, or an empty string if there is none. */
   readonly wants: string;
   /** The blocking reason, or null if the change is not blocked. */
-  readonly obstacle: BlockingReason | null;
+  readonly blocker: BlockingReason | null;
 }
 
 export interface ExplainContext {
@@ -51,61 +51,61 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
     const at = step === undefined || takingBack !== null ? null : evaluateStep(step, shard, view);
     const doing = (step === undefined ? 'finishing' : describeStep(step)) + (at?.state === 'wait' ? `: ${at.why}` : '');
     const aim = takingBack === null ? `${doing}; ${plan.reason}` : `roll back: ${doing}; ${takingBack.why}`;
-    const obstacle: BlockingReason = { kind: 'operatorRunning', operatorId: running.operatorId };
-    decisions.push({ by: 'operator', wants: `${plan.kind}: ${aim}`, obstacle });
+    const blocker: BlockingReason = { kind: 'operatorRunning', operatorId: running.operatorId };
+    decisions.push({ by: 'operator', wants: `${plan.kind}: ${aim}`, blocker });
   }
-  if (view.liveLeaderOf(shard.shardId) === undefined) return [...decisions, decisionOf(context, 'leader', leaderless)];
-  for (const [name, check] of checkers) decisions.push(decisionOf(context, name, check(context.planning, shard)));
+  if (view.liveLeaderOf(shard.shardId) === undefined) return [...decisions, toDecision(context, 'leader', leaderless)];
+  for (const [name, check] of checkers) decisions.push(toDecision(context, name, check(context.planning, shard)));
   decisions.push(explainReplicas(context, shard), explainLeader(context, shard));
   return decisions;
 }
 
-function decisionOf(context: ExplainContext, by: string, result: CheckResult): Decision {
-  if (result.kind === 'sound') return { by, wants: '', obstacle: null };
+function toDecision(context: ExplainContext, by: string, result: CheckResult): Decision {
+  if (result.kind === 'sound') return { by, wants: '', blocker: null };
   if (result.kind !== 'plan')
-    return { by, wants: `${result.wants.kind}: ${result.wants.reason}`, obstacle: result.obstacle };
+    return { by, wants: `${result.wants.kind}: ${result.wants.reason}`, blocker: result.obstacle };
   const { loads, limits } = context.planning;
   const wants = `${result.plan.kind}: ${result.plan.steps.map(describeStep).join('; ')}; ${result.plan.reason}`;
-  return { by, wants, obstacle: checkLimitReached(result.plan, loads, limits, context.planning.operators) };
+  return { by, wants, blocker: checkLimitReached(result.plan, loads, limits, context.planning.operators) };
 }
 
 function explainReplicas({ planning, balance }: ExplainContext, shard: ShardRecord): Decision {
   const by = 'balance-replicas';
-  const held = balance ?? movableObstacle(planning, shard);
-  if (held !== null) return { by, wants: '', obstacle: held };
+  const held = balance ?? moveBlocker(planning, shard);
+  if (held !== null) return { by, wants: '', blocker: held };
   const stores = [...planning.loads.values()].filter((load) => load.store.state === 'up');
   const sources = stores.filter((load) => shard.replicas.some((r) => r.storeId === load.store.storeId));
   const source = findLowestScore(sources, (load) => -replicaScore(load));
-  if (source === null) return { by, wants: '', obstacle: { kind: 'noShard' } };
+  if (source === null) return { by, wants: '', blocker: { kind: 'noShard' } };
   const rejected: Rejection[] = [];
   let best: StoreLoad | null = null;
   for (const target of stores) {
     const { storeId } = target.store;
     const kind = mayRelieve(source, target)
-      ? placeRejection(planning, shard, source, target)
+      ? locationRejection(planning, shard, source, target)
       : (findRejection(planning.view, target) ?? 'diskFilling');
     if (kind !== null) rejected.push({ storeId, kind });
     else if (best === null || replicaScore(target) < replicaScore(best)) best = target;
   }
-  if (best === null) return { by, wants: '', obstacle: { kind: 'noCandidate', rejected } };
+  if (best === null) return { by, wants: '', blocker: { kind: 'noCandidate', rejected } };
   const wants = `move a replica from store ${source.store.storeId} to store ${best.store.storeId}, if the scheduler selects this shard`;
-  const obstacle = pairObstacle(planning, source, best, fairShare(stores, useOf));
-  return { by, wants: obstacle?.kind === 'tolerance' ? '' : wants, obstacle };
+  const blocker = pairBlocker(planning, source, best, fairShare(stores, useOf));
+  return { by, wants: blocker?.kind === 'tolerance' ? '' : wants, blocker };
 }
 
 function explainLeader({ planning, balance }: ExplainContext, shard: ShardRecord): Decision {
   const by = 'balance-leaders';
-  const held = balance ?? transferableObstacle(planning, shard);
-  if (held !== null) return { by, wants: '', obstacle: held };
+  const held = balance ?? transferBlocker(planning, shard);
+  if (held !== null) return { by, wants: '', blocker: held };
   const { view, loads } = planning;
   const source = loads.get(view.leaderOf(shard.shardId)?.leaderStoreId ?? 0);
-  if (source === undefined) return { by, wants: '', obstacle: { kind: 'noLeader' } };
+  if (source === undefined) return { by, wants: '', blocker: { kind: 'noLeader' } };
   const successor = findLowestScore(rankSuccessors(planning, shard, source.store.storeId), leaderScore);
-  if (successor === null) return { by, wants: '', obstacle: { kind: 'noSuccessor' } };
+  if (successor === null) return { by, wants: '', blocker: { kind: 'noSuccessor' } };
   const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
-  const obstacle = successorObstacle(planning, shard, source, successor, fairShare(stores, leadersOf));
+  const blocker = successorBlocker(planning, shard, source, successor, fairShare(stores, leadersOf));
   const wants = `transfer leadership to store ${successor.store.storeId}, if the scheduler selects this shard`;
-  return { by, wants: obstacle?.kind === 'tolerance' ? '' : wants, obstacle };
+  return { by, wants: blocker?.kind === 'tolerance' ? '' : wants, blocker };
 }
 
 /** Explains a store's eviction or drain, its blocked shards, and its balancing targets. */
@@ -116,12 +116,12 @@ export function explainStore(context: ExplainContext, store: StoreRecord): Decis
   const eviction = evictionReason(view, store);
   const leaders = view.leaders.countOn(store.storeId);
   if (eviction !== null) {
-    decisions.push({ by: 'evict-leaders', wants: `${leaders} leaders left to transfer; ${eviction}`, obstacle: null });
+    decisions.push({ by: 'evict-leaders', wants: `${leaders} leaders left to transfer; ${eviction}`, blocker: null });
   }
   const waiting = blockedOnStore(context, store);
   if (store.state === 'draining') {
     const left = view.state.shards.idsOn(store.storeId).size;
-    decisions.push({ by: 'replicas', wants: `${left} replicas left to move`, obstacle: waiting[0]?.obstacle ?? null });
+    decisions.push({ by: 'replicas', wants: `${left} replicas left to move`, blocker: waiting[0]?.blocker ?? null });
   }
   decisions.push(...waiting);
   const load = loads.get(store.storeId);
@@ -131,14 +131,14 @@ export function explainStore(context: ExplainContext, store: StoreRecord): Decis
   decisions.push({
     by: 'balance-replicas',
     wants: `replica score ${useOf(load).toFixed(1)}, target ${(use * load.weight).toFixed(1)}`,
-    obstacle: balance ?? against(load, up, replicaScore, (a, b) => pairObstacle(planning, a, b, use)),
+    blocker: balance ?? against(load, up, replicaScore, (a, b) => pairBlocker(planning, a, b, use)),
   });
   const leading = up.filter((l) => l.acceptsLeaders);
   const fair = fairShare(leading, leadersOf);
   decisions.push({
     by: 'balance-leaders',
     wants: `${load.leaders} leaders, target ${(fair * load.weight).toFixed(1)}`,
-    obstacle: balance ?? against(load, leading, leaderScore, (a, b) => leaderPairObstacle(planning, a, b, fair)),
+    blocker: balance ?? against(load, leading, leaderScore, (a, b) => leaderPairBlocker(planning, a, b, fair)),
   });
   return decisions;
 }
@@ -169,6 +169,6 @@ function blockedOnStore({ planning, blocked }: ExplainContext, { storeId }: Stor
   return [...byKind.values()].map(({ first, count, wants, obstacle }) => ({
     by: 'checkers',
     wants: `${count} shards are blocked, including shard ${first}: ${wants.reason}`,
-    obstacle,
+    blocker: obstacle,
   }));
 }

@@ -140,12 +140,12 @@ export class Planner {
     this.blocked.delete(shardId);
     if (result.kind !== 'plan') return;
     const { kind, reason } = result.plan;
-    const obstacle = checkLimitReached(result.plan, loads, this.options.limits, this.table);
+    const blocker = checkLimitReached(result.plan, loads, this.options.limits, this.table);
     // A throttled merge is not a health issue. The patrol checks the shard again later.
-    if (obstacle !== null && isMerge(result.plan)) return;
-    if (obstacle !== null) {
+    if (blocker !== null && isMerge(result.plan)) return;
+    if (blocker !== null) {
       this.waiting.add(shardId);
-      this.blocked.set(shardId, { wants: { kind, reason }, obstacle });
+      this.blocked.set(shardId, { wants: { kind, reason }, obstacle: blocker });
       return;
     }
     if (this.controller.admit(result.plan).ok) addInFlight(loads, view, result.plan);

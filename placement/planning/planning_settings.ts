@@ -49,7 +49,7 @@ export interface PlanningSettings {
 /** Early splits stop at this many shards per keyspace, regardless of the number of stores. */
 export const growingShardsMax = 32;
 /** The cooldown between early splits, in milliseconds. It gives the halves time to report their sizes. */
-export const growingRestMs = 10_000;
+export const growingCooldownMs = 10_000;
 
 /** A merged shard is at most this fraction of the split thresholds, so that it is not split again soon. */
 export const mergedShareMax = 0.5;

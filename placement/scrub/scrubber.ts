@@ -3,7 +3,7 @@ import type { TypedError } from '../../src/base/wire_errors.js';
 import type { ReplicaChecksum, StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { scrubReplyMs, scrubRequestsMax, scrubShardsInFlightMax, scrubSlowness, scrubStartMs } from '../limits.js';
-import { type CheckedReplica, differenceLine, judge, type ScrubVerdict } from './verdict.js';
+import { type CheckedReplica, differenceLine, compareChecksums, type ScrubVerdict } from './verdict.js';
 
 /**
  * The scrubber checks that the replicas of a shard are consistent. It checks all shards on a schedule, and
@@ -181,12 +181,12 @@ export class Scrubber {
   }
 
   private finishIfComplete(running: RunningCheck): void {
-    const waiting = running.members.some((m) => m.report === null && this.obstacle(running, m) === null);
+    const waiting = running.members.some((m) => m.report === null && this.blocker(running, m) === null);
     if (running.sent && !waiting) this.finish(running);
   }
 
   /** Returns why no report can be expected from a replica, or null if one can. */
-  private obstacle({ check }: RunningCheck, { replicaId, storeId }: Member): string | null {
+  private blocker({ check }: RunningCheck, { replicaId, storeId }: Member): string | null {
     const { view } = this.options;
     if (!view.isConnected(storeId)) return 'its store cannot be reached';
     if (view.isQuarantined(replicaId)) return 'it lost data and waits to be replaced';
@@ -201,8 +201,8 @@ export class Scrubber {
     const replicas = members
       // A replica that was removed in the meantime needs no report.
       .filter((m) => m.report !== null || now.has(m.replicaId))
-      .map((m): CheckedReplica => ({ ...m, reason: this.obstacle(running, m) ?? late }));
-    check.verdict = judge(check.shardId, replicas);
+      .map((m): CheckedReplica => ({ ...m, reason: this.blocker(running, m) ?? late }));
+    check.verdict = compareChecksums(check.shardId, replicas);
     this.note(check.verdict);
     this.options.ended();
   }

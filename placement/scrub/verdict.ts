@@ -37,7 +37,7 @@ export interface ScrubVerdict {
  * compared replicas, and that majority has at least two members. A replica without a checksum is never
  * reported as consistent.
  */
-export function judge(shardId: number, replicas: readonly CheckedReplica[]): ScrubVerdict {
+export function compareChecksums(shardId: number, replicas: readonly CheckedReplica[]): ScrubVerdict {
   const groups = new Map<string, number>();
   let index = 0;
   for (const { report } of replicas) {

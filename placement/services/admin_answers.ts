@@ -14,12 +14,12 @@ import type { ReplicaVerdict, ScrubVerdict } from '../scrub/verdict.js';
 export function decisionsToWire(ctx: LeaderContext, decisions: readonly Decision[]): { decisions: WireDecision[] } {
   const { nowMs } = ctx.work.view;
   return {
-    decisions: decisions.map(({ by, wants, obstacle }) => ({
+    decisions: decisions.map(({ by, wants, blocker: obstacle }) => ({
       by,
       wants,
       heldBy: obstacle?.kind ?? '',
       detail: obstacle === null ? '' : describeBlockingReason(obstacle, nowMs),
-      looksAgainMs: Math.ceil(looksAgainMs(ctx, by, obstacle)),
+      looksAgainMs: Math.ceil(pollIntervalMs(ctx, by, obstacle)),
     })),
   };
 }
@@ -28,11 +28,11 @@ export function decisionsToWire(ctx: LeaderContext, decisions: readonly Decision
  * Estimates when a decision is next evaluated: schedulers every round, throttled checks every tick, and other
  * checks once per patrol.
  */
-function looksAgainMs({ member, work }: LeaderContext, by: string, obstacle: BlockingReason | null): number {
+function pollIntervalMs({ member, work }: LeaderContext, by: string, blocker: BlockingReason | null): number {
   const { patrolIntervalMs, scheduleIntervalMs } = member.options.settings;
-  if (obstacle?.kind === 'resting') return Math.max(0, obstacle.untilMs - work.view.nowMs);
+  if (blocker?.kind === 'resting') return Math.max(0, blocker.untilMs - work.view.nowMs);
   if (by.startsWith('balance-') || by === 'evict-leaders') return scheduleIntervalMs;
-  if (by === 'operator' || obstacle?.kind === 'limit') return patrolIntervalMs;
+  if (by === 'operator' || blocker?.kind === 'limit') return patrolIntervalMs;
   return Math.ceil(member.state.shards.size / patrolPerTickMax) * patrolIntervalMs;
 }
 

@@ -11,7 +11,7 @@ import { operatorWaitMs, replicaCountMax } from '../limits.js';
 import { isFinished, type Operator, type OperatorPlan } from '../operators/operator.js';
 import { toRecord } from '../operators/operator_record.js';
 import { addSteps, moveSteps, removeSteps } from '../operators/plans.js';
-import { mergeObstacle, type Step } from '../operators/step.js';
+import { mergeBlocker, type Step } from '../operators/step.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import type { ShardRecord, WantedReplicas } from '../state/state_records.js';
 import { storeLoads } from '../view/store_loads.js';
@@ -57,10 +57,10 @@ export async function runOperator(
   }
   if (isJointShard(shard)) refuseState('JOINT', `shard ${shardId} is in a joint configuration`);
   const change = changeFor(shard);
-  return outcomeOf(ctx, await begin(ctx, shard, change), wait, 'success');
+  return awaitOutcome(ctx, await begin(ctx, shard, change), wait, 'success');
 }
 
-async function outcomeOf(
+async function awaitOutcome(
   { member, work, until }: LeaderContext,
   operator: Operator,
   wait: boolean,
@@ -69,12 +69,16 @@ async function outcomeOf(
   if (wait) await until(() => isFinished(operator));
   return {
     operator: operatorToWire(operator, work.view.nowMs),
-    error: wait ? errorOf(operator, wanted, member.leading === work) : undefined,
+    error: wait ? toOperatorError(operator, wanted, member.leading === work) : undefined,
   };
 }
 
 /** The error for a waiting caller, or undefined if the operator finished as wanted or is still running. */
-function errorOf(operator: Operator, wanted: 'success' | 'canceled', stillLeads: boolean): TypedError | undefined {
+function toOperatorError(
+  operator: Operator,
+  wanted: 'success' | 'canceled',
+  stillLeads: boolean,
+): TypedError | undefined {
   const { operatorId, state, reason } = operator;
   if (isFinished(operator)) {
     return state === wanted ? undefined : failedPrecondition(`OPERATOR_${state.toUpperCase()}`, reason);
@@ -114,20 +118,20 @@ export async function cancelOperator(
   const operator = work.planner.controller.cancel(operatorId, 'canceled by request');
   if (operator === null) throw new TypedFailure(operatorNotFound(operatorId));
   await member.proposer.propose({ kind: 'recordOperators', operators: [toRecord(operator, work.clocks())] });
-  return outcomeOf(ctx, operator, wait, 'canceled');
+  return awaitOutcome(ctx, operator, wait, 'canceled');
 }
 
 /**
  * Waits for a report from the store. A new store registers shortly before its first report, and a busy store
  * reports late. Returns immediately if the store cannot accept replicas for another reason.
  */
-export async function untilHeard(ctx: LeaderContext, storeId: number): Promise<void> {
+export async function waitForHeartbeat(ctx: LeaderContext, storeId: number): Promise<void> {
   const { view } = ctx.work;
-  const isHeard = (): boolean => {
+  const hasReported = (): boolean => {
     const store = view.state.stores.get(storeId);
     return store === undefined || view.storeState(store) !== StoreState.UP || view.isPresent(storeId);
   };
-  await ctx.until(isHeard, operatorWaitMs);
+  await ctx.until(hasReported, operatorWaitMs);
 }
 
 async function waitUntilFree({ work, until }: LeaderContext, shardId: number): Promise<void> {
@@ -269,8 +273,8 @@ export function transferLeader(ctx: LeaderContext, storeId: number): ChangeFor {
 
 export function mergeShards(ctx: LeaderContext, targetShardId: number): ChangeFor {
   return (shard) => {
-    const obstacle = mergeObstacle(shard, ctx.member.state.shards.find(targetShardId));
-    if (obstacle !== null) refuseState('NOT_MERGEABLE', obstacle);
+    const blocker = mergeBlocker(shard, ctx.member.state.shards.find(targetShardId));
+    if (blocker !== null) refuseState('NOT_MERGEABLE', blocker);
     const step: Step = { kind: 'mergeShards', targetShardId, version: shard.epoch.version };
     return { plan: planOf(shard, 'merge-shards', [step]) };
   };

@@ -24,7 +24,7 @@ import {
   mergeShards,
   splitShard,
   transferLeader,
-  untilHeard,
+  waitForHeartbeat,
 } from './admin_operators.js';
 import { clusterStatus } from './cluster_status.js';
 import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from './convert.js';
@@ -64,11 +64,11 @@ export function adminService(member: PlacementMember): AdminServer {
       runOperator(ctx, shardId, wait, splitShard(Buffer.from(splitKey))),
     ),
     addReplica: atLeader(member, methods.addReplica, async ({ shardId, storeId, learner, wait }, ctx) => {
-      await untilHeard(ctx, storeId);
+      await waitForHeartbeat(ctx, storeId);
       return runOperator(ctx, shardId, wait, addReplica(ctx, storeId, learner));
     }),
     moveReplica: atLeader(member, methods.moveReplica, async ({ shardId, fromStoreId, toStoreId, wait }, ctx) => {
-      await untilHeard(ctx, toStoreId);
+      await waitForHeartbeat(ctx, toStoreId);
       return runOperator(ctx, shardId, wait, moveReplica(ctx, fromStoreId, toStoreId));
     }),
     removeReplica: atLeader(member, methods.removeReplica, ({ shardId, storeId, wait }, ctx) =>
@@ -87,8 +87,8 @@ export function adminService(member: PlacementMember): AdminServer {
       if (!cancel && !leadersOnly) checkDrain(ctx, storeId);
       const state = cancel ? 'up' : leadersOnly ? 'maintenance' : 'draining';
       // Maintenance, as requested before a restart, must not cancel a drain, which moves leaders too.
-      const goesOn = leadersOnly && member.state.stores.find(storeId).state === 'draining';
-      if (!goesOn) await member.proposer.propose({ kind: 'setStoreState', storeId, state });
+      const keepsDraining = leadersOnly && member.state.stores.find(storeId).state === 'draining';
+      if (!keepsDraining) await member.proposer.propose({ kind: 'setStoreState', storeId, state });
       return { store: storeToWire(member.state.stores.find(storeId), member.state, ctx.work.view) };
     }),
     removeStore: atLeader(member, methods.removeStore, ({ storeId }, ctx) => removeStore(ctx, storeId)),

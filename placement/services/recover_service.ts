@@ -44,10 +44,10 @@ export function recoverService(member: PlacementMember): RecoverServer {
         refuseState('PLAN_CHANGED', `the recovery plan has changed and is now ${planId}: review it again`);
       }
       await applyPlan(ctx, request.deadStoreIds, plan);
-      const underWay = (): number =>
+      const inProgress = (): number =>
         plan.recoveries.filter((r) => member.state.recoveries.get(r.record.shardId)).length;
-      if (request.wait) await ctx.until(() => underWay() === 0);
-      return { shards: plan.recoveries.length, underWay: underWay() };
+      if (request.wait) await ctx.until(() => inProgress() === 0);
+      return { shards: plan.recoveries.length, underWay: inProgress() };
     }),
     status: atLeader(member, methods.status, (_request, { work }) => {
       const shards = [...member.state.recoveries.all()].map(({ shardId, replicaId, storeId }): ShardRecoveryStatus => {

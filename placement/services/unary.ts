@@ -161,7 +161,7 @@ export function serve<Q extends object, A extends UnaryReply>(
   // In proto3, an empty buffer decodes to a message with default values in every field.
   const refused = (error: TypedError): A => ({ ...method.responseDeserialize(Buffer.alloc(0)), error });
   return (call, callback) => {
-    const ctx = contextOf(member, call);
+    const ctx = createContext(member, call);
     const answer = (reply: A): void => {
       auditCall(member, method.path, call, ctx.caller, reply.error);
       callback(null, reply);
@@ -185,7 +185,7 @@ export function serve<Q extends object, A extends UnaryReply>(
   };
 }
 
-function contextOf(member: PlacementMember, call: UnaryCall<unknown>): UnaryContext {
+function createContext(member: PlacementMember, call: UnaryCall<unknown>): UnaryContext {
   const { runtime } = member.options;
   const given = Number(call.getDeadline());
   // A deadline is a time on the wall clock. The rest is measured on the monotonic clock.

@@ -55,6 +55,6 @@ export class StoreTable extends RecordTable<StoreRecord> {
 }
 
 export function storeRemoved(storeId: number): TypedError {
-  const cure = 'with an empty data directory it can join as a new one';
-  return failedPrecondition('STORE_TOMBSTONE', `store ${storeId} was removed from the cluster; ${cure}`);
+  const remedy = 'with an empty data directory it can join as a new one';
+  return failedPrecondition('STORE_TOMBSTONE', `store ${storeId} was removed from the cluster; ${remedy}`);
 }

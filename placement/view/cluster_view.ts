@@ -236,7 +236,7 @@ export class ClusterView {
   }
 
   /** The rules for the shard's replicas. */
-  rulesOf(shard: ShardRecord): PlacementRules {
+  effectiveRules(shard: ShardRecord): PlacementRules {
     const voters = this.state.targets.get(shard.shardId)?.voters;
     const keyspace = this.state.keyspaces.get(shard.keyspaceId);
     if (keyspace === undefined) return plainRules(this.state.wantedVoters(shard));
@@ -333,7 +333,7 @@ export class ClusterView {
   acceptsLeaders(store: StoreRecord): boolean {
     const { storeId } = store;
     if (!this.acceptsReplicas(store) || this.isStalled(storeId)) return false;
-    return !this.slow.has(storeId) && !this.isFlapping(storeId) && this.clocks.errorOf(storeId) === 0;
+    return !this.slow.has(storeId) && !this.isFlapping(storeId) && this.clocks.estimateError(storeId) === 0;
   }
 
   /** Whether the store's disk has stalled for so long that the store has given up its leaderships. */
@@ -350,7 +350,7 @@ export class ClusterView {
    * The store's clock offset from the median in seconds (negative if behind), or 0 if it is within tolerance.
    */
   clockErrorS(storeId: number): number {
-    return Math.round(this.clocks.errorOf(storeId) / 1_000);
+    return Math.round(this.clocks.estimateError(storeId) / 1_000);
   }
 
   /** True when the store's disk has been slow for a while. */

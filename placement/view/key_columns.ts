@@ -29,14 +29,14 @@ export class KeyColumns {
       const count = Math.ceil(state.shards.countOf(keyspaceId) / shardsPerBand);
       // Limit the number of keyspaces. In a cluster with very many, most have no load to show.
       if (count === 0 || keyspaces.size === keyBandsMax) continue;
-      keyspaces.set(keyspaceId, bandsOf(view, keyspaceId, count, shardsPerBand, before?.get(keyspaceId)));
+      keyspaces.set(keyspaceId, computeBands(view, keyspaceId, count, shardsPerBand, before?.get(keyspaceId)));
     }
     this.all.push({ atWallMs, keyspaces });
     if (this.all.length > keyColumnsMax) this.all.shift();
   }
 }
 
-function bandsOf(
+function computeBands(
   view: ClusterView,
   keyspaceId: number,
   count: number,

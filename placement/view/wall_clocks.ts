@@ -28,7 +28,7 @@ export class WallClocks {
   /**
    * The store's offset from the median in milliseconds (negative if behind), or 0 if it is within tolerance.
    */
-  errorOf(storeId: number): number {
+  estimateError(storeId: number): number {
     const own = this.ahead.get(storeId);
     if (own === undefined || this.ahead.size < storesMin) return 0;
     this.median ??= [...this.ahead.values()].sort((a, b) => a - b)[this.ahead.size >> 1] ?? 0;

@@ -56,13 +56,13 @@ export class Authenticator {
       const token = this.tokenOf(tokenHash);
       if (token === undefined) return { error: unauthenticated('TOKEN_UNKNOWN') };
       if (hasExpired(token, wallMs)) return { error: unauthenticated('TOKEN_EXPIRED') };
-      return { rights: this.#rightsOf(token.user) };
+      return { rights: this.#resolveRights(token.user) };
     }
     switch (identity.kind) {
       case 'server':
         return everybody;
       case 'user':
-        return { rights: this.#rightsOf(identity.name) };
+        return { rights: this.#resolveRights(identity.name) };
       case 'anonymous':
         return { error: unauthenticated('MISSING') };
     }
@@ -79,7 +79,7 @@ export class Authenticator {
   }
 
   /** Returns a user's permissions. The object stays identical until those permissions change. */
-  #rightsOf(name: string): Rights {
+  #resolveRights(name: string): Rights {
     const known = this.#users.get(name);
     if (known?.asOf === this.#present) return known.rights;
     const { users, roles } = this.#present;

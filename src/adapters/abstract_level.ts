@@ -96,7 +96,7 @@ export class SkerryLevel<K = string, V = string> extends AbstractLevel<Buffer, K
 
   /** @internal */
   async _clear(bounds: Bounds): Promise<void> {
-    const range = rangeOf(bounds);
+    const range = toRange(bounds);
     if (range === null || bounds.limit === 0) return;
     if (bounds.limit < 0) return this.#kv.deleteRange(range);
     const { limit, reverse } = bounds;
@@ -120,7 +120,7 @@ class SkerryIterator<D, K, V> extends AbstractIterator<D, K, V> {
   constructor(db: D, kv: Entries, options: AbstractIteratorOptions<K, V> & Bounds) {
     super(db, options);
     this.#kv = kv;
-    this.#range = rangeOf(options);
+    this.#range = toRange(options);
     this.#left = this.#range;
     this.#options = options;
   }
@@ -167,7 +167,7 @@ function bytesOf(key: Key): unknown {
 }
 
 /** Converts the bounds to a half-open range. Returns null if it is empty. */
-function rangeOf({ gt, gte, lt, lte }: Bounds): Range | null {
+function toRange({ gt, gte, lt, lte }: Bounds): Range | null {
   const prefix = Buffer.alloc(0);
   const start = gte ?? (gt === undefined ? prefix : behind(gt));
   const end = lte === undefined ? lt : behind(lte);

@@ -1,6 +1,6 @@
 import session from 'express-session';
 import { type Entry, type Kv, SkerryError } from '../client/index.js';
-import { lifeOf } from './plain_write.js';
+import { toExpiry } from './plain_write.js';
 
 export interface SkerryStoreOptions {
   /** The TTL in milliseconds of a session whose cookie has no expiry. Default: one day. */
@@ -41,14 +41,14 @@ export class SkerryStore extends session.Store {
 
   override get(id: string, done: (error: unknown, data?: session.SessionData | null) => void): void {
     this.#settle(
-      this.#kv.get(id).then((entry) => (entry.revision === null ? null : sessionOf(entry))),
+      this.#kv.get(id).then((entry) => (entry.revision === null ? null : decodeSession(entry))),
       done,
     );
   }
 
   override set(id: string, data: session.SessionData, done?: Done): void {
     this.#settle(
-      this.#write(id, data, (lifeMs) => this.#kv.set(id, this.#storable(id, data), { expireIn: lifeMs })),
+      this.#write(id, data, (ttlMs) => this.#kv.set(id, this.#storable(id, data), { expireIn: ttlMs })),
       done,
     );
   }
@@ -56,7 +56,7 @@ export class SkerryStore extends session.Store {
   /** Updates only the TTL and the cookie, so that it does not overwrite another request's changes. */
   override touch(id: string, data: session.SessionData, done?: () => void): void {
     this.#settle(
-      this.#write(id, data, (lifeMs) => this.#touch(id, data, lifeMs)),
+      this.#write(id, data, (ttlMs) => this.#touch(id, data, ttlMs)),
       done,
     );
   }
@@ -108,26 +108,26 @@ export class SkerryStore extends session.Store {
 
   async #all(): Promise<Record<string, session.SessionData>> {
     const sessions: Record<string, session.SessionData> = {};
-    for await (const entry of this.#kv.list({})) sessions[String(entry.key)] = sessionOf(entry);
+    for await (const entry of this.#kv.list({})) sessions[String(entry.key)] = decodeSession(entry);
     return sessions;
   }
 
-  #touch(id: string, { cookie }: Partial<session.SessionData>, lifeMs: number): Promise<unknown> {
-    if (cookie === undefined || !hasNewLife(cookie)) return this.#kv.touch(id, lifeMs);
-    return this.#kv.update(id, (stored) => stored && { ...stored, cookie }, { expireIn: lifeMs });
+  #touch(id: string, { cookie }: Partial<session.SessionData>, ttlMs: number): Promise<unknown> {
+    if (cookie === undefined || !hasNewMaxAge(cookie)) return this.#kv.touch(id, ttlMs);
+    return this.#kv.update(id, (stored) => stored && { ...stored, cookie }, { expireIn: ttlMs });
   }
 
   async #write(
     id: string,
     { cookie }: Partial<session.SessionData>,
-    live: (lifeMs: number) => Promise<unknown>,
+    live: (ttlMs: number) => Promise<unknown>,
   ): Promise<void> {
     // A browser-session cookie has a maxAge of null, or false if `expires` was set to false. A session
     // returned by get() has no maxAge.
-    const lives = [cookie?.maxAge, cookie?.originalMaxAge];
-    const lifeMs = lives.find((life) => Number.isFinite(life)) ?? this.#ttlMs;
+    const maxAges = [cookie?.maxAge, cookie?.originalMaxAge];
+    const ttlMs = maxAges.find((ttl) => Number.isFinite(ttl)) ?? this.#ttlMs;
     // A session that has already expired is deleted.
-    const { expireIn } = lifeOf(lifeMs);
+    const { expireIn } = toExpiry(ttlMs);
     await (expireIn === undefined ? this.#kv.delete(id) : live(expireIn));
   }
 }
@@ -137,12 +137,12 @@ export class SkerryStore extends session.Store {
  * request may also have changed it. The tolerance is needed because express-session resets the lifetime on
  * each request, and may lose a few milliseconds.
  */
-function hasNewLife({ originalMaxAge, loadedMaxAge }: session.Cookie & { loadedMaxAge?: number }): boolean {
+function hasNewMaxAge({ originalMaxAge, loadedMaxAge }: session.Cookie & { loadedMaxAge?: number }): boolean {
   return loadedMaxAge !== undefined && Math.abs((originalMaxAge ?? 0) - loadedMaxAge) >= 1_000;
 }
 
 /** touch() usually updates only the entry's TTL, so the cookie's expiry is taken from the entry. */
-function sessionOf({ value, expiresAt }: Entry<session.SessionData>): session.SessionData {
+function decodeSession({ value, expiresAt }: Entry<session.SessionData>): session.SessionData {
   const { cookie } = value as Partial<session.SessionData>;
   if (cookie === undefined) return value;
   // The Cookie class preserves this property, but does not serialize it.

@@ -10,21 +10,21 @@ import { codecs, type Key, type Kv, type Revision } from '../client/index.js';
  */
 
 /** Stores text and bytes unencoded, so that the CLI can show them. Other values use the Kv's codec. */
-export function writePlain(kv: Kv, key: Key, value: unknown, lifeMs?: number): Promise<Revision> {
-  const life = lifeOf(lifeMs);
-  if (typeof value === 'string') return kv.typed(codecs.text).set(key, value, life);
+export function writePlain(kv: Kv, key: Key, value: unknown, ttlMs?: number): Promise<Revision> {
+  const ttl = toExpiry(ttlMs);
+  if (typeof value === 'string') return kv.typed(codecs.text).set(key, value, ttl);
   const bytes = value instanceof ArrayBuffer ? Buffer.from(value) : value;
-  if (bytes instanceof Uint8Array) return kv.typed(codecs.bytes).set(key, bytes, life);
-  return kv.set(key, value, life);
+  if (bytes instanceof Uint8Array) return kv.typed(codecs.bytes).set(key, bytes, ttl);
+  return kv.set(key, value, ttl);
 }
 
 /** The longest expiry that the client accepts, rounded down: a hundred years. */
-const lifeMsMax = 100 * 365 * 24 * 60 * 60 * 1000;
+const ttlMsMax = 100 * 365 * 24 * 60 * 60 * 1000;
 
 /**
  * Converts a library's TTL, which may be fractional or infinite. Without a TTL, or with 0, there is no
  * expiry.
  */
-export function lifeOf(lifeMs = 0): { readonly expireIn?: number } {
-  return lifeMs > 0 ? { expireIn: Math.min(Math.ceil(lifeMs), lifeMsMax) } : {};
+export function toExpiry(ttlMs = 0): { readonly expireIn?: number } {
+  return ttlMs > 0 ? { expireIn: Math.min(Math.ceil(ttlMs), ttlMsMax) } : {};
 }

@@ -1,6 +1,6 @@
 import limiters, { type RateLimiterStoreAbstract } from 'rate-limiter-flexible';
 import { codecs, type Kv } from '../client/index.js';
-import { lifeOf } from './plain_write.js';
+import { toExpiry } from './plain_write.js';
 
 /** The base class of all the package's stores. The package declares its type but does not export it. */
 const StoreLimiter = Object.getPrototypeOf(limiters.RateLimiterRedis) as typeof RateLimiterStoreAbstract;
@@ -52,27 +52,27 @@ export class RateLimiterSkerry extends StoreLimiter {
 
   /** @internal */
   async _upsert(key: string, points: number, durationMs: number, isForced: boolean): Promise<Consumed> {
-    const life = lifeOf(durationMs);
+    const expiry = toExpiry(durationMs);
     if (isForced) {
       const { value, revision } = await this.client.get(key);
-      await this.client.set(key, { points, durationMs }, life);
+      await this.client.set(key, { points, durationMs }, expiry);
       // The old counter expires by itself, unless its window had no duration. Calls in flight may still use
       // it.
       if (revision !== null && value.durationMs === 0) await this.client.touch([key, revision], lateCallsMs);
-      return { points, leftMs: life.expireIn ?? -1 };
+      return { points, leftMs: expiry.expireIn ?? -1 };
     }
     for (;;) {
       const { value, revision, expiresAt } = await this.client.get(key);
       if (revision !== null) {
         // The counter must outlive its window, so its TTL is reset to the full duration.
-        const added = await this.client.increment([key, revision], points, lifeOf(value.durationMs));
+        const added = await this.client.increment([key, revision], points, toExpiry(value.durationMs));
         return { points: value.points + Number(added), leftMs: leftMsOf(expiresAt, this.client) };
       }
-      const begun = await this.client.create(key, { points: 0, durationMs }, life);
+      const begun = await this.client.create(key, { points: 0, durationMs }, expiry);
       // Null means that another process started the window first.
       if (begun === null) continue;
-      const added = await this.client.increment([key, begun], points, life);
-      return { points: Number(added), leftMs: life.expireIn ?? -1 };
+      const added = await this.client.increment([key, begun], points, expiry);
+      return { points: Number(added), leftMs: expiry.expireIn ?? -1 };
     }
   }
 

@@ -67,7 +67,7 @@ async function watchFrom(kv: Kv, callback: WatchCallback): Promise<() => void> {
     const { value } = await changes.next();
     if (value === undefined || value.length === 0) break;
   }
-  const tell = async (): Promise<void> => {
+  const deliverEvents = async (): Promise<void> => {
     for await (const some of changes) {
       for (const change of some) {
         if (change.type === 'set') callback('update', String(change.entry.key));
@@ -75,7 +75,7 @@ async function watchFrom(kv: Kv, callback: WatchCallback): Promise<() => void> {
       }
     }
   };
-  tell().catch((error: unknown) => {
+  deliverEvents().catch((error: unknown) => {
     // An exception from the callback belongs to the application.
     if (!(error instanceof SkerryError)) throw error;
     const { code, message } = error;

@@ -55,15 +55,15 @@ interface JsonSchema {
 /** Every key of a schema, in the schema's order. */
 export function configKeys(schema: ConfigObject): ConfigKey[] {
   const json = z.toJSONSchema(schema, { io: 'input', unrepresentable: 'any' }) as JsonSchema;
-  return keysOf(json, []);
+  return listKeys(json, []);
 }
 
-function keysOf(schema: JsonSchema, path: readonly string[]): ConfigKey[] {
+function listKeys(schema: JsonSchema, path: readonly string[]): ConfigKey[] {
   const keys: ConfigKey[] = [];
   for (const [property, child] of Object.entries(schema.properties ?? {})) {
     const childPath = [...path, property];
     if (child.properties !== undefined) {
-      keys.push(...keysOf(child, childPath));
+      keys.push(...listKeys(child, childPath));
       continue;
     }
     const words = childPath.map(snakeCase);
@@ -72,14 +72,14 @@ function keysOf(schema: JsonSchema, path: readonly string[]): ConfigKey[] {
       name: words.join('.'),
       environment: words.join('_').toUpperCase(),
       flag: words.join('-').replaceAll('_', '-'),
-      kind: kindOf(child),
+      kind: classifySetting(child),
       description: child.description ?? '',
     });
   }
   return keys;
 }
 
-function kindOf(schema: JsonSchema): ConfigKind {
+function classifySetting(schema: JsonSchema): ConfigKind {
   const types = [schema.type, ...(schema.anyOf ?? []).map((s) => s.type)];
   if (types.includes('array')) return 'list';
   if (types.includes('object')) return 'map';

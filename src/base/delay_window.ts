@@ -105,9 +105,9 @@ export class DelayWindow {
   }
 
   #shrink(nowMs: number): void {
-    const underWay = Math.min(this.#opsMax, this.#opsPeak);
-    if (underWay > this.#limits.opsMin) {
-      this.#opsMax = Math.max(this.#limits.opsMin, Math.floor(underWay / 2));
+    const inFlight = Math.min(this.#opsMax, this.#opsPeak);
+    if (inFlight > this.#limits.opsMin) {
+      this.#opsMax = Math.max(this.#limits.opsMin, Math.floor(inFlight / 2));
       this.#countedFromMs = nowMs;
     }
     this.#begin(nowMs);

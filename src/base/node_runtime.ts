@@ -8,8 +8,8 @@ export function nodeRuntime(): Runtime {
     nowMs: realNowMs,
     wallMs: () => Date.now(),
     nextTurn: (fn) => void realTimers.immediate(fn),
-    after: (delayMs, fn) => timerOf((due) => realTimers.timeout(delayMs, due), fn),
-    every: (periodMs, fn) => timerOf((due) => realTimers.interval(periodMs, due), fn),
+    after: (delayMs, fn) => toTimerHandle((due) => realTimers.timeout(delayMs, due), fn),
+    every: (periodMs, fn) => toTimerHandle((due) => realTimers.interval(periodMs, due), fn),
     random: pooledRandom(),
   };
 }
@@ -24,7 +24,7 @@ export function libraryRuntime(): Runtime {
  * response has arrived, and an election would start despite a pending heartbeat. A due timer therefore waits
  * until the I/O of this event loop iteration has been processed.
  */
-function timerOf(begin: (due: () => void) => TimerHandle, fn: () => void): TimerHandle {
+function toTimerHandle(begin: (due: () => void) => TimerHandle, fn: () => void): TimerHandle {
   let turn: TimerHandle | undefined;
   const timer = begin(() => {
     turn = realTimers.immediate(fn);

@@ -77,24 +77,24 @@ function usageError({ code, message: text }: CommanderError): CommandError {
 /** Runs one command line (without node and script) and sets the exit code. */
 export async function main(args: readonly string[]): Promise<void> {
   const json = asksForJson(args);
-  const tell = (error: unknown): void =>
+  const printError = (error: unknown): void =>
     message(json ? JSON.stringify(errorJson(error)) : `error: ${describeError(error)}`);
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     // A reader that exits early (`skerry kv scan | head`) is not an error.
     if (error.code === 'EPIPE') process.exit(exitCodes.ok);
-    tell(error);
+    printError(error);
     process.exit(exitCodes.failure);
   });
   try {
     await program(json).parseAsync(args, { from: 'user' });
   } catch (error) {
     if (!(error instanceof CommanderError)) {
-      tell(error);
+      printError(error);
       process.exitCode = chooseExitCode(error);
       return;
     }
     // Commander also throws, with exit code 0, for --help and --version. Anything else is a usage error.
     process.exitCode = error.exitCode === 0 ? exitCodes.ok : exitCodes.usage;
-    if (json && error.exitCode !== 0) tell(usageError(error));
+    if (json && error.exitCode !== 0) printError(usageError(error));
   }
 }

@@ -57,11 +57,11 @@ export interface CreateKeyspaceOptions {
  * whether the change was applied. createKeyspace() makes this check itself.
  */
 export class AdminClient {
-  readonly #line: PlacementConnection;
+  readonly #connection: PlacementConnection;
   readonly #waitMs: number;
 
-  private constructor(line: PlacementConnection, waitMs: number) {
-    this.#line = line;
+  private constructor(connection: PlacementConnection, waitMs: number) {
+    this.#connection = connection;
     this.#waitMs = waitMs;
   }
 
@@ -75,11 +75,11 @@ export class AdminClient {
   }
 
   get clusterId(): number {
-    return this.#line.placement.clusterId;
+    return this.#connection.placement.clusterId;
   }
 
   #limits(repeatable: boolean, wait: boolean): CallLimits {
-    const { runtime, timeoutMs } = this.#line;
+    const { runtime, timeoutMs } = this.#connection;
     const deadlineMs = runtime.nowMs() + (wait ? this.#waitMs : timeoutMs);
     return wait ? { deadlineMs, repeatable, attemptMs: this.#waitMs } : { deadlineMs, repeatable };
   }
@@ -89,7 +89,7 @@ export class AdminClient {
     request: Request,
     limits: CallLimits,
   ): Promise<Reply> {
-    const { clusterId, members } = this.#line.placement;
+    const { clusterId, members } = this.#connection.placement;
     return members.call(method, { ...request, clusterId }, limits);
   }
 
@@ -117,7 +117,7 @@ export class AdminClient {
 
   /** Creates a keyspace. The call recovers from a lost connection (see create_keyspace.ts). */
   async createKeyspace(name: string, options: CreateKeyspaceOptions = {}): Promise<Keyspace> {
-    const request = creationOf(name, options);
+    const request = toCreateRequest(name, options);
     const { splitKeys } = request;
     const isRange = request.partitioning === Partitioning.RANGE;
     const { deadlineMs } = this.#limits(false, request.wait);
@@ -130,7 +130,7 @@ export class AdminClient {
       },
     };
     const shape = { ...request, shards: isRange ? splitKeys.length + 1 : request.shards };
-    return createKeyspace(calls, shape, this.#line.runtime, deadlineMs);
+    return createKeyspace(calls, shape, this.#connection.runtime, deadlineMs);
   }
 
   /**
@@ -138,7 +138,7 @@ export class AdminClient {
    * @throws SkerryError the same errors as createKeyspace()
    */
   async planKeyspace(name: string, options: CreateKeyspaceOptions = {}): Promise<string[]> {
-    return (await this.#read(AdminService.createKeyspace, { ...creationOf(name, options), plan: true })).changes;
+    return (await this.#read(AdminService.createKeyspace, { ...toCreateRequest(name, options), plan: true })).changes;
   }
 
   /**
@@ -369,7 +369,7 @@ export class AdminClient {
   }
 
   close(): void {
-    this.#line.placement.close();
+    this.#connection.placement.close();
   }
 }
 
@@ -385,7 +385,7 @@ function isHashKeyspace(options: CreateKeyspaceOptions): boolean {
   return wantsHash || (range === false && hash === undefined && splitKeys === undefined);
 }
 
-function creationOf(name: string, options: CreateKeyspaceOptions) {
+function toCreateRequest(name: string, options: CreateKeyspaceOptions) {
   return {
     name,
     partitioning: isHashKeyspace(options) ? Partitioning.HASH : Partitioning.RANGE,

@@ -174,7 +174,7 @@ export function checkRange(range: object): void {
 }
 
 /** For reads, null counts as an absent bound. */
-export function boundsOf(range: UserKeyRange): KeyBounds {
+export function parseBounds(range: UserKeyRange): KeyBounds {
   const bound = (field: 'start' | 'end' | 'prefix'): Buffer => keyBytesOf(range[field] ?? '', field);
   const end = bound('end');
   // The protocol uses an empty end for an open range, which is the opposite of what the caller has asked for.
@@ -185,12 +185,12 @@ export function boundsOf(range: UserKeyRange): KeyBounds {
 }
 
 /** A deletion rejects null, which is more likely a missing value than a request for an open range. */
-export function deletionBoundsOf(range: UserKeyRange): KeyBounds {
+export function parseDeletionBounds(range: UserKeyRange): KeyBounds {
   checkRange(range);
   for (const field of ['start', 'end', 'prefix'] as const) {
     if (range[field] !== undefined) keyBytesOf(range[field], field);
   }
-  const bounds = boundsOf(range);
+  const bounds = parseBounds(range);
   if (bounds.start.length + bounds.end.length + bounds.prefix.length === 0) throw unboundedError();
   return bounds;
 }
@@ -239,7 +239,7 @@ export function validateExpiryTime(expiresAtMs: number): number {
   return validateWholeNumber(expiresAtMs, 'expiresAtMs', 0, expiresAtMsMax);
 }
 
-export function consistencyOf(name: ConsistencyName | undefined): number {
+export function parseConsistency(name: ConsistencyName | undefined): number {
   switch (name) {
     case undefined:
     case 'linearizable':

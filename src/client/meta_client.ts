@@ -34,10 +34,10 @@ export interface MetaEntry {
  * rejects with UNDETERMINED. Writes are not ordered, so await one before you write the same key again.
  */
 export class MetaClient {
-  readonly #line: PlacementConnection;
+  readonly #connection: PlacementConnection;
 
-  private constructor(line: PlacementConnection) {
-    this.#line = line;
+  private constructor(connection: PlacementConnection) {
+    this.#connection = connection;
   }
 
   /**
@@ -94,13 +94,13 @@ export class MetaClient {
     request: Request,
     repeatable: boolean,
   ): Promise<Reply> {
-    const { placement, runtime, timeoutMs } = this.#line;
+    const { placement, runtime, timeoutMs } = this.#connection;
     const { clusterId, members } = placement;
     return members.call(method, { ...request, clusterId }, { deadlineMs: runtime.nowMs() + timeoutMs, repeatable });
   }
 
   close(): void {
-    this.#line.placement.close();
+    this.#connection.placement.close();
   }
 }
 

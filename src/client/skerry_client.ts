@@ -34,7 +34,7 @@ import { deleteRange } from './delete_range.js';
 import { bytesOfMutation, looks, wireMutation, type ClientMutation } from './mutations.js';
 import { countRows } from './router/range_count.js';
 import { scanRows } from './router/range_scan.js';
-import { subjectOf, Watch } from './watch/watch.js';
+import { parseSubject, Watch } from './watch/watch.js';
 import { type KeyChange, nameOf } from './watch/watch_part.js';
 import { checkedOptions, type ClusterOptions } from './connections/cluster_options.js';
 import { createStoreDial, type StoreProtocol } from './connections/dialling.js';
@@ -260,7 +260,7 @@ export class SkerryClient {
   #init(userKey: Buffer, bytes: number, options: ReadOptions, reject: Reject): OperationInit {
     return {
       key: this.#core.encodedKey(userKey),
-      consistency: check.consistencyOf(options.consistency),
+      consistency: check.parseConsistency(options.consistency),
       deadlineMs: this.#deadlineMs(options),
       bytes,
       reject,
@@ -380,7 +380,7 @@ export class SkerryClient {
   #batchContext(options: ReadOptions): BatchContext {
     return {
       core: this.#core,
-      consistency: check.consistencyOf(options.consistency),
+      consistency: check.parseConsistency(options.consistency),
       deadlineMs: this.#deadlineMs(options),
       signal: options.signal,
     };
@@ -396,14 +396,14 @@ export class SkerryClient {
   async *scan(options: ScanOptions = noOptions): AsyncGenerator<KeyEntry, void, undefined> {
     check.checkOptionNames(options, check.scanOptionNames);
     const rows = scanRows(this.#core, {
-      ...check.boundsOf(options),
+      ...check.parseBounds(options),
       fullScan: options.fullScan ?? true,
       after: options.after === undefined ? undefined : check.keyBytesOf(options.after, 'after'),
       limit: options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit'),
       reverse: options.reverse ?? false,
       keysOnly: options.keysOnly ?? false,
       pageSize: check.validatePositiveInteger(options.pageSize ?? limits.scanPageRowsDefault, 'pageSize', scanRowsMax),
-      consistency: check.consistencyOf(options.consistency),
+      consistency: check.parseConsistency(options.consistency),
       time: this.#timeLimits(options),
       signal: options.signal,
     });
@@ -417,10 +417,10 @@ export class SkerryClient {
   async count(options: CountOptions = noOptions): Promise<number> {
     check.checkOptionNames(options, check.countOptionNames);
     return countRows(this.#core, {
-      ...check.boundsOf(options),
+      ...check.parseBounds(options),
       fullScan: options.fullScan ?? true,
       below: check.keyBytesOf(options.below ?? '', 'below'),
-      consistency: check.consistencyOf(options.consistency),
+      consistency: check.parseConsistency(options.consistency),
       time: this.#timeLimits(options),
       signal: options.signal,
     });
@@ -452,7 +452,7 @@ export class SkerryClient {
       check.checkOptionNames(options, check.writeOptionNames);
       const init = {
         key: request.startKey,
-        consistency: check.consistencyOf(undefined),
+        consistency: check.parseConsistency(undefined),
         deadlineMs: this.#deadlineMs(options),
         bytes: 0,
         reject,
@@ -473,7 +473,7 @@ export class SkerryClient {
   ): AsyncIterableIterator<readonly KeyChange[], undefined, undefined> {
     check.checkOptionNames(options, check.watchOptionNames);
     const waitTimeoutMs = options.timeoutMs === undefined ? Infinity : check.validateTimeoutMs(options.timeoutMs);
-    const subject = subjectOf(what, options.sinceRevision, this.#core.keyspace.partitioning);
+    const subject = parseSubject(what, options.sinceRevision, this.#core.keyspace.partitioning);
     const watch = new Watch(this.#core, subject, waitTimeoutMs);
     if (options.signal !== undefined) watch.follow(options.signal, this.#watches);
     return watch;
@@ -490,7 +490,7 @@ export class SkerryClient {
    *   `fullScan`, which scans the whole keyspace and deletes the keys individually.
    */
   async deleteRange(range: UserKeyRange, options: OperationOptions = noOptions): Promise<void> {
-    const bounds = check.deletionBoundsOf(range);
+    const bounds = check.parseDeletionBounds(range);
     check.checkOptionNames(options, check.writeOptionNames);
     await deleteRange(this.#batchContext(options), bounds);
   }

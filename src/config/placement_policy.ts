@@ -34,10 +34,10 @@ export function parsePolicy(text: string): PlacementPolicy {
   if (document.errors.length > 0) {
     throw new PolicyError(document.errors.map((e) => `line ${lines.linePos(e.pos[0]).line}: ${e.code}`).join('\n'));
   }
-  const result = schema.safeParse(contentOf(document));
+  const result = schema.safeParse(parseContent(document));
   if (!result.success) {
     const problems = result.error.issues.map(
-      ({ path, message }) => `line ${lineOf(document, lines, path)}: ${path.join('.') || 'policy'}: ${message}`,
+      ({ path, message }) => `line ${findLine(document, lines, path)}: ${path.join('.') || 'policy'}: ${message}`,
     );
     throw new PolicyError(problems.join('\n'));
   }
@@ -53,7 +53,7 @@ export function parsePolicy(text: string): PlacementPolicy {
 }
 
 /** @throws PolicyError if an alias has no anchor, or if there are too many aliases */
-function contentOf(document: Document): unknown {
+function parseContent(document: Document): unknown {
   try {
     return document.toJS();
   } catch (error) {
@@ -62,7 +62,7 @@ function contentOf(document: Document): unknown {
 }
 
 /** Returns the line number of a value, or of the nearest enclosing value that is present in the file. */
-function lineOf(document: Document, lines: LineCounter, path: readonly PropertyKey[]): number {
+function findLine(document: Document, lines: LineCounter, path: readonly PropertyKey[]): number {
   for (let length = path.length; length >= 0; length--) {
     const node = length === 0 ? document.contents : document.getIn(path.slice(0, length), true);
     if (isNode(node) && node.range !== null && node.range !== undefined) return lines.linePos(node.range[0]).line;

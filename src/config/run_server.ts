@@ -69,7 +69,7 @@ export async function runServer<C extends ServerConfig, S extends Server>(
   program: ServerProgram<C, S>,
   argv: readonly string[],
 ): Promise<void> {
-  const flags = flagsOf(program, argv);
+  const flags = parseFlags(program, argv);
   let logger: PinoLogger | null = null;
   let serving = false;
   const fatal = (error: unknown): never => {
@@ -107,7 +107,7 @@ export async function runServer<C extends ServerConfig, S extends Server>(
   }
 }
 
-function flagsOf(
+function parseFlags(
   { name, description, schema }: Pick<ServerProgram<ServerConfig, never>, 'name' | 'description' | 'schema'>,
   argv: readonly string[],
 ): Record<string, unknown> {

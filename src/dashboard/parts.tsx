@@ -5,7 +5,7 @@ import { linkTo } from './view.js';
 
 /** Components that several pages share. */
 
-export interface Column<Row> {
+export interface TableColumn<Row> {
   readonly title: string;
   readonly isNumber?: boolean;
   readonly cell: (row: Row) => ComponentChildren;
@@ -14,7 +14,7 @@ export interface Column<Row> {
 interface TableProps<Row> {
   /** The table's name for screen readers. */
   readonly label: string;
-  readonly columns: readonly Column<Row>[];
+  readonly columns: readonly TableColumn<Row>[];
   readonly rows: readonly Row[];
   readonly keyOf: (row: Row) => string | number;
   /** The text to show if there are no rows. */

@@ -10,7 +10,7 @@ import { DenoKvError, versionstampOf } from './data/values.js';
 import { watchKeys } from './data/watch_keys.js';
 import { HttpRefusal } from './http_refusal.js';
 import { metadataMs } from './limits.js';
-import { rangesOf, wireEntry, writeOf } from './messages.js';
+import { decodeRanges, wireEntry, decodeWrite } from './messages.js';
 
 /**
  * Returns the caller's current permissions, or null if it is unrestricted.
@@ -63,7 +63,7 @@ export async function snapshotRead(
   body: Buffer,
   isEventual: boolean,
 ): Promise<Uint8Array> {
-  const ranges = rangesOf(decoded(wire.SnapshotRead, body));
+  const ranges = decodeRanges(decoded(wire.SnapshotRead, body));
   checkRanges(ranges);
   const { read = null } = rights() ?? {};
   // The npm package `@deno/kv` gets a key by reading the first entry at or after it. That entry may be one
@@ -83,9 +83,9 @@ export async function snapshotRead(
 }
 
 export async function write(database: Source, rights: DatabasePermissions, body: Buffer): Promise<Uint8Array> {
-  const request = writeOf(decoded(wire.AtomicWrite, body));
+  const request = decodeWrite(decoded(wire.AtomicWrite, body));
   checkWrite(request, database.runtime.wallMs());
-  judgeWrite(request, rights());
+  authorizeWrite(request, rights());
   const result = await atomicWrite(database, request);
   return wire.AtomicWriteOutput.encode({
     status: result.ok ? wire.WriteStatus.SUCCESS : wire.WriteStatus.CHECK_FAILURE,
@@ -94,7 +94,7 @@ export async function write(database: Source, rights: DatabasePermissions, body:
   }).finish();
 }
 
-function judgeWrite({ checks, mutations, messages }: DenoWrite, rights: KeyspaceRights | null): void {
+function authorizeWrite({ checks, mutations, messages }: DenoWrite, rights: KeyspaceRights | null): void {
   if (rights === null) return;
   if (!checks.every(({ key }) => rights.read.has(key) || rights.write.has(key))) throw denied('read');
   const undelivered = messages.flatMap(({ keysIfUndelivered }) => keysIfUndelivered.map((key) => Buffer.from(key)));

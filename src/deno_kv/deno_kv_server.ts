@@ -85,7 +85,7 @@ export class DenoKvServer {
 
   private async answer(exchange: HttpExchange): Promise<void> {
     const { socket, url } = exchange;
-    const token = this.tokenOf(exchange);
+    const token = this.parseToken(exchange);
     const database = await within(this.options.runtime, openWaitMs, this.database);
     if (database === null) throw new HttpRefusal(later, 'this store is not connected to its cluster yet');
     if (this.over.signal.aborted) throw new HttpRefusal(later, 'this store is shutting down');
@@ -118,7 +118,7 @@ export class DenoKvServer {
   }
 
   /** @throws HttpRefusal */
-  private tokenOf({ socket, method, headers }: HttpExchange): string {
+  private parseToken({ socket, method, headers }: HttpExchange): string {
     const refusal = refusalOn(socket, this.options.tls);
     if (refusal !== null) throw new HttpRefusal(403, refusal);
     // Browsers send an Origin header. A web page must not reach a store that trusts all local clients.

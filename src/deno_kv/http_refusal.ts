@@ -43,8 +43,8 @@ export function refusalFor(error: unknown): HttpRefusal {
   if (!(error instanceof SkerryError)) return new HttpRefusal(unknownOutcome, `internal error: ${String(error)}`);
   const { code, details, message } = error;
   if (code === 'UNDETERMINED' || code === 'INTERNAL' || details['maybeApplied'] === true) {
-    const cure = 'read the entries before you retry';
-    return new HttpRefusal(unknownOutcome, `the outcome of this write is unknown: ${cure} (${message})`);
+    const remedy = 'read the entries before you retry';
+    return new HttpRefusal(unknownOutcome, `the outcome of this write is unknown: ${remedy} (${message})`);
   }
   return passing.has(code) ? new HttpRefusal(later, `${message}; nothing was written`) : new HttpRefusal(400, message);
 }

@@ -18,7 +18,7 @@ const { Encoding, MutationKind } = wire;
 const numberBytes = 8;
 const none: Buffer = Buffer.alloc(0);
 
-export function rangesOf({ ranges }: wire.SnapshotRead): ReadRange[] {
+export function decodeRanges({ ranges }: wire.SnapshotRead): ReadRange[] {
   return ranges.map(({ start, end, limit, reverse }) => {
     // This is how getMany() of the npm package `@deno/kv` requests a key. It accepts no other entry.
     const isOfKey = ranges.length > 1 && limit === 1 && end.length === 1 && end[0] === 0xff;
@@ -27,21 +27,21 @@ export function rangesOf({ ranges }: wire.SnapshotRead): ReadRange[] {
   });
 }
 
-export function writeOf({ checks, mutations, enqueues }: wire.AtomicWrite): DenoWrite {
+export function decodeWrite({ checks, mutations, enqueues }: wire.AtomicWrite): DenoWrite {
   return {
     checks: checks.map(({ key, versionstamp }) => ({
       key: Buffer.from(key),
       revision: revisionOfVersionstamp(Buffer.from(versionstamp).toString('hex')),
     })),
-    mutations: mutations.map(mutationOf),
+    mutations: mutations.map(decodeMutation),
     messages: enqueues,
   };
 }
 
-function mutationOf(mutation: wire.EntryMutation): DenoMutation {
+function decodeMutation(mutation: wire.EntryMutation): DenoMutation {
   const key = Buffer.from(mutation.key);
   if (mutation.kind === MutationKind.DELETE) return { type: 'delete', key };
-  const value = storedOf(mutation.value);
+  const value = decodeStoredValue(mutation.value);
   switch (mutation.kind) {
     case MutationKind.SET:
       // Deno also sends -1 for an entry that does not expire.
@@ -66,7 +66,7 @@ function boundsOf({ sumMin, sumMax, sumClamp: clamp }: wire.EntryMutation): SumB
   return { min: bound(sumMin), max: bound(sumMax), clamp };
 }
 
-function storedOf(value: wire.EncodedValue | undefined): StoredValue {
+function decodeStoredValue(value: wire.EncodedValue | undefined): StoredValue {
   const data = Buffer.from(value?.data ?? none);
   switch (value?.encoding) {
     case Encoding.V8:

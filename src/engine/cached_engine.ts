@@ -71,7 +71,7 @@ export class CachedEngine implements Engine {
     assert(batch instanceof OpBatch, 'the batch is of this engine');
     if (this.#held?.batch !== batch) this.writeHeld();
     this.#held = null;
-    batch.visitNew(this.#note);
+    batch.visitNew(this.#applyToCache);
     return this.#inner.write(batch);
   }
 
@@ -79,7 +79,7 @@ export class CachedEngine implements Engine {
     assert(batch instanceof OpBatch, 'the batch is of this engine');
     assert(this.#held === null || this.#held.batch === batch, 'one batch is held at a time');
     const since = this.#held?.since ?? this.#cache.stamp;
-    batch.visitNew(this.#note);
+    batch.visitNew(this.#applyToCache);
     this.#held = { batch, since, flush };
     if (batch.count < this.#heldOperations && batch.bytes < heldBytesMax) return true;
     this.#heldOperations = Math.min(2 * this.#heldOperations, heldOperationsMax);
@@ -125,11 +125,11 @@ export class CachedEngine implements Engine {
     const missing = keys.filter((_, i) => values[i] === undefined);
     this.#misses += missing.length;
     this.#hits += keys.length - missing.length;
-    return this.#complete(values, missing, bytesMax);
+    return this.#readMissing(values, missing, bytesMax);
   }
 
   /** Reads the missing values from the engine and caches them. The read is issued synchronously. */
-  async #complete(
+  async #readMissing(
     values: readonly (Buffer | null | undefined)[],
     missing: readonly Buffer[],
     bytesMax: number,
@@ -204,7 +204,7 @@ export class CachedEngine implements Engine {
     return false;
   }
 
-  readonly #note = (kind: number, key: Buffer, value: Buffer, isKept: boolean): void => {
+  readonly #applyToCache = (kind: number, key: Buffer, value: Buffer, isKept: boolean): void => {
     if (kind === deleteRangeOp) this.#cache.dropRange(key, value);
     else if (!isKept || this.#isLoading(key)) this.#cache.forget(key);
     else this.#cache.put(key, kind === putOp ? value : null);

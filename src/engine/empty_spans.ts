@@ -1,7 +1,7 @@
 import { must } from '../base/assert.js';
 import { firstIndex } from '../base/first_index.js';
 import { Prng } from '../base/prng.js';
-import { emptySpansMax, fencesMax, fenceStride, slowStepMs, suspectsMax } from './limits.js';
+import { emptySpansMax, scanCheckpointsMax, scanCheckpointStride, slowStepMs, suspectsMax } from './limits.js';
 import { firstKey, pastEveryKey, type RowRange } from './keys.js';
 import { keyAfter } from './scan_options.js';
 
@@ -26,9 +26,9 @@ export interface Passage {
  * compaction, and an iterator skips a run of them in one uninterruptible call. Two structures limit the
  * length of such calls and avoid repeating them:
  *
- * - Fences are scan checkpoints: a sample of about one in fenceStride deleted keys. A range is read from
- *   fence to fence, and the scan can pause at each one.
- * - Empty spans (`stretches`) are ranges that contain a fence and in which a scan found no row. Readers skip
+ * - Fences are scan checkpoints: a sample of about one in scanCheckpointStride deleted keys. A range is read
+ *   from fence to fence, and the scan can pause at each one.
+ * - Empty spans (`spans`) are ranges that contain a fence and in which a scan found no row. Readers skip
  *   them. They are exact, because every write is recorded here and a put into a span splits it.
  *
  * Keys deleted before a restart have no fences, so a span that was slow to scan twice is also remembered.
@@ -37,101 +37,102 @@ export class EmptySpans {
   /** The progress of all paused scans. */
   readonly passages = new Set<Passage>();
   /** The empty spans, sorted and disjoint. */
-  #stretches: EmptySpan[] = [];
+  #spans: EmptySpan[] = [];
   /**
    * The gap between spans that contained the last put. Puts are nearly sorted, so the next one often does
    * too.
    */
   #gap: RowRange | null = null;
-  #fences: Buffer[] = [];
+  #checkpoints: Buffer[] = [];
   readonly #suspects = new Set<string>();
   readonly #prng = new Prng(1);
-  #untilFence = 1;
+  #untilCheckpoint = 1;
   #nextVictim = 0;
 
   get count(): number {
-    return this.#stretches.length;
+    return this.#spans.length;
   }
 
-  get fenceCount(): number {
-    return this.#fences.length;
+  get checkpointCount(): number {
+    return this.#checkpoints.length;
   }
 
   /** Returns a copy of the current spans, for a view that reads the current data later. */
   copy(): EmptySpans {
     const copy = new EmptySpans();
-    copy.#stretches = this.#stretches.slice();
+    copy.#spans = this.#spans.slice();
     return copy;
   }
 
   notePut(key: Buffer): void {
-    for (const passage of this.passages) takeBack(passage, key);
-    if (this.#stretches.length === 0) return;
+    for (const passage of this.passages) rewind(passage, key);
+    if (this.#spans.length === 0) return;
     const gap = this.#gap;
     if (gap !== null && Buffer.compare(key, gap.end) < 0 && Buffer.compare(key, gap.start) >= 0) return;
     const at = this.#spanAt(key);
-    const stretch = this.#stretches[at];
-    if (stretch === undefined || Buffer.compare(key, stretch.end) >= 0) {
-      this.#gap = { start: stretch?.end ?? firstKey, end: this.#stretches[at + 1]?.start ?? pastEveryKey };
+    const span = this.#spans[at];
+    if (span === undefined || Buffer.compare(key, span.end) >= 0) {
+      this.#gap = { start: span?.end ?? firstKey, end: this.#spans[at + 1]?.start ?? pastEveryKey };
       return;
     }
-    const worth = stretch.worth >> 1;
+    const worth = span.worth >> 1;
     const own = Buffer.from(key);
     const parts = [
-      { start: stretch.start, end: own, worth },
-      { start: keyAfter(own), end: stretch.end, worth },
+      { start: span.start, end: own, worth },
+      { start: keyAfter(own), end: span.end, worth },
     ];
-    this.#stretches.splice(at, 1, ...parts.filter((part) => this.#isWorthWhile(part)));
+    this.#spans.splice(at, 1, ...parts.filter((part) => this.#isWorthWhile(part)));
     this.#bound();
   }
 
   noteDelete(key: Buffer): void {
-    if (--this.#untilFence > 0) return;
+    if (--this.#untilCheckpoint > 0) return;
     // Sample at random intervals, so that a regular pattern of deletes cannot bias the sample.
-    this.#untilFence = this.#prng.int(1, 2 * fenceStride - 1);
-    const at = countUpTo(this.#fences, key, same);
-    if (this.#fences[at - 1]?.equals(key) === true) return;
-    this.#fences.splice(at, 0, Buffer.from(key));
-    if (this.#fences.length > fencesMax) this.#fences = this.#fences.filter((_, i) => i % 2 === 0);
+    this.#untilCheckpoint = this.#prng.int(1, 2 * scanCheckpointStride - 1);
+    const at = countUpTo(this.#checkpoints, key, same);
+    if (this.#checkpoints[at - 1]?.equals(key) === true) return;
+    this.#checkpoints.splice(at, 0, Buffer.from(key));
+    if (this.#checkpoints.length > scanCheckpointsMax)
+      this.#checkpoints = this.#checkpoints.filter((_, i) => i % 2 === 0);
   }
 
   /** Returns the first key at or after `key` that may have a row. */
   skipUp(key: Buffer): Buffer {
-    const stretch = this.#stretches[this.#spanAt(key)];
-    return stretch !== undefined && Buffer.compare(key, stretch.end) < 0 ? stretch.end : key;
+    const span = this.#spans[this.#spanAt(key)];
+    return span !== undefined && Buffer.compare(key, span.end) < 0 ? span.end : key;
   }
 
   /** Returns the exclusive upper bound of the keys before `key` that may have a row. */
   skipDown(key: Buffer): Buffer {
-    const at = countUpTo(this.#stretches, key, startOf) - 1;
-    const stretch = this.#stretches[this.#stretches[at]?.start.equals(key) === true ? at - 1 : at];
-    return stretch !== undefined && Buffer.compare(key, stretch.end) <= 0 ? stretch.start : key;
+    const at = countUpTo(this.#spans, key, startOf) - 1;
+    const span = this.#spans[this.#spans[at]?.start.equals(key) === true ? at - 1 : at];
+    return span !== undefined && Buffer.compare(key, span.end) <= 0 ? span.start : key;
   }
 
   /** Returns where one step of a forward scan stops: at the next fence or span after `start`, or at `end`. */
   stopUp(start: Buffer, end: Buffer): Buffer {
-    const fence = this.#fences[countUpTo(this.#fences, start, same)];
-    const stretch = this.#stretches[countUpTo(this.#stretches, start, startOf)]?.start;
-    return [fence, stretch].reduce<Buffer>((a, b) => (b !== undefined && Buffer.compare(b, a) < 0 ? b : a), end);
+    const checkpoint = this.#checkpoints[countUpTo(this.#checkpoints, start, same)];
+    const span = this.#spans[countUpTo(this.#spans, start, startOf)]?.start;
+    return [checkpoint, span].reduce<Buffer>((a, b) => (b !== undefined && Buffer.compare(b, a) < 0 ? b : a), end);
   }
 
   /** Like stopUp(), for a reverse scan from `end`. */
   stopDown(start: Buffer, end: Buffer): Buffer {
-    const fence = this.#fences[countBelow(this.#fences, end, same) - 1];
-    const stretch = this.#stretches[countBelow(this.#stretches, end, endOf) - 1]?.end;
-    return [fence, stretch].reduce<Buffer>((a, b) => (b !== undefined && Buffer.compare(b, a) > 0 ? b : a), start);
+    const checkpoint = this.#checkpoints[countBelow(this.#checkpoints, end, same) - 1];
+    const span = this.#spans[countBelow(this.#spans, end, endOf) - 1]?.end;
+    return [checkpoint, span].reduce<Buffer>((a, b) => (b !== undefined && Buffer.compare(b, a) > 0 ? b : a), start);
   }
 
   /** Records that scanning [start, end) found no row. The span is kept if skipping it saves enough time. */
-  found(start: Buffer, end: Buffer, tookMs: number, hasFence: boolean): void {
-    if (hasFence && tookMs < worthMs) {
+  found(start: Buffer, end: Buffer, tookMs: number, hasCheckpoint: boolean): void {
+    if (hasCheckpoint && tookMs < worthMs) {
       // The range has too few tombstones to need fences. Also drop the fence at the end, which may precede a
       // row.
-      const first = countBelow(this.#fences, start, same);
-      this.#fences.splice(first, countUpTo(this.#fences, end, same) - first);
+      const first = countBelow(this.#checkpoints, start, same);
+      this.#checkpoints.splice(first, countUpTo(this.#checkpoints, end, same) - first);
       return;
     }
-    const worth = tookMs >= slowStepMs && !hasFence && this.#isSuspect(start) ? slowWorth : 0;
+    const worth = tookMs >= slowStepMs && !hasCheckpoint && this.#isSuspect(start) ? slowWorth : 0;
     this.noteRange(start, end, worth);
   }
 
@@ -139,13 +140,13 @@ export class EmptySpans {
   noteRange(start: Buffer, end: Buffer, worth = slowWorth): void {
     if (!this.#isWorthWhile({ start, end, worth })) return;
     this.#gap = null;
-    const first = countBelow(this.#stretches, start, endOf);
-    const last = countUpTo(this.#stretches, end, startOf);
-    const touched = this.#stretches.slice(first, last);
+    const first = countBelow(this.#spans, start, endOf);
+    const last = countUpTo(this.#spans, end, startOf);
+    const touched = this.#spans.slice(first, last);
     for (const other of touched) worth += other.worth;
     const low = touched[0]?.start ?? start;
     const high = touched.at(-1)?.end ?? end;
-    this.#stretches.splice(first, touched.length, {
+    this.#spans.splice(first, touched.length, {
       start: Buffer.compare(low, start) < 0 ? low : Buffer.from(start),
       end: Buffer.compare(high, end) > 0 ? high : Buffer.from(end),
       worth,
@@ -164,22 +165,22 @@ export class EmptySpans {
 
   #isWorthWhile({ start, end, worth }: EmptySpan): boolean {
     if (Buffer.compare(start, end) >= 0) return false;
-    return worth > 0 || countBelow(this.#fences, end, same) > countBelow(this.#fences, start, same);
+    return worth > 0 || countBelow(this.#checkpoints, end, same) > countBelow(this.#checkpoints, start, same);
   }
 
   #bound(): void {
-    if (this.#stretches.length <= emptySpansMax) return;
-    this.#nextVictim = (this.#nextVictim + 1) % this.#stretches.length;
-    this.#stretches.splice(this.#nextVictim, 1);
+    if (this.#spans.length <= emptySpansMax) return;
+    this.#nextVictim = (this.#nextVictim + 1) % this.#spans.length;
+    this.#spans.splice(this.#nextVictim, 1);
   }
 
   /** Returns the index of the last span that starts at or before `key`. */
   #spanAt(key: Buffer): number {
-    return countUpTo(this.#stretches, key, startOf) - 1;
+    return countUpTo(this.#spans, key, startOf) - 1;
   }
 }
 
-function takeBack(passage: Passage, key: Buffer): void {
+function rewind(passage: Passage, key: Buffer): void {
   const { reverse, from, next } = passage;
   const [start, end] = reverse ? [next, from] : [from, next];
   if (Buffer.compare(key, start) < 0 || Buffer.compare(key, end) >= 0) return;

@@ -56,9 +56,9 @@ export const harperGetSliceKeys = 32;
 export const harperInfoLogBytes = 1024 * 1024;
 
 /** One in this many deleted keys becomes a scan checkpoint (fence). Skipping that many takes under 1 ms. */
-export const fenceStride = 512;
+export const scanCheckpointStride = 512;
 /** The maximum number of fences. Above it, every other one is dropped and scans block the thread longer. */
-export const fencesMax = 16_384;
+export const scanCheckpointsMax = 16_384;
 /** The maximum number of known empty spans. Above it, some are evicted and must be rediscovered. */
 export const emptySpansMax = 1_024;
 /** How long a scan may skip tombstones before it yields to other requests. */
@@ -74,7 +74,7 @@ export const reclaimRoomBytes = 96 * 1024 * 1024;
 /** The number of level 0 files at which RocksDB compacts them regardless of their size. */
 export const reclaimPushesMax = 4;
 /** While space is not scarce, only one in this many requests reclaims space. A store makes one every 5 s. */
-export const reclaimRestCalls = 12;
+export const reclaimCooldownCalls = 12;
 
 /** The maximum rows that one size estimate counts: about a millisecond of the storage thread. */
 export const sizeSliceRows = 2_000;

@@ -114,7 +114,7 @@ export class OpBatch implements EngineBatch {
 /** An operation's position is encoded as one number: the part's index, then the offset within the part. */
 const partBits = 11;
 const atBits = Math.log2(rowSlabBytes);
-const placeRange = 2 ** (partBits + atBits);
+const positionRange = 2 ** (partBits + atBits);
 /** The number of later operations that are checked to see whether they overwrite an operation. */
 const successorsMax = 8;
 
@@ -127,13 +127,13 @@ export function visitNewest(parts: readonly Buffer[], visit: VisitOp): void {
     visitAll(parts, visit);
     return;
   }
-  const { ranks, places } = orderOf(parts);
+  const { ranks, positions: places } = sortOperations(parts);
   const count = places.length;
   for (let i = 0; i < count; i++) {
     const rank = ranks[i];
-    const place = places[i] ?? 0;
-    const part = must(parts[place >>> atBits], 'a part');
-    const at = place & (rowSlabBytes - 1);
+    const position = places[i] ?? 0;
+    const part = must(parts[position >>> atBits], 'a part');
+    const at = position & (rowSlabBytes - 1);
     let isNewest = true;
     for (let next = i + 1; isNewest && ranks[next] === rank && next <= i + successorsMax; next++) {
       const other = places[next] ?? 0;
@@ -147,27 +147,27 @@ export function visitNewest(parts: readonly Buffer[], visit: VisitOp): void {
  * Returns the positions of all operations, stably sorted by rank. The rank is the three key bytes after the
  * first five, which many keys share (keys.ts), or 0 for shorter keys.
  */
-function orderOf(parts: readonly Buffer[]): { ranks: Uint32Array; places: Uint32Array } {
+function sortOperations(parts: readonly Buffer[]): { ranks: Uint32Array; positions: Uint32Array } {
   const unordered: number[] = [];
   for (const [index, part] of parts.entries()) {
     for (let at = 0; at < part.length; at += opBytes(part, at)) {
       const rankAt = at + headBytes + 5;
       const hasRank = part.readUInt32LE(at + 1) >= 8;
       const rank = hasRank ? ((part[rankAt] ?? 0) << 16) | ((part[rankAt + 1] ?? 0) << 8) | (part[rankAt + 2] ?? 0) : 0;
-      unordered.push(rank * placeRange + index * rowSlabBytes + at);
+      unordered.push(rank * positionRange + index * rowSlabBytes + at);
     }
   }
   const ordered = Float64Array.from(unordered).sort();
   const ranks = new Uint32Array(ordered.length);
-  const places = new Uint32Array(ordered.length);
+  const positions = new Uint32Array(ordered.length);
   for (let i = 0; i < ordered.length; i++) {
     const one = ordered[i] ?? 0;
-    const rank = Math.floor(one / placeRange);
+    const rank = Math.floor(one / positionRange);
     ranks[i] = rank;
     // Avoid the % operator, which is slow for numbers this large.
-    places[i] = one - rank * placeRange;
+    positions[i] = one - rank * positionRange;
   }
-  return { ranks, places };
+  return { ranks, positions };
 }
 
 function haveSameKey(a: Buffer, aAt: number, b: Buffer, bAt: number): boolean {
@@ -256,7 +256,7 @@ export class RowSlabs {
       const full = this.#slab;
       this.#slab = this.#free.pop() ?? this.#newSlab();
       this.#used = 0;
-      this.#giveBack(full);
+      this.#recycle(full);
     }
     const start = this.#used;
     this.#used += bytes;
@@ -267,11 +267,11 @@ export class RowSlabs {
   release(parts: readonly SlabPart[]): void {
     for (const { slab } of parts) {
       slab.users--;
-      this.#giveBack(slab);
+      this.#recycle(slab);
     }
   }
 
-  #giveBack(slab: Slab): void {
+  #recycle(slab: Slab): void {
     if (slab.users > 0) return;
     if (slab === this.#slab) this.#used = 0;
     else if (slab.bytes.length === this.#slabBytes && this.#free.length < freeSlabsMax) this.#free.push(slab);

@@ -45,9 +45,9 @@ interface Bucket {
   trust: number;
   /** The engine-wide write count at the last count. If it is unchanged, the count is still exact. */
   writesThen: number;
-  /** The estimates since the last count. A small bucket is recounted after `patience` of them. */
+  /** The estimates since the last count. A small bucket is recounted after `recheckInterval` of them. */
   questions: number;
-  patience: number;
+  recheckInterval: number;
 }
 
 const none = Buffer.alloc(0);
@@ -59,7 +59,7 @@ const surpriseMin = 0.1;
 /** The maximum factor by which recounts are delayed. */
 const trustMax = 16;
 /** The minimum number of puts needed to estimate the fraction that create new keys. */
-const lessonPutsMin = 256;
+const samplePutsMin = 256;
 
 /**
  * Estimates the size of key ranges. Each estimate does a bounded amount of work, and there is no background
@@ -156,7 +156,7 @@ export class SizeMap {
     let worstScore = 0;
     for (let i = first; i < last; i++) {
       const bucket = must(this.#buckets[i], 'a bucket');
-      const score = this.#doubtOf(bucket);
+      const score = this.#estimateUncertainty(bucket);
       const isEligible = keysMax === Infinity || (bucket.knowledge === 'counted' && bucket.keys <= keysMax);
       if (isEligible && score > worstScore) {
         worst = i;
@@ -185,13 +185,13 @@ export class SizeMap {
       const bucket = must(this.#buckets[i], 'a bucket');
       if (bucket.knowledge !== 'counted' || bucket.keys > sizeRecheckKeys || bucket.writesThen === this.#writes)
         continue;
-      if (++bucket.questions >= bucket.patience && due < 0) due = i;
+      if (++bucket.questions >= bucket.recheckInterval && due < 0) due = i;
     }
     if (due >= 0) this.#recount(due, due + 1);
   }
 
   /** Returns the priority of recounting a bucket, or 0 if its estimate is good enough. */
-  #doubtOf(bucket: Bucket): number {
+  #estimateUncertainty(bucket: Bucket): number {
     if (bucket.knowledge === 'unseen') return Number.MAX_VALUE;
     if (bucket.knowledge === 'guessed') return Number.MAX_SAFE_INTEGER + this.#bytesOf(bucket);
     const rowBytes = bucket.keys === 0 ? 0 : bucket.bytes / bucket.keys;
@@ -206,9 +206,10 @@ export class SizeMap {
     const covered = this.#buckets.slice(first, slice.next === null ? last : this.#indexOf(slice.next) + 1);
     if (knowledge === 'counted') this.#learn(must(covered[0], 'a bucket'), slice);
     const trust = knowledge === 'counted' && slice.next === null ? this.#trustIn(covered, slice) : 1;
-    const patience = trust === 1 ? 1 : Math.min(sizeRecheckQuestionsMax, 2 * must(covered[0], 'a bucket').patience);
+    const recheckInterval =
+      trust === 1 ? 1 : Math.min(sizeRecheckQuestionsMax, 2 * must(covered[0], 'a bucket').recheckInterval);
     const exact = { keys: slice.keys, bytes: slice.bytes, writesThen: this.#writes };
-    const counted = { ...emptyBucket(start, 'counted'), ...exact, trust, patience };
+    const counted = { ...emptyBucket(start, 'counted'), ...exact, trust, patience: recheckInterval };
     this.#buckets.splice(first, covered.length, counted);
     if (slice.next === null) return;
     // Estimate the rest of the last bucket as the expected total minus what was counted.
@@ -226,7 +227,7 @@ export class SizeMap {
   }
 
   #learn(bucket: Bucket, slice: CountedSlice): void {
-    if (bucket.putKeys < lessonPutsMin || bucket.keys === 0) return;
+    if (bucket.putKeys < samplePutsMin || bucket.keys === 0) return;
     const share = Math.min(1, Math.max(0, (slice.keys - bucket.keys + bucket.deletedKeys) / bucket.putKeys));
     // A slice that ended early missed some new keys, so it can only raise the estimated fraction.
     if (slice.next === null || share > this.#newShare) this.#newShare += (share - this.#newShare) / 8;
@@ -302,5 +303,5 @@ export class SizeMap {
 
 function emptyBucket(start: Buffer, knowledge: Knowledge): Bucket {
   const notes = { putKeys: 0, putBytes: 0, deletedKeys: 0 };
-  return { start, knowledge, keys: 0, bytes: 0, ...notes, trust: 1, writesThen: -1, questions: 0, patience: 1 };
+  return { start, knowledge, keys: 0, bytes: 0, ...notes, trust: 1, writesThen: -1, questions: 0, recheckInterval: 1 };
 }

@@ -1,5 +1,5 @@
 import type { BatchApplier } from './rocksdb/batch_applier.js';
-import { reclaimFillBytes, reclaimPushesMax, reclaimRestCalls, reclaimRoomBytes } from './limits.js';
+import { reclaimFillBytes, reclaimPushesMax, reclaimCooldownCalls, reclaimRoomBytes } from './limits.js';
 import { fillKey } from './keys.js';
 import type { Database, RawBatch, RocksdbBinding } from './rocksdb/rocksdb_binding.js';
 
@@ -29,9 +29,11 @@ export class SpaceReclaimer {
   /** The size of the write buffer after the last fill step, or null if no fill is in progress. */
   #buffered: number | null = null;
   #pushesLeft = 0;
-  /** The value of applier.largeRanges at the last fill. `restCalls` is the cooldown until the next one. */
+  /**
+   * The value of applier.largeRanges at the last fill. `cooldownCalls` is the cooldown until the next one.
+   */
   #seenRanges = 0;
-  #restCalls = 0;
+  #cooldownCalls = 0;
 
   constructor(binding: FillBinding, db: Database, applier: Pick<BatchApplier, 'largeRanges'>, freeBytes: () => number) {
     this.#binding = binding;
@@ -61,14 +63,14 @@ export class SpaceReclaimer {
   }
 
   #isWanted(scarce: boolean): boolean {
-    if (this.#restCalls > 0) this.#restCalls--;
+    if (this.#cooldownCalls > 0) this.#cooldownCalls--;
     // A flush or compaction is under way. It may be enough, and another full buffer would stall writes.
     if (busySigns.some((name) => this.#property(name) > 0)) return false;
     const { largeRanges } = this.#applier;
     if (!scarce) {
-      if (largeRanges === this.#seenRanges || this.#restCalls > 0) return false;
+      if (largeRanges === this.#seenRanges || this.#cooldownCalls > 0) return false;
       this.#seenRanges = largeRanges;
-      this.#restCalls = reclaimRestCalls;
+      this.#cooldownCalls = reclaimCooldownCalls;
       return true;
     }
     // This count covers range deletes too, because each also writes a point delete (batch_applier.ts).

@@ -95,7 +95,7 @@ export abstract class LocalEngine<View> extends UncachedEngine {
       }
       const view = this.newView();
       this.views.add(view);
-      return this.#readerOf(view);
+      return this.#createReader(view);
     });
   }
 
@@ -146,7 +146,7 @@ export abstract class LocalEngine<View> extends UncachedEngine {
     };
   }
 
-  #readerOf(view: View): EngineView {
+  #createReader(view: View): EngineView {
     let closed: Promise<void> | null = null;
     const scan: EngineView['scan'] = (options) =>
       closed === null

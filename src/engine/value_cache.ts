@@ -59,7 +59,7 @@ export class ValueCache {
   #head = 0;
   /** Indexed by slot. A place is 1 + the entry's offset across all slabs in 8-byte units, or 0 if free. */
   readonly #hashes: Uint32Array;
-  readonly #places: Uint32Array;
+  readonly #offsets: Uint32Array;
   readonly #bucketMask: number;
   /** The number of entries in the table. */
   size = 0;
@@ -86,7 +86,7 @@ export class ValueCache {
     this.#slabs = new Array<Slab | null>(slabCount).fill(null);
     this.#ends = new Array<number>(slabCount).fill(0);
     this.#hashes = new Uint32Array(slots);
-    this.#places = new Uint32Array(slots);
+    this.#offsets = new Uint32Array(slots);
     this.#bucketMask = slots / ways - 1;
     this.#lastWrites = new Float64Array(guards);
   }
@@ -100,7 +100,7 @@ export class ValueCache {
    * that is valid until the cache next changes.
    */
   get(key: Buffer): Buffer | null | undefined {
-    const slot = this.#find(hashOf(key), key);
+    const slot = this.#find(hashKey(key), key);
     if (slot < 0) return undefined;
     const { slab, at } = this.#entryAt(slot);
     const { words } = slab;
@@ -122,14 +122,14 @@ export class ValueCache {
 
   /** Records a write of the key. A null value is a delete. */
   put(key: Buffer, value: Buffer | null): void {
-    const hash = hashOf(key);
+    const hash = hashKey(key);
     this.#noteWrite(hash);
     this.#insert(hash, key, value);
   }
 
   /** Records a write of the key without caching its value. */
   forget(key: Buffer): void {
-    const hash = hashOf(key);
+    const hash = hashKey(key);
     this.#noteWrite(hash);
     const slot = this.#find(hash, key);
     if (slot >= 0) this.#remove(slot);
@@ -137,12 +137,12 @@ export class ValueCache {
 
   /** Caches the result of a read that started at `stamp`, unless it may be stale. */
   fill(key: Buffer, value: Buffer | null, stamp: number): void {
-    if (!this.mayHaveChanged(key, stamp) && this.get(key) === undefined) this.#insert(hashOf(key), key, value);
+    if (!this.mayHaveChanged(key, stamp) && this.get(key) === undefined) this.#insert(hashKey(key), key, value);
   }
 
   /** Returns true if the key may have been written since `stamp`. False positives are possible. */
   mayHaveChanged(key: Buffer, stamp: number): boolean {
-    const lastWrite = this.#lastWrites[hashOf(key) & (this.#lastWrites.length - 1)] ?? 0;
+    const lastWrite = this.#lastWrites[hashKey(key) & (this.#lastWrites.length - 1)] ?? 0;
     return this.#lastRangeSequence > stamp || lastWrite > stamp;
   }
 
@@ -188,13 +188,13 @@ export class ValueCache {
     slab.bytes.set(key, at + headBytes);
     if (value !== null) slab.bytes.set(value, at + headBytes + key.length);
     this.#hashes[slot] = hash;
-    this.#places[slot] = this.#placeOf(this.#head, at);
+    this.#offsets[slot] = this.#findSlot(this.#head, at);
   }
 
   #find(hash: number, key: Buffer): number {
     const first = (hash & this.#bucketMask) * ways;
     for (let slot = first; slot < first + ways; slot++) {
-      if (this.#hashes[slot] === hash && this.#places[slot] !== 0 && this.#hasKey(slot, key)) return slot;
+      if (this.#hashes[slot] === hash && this.#offsets[slot] !== 0 && this.#hasKey(slot, key)) return slot;
     }
     return -1;
   }
@@ -214,7 +214,7 @@ export class ValueCache {
     const first = (hash & this.#bucketMask) * ways;
     let victim = first + (hash >>> 29);
     for (let slot = first; slot < first + ways; slot++) {
-      if (this.#places[slot] === 0) {
+      if (this.#offsets[slot] === 0) {
         this.size++;
         return slot;
       }
@@ -225,17 +225,17 @@ export class ValueCache {
   }
 
   #remove(slot: number): void {
-    this.#places[slot] = 0;
+    this.#offsets[slot] = 0;
     this.size--;
   }
 
   #entryAt(slot: number): { slab: Slab; at: number } {
-    const position = ((this.#places[slot] ?? 0) - 1) * 8;
+    const position = ((this.#offsets[slot] ?? 0) - 1) * 8;
     const index = Math.floor(position / this.#slabBytes);
     return { slab: must(this.#slabs[index] ?? null, 'an entry lies in a slab'), at: position % this.#slabBytes };
   }
 
-  #placeOf(slab: number, at: number): number {
+  #findSlot(slab: number, at: number): number {
     return 1 + (slab * this.#slabBytes + at) / 8;
   }
 
@@ -259,11 +259,11 @@ export class ValueCache {
       const keyLength = words[word + 2] ?? 0;
       const valueLength = words[word + 3] ?? 0;
       const bytes = sizeOf(keyLength & keyLengthMask, valueLength === absent ? 0 : valueLength);
-      const slot = this.#slotOf(words[word] ?? 0, this.#placeOf(this.#head, at));
+      const slot = this.#slotOf(words[word] ?? 0, this.#findSlot(this.#head, at));
       if (slot >= 0 && (keyLength & mark) !== 0 && kept + bytes <= this.#slabBytes / 2) {
         words[word + 2] = keyLength & keyLengthMask;
         content.copyWithin(kept, at, at + bytes);
-        this.#places[slot] = this.#placeOf(this.#head, kept);
+        this.#offsets[slot] = this.#findSlot(this.#head, kept);
         kept += bytes;
       } else if (slot >= 0) {
         this.#remove(slot);
@@ -277,7 +277,7 @@ export class ValueCache {
   /** Returns the slot that points to this place, or -1 if the entry was overwritten or removed. */
   #slotOf(hash: number, place: number): number {
     const first = (hash & this.#bucketMask) * ways;
-    for (let slot = first; slot < first + ways; slot++) if (this.#places[slot] === place) return slot;
+    for (let slot = first; slot < first + ways; slot++) if (this.#offsets[slot] === place) return slot;
     return -1;
   }
 }
@@ -298,7 +298,7 @@ function powerOfTwoUpTo(most: number): number {
 }
 
 /** 32-bit FNV-1a with the MurmurHash3 finalizer. The fixed bucket size bounds the cost of collisions. */
-function hashOf(key: Buffer): number {
+function hashKey(key: Buffer): number {
   let hash = 0x811c9dc5;
   for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ (key[i] ?? 0), 0x01000193);
   hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);

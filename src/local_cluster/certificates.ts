@@ -41,13 +41,13 @@ export function revokedIn(directory: string): string {
 export const loopbackNames: readonly string[] = Object.freeze(['localhost', '127.0.0.1', '::1']);
 
 const dayMs = 86_400_000;
-const authorityDays = 3_650;
+const caValidityDays = 3_650;
 const keyBits = 2_048;
 
 /** Writes certificates signed by the directory's CA. An existing CA and existing keys are reused. */
 export async function writeCertificates({ directory, hosts, users, days }: Certificates): Promise<string[]> {
   await mkdir(directory, { recursive: true });
-  const authority = await authorityIn(directory);
+  const ca = await loadOrCreateCa(directory);
   const roles = hosts.length === 0 ? [] : (['store', 'placement'] as const);
   const subjects: Subject[] = [
     ...roles.map((role): Subject => ({ name: role, identity: { kind: 'server', role }, hosts })),
@@ -62,7 +62,7 @@ export async function writeCertificates({ directory, hosts, users, days }: Certi
       { name: 'subjectAltName', altNames },
     ];
     const key = await keyIn(directory, name);
-    await writeFile(filesOf(directory, name).cert, await certify({ name, days, extensions, key, authority }));
+    await writeFile(filesOf(directory, name).cert, await certify({ name, days, extensions, key, ca }));
   }
   // Creates the file if it is missing, and otherwise leaves it unchanged.
   await appendFile(revokedIn(directory), '');
@@ -79,7 +79,7 @@ function altNameOf(host: string): object {
   return isIP(host) === 0 ? { type: 2, value: host } : { type: 7, ip: host };
 }
 
-async function authorityIn(directory: string): Promise<Pair> {
+async function loadOrCreateCa(directory: string): Promise<Pair> {
   const key = await keyIn(directory, 'ca');
   const file = filesOf(directory, 'ca').cert;
   const known = await readIfThere(file);
@@ -90,7 +90,7 @@ async function authorityIn(directory: string): Promise<Pair> {
     { name: 'subjectKeyIdentifier' },
   ];
   const name = `Skerry development authority ${randomBytes(4).toString('hex')}`;
-  const cert = await certify({ name, days: authorityDays, extensions, key, authority: null });
+  const cert = await certify({ name, days: caValidityDays, extensions, key, ca: null });
   await writeFile(file, cert);
   return { cert, key };
 }
@@ -120,11 +120,11 @@ interface Request {
   readonly extensions: readonly object[];
   readonly key: string;
   /** The signing CA, or null for a self-signed certificate. */
-  readonly authority: Pair | null;
+  readonly ca: Pair | null;
 }
 
 /** @returns the certificate as PEM */
-async function certify({ name, days, extensions, key, authority }: Request): Promise<string> {
+async function certify({ name, days, extensions, key, ca: authority }: Request): Promise<string> {
   // Imported lazily, because loading it takes as long as a typical command.
   const { default: forge } = await import('node-forge');
   const { pki } = forge;

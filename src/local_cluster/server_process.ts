@@ -118,7 +118,7 @@ export class ServerProcess {
         });
       };
       follow(child.stdout, (line) => {
-        const ready = readyLineOf(line);
+        const ready = parseReadyLine(line);
         if (ready === null) return;
         timer.cancel();
         resolve(ready);
@@ -158,7 +158,7 @@ export class ServerProcess {
   }
 }
 
-function readyLineOf(line: string): ReadyLine | null {
+function parseReadyLine(line: string): ReadyLine | null {
   if (!line.startsWith('{') || !line.includes('"ready"')) return null;
   try {
     return readyLine.safeParse(JSON.parse(line)).data ?? null;

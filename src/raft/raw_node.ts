@@ -10,9 +10,9 @@ import type { ConfState, Entry, HardState, Message, SnapshotMeta } from './messa
 import { confChangeRefusal, proposeAsLeader, proposeDataAsLeader, type ConfChangeRefusal } from './propose.js';
 import { answersAlone, readIndex, readsDue, roundAnswered, startReadRound } from './reads/reads.js';
 import type { ProposalRefusal, ProposeResult, ReadState, Ready, Role, StepResult, StoredMark } from './ready.js';
-import { forgetLeader, hearLeader } from './roles/follower.js';
+import { forgetLeader, recordLeaderContact } from './roles/follower.js';
 import { memberUnreachable, snapshotEnded } from './roles/leader.js';
-import { statusOf, type RaftStatus } from './status.js';
+import { buildStatus, type RaftStatus } from './status.js';
 import type { RaftStorage } from './storage.js';
 import { receive, step } from './step_message.js';
 import { tick } from './tick.js';
@@ -98,9 +98,9 @@ export class RawNode {
 
   /**
    * Returns true if the host may stop ticking this replica: all entries are applied locally and, on a leader,
-   * stored by every member for which `isAway` is false (INV-64).
+   * stored by every member for which `isDisconnected` is false (INV-64).
    */
-  isSettled(isAway: (replicaId: number) => boolean): boolean {
+  isSettled(isDisconnected: (replicaId: number) => boolean): boolean {
     const { log, conf, role, leadership } = this.#core;
     const last = log.lastIndex();
     if (log.commit !== last || log.applied !== last || log.stableIndex !== last || isJoint(conf)) return false;
@@ -109,14 +109,14 @@ export class RawNode {
     const { peers, reads, transferee, ownTermCommitted } = leadership;
     if (!ownTermCommitted || transferee !== none || reads.hasWaiting) return false;
     const isLevel = (peer: Progress): boolean => peer.match === last && peer.recentActive && peer.state === 'replicate';
-    return peers.all.every((peer) => peer.id === this.#core.id || isAway(peer.id) || isLevel(peer));
+    return peers.all.every((peer) => peer.id === this.#core.id || isDisconnected(peer.id) || isLevel(peer));
   }
 
   /**
    * Resumes after hibernation and restarts the timers. A leader sends a heartbeat to all members. A follower
-   * notifies its leader if `tellLeader` is true.
+   * notifies its leader if `notifyLeader` is true.
    */
-  wake(tellLeader: boolean): void {
+  wake(notifyLeader: boolean): void {
     const core = this.#core;
     core.electionElapsed = 0;
     // The old timeout may have been computed with a different election priority.
@@ -124,7 +124,7 @@ export class RawNode {
     if (core.leadership !== null) {
       core.heartbeatElapsed = 0;
       broadcastHeartbeat(core, core.leadership);
-    } else if (tellLeader && core.role === 'follower' && core.leaderId !== none) {
+    } else if (notifyLeader && core.role === 'follower' && core.leaderId !== none) {
       core.send(core.message(MsgType.MsgHeartbeatResp, core.leaderId));
     }
   }
@@ -184,11 +184,11 @@ export class RawNode {
    * true, the caller must send a MsgHeartbeatResp with the heartbeat's context. Otherwise the caller must
    * step() the heartbeat.
    */
-  hearAgain(from: number, term: number, commit: number): boolean {
+  repeatHeartbeat(from: number, term: number, commit: number): boolean {
     const core = this.#core;
     const isSame = core.leaderId === from && core.term === term && core.role === 'follower';
     if (!isSame || commit > core.log.commit) return false;
-    hearLeader(core, from);
+    recordLeaderContact(core, from);
     return true;
   }
 
@@ -290,7 +290,7 @@ export class RawNode {
   }
 
   status(): RaftStatus {
-    return statusOf(this.#core);
+    return buildStatus(this.#core);
   }
 
   hasReady(): boolean {

@@ -2,12 +2,12 @@ import type { Core } from './core.js';
 import { none } from './message.js';
 import type { Progress } from './tracker/progress.js';
 
-export type RaftStatus = Readonly<ReturnType<typeof statusOf>>;
+export type RaftStatus = Readonly<ReturnType<typeof buildStatus>>;
 /** The leader's replication progress for one member. */
-export type PeerStatus = Readonly<ReturnType<typeof peerStatusOf>>;
+export type PeerStatus = Readonly<ReturnType<typeof buildPeerStatus>>;
 
 /** Returns a copy of a peer's state for diagnostics and tests. It is too slow for the hot path. */
-export function statusOf(core: Core) {
+export function buildStatus(core: Core) {
   const { log, leadership } = core;
   return {
     term: core.term,
@@ -23,11 +23,11 @@ export function statusOf(core: Core) {
     /** On a leader, the target of the leadership transfer in progress. Otherwise 0. */
     leadTransferee: leadership?.transferee ?? none,
     /** On a leader, the progress of all members (including itself) by ascending id. Otherwise empty. */
-    progress: new Map((leadership?.peers.all ?? []).map((peer) => [peer.id, peerStatusOf(peer)])),
+    progress: new Map((leadership?.peers.all ?? []).map((peer) => [peer.id, buildPeerStatus(peer)])),
   };
 }
 
-export function peerStatusOf(peer: Progress) {
+export function buildPeerStatus(peer: Progress) {
   return {
     replicaId: peer.id,
     state: peer.state,

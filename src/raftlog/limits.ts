@@ -53,13 +53,13 @@ export const collectorSlotsPerTurn = 131_072;
 /** The bytes of a segment that garbage collection relocates at a time (a few milliseconds of work). */
 export const collectorWindowBytes = 256 * KiB;
 /** The estimated cost, in bytes, of relocating a group's newest record during garbage collection. */
-export const restingRecordBytes = 40;
+export const idleRecordBytes = 40;
 /** Preallocation syncs after this many bytes, because one long sync would delay the syncs of batches. */
 export const fillSyncBytes = 4 * MiB;
 /** The number of entries per page in an inspection. */
 export const inspectEntriesMax = 4096;
 /** The maximum number of corrupt regions reported individually. Further ones are only counted. */
-export const lossesToldMax = 256;
+export const lossesReportedMax = 256;
 /** Sync durations kept for the percentiles. */
 export const syncSamplesMax = 512;
 /** Bounds of the histogram of sync durations, from a fast disk to a stall. */

@@ -6,7 +6,7 @@ import { messageOf } from '../base/thrown.js';
 import { reasonOfError, type TlsDialler } from '../tls/tls_dialler.js';
 import type { Dial, Headers, RpcChannel, RpcMethod, RpcStream, StreamHandlers, UnaryOptions } from './channel.js';
 import { RpcError } from './channel.js';
-import { framed, MessageParser, statusOf, type GrpcStatus } from './grpc_format.js';
+import { framed, MessageParser, parseStatus, type GrpcStatus } from './grpc_format.js';
 import {
   closeGraceMs,
   connectAttemptMs,
@@ -28,7 +28,7 @@ class GrpcChannel implements RpcChannel {
   readonly #address: string;
   readonly #runtime: ChannelRuntime;
   readonly #tls: TlsDialler | null;
-  #line: Line | null = null;
+  #connection: Connection | null = null;
   #closed = false;
 
   constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null) {
@@ -38,12 +38,12 @@ class GrpcChannel implements RpcChannel {
   }
 
   connected(timeoutMs: number): Promise<string | null> {
-    const line = this.#present();
+    const connection = this.#present();
     return new Promise((resolve) => {
       const timer = this.#runtime.after(timeoutMs, () => {
         resolve(`no connection to ${this.#address} within ${Math.round(timeoutMs)} ms`);
       });
-      void line.ready.then((problem) => {
+      void connection.ready.then((problem) => {
         timer.cancel();
         resolve(problem);
       });
@@ -92,7 +92,7 @@ class GrpcChannel implements RpcChannel {
 
   close(): void {
     this.#closed = true;
-    this.#line?.close();
+    this.#connection?.close();
   }
 
   #follow<Reply>(method: RpcMethod<never, Reply>, handlers: StreamHandlers<Reply>, headers: Headers | undefined): Call {
@@ -104,12 +104,12 @@ class GrpcChannel implements RpcChannel {
   }
 
   /** Returns the current connection, replacing it first if it no longer accepts calls. */
-  #present(): Line {
-    if (this.#line !== null && (this.#closed || !this.#line.isSpent)) return this.#line;
-    this.#line?.close();
-    this.#line = new Line(this.#address, this.#runtime, this.#tls);
-    if (this.#closed) this.#line.close();
-    return this.#line;
+  #present(): Connection {
+    if (this.#connection !== null && (this.#closed || !this.#connection.isSpent)) return this.#connection;
+    this.#connection?.close();
+    this.#connection = new Connection(this.#address, this.#runtime, this.#tls);
+    if (this.#closed) this.#connection.close();
+    return this.#connection;
   }
 }
 
@@ -137,7 +137,7 @@ interface Call {
  * session and then waits for a pending connect, for unsent bytes, or for the server to close its side. A
  * faulty network can delay each of these indefinitely, and the session emits no 'close' event until then.
  */
-class Line {
+class Connection {
   /** Resolves to null once the connection works, or to the reason why it failed. */
   readonly ready: Promise<string | null>;
   readonly #address: string;
@@ -221,7 +221,7 @@ class Line {
     const deliver = (reply: Reply): void => {
       if (!isOver) handlers.message(reply);
     };
-    const learn = (received: IncomingHttpHeaders): void => void (status ??= statusOf(received));
+    const learn = (received: IncomingHttpHeaders): void => void (status ??= parseStatus(received));
     this.#calls.add(end);
     if (this.#state === 'open' && this.#isIdle) this.#schedulePing();
     stream.on('response', learn);

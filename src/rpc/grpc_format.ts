@@ -61,7 +61,7 @@ const names = (
 ).split(' ');
 
 /** Returns the status in a response's headers or trailers, or null if they contain none. */
-export function statusOf(headers: IncomingHttpHeaders): GrpcStatus | null {
+export function parseStatus(headers: IncomingHttpHeaders): GrpcStatus | null {
   const code = headers['grpc-status'];
   const status = headers[':status'];
   if (code === undefined) {

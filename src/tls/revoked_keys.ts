@@ -9,7 +9,7 @@ export function certificatesIn(pem: string): X509Certificate[] {
 }
 
 /** The connections checked per event loop iteration after a revocation. Each takes under a millisecond. */
-const lookedAtPerTurn = 16;
+const checkedPerTurn = 16;
 
 /**
  * The set of revoked keys. Revocation applies to a key instead of a certificate, because a stolen key also
@@ -46,7 +46,7 @@ export class RevokedKeys {
   }
 
   #endRevoked(sockets: TLSSocket[]): void {
-    for (const socket of sockets.splice(0, lookedAtPerTurn)) {
+    for (const socket of sockets.splice(0, checkedPerTurn)) {
       if (!socket.destroyed && this.has(socket.getPeerX509Certificate())) socket.destroy();
     }
     if (sockets.length > 0) this.#runtime.nextTurn(() => this.#endRevoked(sockets));

@@ -36,13 +36,13 @@ export class TlsDialler {
       secureContext: this.#files.current().context,
       // gRPC requires this, and the frame protocol ignores it.
       ALPNProtocols: ['h2'],
-      checkServerIdentity: (_name, certificate) => this.#problemOf(host, certificate),
+      checkServerIdentity: (_name, certificate) => this.#checkPeer(host, certificate),
     });
     this.#files.revoked.watch(secured);
     return secured.setNoDelay();
   }
 
-  #problemOf(host: string, certificate: PeerCertificate): Error | undefined {
+  #checkPeer(host: string, certificate: PeerCertificate): Error | undefined {
     if (this.#files.revoked.has(certificate.raw)) return new Error('its key was revoked');
     const identity = identityOfNames(certificate.subjectaltname);
     // Otherwise a user whose name matches a host name could impersonate that server.
@@ -58,18 +58,18 @@ export class TlsDialler {
   }
 }
 
-const strangeAuthority = 'its certificate was issued by a CA that is not in `ca`';
+const untrustedCa = 'its certificate was issued by a CA that is not in `ca`';
 
 /** Readable explanations of TLS errors, by error code. */
 const causes: Readonly<Record<string, string>> = {
   ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION: 'it requires a different TLS version: see `min_version`',
   ERR_SSL_UNSUPPORTED_PROTOCOL: 'it offers only older versions of TLS: see `min_version`',
-  DEPTH_ZERO_SELF_SIGNED_CERT: strangeAuthority,
-  SELF_SIGNED_CERT_IN_CHAIN: strangeAuthority,
-  UNABLE_TO_GET_ISSUER_CERT: strangeAuthority,
-  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: strangeAuthority,
-  UNABLE_TO_VERIFY_LEAF_SIGNATURE: strangeAuthority,
-  CERT_SIGNATURE_FAILURE: strangeAuthority,
+  DEPTH_ZERO_SELF_SIGNED_CERT: untrustedCa,
+  SELF_SIGNED_CERT_IN_CHAIN: untrustedCa,
+  UNABLE_TO_GET_ISSUER_CERT: untrustedCa,
+  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: untrustedCa,
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: untrustedCa,
+  CERT_SIGNATURE_FAILURE: untrustedCa,
   CERT_HAS_EXPIRED: 'its certificate has expired',
   CERT_NOT_YET_VALID: 'its certificate is not valid yet: compare the clocks',
 };

@@ -32,11 +32,11 @@ export interface TlsMaterial {
   readonly options: SecureContextOptions;
   readonly context: SecureContext;
   /** The validity period of the local certificate, or null if there is no certificate. */
-  readonly life: CertificateLife | null;
+  readonly validity: CertificateValidity | null;
 }
 
 /** A validity period in milliseconds since the Unix epoch. */
-export interface CertificateLife {
+export interface CertificateValidity {
   readonly fromMs: number;
   readonly untilMs: number;
 }
@@ -54,7 +54,7 @@ const fastestCipher = 'TLS_AES_128_GCM_SHA256';
 const ciphers = [fastestCipher, ...DEFAULT_CIPHERS.split(':').filter((name) => name !== fastestCipher)].join(':');
 
 /** The minimum interval between checks for changed files. Files are checked on demand, by current(). */
-const lookAgainMs = 1_000;
+const reloadIntervalMs = 1_000;
 
 /**
  * Holds certificates and reloads them when their files change. New connections use the new certificates, and
@@ -68,7 +68,7 @@ export class TlsFiles {
   readonly #runtime: Pick<Runtime, 'nowMs' | 'wallMs'>;
   readonly #unusable: (problem: string) => void;
   #material: TlsMaterial;
-  #lookedMs: number;
+  #checkedAtMs: number;
   #problem = '';
 
   /** `unusable` is called once for each problem that prevents a reload. @throws TlsFilesError */
@@ -81,20 +81,20 @@ export class TlsFiles {
     this.#runtime = runtime;
     this.#unusable = unusable;
     this.revoked = new RevokedKeys(runtime);
-    this.#material = materialOf(read(sources));
+    this.#material = loadMaterial(read(sources));
     this.#readRevoked();
-    this.#lookedMs = runtime.nowMs();
+    this.#checkedAtMs = runtime.nowMs();
   }
 
   /** Returns the current credentials. The object stays identical until a file changes. */
   current(): TlsMaterial {
     const nowMs = this.#runtime.nowMs();
-    if (nowMs - this.#lookedMs < lookAgainMs) return this.#material;
-    this.#lookedMs = nowMs;
+    if (nowMs - this.#checkedAtMs < reloadIntervalMs) return this.#material;
+    this.#checkedAtMs = nowMs;
     try {
       const options = read(this.#sources);
       const { ca, cert, key } = this.#material.options;
-      if (options.ca !== ca || options.cert !== cert || options.key !== key) this.#material = materialOf(options);
+      if (options.ca !== ca || options.cert !== cert || options.key !== key) this.#material = loadMaterial(options);
       this.#readRevoked();
       this.#problem = '';
     } catch (error) {
@@ -107,10 +107,12 @@ export class TlsFiles {
 
   /** Returns the certificate's expiry as Unix time in milliseconds if renewal is overdue, and 0 otherwise. */
   overdueMs(): number {
-    return this.#isOverdue(this.#material) && this.#isOverdue(this.current()) ? (this.#material.life?.untilMs ?? 0) : 0;
+    return this.#isOverdue(this.#material) && this.#isOverdue(this.current())
+      ? (this.#material.validity?.untilMs ?? 0)
+      : 0;
   }
 
-  #isOverdue({ life }: TlsMaterial): boolean {
+  #isOverdue({ validity: life }: TlsMaterial): boolean {
     if (life === null) return false;
     return life.untilMs - this.#runtime.wallMs() < (life.untilMs - life.fromMs) * overdueShare;
   }
@@ -140,11 +142,11 @@ function read(sources: TlsSources): SecureContextOptions {
   return { ca, cert, key, passphrase, minVersion, ecdhCurve: curves, ciphers };
 }
 
-function materialOf(options: SecureContextOptions): TlsMaterial {
+function loadMaterial(options: SecureContextOptions): TlsMaterial {
   const { cert, key, passphrase } = options;
   try {
     const context = createSecureContext(options);
-    return { options, context, life: typeof cert === 'string' ? lifeOf(new X509Certificate(cert)) : null };
+    return { options, context, validity: typeof cert === 'string' ? readValidity(new X509Certificate(cert)) : null };
   } catch (error) {
     const isEncrypted = typeof key === 'string' && /BEGIN ENCRYPTED |Proc-Type: 4,ENCRYPTED/.test(key);
     const hint = isEncrypted ? `; the key is encrypted: ${passphrase === undefined ? 'set' : 'check'} passphrase` : '';
@@ -153,6 +155,6 @@ function materialOf(options: SecureContextOptions): TlsMaterial {
   }
 }
 
-function lifeOf({ validFrom, validTo }: X509Certificate): CertificateLife {
+function readValidity({ validFrom, validTo }: X509Certificate): CertificateValidity {
   return { fromMs: Date.parse(validFrom), untilMs: Date.parse(validTo) };
 }

@@ -57,7 +57,7 @@ export class StoreAccess {
     }
     const rules = AccessRules.decode(row);
     this.authenticator.take(rules);
-    this.judgeAnew();
+    this.reauthorize();
     this.version = rules.version;
   }
 
@@ -72,7 +72,7 @@ export class StoreAccess {
     if (isNew || this.isUnknown) {
       this.isUnknown = false;
       this.authenticator.take(rules);
-      this.judgeAnew();
+      this.reauthorize();
     }
     if (!isNew) return false;
     const batch = this.engine.newBatch();
@@ -83,14 +83,14 @@ export class StoreAccess {
     return true;
   }
 
-  admit(visitor: Requester): Admission {
+  admit(requester: Requester): Admission {
     if (!this.authenticator.rules.required && !this.isUnknown) return everybody;
-    const { admitted, identity, tokenHash = null } = visitor;
+    const { admitted, identity, tokenHash = null } = requester;
     if (admitted?.state === this.state) return admitted.admission;
     const admission = this.isUnknown
       ? { error: serverIsBusy('access_rules', busyRetryAfterMs) }
       : this.authenticator.admit({ identity, tokenHash }, this.runtime.wallMs());
-    visitor.admitted = { state: this.state, admission };
+    requester.admitted = { state: this.state, admission };
     return admission;
   }
 
@@ -102,13 +102,13 @@ export class StoreAccess {
    * Invalidates cached permissions now, and again when the next token expires, since its connections stay
    * open.
    */
-  private judgeAnew(): void {
+  private reauthorize(): void {
     this.state++;
     this.changed();
     this.expiry?.cancel();
     const nowMs = this.runtime.wallMs();
     const next = this.authenticator.nextExpiryMs(nowMs);
     if (next === Infinity) return;
-    this.expiry = this.runtime.after(Math.min(next - nowMs, tokenCheckMs), () => this.judgeAnew());
+    this.expiry = this.runtime.after(Math.min(next - nowMs, tokenCheckMs), () => this.reauthorize());
   }
 }

@@ -47,7 +47,7 @@ export const repairLockWaitMs = 15_000;
 /** The pause between two attempts to repair a shard, or to read its rows, in milliseconds. */
 export const repairRetryMs = 100;
 /** The number of shards that a store repairs concurrently. It applies both as a leader and as a replica. */
-export const repairsAtOnceMax = 4;
+export const concurrentRepairsMax = 4;
 /**
  * The total size of the entries whose expiry one repair adjusts, in bytes. They are rewritten in one batch.
  * Further entries keep their expiry, so they live longer by as much as the shard's time was ahead. All

@@ -8,7 +8,7 @@ import { pageRowsMax } from '../limits.js';
 import type { RepairHost } from '../shard/shard_host.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
-import { repairRetryMs, repairRewriteBytesMax, repairsAtOnceMax } from './limits.js';
+import { repairRetryMs, repairRewriteBytesMax, concurrentRepairsMax } from './limits.js';
 
 interface RepairPreparationOptions extends Pick<StoreParts, 'engine' | 'runtime' | 'logger'> {
   /** Asks the replicas whose next entry was held back again. */
@@ -37,7 +37,7 @@ export class RepairPreparation implements RepairHost<ShardStateMachine> {
   private readonly options: RepairPreparationOptions;
   private readonly preparations = new WeakMap<ShardStateMachine, Preparation>();
   private readonly running = new Set<Promise<void>>();
-  private readonly limit = pLimit(repairsAtOnceMax);
+  private readonly limit = pLimit(concurrentRepairsMax);
   private isStopped = false;
 
   constructor(options: RepairPreparationOptions) {

@@ -13,7 +13,7 @@ import {
   clockSettleMs,
   repairLockWaitMs,
   repairRetryMs,
-  repairsAtOnceMax,
+  concurrentRepairsMax,
 } from './limits.js';
 
 interface TimeRepairOptions extends Pick<StoreParts, 'runtime' | 'logger'> {
@@ -30,7 +30,7 @@ export class TimeRepair {
   private readonly options: TimeRepairOptions;
   /** Requests run one after the other. */
   private readonly requests = pLimit(1);
-  private readonly shards = pLimit(repairsAtOnceMax);
+  private readonly shards = pLimit(concurrentRepairsMax);
   private latestRepairId = 0;
   private completedRepairId = 0;
   private isStopped = false;

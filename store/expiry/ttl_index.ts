@@ -29,11 +29,11 @@ export class TtlIndex {
   earliestSecond = 0;
 
   /**
-   * Adds a hint for an entry. Pass the remaining TTL as `lifeMs` if the entry may be set repeatedly. It then
-   * has at most 2 * hintsPerLife hints, and each is early by less than `lifeMs / hintsPerLife`.
+   * Adds a hint for an entry. Pass the remaining TTL as `ttlMs` if the entry may be set repeatedly. It then
+   * has at most 2 * hintsPerLife hints, and each is early by less than `ttlMs / hintsPerLife`.
    */
-  add(batch: EngineBatch, dataKey: Buffer, expiresAtMs: number, lifeMs = 0): void {
-    const spacing = 2 ** Math.floor(Math.log2(Math.max(1, lifeMs / 1000 / hintsPerLife)));
+  add(batch: EngineBatch, dataKey: Buffer, expiresAtMs: number, ttlMs = 0): void {
+    const spacing = 2 ** Math.floor(Math.log2(Math.max(1, ttlMs / 1000 / hintsPerLife)));
     const exact = hintSecondOf(expiresAtMs);
     const second = exact - (exact % spacing);
     this.scanFrom(second);

@@ -78,10 +78,13 @@ export class BatchStream implements Caller {
   private resultBytes = 0;
   private scheduled = false;
   /** True until a frame of the client has been accepted. */
-  private isStranger = true;
+  private isUnauthenticated = true;
   private blocked = false;
   /** The timeout that runs while the connection is blocked. */
-  private readonly patience: Due = { ...notInWheel, expire: () => this.end('the client does not read its responses') };
+  private readonly stallTimer: Due = {
+    ...notInWheel,
+    expire: () => this.end('the client does not read its responses'),
+  };
   private paused = false;
   private closed = false;
   private ending = false;
@@ -118,7 +121,7 @@ export class BatchStream implements Caller {
     }
     const refusal = this.service.checkTarget(resolveClusterId(request.clusterId), request.storeId, this);
     if (refusal === null) {
-      this.isStranger = false;
+      this.isUnauthenticated = false;
       this.stream.trust?.();
     }
     const refused = refusal === null ? null : encodeErrorResult(refusal);
@@ -140,7 +143,7 @@ export class BatchStream implements Caller {
   /** Called when the connection accepts frames again. */
   drained(): void {
     this.blocked = false;
-    this.service.deadlines.remove(this.patience);
+    this.service.deadlines.remove(this.stallTimer);
     this.flush();
   }
 
@@ -154,7 +157,7 @@ export class BatchStream implements Caller {
   /** Called when the client disconnects. Later results are dropped. */
   close(): void {
     this.closed = true;
-    this.service.deadlines.remove(this.patience);
+    this.service.deadlines.remove(this.stallTimer);
     this.endWatches();
     this.results = [];
     this.resultBytes = 0;
@@ -217,8 +220,8 @@ export class BatchStream implements Caller {
       this.blocked = !this.stream.write(encodeBatchResponse(results, bytesOf(tail), this.confirmedVersion), tail);
     }
     if (!this.blocked) this.releaseSent();
-    else if (this.isStranger) this.patience.expire();
-    else if (this.patience.dueTick < 0) this.service.deadlines.add(this.patience, opTimeoutMaxMs);
+    else if (this.isUnauthenticated) this.stallTimer.expire();
+    else if (this.stallTimer.dueTick < 0) this.service.deadlines.add(this.stallTimer, opTimeoutMaxMs);
     this.maybeEnd();
     if (this.paused && this.resultBytes <= streamReplyBytesMax / 2) {
       this.paused = false;

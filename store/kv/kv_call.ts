@@ -89,7 +89,7 @@ export const noKvCounts = {
 export type KvCounters = typeof noKvCounts;
 
 /** Called when a request hits a lock, whose coordinator may have crashed. */
-export type LockListener = (machine: ShardStateMachine, met: LockConflict) => void;
+export type LockListener = (machine: ShardStateMachine, conflict: LockConflict) => void;
 
 /** What all calls share. */
 export interface KvCallContext {
@@ -147,27 +147,27 @@ export class KvCall implements Due {
   }
 
   /**
-   * Calls `goOn` once a transaction's lock is released, which usually takes a few milliseconds. If the lock
+   * Calls `resume` once a transaction's lock is released, which usually takes a few milliseconds. If the lock
    * stays, its coordinator may have crashed (lock_resolver.ts). The call then fails with `keyLocked`, and the
    * client retries.
    */
-  waitForLock(met: LockConflict, goOn: () => void): void {
+  waitForLock(conflict: LockConflict, resume: () => void): void {
     const { machine, context } = this;
-    const look = (): void => {
+    const check = (): void => {
       if (this.settled) return;
-      if (machine.locks.has(met)) machine.locks.whenSettled(look);
+      if (machine.locks.has(conflict)) machine.locks.whenSettled(check);
       else {
-        context.deadlines.remove(patience);
-        goOn();
+        context.deadlines.remove(timeout);
+        resume();
       }
     };
     const expire = (): void => {
-      machine.locks.waitsNoMore(look);
-      context.lockConflict(machine, met);
+      machine.locks.waitsNoMore(check);
+      context.lockConflict(machine, conflict);
       this.fail(keyLocked());
     };
-    const patience = { ...notInWheel, expire };
-    context.deadlines.add(patience, lockWaitMs);
-    machine.locks.whenSettled(look);
+    const timeout = { ...notInWheel, expire };
+    context.deadlines.add(timeout, lockWaitMs);
+    machine.locks.whenSettled(check);
   }
 }

@@ -44,12 +44,12 @@ interface Outcome<T> {
 /** Runs a unary call as a batch stream operation. Its header identifies the cluster, store and shard. */
 class UnaryCall {
   private readonly service: KvService;
-  private readonly visitor: Requester;
+  private readonly requester: Requester;
   private readonly header: RequestHeader;
 
-  constructor(service: KvService, visitor: Requester, header = RequestHeader.create()) {
+  constructor(service: KvService, requester: Requester, header = RequestHeader.create()) {
     this.service = service;
-    this.visitor = visitor;
+    this.requester = requester;
     this.header = header;
   }
 
@@ -77,7 +77,7 @@ class UnaryCall {
     findShard: () => number,
     decode: (body: Buffer) => T,
   ): Promise<Outcome<T>> {
-    const { service, visitor, header } = this;
+    const { service, requester: visitor, header } = this;
     const { clusterId, storeId, timeoutMs, consistency, allowForward } = header;
     const refusal =
       clusterId === 0 ? clusterMismatch(0, service.clusterId) : service.checkTarget(clusterId, storeId, visitor);

@@ -58,7 +58,7 @@ export class KvReads {
     const first = values[0] ?? null;
     if (op.kind === OpKind.get) caller.answer(op, ResultKind.get, encodeValueResult(first));
     else if (op.kind === OpKind.exists) caller.answer(op, ResultKind.exists, encodeExistsResult(first !== null));
-    else caller.answer(op, ResultKind.rows, encodeRowsResult(rowsOf(userKeys, values)));
+    else caller.answer(op, ResultKind.rows, encodeRowsResult(toRowsResult(userKeys, values)));
     return true;
   }
 
@@ -71,14 +71,14 @@ export class KvReads {
     const found = this.replicas.engine.getNow(engineKeys, fetchBytesMax);
     if (found === null) return null;
     if (!machine.locks.isEmpty && op.consistency !== Consistency.STALE) {
-      const met = lockOnKeys(machine, engineKeys) ?? lockOnExpired(machine, engineKeys, found, machine.timeUs);
-      if (met !== null) return null;
+      const conflict = lockOnKeys(machine, engineKeys) ?? lockOnExpired(machine, engineKeys, found, machine.timeUs);
+      if (conflict !== null) return null;
     }
     let values: Rows = found;
     if (anyMayExpire(found)) {
-      const judge = new ExpiryFilter(machine.timeUs, leaderTimeFor(op, machine));
-      values = judge.live(found);
-      if (judge.isClockBehind) return null;
+      const filter = new ExpiryFilter(machine.timeUs, leaderTimeFor(op, machine));
+      values = filter.live(found);
+      if (filter.isClockBehind) return null;
     }
     this.countConsistency(op);
     this.context.counters.reads++;
@@ -89,13 +89,13 @@ export class KvReads {
   read(call: KvCall, userKeys: readonly Buffer[], engineKeys: readonly Buffer[]): void {
     this.context.counters.reads++;
     const { kind } = call.op;
-    this.startRead(call, engineKeys, (found, judge, again) => {
-      const values = judge.live(found);
+    this.startRead(call, engineKeys, (found, filter, again) => {
+      const values = filter.live(found);
       const first = values[0] ?? null;
-      if (judge.isClockBehind) again();
+      if (filter.isClockBehind) again();
       else if (kind === OpKind.get) call.settle(ResultKind.get, encodeValueResult(first));
       else if (kind === OpKind.exists) call.settle(ResultKind.exists, encodeExistsResult(first !== null));
-      else call.settle(ResultKind.rows, encodeRowsResult(rowsOf(userKeys, values)));
+      else call.settle(ResultKind.rows, encodeRowsResult(toRowsResult(userKeys, values)));
     });
   }
 
@@ -109,9 +109,9 @@ export class KvReads {
       epochOf(machine.shard).version === epochOf(shard).version &&
       machine.timeEpoch === timeEpoch;
     const locks = op.consistency === Consistency.STALE ? null : machine.locks;
-    this.startRead(call, [], async (_found, judge, again) => {
-      const result = unchanged() ? await scanShard(this.replicas.engine, shard, judge, scan, locks) : null;
-      if (judge.isClockBehind) again();
+    this.startRead(call, [], async (_found, filter, again) => {
+      const result = unchanged() ? await scanShard(this.replicas.engine, shard, filter, scan, locks) : null;
+      if (filter.isClockBehind) again();
       else if (result === null || !unchanged()) call.fail(epochError(this.replicas, machine));
       else if ('rows' in result) call.settle(ResultKind.rows, encodeRowsResult(countIfRequested(scan, result)));
       else again(result);
@@ -125,9 +125,9 @@ export class KvReads {
     const finish = (): void | Promise<void> => {
       const { start, end } = machine.shardKeys.rangeOfScan(op);
       before ??= op.view === 0 ? machine.locks.within(start, end).filter(({ lock }) => lock.write !== undefined) : [];
-      const met = before.find((one) => machine.locks.has(one));
-      if (met === undefined) return this.copies.page(call, op);
-      this.batcher.waitForLock(read, met);
+      const conflict = before.find((one) => machine.locks.has(one));
+      if (conflict === undefined) return this.copies.page(call, op);
+      this.batcher.waitForLock(read, conflict);
     };
     const read: ShardRead = { call, engineKeys: [], finish };
     if (op.view === 0) this.batcher.add(read);
@@ -141,11 +141,11 @@ export class KvReads {
   private startRead(
     call: KvCall,
     engineKeys: readonly Buffer[],
-    answer: (found: Rows, judge: ExpiryFilter, again: (met?: LockConflict) => void) => void | Promise<void>,
+    answer: (found: Rows, filter: ExpiryFilter, again: (conflict?: LockConflict) => void) => void | Promise<void>,
   ): void {
     let leaderTimeMs = leaderTimeFor(call.op, call.machine);
-    const again = (met?: LockConflict): void => {
-      if (met !== undefined) this.batcher.waitForLock(read, met);
+    const again = (conflict?: LockConflict): void => {
+      if (conflict !== undefined) this.batcher.waitForLock(read, conflict);
       else {
         // On the second attempt only the shard's clock decides.
         leaderTimeMs = null;
@@ -209,7 +209,7 @@ function countIfRequested({ countOnly = false, countBelow }: ScanOp, page: RowsR
 }
 
 /** Builds the result from the rows that were read, which may cover only the first keys. */
-function rowsOf(userKeys: readonly Buffer[], rows: Rows): RowsResult {
+function toRowsResult(userKeys: readonly Buffer[], rows: Rows): RowsResult {
   const next = userKeys[rows.length];
   const found = userKeys.flatMap((key, at) => {
     const row = rows[at] ?? null;

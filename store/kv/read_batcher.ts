@@ -53,7 +53,7 @@ export class FetchQueue {
   private waiting: ShardRead[] = [];
   /** Reads whose clients have too many unread responses. */
   private parked: Fetch[] = [];
-  private underWay = 0;
+  private inFlight = 0;
   /** True while a call to resume() is scheduled as a microtask. */
   private isPlanned = false;
 
@@ -72,7 +72,7 @@ export class FetchQueue {
   /** Adds the parts of an oversized fetch. They have already waited, so they go to the front of the queue. */
   addParts(parts: readonly Fetch[]): void {
     this.parts.unshift(...parts);
-    this.goOn();
+    this.startQueued();
   }
 
   /** Retries the parked reads. */
@@ -82,11 +82,11 @@ export class FetchQueue {
       this.parts.push(...this.parked);
       this.parked = [];
     }
-    this.goOn();
+    this.startQueued();
   }
 
-  private goOn(): void {
-    while (this.underWay < this.options.inFlightMax) {
+  private startQueued(): void {
+    while (this.inFlight < this.options.inFlightMax) {
       const next = this.parts.shift() ?? this.takeWaiting();
       if (next.length === 0) return;
       const able: ShardRead[] = [];
@@ -96,10 +96,10 @@ export class FetchQueue {
       }
       if (unable.length > 0) this.parked.push(unable);
       if (able.length === 0) continue;
-      this.underWay++;
+      this.inFlight++;
       void this.options.begin(able).then(() => {
-        this.underWay--;
-        this.goOn();
+        this.inFlight--;
+        this.startQueued();
       });
     }
   }
@@ -232,22 +232,22 @@ export class ReadBatcher {
    * Returns false if the shard cannot serve the read now. The read has then failed or is waiting for a lock.
    */
   private mayRead(read: ShardRead): boolean {
-    const refusal = refusalOf(read);
+    const refusal = findRejection(read);
     if (refusal !== null) read.call.fail(refusal);
-    const met = refusal === null && seesLocks(read) ? lockOnKeys(read.call.machine, read.engineKeys) : null;
-    if (met !== null) this.waitForLock(read, met);
-    return refusal === null && met === null;
+    const conflict = refusal === null && seesLocks(read) ? lockOnKeys(read.call.machine, read.engineKeys) : null;
+    if (conflict !== null) this.waitForLock(read, conflict);
+    return refusal === null && conflict === null;
   }
 
   private finish(read: ShardRead, values: Rows, timeUs: number): void | Promise<void> {
-    const met = seesLocks(read) ? lockOnExpired(read.call.machine, read.engineKeys, values, timeUs) : null;
-    if (met === null) return read.finish(values, timeUs);
-    this.waitForLock(read, met);
+    const conflict = seesLocks(read) ? lockOnExpired(read.call.machine, read.engineKeys, values, timeUs) : null;
+    if (conflict === null) return read.finish(values, timeUs);
+    this.waitForLock(read, conflict);
   }
 
   /** Repeats the read when a lock is released. Its read index remains valid. */
-  waitForLock(read: ShardRead, met: LockConflict): void {
-    read.call.waitForLock(met, () => this.run(read));
+  waitForLock(read: ShardRead, conflict: LockConflict): void {
+    read.call.waitForLock(conflict, () => this.run(read));
   }
 
   /** Divides reads whose values are too large to be read at once. */
@@ -304,8 +304,8 @@ export class ReadBatcher {
 export function lockOnKeys({ locks }: ShardStateMachine, engineKeys: readonly Buffer[]): LockConflict | null {
   if (locks.isEmpty) return null;
   for (const key of engineKeys) {
-    const met = locks.inWayOfReader(key);
-    if (met !== null) return met;
+    const conflict = locks.inWayOfReader(key);
+    if (conflict !== null) return conflict;
   }
   return null;
 }
@@ -320,8 +320,8 @@ export function lockOnExpired(
   if (locks.isEmpty) return null;
   for (const [at, row] of rows.entries()) {
     const key = engineKeys[at];
-    const met = key === undefined ? null : expiredMeanwhile(key, row, timeUs, locks);
-    if (met !== null) return met;
+    const conflict = key === undefined ? null : expiredMeanwhile(key, row, timeUs, locks);
+    if (conflict !== null) return conflict;
   }
   return null;
 }
@@ -331,7 +331,7 @@ function seesLocks({ call }: ShardRead): boolean {
 }
 
 /** Returns the error if the shard cannot serve a read, or null. */
-function refusalOf({ call: { machine }, engineKeys }: ShardRead): TypedError | null {
+function findRejection({ call: { machine }, engineKeys }: ShardRead): TypedError | null {
   if (machine.phase === 'installing') return serverIsBusy('snapshot', busyRetryAfterMs);
   if (machine.phase !== 'normal') return shardNotFound(machine.shardId);
   // Its neighbour may already serve these keys (INV-46).

@@ -65,8 +65,8 @@ export async function scanShard(
         break;
       }
     }
-    const met = held.find((one) => isInWay(one, page, last, scan.reverse, judge));
-    if (met !== undefined) return met;
+    const conflict = held.find((one) => isInWay(one, page, last, scan.reverse, judge));
+    if (conflict !== undefined) return conflict;
     // An unfiltered page must be a consistent snapshot, so it is read in a single step.
     if (last === null || filter === null) break;
     if (scan.reverse) end = last;

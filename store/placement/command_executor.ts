@@ -211,7 +211,7 @@ async function changeReplicas(
   { shardId, epoch, changes, joint }: ChangeReplicas,
 ): Promise<TypedError | null> {
   if (!sameEpoch(machine.shard.epoch, epoch)) return epochNotMatch([machine.shard]);
-  const change = confChangeOf(machine.shard, changes, joint);
+  const change = toConfChange(machine.shard, changes, joint);
   if (!acceptableChange(machine.shard, change)) {
     const reason = isJointShard(machine.shard) ? 'JOINT_STATE' : 'CHANGE_NOT_ACCEPTABLE';
     return failedPrecondition(reason, `shard ${shardId} cannot make this membership change`);
@@ -243,7 +243,7 @@ const mergeReasons: Readonly<Record<MergeRefusal, string>> = {
   notAligned: 'MERGE_NOT_ALIGNED',
 };
 
-function confChangeOf(shard: Shard, changes: readonly ReplicaChange[], joint: boolean): ConfChange {
+function toConfChange(shard: Shard, changes: readonly ReplicaChange[], joint: boolean): ConfChange {
   const replicas = changes.filter((change) => change.role !== ReplicaRole.UNSPECIFIED);
   const context = Buffer.from(ConfChangeContext.encode({ epoch: shard.epoch, replicas }).finish());
   return {

@@ -61,7 +61,11 @@ export class ShardLoads {
   }
 
   /** Reads one shard's counters. */
-  look({ shardId, readsTaken, writesTaken }: Pick<ShardStateMachine, 'shardId' | 'readsTaken' | 'writesTaken'>): void {
+  sample({
+    shardId,
+    readsTaken,
+    writesTaken,
+  }: Pick<ShardStateMachine, 'shardId' | 'readsTaken' | 'writesTaken'>): void {
     const nowMs = this.runtime.nowMs();
     const seen = this.seen.get(shardId);
     if (seen === undefined) {
@@ -180,7 +184,7 @@ export class ShardReports {
       const { shardId } = next.value;
       const group = this.replicas.group(shardId);
       if (group?.isLeader() !== true) continue;
-      this.loads.look(next.value);
+      this.loads.sample(next.value);
       const hasPendingUpdates =
         this.loads.hasChanged(shardId) ||
         this.reported.get(shardId)?.print !== fingerprint(this.report(next.value, group));
@@ -247,7 +251,7 @@ export class ShardReports {
       shard: machine.shard,
       leaderReplicaId: machine.replicaId,
       term: status.term,
-      progress: this.progressOf(status),
+      progress: this.listProgress(status),
       approximateBytes: size?.bytes ?? 0,
       approximateKeys: size?.keys ?? 0,
       sizeKnown: size !== undefined,
@@ -256,7 +260,7 @@ export class ShardReports {
     };
   }
 
-  private progressOf(status: GroupStatus): ReplicaProgress[] {
+  private listProgress(status: GroupStatus): ReplicaProgress[] {
     return status.progress.map(({ replicaId, match, state, recentActive }) => ({
       replicaId,
       down: this.silenceMs(status.groupId, replicaId, recentActive || replicaId === status.replicaId) >= replicaDownMs,

@@ -90,8 +90,8 @@ export class MergeDriver {
     const { machine } = source;
     const { replicas, logger } = this.options;
     const target = replicas.merges.stateOfTarget(into.shardId);
-    const fate = target === undefined ? 'unseen' : findMergeOutcome(machine.shardId, into, target);
-    switch (fate) {
+    const outcome = target === undefined ? 'unseen' : findMergeOutcome(machine.shardId, into, target);
+    switch (outcome) {
       case 'ruledOut':
         logger.info(
           { shardId: machine.shardId, into: into.shardId },

@@ -116,15 +116,15 @@ export class ReplicaRecovery {
     const log = this.options.raftLog.group(shardId);
     if (machine?.replicaId !== replicaId || epoch === undefined || log === undefined) return shardNotFound(shardId);
     if (epochOf(machine.shard).confVer >= epoch.confVer) return null;
-    const obstacle = this.obstacle(machine, log, term) ?? (await this.applyAll(machine, log));
-    if (obstacle !== null) return failedPrecondition(obstacle, `replica ${replicaId} of shard ${shardId}: ${obstacle}`);
+    const blocker = this.blocker(machine, log, term) ?? (await this.applyAll(machine, log));
+    if (blocker !== null) return failedPrecondition(blocker, `replica ${replicaId} of shard ${shardId}: ${blocker}`);
     const { version } = epochOf(machine.shard);
     if (version > epoch.version) return failedPrecondition('FORCE_VERSION', 'its log contained a split or a merge');
-    await this.goOnAlone(machine, log.lastIndex() + 1, term, { ...epoch });
+    await this.forceSoleVoter(machine, log.lastIndex() + 1, term, { ...epoch });
     return null;
   }
 
-  private obstacle(machine: ShardStateMachine, log: GroupLog, term: number): string | null {
+  private blocker(machine: ShardStateMachine, log: GroupLog, term: number): string | null {
     const group = this.options.replicas.group(machine.shardId);
     if (machine.phase !== 'normal' || group === undefined) return 'FORCE_NOT_RUNNING';
     // A shard with a leader needs no recovery.
@@ -151,11 +151,11 @@ export class ReplicaRecovery {
     return machine.phase === 'normal' && !machine.isMerging ? null : 'FORCE_NOT_RUNNING';
   }
 
-  private async goOnAlone(machine: ShardStateMachine, index: number, term: number, epoch: Epoch): Promise<void> {
+  private async forceSoleVoter(machine: ShardStateMachine, index: number, term: number, epoch: Epoch): Promise<void> {
     const { replicas, multi, logger } = this.options;
     const { shardId, replicaId } = machine;
     const alone = { replicaId, storeId: replicas.storeId, role: ReplicaRole.VOTER };
-    // The list of merged shards is kept. obstacle() and applyAll() have checked that no merge is in progress.
+    // The list of merged shards is kept. blocker() and applyAll() have checked that no merge is in progress.
     const shard: Shard = { ...machine.shard, epoch, replicas: [alone] };
     const from = { shardId, replicaId, index, term, epoch };
     logger.warn(from, 'recovering a shard that lost its quorum from this replica alone');

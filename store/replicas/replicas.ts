@@ -248,7 +248,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     const batch = this.engine.newBatch();
     for (const [at, shard] of shards.entries()) {
       const replicaId = replicaOn(shard, this.storeId)?.replicaId ?? 0;
-      const reason = replicaId === 0 ? 'NOT_A_MEMBER' : this.obstacle(shard, replicaId);
+      const reason = replicaId === 0 ? 'NOT_A_MEMBER' : this.blocker(shard, replicaId);
       if (reason === 'PRESENT') continue;
       if (reason !== null) {
         failure ??= failedPrecondition(reason, `shard ${shard.shardId}: ${reason}`);
@@ -271,7 +271,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     return failure;
   }
 
-  private obstacle(shard: Shard, replicaId: number): string | null {
+  private blocker(shard: Shard, replicaId: number): string | null {
     const taken = this.ranges.overlapping(shard.keyspaceId, shard.startKey, shard.endKey, 1);
     return this.occupant(shard.shardId, replicaId) ?? (taken.length > 0 ? 'RANGE_OVERLAP' : null);
   }

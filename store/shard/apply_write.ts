@@ -41,8 +41,8 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
     clock.pass(highestStepRevision(step));
     if (endsOrAsks(step)) return conclude(step, clock, ctx, stepTarget(shard, ctx));
   } else if (command.after !== undefined && mayPass(clock, command.after)) clock.pass(command.after);
-  const verdict = sessions.judge(command);
-  if (verdict === 'duplicate') return { kind: 'written', ...sessions.answerOf(command) };
+  const verdict = sessions.deduplicate(command);
+  if (verdict === 'duplicate') return { kind: 'written', ...sessions.toAppliedWrite(command) };
   if (verdict === 'expired') return { kind: 'sessionExpired', sessionId: command.sessionId };
   if (step !== null || !locks.isEmpty) {
     const blocker = findWriteBlocker(write, ranges, clock, locks, ctx);

@@ -138,22 +138,22 @@ export class SessionTable {
   }
 
   /** Decides whether to apply a write. Session id 0 means no session, and such writes are always applied. */
-  judge({ sessionId, sequence, retry, partOf }: SessionWrite): WriteVerdict {
+  deduplicate({ sessionId, sequence, retry, partOf }: SessionWrite): WriteVerdict {
     if (sessionId === 0) return 'apply';
     const session = this.sessions.get(sessionId);
     if (session === undefined) return retry && this.mayHaveDropped(sessionId) ? 'expired' : 'apply';
     for (const whole of partOf) {
-      const verdict = judgeIn(session, whole, true);
+      const verdict = deduplicateIn(session, whole, true);
       if (verdict === 'duplicate' || verdict === 'expired') return verdict;
     }
-    return judgeIn(session, sequence, retry);
+    return deduplicateIn(session, sequence, retry);
   }
 
-  /** Returns the result of the first attempt of a write that judge() found to be a duplicate. */
-  answerOf({ sessionId, sequence, partOf }: SessionWrite): AppliedWrite {
+  /** Returns the result of the first attempt of a write that deduplicate() found to be a duplicate. */
+  toAppliedWrite({ sessionId, sequence, partOf }: SessionWrite): AppliedWrite {
     const session = must(this.sessions.get(sessionId), 'the session of a duplicate');
     for (const one of [sequence, ...partOf]) {
-      const at = placeOf(session.applied, one);
+      const at = findIndex(session.applied, one);
       if (session.applied[at] !== one) continue;
       const findings = session.reports.find((report) => report.sequence === one)?.findings ?? noFindings;
       return { revision: session.revisions[at] ?? 0, findings };
@@ -187,7 +187,7 @@ export class SessionTable {
 
   private noteApplied(session: Session, sequence: number, { revision, findings }: AppliedWrite): void {
     if (sequence < session.ackedBelow) return;
-    insert(session.revisions, placeOf(session.applied, sequence), revision);
+    insert(session.revisions, findIndex(session.applied, sequence), revision);
     if (findings.length > 0) session.reports = added(session.reports, { sequence, findings: copiesOf(findings) });
     this.note(session, session.applied, sequence);
     if (findings.length > 0) boundReports(session);
@@ -195,7 +195,7 @@ export class SessionTable {
 
   private note(session: Session, list: number[], sequence: number): void {
     if (sequence < session.ackedBelow) return;
-    const at = placeOf(list, sequence);
+    const at = findIndex(list, sequence);
     if (list[at] !== sequence) insert(list, at, sequence);
     const surplus = list.length - this.limits.sequences;
     if (surplus > 0) raiseFloor(session, (list[surplus - 1] ?? 0) + 1);
@@ -234,7 +234,7 @@ export class SessionTable {
     const changes: SessionChange[] = [];
     for (const sessionId of this.dirty ?? []) {
       const session = this.sessions.get(sessionId);
-      const record = session === undefined ? null : recordOf(session);
+      const record = session === undefined ? null : toRecord(session);
       changes.push([sessionId, sessionId === tableRecordId ? this.ownRecord() : record]);
     }
     this.dirty = null;
@@ -244,7 +244,7 @@ export class SessionTable {
   *rows(): IterableIterator<[sessionId: number, record: SessionRecord]> {
     const own = this.ownRecord();
     if (own.clock > 0 || own.droppedUpTo.length > 0) yield [tableRecordId, own];
-    for (const [sessionId, session] of this.sessions) yield [sessionId, recordOf(session)];
+    for (const [sessionId, session] of this.sessions) yield [sessionId, toRecord(session)];
   }
 
   private ownRecord(): SessionRecord {
@@ -324,7 +324,7 @@ export class SessionOwners {
 }
 
 /** The record shares the session's lists. Fields are listed because a spread costs microseconds per write. */
-function recordOf(session: Session): SessionRecord {
+function toRecord(session: Session): SessionRecord {
   const { ackedBelow, applied, revisions, refused, reports, lastIndex, droppedBefore } = session;
   const { clock, timeMs, timeEpoch, mayExpire, droppedUpTo } = blank;
   return {
@@ -360,7 +360,7 @@ export function tableRecord(
   return { ...blank, droppedUpTo, clock, timeMs, timeEpoch, mayExpire };
 }
 
-function judgeIn(session: Session, sequence: number, retry: boolean): WriteVerdict {
+function deduplicateIn(session: Session, sequence: number, retry: boolean): WriteVerdict {
   if (sequence < session.ackedBelow) return 'expired';
   if (has(session.applied, sequence)) return 'duplicate';
   if (has(session.refused, sequence)) return 'refused';
@@ -370,13 +370,13 @@ function judgeIn(session: Session, sequence: number, retry: boolean): WriteVerdi
 function raiseFloor(session: Session, floor: number): void {
   if (floor <= session.ackedBelow) return;
   session.ackedBelow = floor;
-  const forgotten = placeOf(session.applied, floor);
+  const forgotten = findIndex(session.applied, floor);
   if (forgotten > 0) {
     dropFirst(session.applied, forgotten);
     dropFirst(session.revisions, forgotten);
     if (session.reports.length > 0) session.reports = session.reports.filter(({ sequence }) => sequence >= floor);
   }
-  dropFirst(session.refused, placeOf(session.refused, floor));
+  dropFirst(session.refused, findIndex(session.refused, floor));
 }
 
 /** Enforces the limit on stored results by raising the low watermark past the oldest ones. */
@@ -406,13 +406,13 @@ function insert(list: number[], at: number, value: number): void {
 }
 
 function has(list: readonly number[], wanted: number): boolean {
-  return list[placeOf(list, wanted)] === wanted;
+  return list[findIndex(list, wanted)] === wanted;
 }
 
 /**
  * Returns the insertion index of a number in a sorted list. Appends are common, so the end is tried first.
  */
-function placeOf(list: readonly number[], wanted: number): number {
+function findIndex(list: readonly number[], wanted: number): number {
   const last = list.at(-1);
   if (last === undefined || last < wanted) return list.length;
   let low = 0;

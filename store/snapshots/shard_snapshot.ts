@@ -65,7 +65,7 @@ export async function openShardSnapshot(engine: Engine, shardId: number): Promis
     if (record?.state !== ReplicaState.NORMAL || record.shard === undefined) {
       throw new Error(`shard ${shardId} has no state to snapshot`);
     }
-    const chunks = chunksOf(view, record.shard);
+    const chunks = readChunks(view, record.shard);
     return {
       meta: { index: record.appliedIndex, term: record.appliedTerm, confState: confStateOf(record.shard) },
       descriptor: Buffer.from(Shard.encode(record.shard).finish()),
@@ -80,7 +80,7 @@ export async function openShardSnapshot(engine: Engine, shardId: number): Promis
 }
 
 /** Reads one page ahead, so that the engine's thread and the network work at the same time. */
-async function* chunksOf(view: EngineView, shard: Shard): AsyncGenerator<Buffer, null> {
+async function* readChunks(view: EngineView, shard: Shard): AsyncGenerator<Buffer, null> {
   const targets = snapshotTargets(shard);
   let at = 0;
   let rows = 0;
@@ -202,21 +202,21 @@ export async function* rowsIn(engine: Engine, { start, end }: RowRange): AsyncIt
 
 /** Passes the chunks on in order, a few at a time. Rejects with the first failure. */
 async function pipe(chunks: AsyncIterable<Buffer>, loader: EngineLoader): Promise<void> {
-  const underWay: { readonly bytes: number; readonly written: Promise<void> }[] = [];
+  const inFlight: { readonly bytes: number; readonly written: Promise<void> }[] = [];
   let bytes = 0;
   for await (const chunk of chunks) {
     const written = loader.write(chunk);
     // The failure is reported below, after those of earlier chunks.
     written.catch(() => undefined);
-    underWay.push({ bytes: chunk.length, written });
+    inFlight.push({ bytes: chunk.length, written });
     bytes += chunk.length;
     while (bytes > snapshotLoadBytesMax) {
-      const oldest = must(underWay.shift(), 'bytes in flight belong to a chunk');
+      const oldest = must(inFlight.shift(), 'bytes in flight belong to a chunk');
       bytes -= oldest.bytes;
       await oldest.written;
     }
   }
-  for (const { written } of underWay) await written;
+  for (const { written } of inFlight) await written;
 }
 
 /** The sessions in a range of rows, by shard. */

@@ -31,7 +31,7 @@ interface Target {
 }
 
 /** Returns the part of a scan's range that is in the shard, or null if it is empty. */
-export function targetOf(keys: ShardKeys, scan: ScanOp): Target | null {
+export function parseTarget(keys: ShardKeys, scan: ScanOp): Target | null {
   const { prefix } = scan;
   const { start, end } = keys.rangeOfScan(scan);
   if (start.compare(end) >= 0) return null;

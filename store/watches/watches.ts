@@ -12,7 +12,7 @@ import { busyRetryAfterMs, watchedBytesTotalMax, watchesMax } from '../limits.js
 import type { Replicas } from '../replicas/replicas.js';
 import { epochOf } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import { ShardWatches, targetOf, StoreWatch } from './watch.js';
+import { ShardWatches, parseTarget, StoreWatch } from './watch.js';
 
 /**
  * Watches notify clients of changes to a range of keys.
@@ -58,11 +58,11 @@ export class Watches {
   /** Opens a watch that has its read index. `version` and `rights` are those with which it was admitted. */
   begin(call: KvCall, version: number, rights: Rights | null, scan: ScanOp): void {
     const { op, caller, machine } = call;
-    const target = targetOf(machine.shardKeys, scan);
+    const target = parseTarget(machine.shardKeys, scan);
     const busy = this.count >= this.limits.watches ? serverIsBusy('watches', busyRetryAfterMs) : null;
-    const judged = this.access.admit(caller).rights === rights ? null : rightsChanged();
+    const denial = this.access.admit(caller).rights === rights ? null : rightsChanged();
     const twice = caller.watches?.has(op.id) === true ? invalidArgument('id', 'IN_USE') : null;
-    const refusal = this.refusalOf(machine, version) ?? busy ?? judged ?? twice;
+    const refusal = this.findRejection(machine, version) ?? busy ?? denial ?? twice;
     // If the caller has no watch list, its stream is closing.
     if (refusal !== null || target === null || !caller.watches) {
       call.fail(refusal ?? epochNotMatch([machine.shard]));
@@ -93,7 +93,7 @@ export class Watches {
   shardChanged(shardId: number): void {
     const watches = this.shards.get(shardId);
     if (watches === undefined) return;
-    const refusal = this.refusalOf(watches.machine, watches.version);
+    const refusal = this.findRejection(watches.machine, watches.version);
     if (refusal === null) return;
     const body = encodeErrorResult(refusal);
     for (const watch of [...watches.all()]) this.endWith(watch, body);
@@ -116,7 +116,7 @@ export class Watches {
   }
 
   /** Returns the error if a shard can no longer serve its watches, or null. */
-  private refusalOf(machine: ShardStateMachine, version: number): TypedError | null {
+  private findRejection(machine: ShardStateMachine, version: number): TypedError | null {
     const { shardId, shard, phase } = machine;
     if (this.replicas.machine(shardId) !== machine || phase !== 'normal') return shardNotFound(shardId);
     if (epochOf(shard).version !== version || machine.isMerging) return epochNotMatch([shard]);

@@ -6,7 +6,7 @@ import { backupNames, chunkFolder, writeManifest } from '../../src/backup/manife
 import { restoreBackup } from '../../src/backup/restore_backup.js';
 import { keyBytesMax, valueBytesMax } from '../../src/base/limits.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { linesOf, recordOf } from '../../src/cli/commands/kv_transfer.js';
+import { readLines, parseRecord } from '../../src/cli/commands/kv_transfer.js';
 import { AdminClient, type KeyEntry, MetaClient, SkerryClient } from '../../src/client/index.js';
 import { startCluster, type TestCluster } from '../../src/testing/index.js';
 
@@ -69,7 +69,7 @@ t.test('all keys are restored except locks and their wait queues', async (t) => 
   copy.close();
 
   const exported: string[] = [];
-  for await (const line of linesOf(kv.raw.scan())) exported.push(line);
+  for await (const line of readLines(kv.raw.scan())) exported.push(line);
   t.same(
     exported.map((line) => {
       const { key, encoding } = JSON.parse(line) as { key: string; encoding?: 'base64' };
@@ -85,7 +85,7 @@ t.test('import accepts every line of an export', async (t) => {
   // JSON escapes a zero byte as six characters.
   const value = Buffer.alloc(valueBytesMax);
   const entry = { key: Buffer.alloc(keyBytesMax, 'k'), value, tag: 0, expiresAtMs: 0, revision: 1 };
-  for await (const line of linesOf(Readable.from([entry]))) t.ok(recordOf(line, 1, false).value.equals(value));
+  for await (const line of readLines(Readable.from([entry]))) t.ok(parseRecord(line, 1, false).value.equals(value));
 });
 
 t.test('only one of two simultaneous backups runs', async (t) => {

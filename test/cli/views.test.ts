@@ -4,7 +4,7 @@ import t from 'tap';
 import { bytesOfText, jsonOfBytes, jsonOfEntry } from '../../src/cli/byte_text.js';
 import { clusterView } from '../../src/cli/commands/cluster_command.js';
 import { CommandError, errorJson, chooseExitCode, exitCodes } from '../../src/cli/command_errors.js';
-import { numberedLines, recordOf } from '../../src/cli/commands/kv_transfer.js';
+import { numberedLines, parseRecord } from '../../src/cli/commands/kv_transfer.js';
 import { bytesForPeople, nameOfValue, printable, table } from '../../src/cli/output.js';
 import { rangeText, shardView } from '../../src/cli/commands/shard_view.js';
 import { SkerryError } from '../../src/client/index.js';
@@ -127,9 +127,9 @@ t.test('an exported record is text if both key and value are, and base64 otherwi
   for (const entry of [plain, full, { ...full, key: Buffer.from([255]) }, { ...plain, value: Buffer.from([0, 255]) }]) {
     const { key, value, tag, expiresAtMs } = entry;
     const expiresAt = expiresAtMs === 0 ? undefined : expiresAtMs;
-    t.strictSame(recordOf(JSON.stringify(jsonOfEntry(entry)), 1, false), { key, value, tag, expiresAt });
+    t.strictSame(parseRecord(JSON.stringify(jsonOfEntry(entry)), 1, false), { key, value, tag, expiresAt });
   }
-  t.throws(() => recordOf('[]', 3, false), { name: 'CommandError', message: /line 3/ });
+  t.throws(() => parseRecord('[]', 3, false), { name: 'CommandError', message: /line 3/ });
 });
 
 t.test('every kind of failure has its exit code', async (t) => {
@@ -154,7 +154,7 @@ t.test('text that is invalid in its encoding is rejected, not partly decoded', a
     t.throws(() => bytesOfText(text, encoding), { name: 'CommandError', exitCode: exitCodes.usage }, text);
   }
   const garbage = JSON.stringify({ key: 'YQ==', value: 'not base64 !!', encoding: 'base64' });
-  t.throws(() => recordOf(garbage, 7, false), { message: /^line 7: "not base64 !!" is not base64$/ });
+  t.throws(() => parseRecord(garbage, 7, false), { message: /^line 7: "not base64 !!" is not base64$/ });
 });
 
 t.test('keys and values in JSON are text or marked as base64, and are unambiguous', async (t) => {
@@ -192,7 +192,7 @@ t.test('an import is read line by line, and only a newline ends a line', async (
   const value = Buffer.from('one\u2028two\u2029three\r\nfour');
   const text = Buffer.from(`${JSON.stringify({ key: 'k', value: String(value) })}\n\r\n{"key":"l",\r\n"ä`);
   const [first, ...others] = await linesOf(Array.from(text, (byte) => Buffer.of(byte)));
-  t.same(recordOf(first?.[1] ?? '', 1, false).value, value);
+  t.same(parseRecord(first?.[1] ?? '', 1, false).value, value);
   t.same(others, [
     [3, '{"key":"l",\r'],
     [4, '"ä'],
@@ -202,6 +202,6 @@ t.test('an import is read line by line, and only a newline ends a line', async (
     for (; chunksRead < 100; chunksRead++) yield Buffer.alloc(2 ** 20, 'x');
   };
   const [long] = await linesOf(endless());
-  t.throws(() => recordOf(long?.[1] ?? '', 1, false), { name: 'CommandError', message: /^line 1 is longer/ });
+  t.throws(() => parseRecord(long?.[1] ?? '', 1, false), { name: 'CommandError', message: /^line 1 is longer/ });
   t.ok(chunksRead < 50, 'the rest of a line that is too long is not read');
 });

@@ -237,8 +237,8 @@ class World {
   /** Returns the revision, or 0 if the sequence has expired. */
   private applyCommand(held: HeldShard, command: WriteCommand): number {
     const { sessions } = held;
-    const verdict = sessions.judge(command);
-    if (verdict === 'duplicate') return sessions.answerOf(command).revision;
+    const verdict = sessions.deduplicate(command);
+    if (verdict === 'duplicate') return sessions.toAppliedWrite(command).revision;
     if (verdict !== 'apply') return 0;
     const revision = ++this.revision;
     sessions.record(command, ++held.index, { revision, findings: [] });

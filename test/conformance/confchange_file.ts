@@ -1,7 +1,7 @@
 import type { ChangeError, ChangeOutcome } from '../../src/raft/confchange/conf_state.js';
 import { emptyConfState, enterJoint, leaveJointChange, simpleChange } from '../../src/raft/confchange/conf_state.js';
 import type { ConfState } from '../../src/raft/message.js';
-import { peerStatusOf } from '../../src/raft/status.js';
+import { buildPeerStatus } from '../../src/raft/status.js';
 import { PeerTable } from '../../src/raft/tracker/peer_table.js';
 import { parseOperations } from './operations.js';
 import type { Directive } from './script.js';
@@ -31,7 +31,7 @@ export class ConfChangeFile {
     if (!outcome.ok) return errorTexts[outcome.error];
     this.conf = outcome.conf;
     this.peers.reconfigure(outcome.conf, outcome.kept, next, 0);
-    const table = this.peers.all.map((peer) => `${String(peer.id)}: ${progressText(peerStatusOf(peer))}\n`);
+    const table = this.peers.all.map((peer) => `${String(peer.id)}: ${progressText(buildPeerStatus(peer))}\n`);
     return `${configurationText(this.conf)}\n${table.join('')}`;
   }
 

@@ -6,8 +6,8 @@ import { EmptySpans } from '../../src/engine/empty_spans.js';
 import { keyAfter } from '../../src/engine/scan_options.js';
 import {
   emptySpansMax,
-  fencesMax,
-  fenceStride,
+  scanCheckpointsMax,
+  scanCheckpointStride,
   scanHoldMs,
   sizePiecesMax,
   slowStepMs,
@@ -100,7 +100,7 @@ function page(rows: Graveyard, reader: RangeReader, limit: number, reverse: bool
  * The most tombstones per call: those skipped within the time limit, plus the rest of the current step and
  * the step that finds the row.
  */
-const atOnceMax = scanHoldMs * passedPerMs + 4 * fenceStride;
+const atOnceMax = scanHoldMs * passedPerMs + 4 * scanCheckpointStride;
 
 for (const reverse of [false, true]) {
   t.test(`tombstones are skipped in small steps and only once, ${reverse ? 'in reverse' : 'forwards'}`, (t) => {
@@ -144,7 +144,7 @@ t.test('a second scan finds sparse rows without skipping the same tombstones aga
   t.equal(all(), 20);
   const before = rows.passed;
   t.equal(all(), 20);
-  t.ok(rows.passed - before < 2 * fenceStride, `${rows.passed - before} passed`);
+  t.ok(rows.passed - before < 2 * scanCheckpointStride, `${rows.passed - before} passed`);
   t.end();
 });
 
@@ -168,14 +168,14 @@ t.test('a size count does bounded work regardless of the number of tombstones', 
 t.test('a few repeatedly deleted rows leave no fences or empty spans after a scan', (t) => {
   const rows = new Graveyard(100);
   const reader = readerOf(rows);
-  for (let i = 0; i < 200 * fenceStride; i++) {
+  for (let i = 0; i < 200 * scanCheckpointStride; i++) {
     rows.put(i % 50);
     rows.delete(i % 50);
   }
-  t.ok(rows.stretches.fenceCount > 10);
+  t.ok(rows.stretches.checkpointCount > 10);
   const slice = reader.read({ ...everything, limit: 1_000, reverse: false });
   t.equal(slice.rows.length, 50);
-  t.same([slice.next, rows.stretches.count, rows.stretches.fenceCount], [null, 0, 0]);
+  t.same([slice.next, rows.stretches.count, rows.stretches.checkpointCount], [null, 0, 0]);
   t.end();
 });
 
@@ -227,11 +227,11 @@ t.test('scans miss no row under random writes and deletes, and the span count is
 t.test('fences are thinned out and empty spans are evicted above their limits', (t) => {
   const stretches = new EmptySpans();
   const key = Buffer.alloc(4);
-  for (let i = 0; i < 1.5 * fencesMax * fenceStride; i++) {
+  for (let i = 0; i < 1.5 * scanCheckpointsMax * scanCheckpointStride; i++) {
     key.writeUInt32BE(i);
     stretches.noteDelete(key);
   }
-  t.ok(stretches.fenceCount > fencesMax / 2 && stretches.fenceCount <= fencesMax);
+  t.ok(stretches.checkpointCount > scanCheckpointsMax / 2 && stretches.checkpointCount <= scanCheckpointsMax);
   const slow = new EmptySpans();
   for (let i = 0; i < 2 * emptySpansMax; i++) {
     for (let times = 0; times < 2; times++) slow.found(keyAfter(keyOf(2 * i)), keyOf(2 * i + 1), slowStepMs, false);

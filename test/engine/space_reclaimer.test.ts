@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import type { Engine } from '../../src/engine/engine.js';
-import { reclaimRestCalls, reclaimRoomBytes } from '../../src/engine/limits.js';
+import { reclaimCooldownCalls, reclaimRoomBytes } from '../../src/engine/limits.js';
 import type { Database, RawBatch } from '../../src/engine/rocksdb/rocksdb_binding.js';
 import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
 import { SpaceReclaimer } from '../../src/engine/space_reclaimer.js';
@@ -126,7 +126,7 @@ t.test('large range deletes force a flush at a limited rate even if space is not
   db.applier.largeRanges = 1;
   t.same([db.reclaim(false), db.reclaim(false)], [1, 0]);
   db.applier.largeRanges = 5;
-  const pushes = Array.from({ length: 2 * reclaimRestCalls }, () => db.reclaim(false));
+  const pushes = Array.from({ length: 2 * reclaimCooldownCalls }, () => db.reclaim(false));
   t.equal(
     pushes.reduce((sum, n) => sum + n),
     1,

@@ -1,6 +1,6 @@
 import { decodeKey, encodeKey } from '../../src/deno_kv/kv/key_codec.js';
 import { DenoKvError } from '../../src/deno_kv/data/values.js';
-import { rangesOf, writeOf } from '../../src/deno_kv/messages.js';
+import { decodeRanges, decodeWrite } from '../../src/deno_kv/messages.js';
 import * as deno from '../../src/gen/skerry/deno/v1/kv_connect.js';
 import { Pattern } from '../../src/redis/glob.js';
 import { RequestParser } from '../../src/redis/protocol/request_parser.js';
@@ -45,14 +45,14 @@ export const frontDecoders: readonly Decoder[] = [
     name: 'Deno KV write',
     samples: [Buffer.from(deno.AtomicWrite.encode(write).finish())],
     isMessage: true,
-    decode: unlessRefused((bytes) => writeOf(deno.AtomicWrite.decode(bytes))),
+    decode: unlessRefused((bytes) => decodeWrite(deno.AtomicWrite.decode(bytes))),
     refusals: ['Error', 'RangeError'],
   },
   {
     name: 'Deno KV read',
     samples: [Buffer.from(deno.SnapshotRead.encode(reading).finish())],
     isMessage: true,
-    decode: unlessRefused((bytes) => rangesOf(deno.SnapshotRead.decode(bytes))),
+    decode: unlessRefused((bytes) => decodeRanges(deno.SnapshotRead.decode(bytes))),
     refusals: ['Error', 'RangeError'],
   },
 ];

@@ -57,8 +57,8 @@ const changeFaults: readonly Mutant[] = [
     'INV-9, thesis §4.3',
     'changer',
     'confchange/conf_state',
-    'const draft = draftOf(conf, conf.voters);',
-    'const draft = draftOf(conf, []);',
+    'const draft = toDraft(conf, conf.voters);',
+    'const draft = toDraft(conf, []);',
   ),
   mutant(
     'demoted-voter-is-learner-at-once',

@@ -14,7 +14,7 @@ import {
 import { Schedules } from '../../placement/clock/schedules.js';
 import { Scrubber } from '../../placement/scrub/scrubber.js';
 import type { CheckedReplica, ScrubVerdict } from '../../placement/scrub/verdict.js';
-import { differenceLine, judge } from '../../placement/scrub/verdict.js';
+import { differenceLine, compareChecksums } from '../../placement/scrub/verdict.js';
 import { decodeCommand, encodeCommand } from '../../placement/state/command_codec.js';
 import type { CommandOutcome, PlacementCommand } from '../../placement/state/commands.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
@@ -58,17 +58,17 @@ t.test('only a majority can identify the odd replica', async (t) => {
     [[7], 'unchecked: agrees'],
     [[], 'unchecked: '],
   ];
-  for (const [sums, expected] of cases) t.equal(short(judge(1, replicas(...sums))), expected, sums.join());
+  for (const [sums, expected] of cases) t.equal(short(compareChecksums(1, replicas(...sums))), expected, sums.join());
   const [a, b] = replicas(7, 7);
   const report = { ...must(b?.report, 'a report'), rows: 1 };
-  const counted = judge(1, [must(a, 'a'), { ...must(b, 'b'), report }]);
+  const counted = compareChecksums(1, [must(a, 'a'), { ...must(b, 'b'), report }]);
   t.equal(counted.outcome, 'inconsistent', 'equal sums of other rows are not equal');
-  t.match(judge(1, replicas(7, 'busy')).replicas, [{ reason: '' }, { reason: 'busy' }]);
+  t.match(compareChecksums(1, replicas(7, 'busy')).replicas, [{ reason: '' }, { reason: 'busy' }]);
   t.equal(
-    differenceLine(judge(4, replicas(7, 8, 7))),
+    differenceLine(compareChecksums(4, replicas(7, 8, 7))),
     'shard 4 differs from most replicas: 102 on store 2 (at log index 100)',
   );
-  t.match(differenceLine(judge(4, replicas(7, 8))), /replicas that differ: 101 on store 1, 102 on store 2/);
+  t.match(differenceLine(compareChecksums(4, replicas(7, 8))), /replicas that differ: 101 on store 1, 102 on store 2/);
 });
 
 interface Stage extends FixedView {
@@ -259,7 +259,7 @@ t.test('a schedule is due once in each matching minute, and an empty schedule ne
 t.test('inconsistencies are persisted in the state until the shard is consistent again or deleted', async (t) => {
   const { state } = fixedView({ stores: [{}, {}, {}], shards: [three, three] });
   const record = (shardId: number, ...sums: number[]): CommandOutcome => {
-    const verdict = sums.length === 0 ? null : judge(shardId, replicas(...sums));
+    const verdict = sums.length === 0 ? null : compareChecksums(shardId, replicas(...sums));
     const command: PlacementCommand = { kind: 'recordFindings', findings: [{ shardId, verdict }] };
     return state.apply(decodeCommand(encodeCommand(command)));
   };
@@ -269,7 +269,7 @@ t.test('inconsistencies are persisted in the state until the shard is consistent
   const copy = new ClusterState();
   const rows = changedRows(state, state.takeChanges());
   for (const { key, value } of rows) if (value !== null) restoreRow(copy, key, value);
-  t.same([...copy.findings.all()], [judge(1, replicas(7, 8, 7)), judge(2, replicas(7, 7, 8))]);
+  t.same([...copy.findings.all()], [compareChecksums(1, replicas(7, 8, 7)), compareChecksums(2, replicas(7, 7, 8))]);
   t.same(record(1), { ok: true, value: 1 });
   t.same(record(1), { ok: true, value: 0 });
   t.same(
@@ -282,7 +282,7 @@ t.test('inconsistencies are persisted in the state until the shard is consistent
 
 t.test('a new leader starts with the recorded inconsistencies', async (t) => {
   const fixed = fixedView({ stores: [{}, {}, {}], shards: [three] });
-  const verdict = judge(1, replicas(7, 8, 7));
+  const verdict = compareChecksums(1, replicas(7, 8, 7));
   fixed.state.apply({ kind: 'recordFindings', findings: [{ shardId: 1, verdict }] });
   const found: (ScrubVerdict | null)[] = [];
   const { scrubber, answer, passMs } = stage([three], fixed, (_shardId, now) => found.push(now));
@@ -298,7 +298,7 @@ t.test('the state records no further inconsistencies above the limit', async (t)
   const found = (...shardIds: number[]): CommandOutcome =>
     state.apply({
       kind: 'recordFindings',
-      findings: shardIds.map((shardId) => ({ shardId, verdict: judge(shardId, []) })),
+      findings: shardIds.map((shardId) => ({ shardId, verdict: compareChecksums(shardId, []) })),
     });
   t.same(found(...[...state.shards.all()].map(({ shardId }) => shardId)), { ok: true, value: inconsistenciesMax });
   t.same(found(1), { ok: true, value: 1 }, 'what is known may change');

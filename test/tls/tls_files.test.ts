@@ -58,7 +58,7 @@ t.test('a certificate that is about to expire is reported until it is renewed', 
   const files = new TlsFiles(filesOf(at, 'store'), own, (problem) => t.fail(problem));
   t.equal(files.overdueMs(), 0);
   clock.wallMs += 23 * 3_600_000;
-  const untilMs = files.current().life?.untilMs ?? 0;
+  const untilMs = files.current().validity?.untilMs ?? 0;
   t.equal(files.overdueMs(), untilMs, 'an hour of its day is left');
   await writeCertificates({ directory: at, ...subjects, days: 90 });
   clock.nowMs += 1_000;

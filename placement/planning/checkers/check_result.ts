@@ -15,7 +15,7 @@ export interface Blocked {
   readonly obstacle: BlockingReason;
 }
 
-/** The result of checking one shard. The kind `sound` means that the shard needs no change. */
+/** The result of checking one shard. The kind `healthy` means that the shard needs no change. */
 export type CheckResult =
   | { readonly kind: 'sound' }
   | { readonly kind: 'plan'; readonly plan: OperatorPlan }
@@ -26,7 +26,7 @@ export type CheckResult =
 
 export type Checker = (context: PlanningContext, shard: ShardRecord) => CheckResult;
 
-export const sound: CheckResult = { kind: 'sound' };
+export const healthy: CheckResult = { kind: 'sound' };
 
 export function blocked(kind: string, reason: string, obstacle: BlockingReason): CheckResult {
   return { kind: 'blocked', wants: { kind, reason }, obstacle };

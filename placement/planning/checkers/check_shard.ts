@@ -1,8 +1,8 @@
 import { isJointShard } from '../../../src/base/shard_rules.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { PlanningContext } from '../planning_context.js';
-import { blocked, type Checker, type CheckResult, repair, sound } from './check_result.js';
-import { checkLabels, checkLeaderPlace } from './label_checker.js';
+import { blocked, type Checker, type CheckResult, repair, healthy } from './check_result.js';
+import { checkLabels, checkLeaderLocation } from './label_checker.js';
 import { checkLearnerRules, checkLearners } from './learner_checker.js';
 import { checkMerge } from './merge_checker.js';
 import { checkReplicas } from './replica_checker.js';
@@ -18,7 +18,7 @@ export const checkers: readonly (readonly [name: string, check: Checker])[] = [
   ['replicas', checkReplicas],
   ['labels', checkLabels],
   ['learner-rules', checkLearnerRules],
-  ['leader-place', checkLeaderPlace],
+  ['leader-place', checkLeaderLocation],
   ['split', checkSplit],
   ['merge', checkMerge],
 ];
@@ -28,7 +28,7 @@ export function checkShard(context: PlanningContext, shard: ShardRecord): CheckR
   if (context.view.liveLeaderOf(shard.shardId) === undefined) return leaderless;
   // The stores reject any change until the merge has completed or been rolled back.
   if (shard.merge?.into !== undefined) return blocked('merge-shards', 'a merge is in progress', { kind: 'merging' });
-  let waiting = sound;
+  let waiting = healthy;
   for (const [, check] of checkers) {
     const result = check(context, shard);
     if (result.kind === 'plan' || result.kind === 'blocked') return result;
@@ -42,6 +42,6 @@ export const leaderless: CheckResult = blocked('elect-leader', 'its group has to
 
 /** Leaves an abandoned joint configuration, which tolerates fewer failures than either of its halves. */
 function checkJoint(_context: PlanningContext, shard: ShardRecord): CheckResult {
-  if (!isJointShard(shard)) return sound;
+  if (!isJointShard(shard)) return healthy;
   return repair(shard, 'leave-joint', 'a joint configuration was left behind', [{ kind: 'leaveJoint' }]);
 }

@@ -7,17 +7,17 @@ import { hasLabels, labelsText, type PlacementRules } from '../rules/placement_r
 import type { PlanningContext } from '../planning_context.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace } from '../../view/store_loads.js';
-import { blocked, type CheckResult, repair, sound } from './check_result.js';
+import { blocked, type CheckResult, repair, healthy } from './check_result.js';
 
 const kind = 'move-misplaced-replica';
 
 /** Moves a voter that violates the rules for hosts, labels, the leader's location or zones. */
 export function checkLabels(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view } = context;
-  const rules = view.rulesOf(shard);
+  const rules = view.effectiveRules(shard);
   const voters = voterHolders(view, shard, 0);
   const fit = computeRuleFit(rules, voters);
-  if (isOptimal(context, rules, fit, voters.length)) return sound;
+  if (isOptimal(context, rules, fit, voters.length)) return healthy;
   const rejected: Rejection[] = [];
   for (const replica of shard.replicas) {
     if (replica.role !== ReplicaRole.VOTER || view.state.stores.get(replica.storeId) === undefined) continue;
@@ -33,29 +33,29 @@ export function checkLabels(context: PlanningContext, shard: ShardRecord): Check
     if (better === null) continue;
     // A nearly full disk is reserved for replicas that no other store can accept, so do not use it for an
     // optional move.
-    const isWish = better === 'crowd' || (better === 'spread' && rules.spreadOver === 0);
-    if (isWish && !hasSpace(context.loads.get(found.store.storeId))) continue;
+    const isOptional = better === 'crowd' || (better === 'spread' && rules.spreadOver === 0);
+    if (isOptional && !hasSpace(context.loads.get(found.store.storeId))) continue;
     const steps = moveSteps(view, shard, replica.storeId, found.store.storeId, context.loads);
-    return repair(shard, kind, reasonOf(better, rules, replica.storeId, found.store.storeId), steps);
+    return repair(shard, kind, describeViolation(better, rules, replica.storeId, found.store.storeId), steps);
   }
   return unmet(rules, fit, voters.length, rejected);
 }
 
 /** A fast path that avoids the search, which examines every store for every voter. */
 function isOptimal(context: PlanningContext, rules: PlacementRules, fit: Fit, voters: number): boolean {
-  if (fit.sharedHosts > 0 || fit.strays > 0 || !fit.hasLeaderPlace) return false;
+  if (fit.sharedHosts > 0 || fit.strays > 0 || !fit.hasLeaderLocation) return false;
   const zones = context.spreadValues(rules);
   const wanted = rules.spreadOver === 0 ? zones : rules.spreadOver;
   return fit.spread >= Math.min(voters, wanted) && fit.crowd <= leastCrowd(rules, zones);
 }
 
-function reasonOf(better: keyof Fit, rules: PlacementRules, fromStoreId: number, toStoreId: number): string {
+function describeViolation(better: keyof Fit, rules: PlacementRules, fromStoreId: number, toStoreId: number): string {
   switch (better) {
     case 'sharedHosts':
       return `store ${fromStoreId} shares its host with another replica`;
     case 'strays':
       return `store ${fromStoreId} does not have ${labelsText(rules.votersOn)}`;
-    case 'hasLeaderPlace':
+    case 'hasLeaderLocation':
       return `no voter is on a store with the leader's labels: ${labelsText(rules.leaderOn)}`;
     case 'spread':
       return `store ${toStoreId} is in a ${rules.spread} of its own`;
@@ -73,21 +73,21 @@ function unmet(rules: PlacementRules, fit: Fit, voters: number, rejected: readon
   if (fit.strays > 0) {
     return unmovable(`${fit.strays} of its voters are not on stores with ${labelsText(rules.votersOn)}`);
   }
-  if (!fit.hasLeaderPlace)
+  if (!fit.hasLeaderLocation)
     return unmovable(`no voter is on a store with the leader's labels: ${labelsText(rules.leaderOn)}`);
   const wanted = Math.min(rules.spreadOver, voters);
-  if (fit.spread >= wanted) return sound;
+  if (fit.spread >= wanted) return healthy;
   const reason = `its voters are in ${fit.spread} of ${wanted} values of ${rules.spread}`;
   return blocked(kind, reason, { kind: 'label', label: 'the policy', wanted: `${wanted} values of ${rules.spread}` });
 }
 
 /** Transfers leadership to a voter whose store has the policy's leader labels. */
-export function checkLeaderPlace(context: PlanningContext, shard: ShardRecord): CheckResult {
+export function checkLeaderLocation(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view } = context;
-  const { leaderOn } = view.rulesOf(shard);
+  const { leaderOn } = view.effectiveRules(shard);
   const place = 'place-leader';
   const leaderStore = view.state.stores.get(view.leaderOf(shard.shardId)?.leaderStoreId ?? 0);
-  if (leaderStore === undefined || hasLabels(leaderStore, leaderOn)) return sound;
+  if (leaderStore === undefined || hasLabels(leaderStore, leaderOn)) return healthy;
   const successor = findLowestScore(rankSuccessors(context, shard, leaderStore.storeId), leaderScore);
   const reason = `the leader should be on a store with ${labelsText(leaderOn)}`;
   if (successor === null) return blocked(place, reason, { kind: 'noSuccessor' });

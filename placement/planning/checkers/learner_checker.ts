@@ -6,7 +6,7 @@ import { addSteps, moveSteps, removeSteps, renewSteps } from '../../operators/pl
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasLabels, labelsText } from '../rules/placement_rules.js';
 import type { PlanningContext } from '../planning_context.js';
-import { blocked, type CheckResult, repair, sound } from './check_result.js';
+import { blocked, type CheckResult, repair, healthy } from './check_result.js';
 import type { LearnerRule } from '../../../src/gen/skerry/v1/admin.js';
 
 /**
@@ -25,17 +25,17 @@ export function checkLearners({ view, loads }: PlanningContext, shard: ShardReco
     return repair(shard, 'replace-damaged-learner', reason, renewSteps(view, shard, damaged, loads));
   }
   const learner = stray[0];
-  if (learner === undefined) return sound;
+  if (learner === undefined) return healthy;
   const { storeId, replicaId } = learner;
   const voters = shard.replicas.filter((r) => r.role === ReplicaRole.VOTER);
-  if (voters.length < view.rulesOf(shard).voters && isSound(view, shard, learner, 0)) {
+  if (voters.length < view.effectiveRules(shard).voters && isHealthy(view, shard, learner, 0)) {
     const reason = 'a learner was left behind where a voter is missing';
     return repair(shard, 'promote-learner', reason, addSteps(storeId, replicaId));
   }
   const isLeaving = (r: Replica): boolean =>
     view.isDown(r.storeId) || view.isQuarantined(r.replicaId) || view.state.stores.get(r.storeId)?.state === 'draining';
   const outgoing = voters.find(isLeaving);
-  if (outgoing !== undefined && isSound(view, shard, learner, outgoing.storeId)) {
+  if (outgoing !== undefined && isHealthy(view, shard, learner, outgoing.storeId)) {
     const reason = `a learner was left behind that can replace the voter on store ${outgoing.storeId}`;
     const steps = moveSteps(view, shard, outgoing.storeId, storeId, loads, replicaId);
     return repair(shard, 'promote-learner', reason, steps);
@@ -45,10 +45,10 @@ export function checkLearners({ view, loads }: PlanningContext, shard: ShardReco
 }
 
 /** Whether the learner may be promoted to replace the voter on `withoutStoreId`. */
-function isSound(view: ClusterView, shard: ShardRecord, learner: Replica, withoutStoreId: number): boolean {
+function isHealthy(view: ClusterView, shard: ShardRecord, learner: Replica, withoutStoreId: number): boolean {
   const store = view.state.stores.get(learner.storeId);
   if (store === undefined || !view.acceptsReplicas(store) || view.isQuarantined(learner.replicaId)) return false;
-  if (!hasLabels(store, view.rulesOf(shard).votersOn)) return false;
+  if (!hasLabels(store, view.effectiveRules(shard).votersOn)) return false;
   const others = holders(view, shard, withoutStoreId).filter((other) => other.storeId !== store.storeId);
   return isApart(store, others);
 }
@@ -57,9 +57,9 @@ function isSound(view: ClusterView, shard: ShardRecord, learner: Replica, withou
 export function checkLearnerRules({ view, loads }: PlanningContext, shard: ShardRecord): CheckResult {
   const kind = 'add-learner';
   const missing = learnersWanted(view, shard).missing[0];
-  if (missing === undefined) return sound;
+  if (missing === undefined) return healthy;
   const reason = `a learner is missing${missing.on.length === 0 ? '' : ` on a store with ${labelsText(missing.on)}`}`;
-  if (shard.replicas.some((r) => r.role !== ReplicaRole.VOTER && r.role !== ReplicaRole.LEARNER)) return sound;
+  if (shard.replicas.some((r) => r.role !== ReplicaRole.VOTER && r.role !== ReplicaRole.LEARNER)) return healthy;
   const { store, rejected } = findTarget(view, shard, 0, loads, { for: 'learner', on: missing.on });
   if (store === null) return blocked(kind, reason, { kind: 'noCandidate', rejected });
   return repair(shard, kind, reason, [{ kind: 'addLearner', storeId: store.storeId, replicaId: 0 }]);
@@ -80,7 +80,7 @@ function learnersWanted(
   const wanted = learners.filter(isNamed);
   const free = learners.filter((r) => !isNamed(r));
   const missing: LearnerRule[] = [];
-  for (const rule of view.rulesOf(shard).learners) {
+  for (const rule of view.effectiveRules(shard).learners) {
     for (let i = 0; i < rule.count; i++) {
       const at = free.findIndex((r) => suits(view, r, rule));
       if (at === -1) missing.push(rule);

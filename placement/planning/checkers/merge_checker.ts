@@ -9,7 +9,7 @@ import { mergedShareMax } from '../planning_settings.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
-import { type CheckResult, repair, sound } from './check_result.js';
+import { type CheckResult, repair, healthy } from './check_result.js';
 
 const kind = 'merge-shards';
 
@@ -24,18 +24,18 @@ const kind = 'merge-shards';
  */
 export function checkMerge(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view, sizes } = context;
-  if (!isSmall(context, shard) || !hasSpareShards(context, shard)) return sound;
+  if (!isSmall(context, shard) || !hasSpareShards(context, shard)) return healthy;
   const reason = `less than ${sizes.mergeBytes} bytes and ${sizes.mergeKeys} keys`;
   const wants = { kind, reason };
   if (view.ageMs < sizes.restMs) {
     const untilMs = view.nowMs - view.ageMs + sizes.restMs;
     return { kind: 'resting', wants, obstacle: { kind: 'resting', untilMs } };
   }
-  const rest = context.operators.reshapeObstacle(shard.shardId, view.nowMs);
-  if (rest !== null) return { kind: 'resting', wants, obstacle: rest };
-  if (!isAtRest(view, shard)) return { kind: 'resting', wants, obstacle: { kind: 'unhealthy' } };
+  const blocker = context.operators.reshapeBlocker(shard.shardId, view.nowMs);
+  if (blocker !== null) return { kind: 'resting', wants, obstacle: blocker };
+  if (!isStable(view, shard)) return { kind: 'resting', wants, obstacle: { kind: 'unhealthy' } };
   const rejected: NeighbourRejection[] = [];
-  for (const neighbour of neighboursOf(view, shard)) {
+  for (const neighbour of findNeighbours(view, shard)) {
     const { shardId } = neighbour;
     const rejection = findRejection(context, shard, neighbour);
     if (rejection === null) {
@@ -73,7 +73,7 @@ function hasSpareShards(context: PlanningContext, shard: ShardRecord): boolean {
 }
 
 /** Whether the shard is healthy, has only voters, has no manual target and is not being merged. */
-function isAtRest(view: ClusterView, shard: ShardRecord): boolean {
+function isStable(view: ClusterView, shard: ShardRecord): boolean {
   return (
     view.isHealthy(shard) &&
     view.state.targets.get(shard.shardId) === undefined &&
@@ -95,18 +95,18 @@ function findRejection(
 ): NeighbourRejectionKind | null {
   const { view, sizes, operators } = context;
   const [ours, theirs] = [view.status(shard.shardId), view.status(neighbour.shardId)];
-  if (ours === undefined || theirs?.sizeKnown !== true || !isAtRest(view, neighbour)) return 'unsound';
-  const rest = operators.reshapeObstacle(neighbour.shardId, view.nowMs);
-  if (rest !== null) return rest.kind === 'resting' ? 'resting' : 'busy';
+  if (ours === undefined || theirs?.sizeKnown !== true || !isStable(view, neighbour)) return 'unsound';
+  const blocker = operators.reshapeBlocker(neighbour.shardId, view.nowMs);
+  if (blocker !== null) return blocker.kind === 'resting' ? 'resting' : 'busy';
   const staysWhole =
     fits(ours.approximateBytes + theirs.approximateBytes, sizes.splitBytes) &&
     fits(ours.approximateKeys + theirs.approximateKeys, sizes.splitKeys) &&
     fits(view.workOf(shard.shardId) + view.workOf(neighbour.shardId), sizes.splitWork);
-  return staysWhole ? placeRejection(context, shard, neighbour) : 'tooLarge';
+  return staysWhole ? locationRejection(context, shard, neighbour) : 'tooLarge';
 }
 
 /** Returns why the shard's replicas cannot move to the neighbour's stores, or null if they can. */
-function placeRejection(
+function locationRejection(
   { view, loads }: PlanningContext,
   shard: ShardRecord,
   neighbour: ShardRecord,
@@ -115,13 +115,13 @@ function placeRejection(
   const { coming } = alignment(shard, neighbour);
   if (coming.length === 0) return null;
   if (coming.some((storeId) => !hasSpace(loads.get(storeId)))) return 'noRoom';
-  const rules = view.rulesOf(shard);
+  const rules = view.effectiveRules(shard);
   const fit = (of: ShardRecord): ReturnType<typeof computeRuleFit> => computeRuleFit(rules, voterHolders(view, of, 0));
   return setback(fit(shard), fit(neighbour)) === null ? null : 'misplaced';
 }
 
 /** Returns the right and left neighbours, if they exist. */
-function neighboursOf(view: ClusterView, shard: ShardRecord): ShardRecord[] {
+function findNeighbours(view: ClusterView, shard: ShardRecord): ShardRecord[] {
   const { state } = view;
   const neighbours: ShardRecord[] = [];
   const right = shard.endKey.length === 0 ? undefined : state.shards.at(shard.keyspaceId, shard.endKey);

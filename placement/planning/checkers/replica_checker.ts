@@ -8,7 +8,7 @@ import type { ShardRecord } from '../../state/state_records.js';
 import { computeRuleFit, setback } from '../rules/fit.js';
 import { hasLabels } from '../rules/placement_rules.js';
 import type { PlanningContext } from '../planning_context.js';
-import { blocked, type CheckResult, repair, sound } from './check_result.js';
+import { blocked, type CheckResult, repair, healthy } from './check_result.js';
 
 /**
  * Maintains the voters of a shard. It replaces corrupt voters and those on stores that are down or being
@@ -21,10 +21,10 @@ import { blocked, type CheckResult, repair, sound } from './check_result.js';
 export function checkReplicas(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view } = context;
   const voters = shard.replicas.filter((r) => r.role === ReplicaRole.VOTER);
-  const wanted = view.rulesOf(shard).voters;
+  const wanted = view.effectiveRules(shard).voters;
   if (voters.length > wanted) return removeExtra(context, shard, voters);
   const damaged = voters.find((r) => view.isQuarantined(r.replicaId));
-  const held = damaged === undefined ? sound : replaceDamaged(context, shard, damaged, voters.length < wanted);
+  const held = damaged === undefined ? healthy : replaceDamaged(context, shard, damaged, voters.length < wanted);
   if (held.kind === 'plan') return held;
   for (const replica of voters) {
     if (!view.isDown(replica.storeId)) continue;
@@ -83,7 +83,7 @@ function addMissing({ view, loads }: PlanningContext, shard: ShardRecord, voters
 }
 
 function removeExtra({ view, loads }: PlanningContext, shard: ShardRecord, voters: readonly Replica[]): CheckResult {
-  const rules = view.rulesOf(shard);
+  const rules = view.effectiveRules(shard);
   const fit = computeRuleFit(rules, voterHolders(view, shard, 0));
   const leaderStoreId = view.leaderOf(shard.shardId)?.leaderStoreId;
   const penalty = (replica: Replica): readonly number[] => {

@@ -2,10 +2,10 @@ import { replicaOn } from '../../../src/base/shard_rules.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import type { ShardStatus } from '../../view/cluster_view.js';
 import type { BlockingReason } from '../blocking_reason.js';
-import { growingRestMs, type ShardSizes } from '../planning_settings.js';
+import { growingCooldownMs, type ShardSizes } from '../planning_settings.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { PlanningContext } from '../planning_context.js';
-import { type CheckResult, repair, sound } from './check_result.js';
+import { type CheckResult, repair, healthy } from './check_result.js';
 
 const kind = 'split-shard';
 /** An empty split key makes the store choose a key near the middle. */
@@ -22,12 +22,12 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
   const { view, operators, sizes } = context;
   const status = view.status(shard.shardId);
   const share = Math.min(1, view.state.shards.countOf(shard.keyspaceId) / context.shardsWanted(shard));
-  const reason = status === undefined ? null : excessOf(status, sizes, share);
-  if (reason === null || slotsOf(shard) < 2) return sound;
+  const reason = status === undefined ? null : describeExcess(status, sizes, share);
+  if (reason === null || slotsOf(shard) < 2) return healthy;
   const wants = { kind, reason };
-  const obstacle = operators.reshapeObstacle(shard.shardId, view.nowMs);
-  if (obstacle !== null && !(share < 1 && hasRested(obstacle, sizes, view.nowMs))) {
-    return { kind: 'resting', wants, obstacle };
+  const blocker = operators.reshapeBlocker(shard.shardId, view.nowMs);
+  if (blocker !== null && !(share < 1 && isCooldownOver(blocker, sizes, view.nowMs))) {
+    return { kind: 'resting', wants, obstacle: blocker };
   }
   // Every store must apply the split. An unreachable store would later receive messages for a shard that it
   // does not know.
@@ -46,7 +46,7 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
 }
 
 /** Describes the threshold that the shard exceeds, or returns null if there is none. */
-function excessOf(status: ShardStatus, sizes: ShardSizes, share: number): string | null {
+function describeExcess(status: ShardStatus, sizes: ShardSizes, share: number): string | null {
   const splitBytes = Math.ceil(sizes.splitBytes * share);
   const splitKeys = Math.ceil(sizes.splitKeys * share);
   const splitWork = Math.ceil(sizes.splitWork * share);
@@ -59,8 +59,8 @@ function excessOf(status: ShardStatus, sizes: ShardSizes, share: number): string
 }
 
 /** Whether the shorter cooldown of a growing keyspace has passed since the last split. */
-function hasRested(obstacle: BlockingReason, { restMs }: ShardSizes, nowMs: number): boolean {
-  return obstacle.kind === 'resting' && obstacle.untilMs - restMs + growingRestMs <= nowMs;
+function isCooldownOver(blocker: BlockingReason, { restMs }: ShardSizes, nowMs: number): boolean {
+  return blocker.kind === 'resting' && blocker.untilMs - restMs + growingCooldownMs <= nowMs;
 }
 
 /** The number of parts into which the shard could be split, which is Infinity in an ordered keyspace. */

@@ -9,7 +9,7 @@ export interface Fit {
   /** Voters on stores without the required labels. */
   readonly strays: number;
   /** True if a voter is on a store with the leader labels. */
-  readonly hasLeaderPlace: boolean;
+  readonly hasLeaderLocation: boolean;
   /** The number of distinct values of the spread label, capped at the number that the policy requires. */
   readonly spread: number;
   /**
@@ -22,7 +22,7 @@ export function computeRuleFit(rules: PlacementRules, stores: readonly StoreReco
   return {
     sharedHosts: stores.length - distinctHosts(stores),
     strays: rules.votersOn.length === 0 ? 0 : stores.filter((s) => !hasLabels(s, rules.votersOn)).length,
-    hasLeaderPlace: rules.leaderOn.length === 0 || stores.some((s) => hasLabels(s, rules.leaderOn)),
+    hasLeaderLocation: rules.leaderOn.length === 0 || stores.some((s) => hasLabels(s, rules.leaderOn)),
     spread: spreadCounted(rules, distinctValues(stores, rules.spread)),
     crowd: crowdOf(rules, stores),
   };
@@ -49,7 +49,7 @@ function zoneVotersMax({ voters, spreadOver }: PlacementRules): number {
 export function improvement(before: Fit, after: Fit): keyof Fit | null {
   if (after.sharedHosts !== before.sharedHosts) return after.sharedHosts < before.sharedHosts ? 'sharedHosts' : null;
   if (after.strays !== before.strays) return after.strays < before.strays ? 'strays' : null;
-  if (after.hasLeaderPlace !== before.hasLeaderPlace) return after.hasLeaderPlace ? 'hasLeaderPlace' : null;
+  if (after.hasLeaderLocation !== before.hasLeaderLocation) return after.hasLeaderLocation ? 'hasLeaderLocation' : null;
   if (after.spread !== before.spread) return after.spread > before.spread ? 'spread' : null;
   return after.crowd < before.crowd ? 'crowd' : null;
 }
@@ -58,7 +58,7 @@ export function improvement(before: Fit, after: Fit): keyof Fit | null {
 export function setback(before: Fit, after: Fit): keyof Fit | null {
   if (after.sharedHosts > before.sharedHosts) return 'sharedHosts';
   if (after.strays > before.strays) return 'strays';
-  if (before.hasLeaderPlace && !after.hasLeaderPlace) return 'hasLeaderPlace';
+  if (before.hasLeaderLocation && !after.hasLeaderLocation) return 'hasLeaderLocation';
   if (after.spread < before.spread) return 'spread';
   return after.crowd > before.crowd ? 'crowd' : null;
 }

@@ -27,7 +27,7 @@ function nextTransfer(context: PlanningContext, taken: ReadonlySet<number>): Ope
   const smallest = stores.at(-1);
   for (const source of stores) {
     if (smallest === undefined || cursors.isSpent) break;
-    if (leaderPairObstacle(context, source, smallest, fair)?.kind === 'tolerance') break;
+    if (leaderPairBlocker(context, source, smallest, fair)?.kind === 'tolerance') break;
     if (source.transfers >= limits.transfersPerStore) continue;
     const plan = findTransfer(context, source, fair, taken);
     if (plan !== null) return plan;
@@ -36,7 +36,7 @@ function nextTransfer(context: PlanningContext, taken: ReadonlySet<number>): Ope
 }
 
 /** Returns why no leadership should be transferred from one store to the other, or null if it may be. */
-export function leaderPairObstacle(
+export function leaderPairBlocker(
   { limits }: Pick<PlanningContext, 'limits'>,
   source: StoreLoad,
   target: StoreLoad,
@@ -68,19 +68,19 @@ function findTransfer(
   for (const shardId of cursors.through(`transfer ${from}`, view.leaders.ledBy(from))) {
     if (taken.has(shardId)) continue;
     const shard = view.state.shards.get(shardId);
-    if (shard === undefined || transferableObstacle(context, shard) !== null) continue;
+    if (shard === undefined || transferBlocker(context, shard) !== null) continue;
     const worthy = rankSuccessors(context, shard, from).filter(
-      (load) => successorObstacle(context, shard, source, load, fair) === null,
+      (load) => successorBlocker(context, shard, source, load, fair) === null,
     );
     const successor = findLowestScore(worthy, leaderScore);
     if (successor === null) continue;
     if (view.isHot(shardId)) {
-      hot ??= transferOf(shardId, source, successor);
+      hot ??= planTransfer(shardId, source, successor);
       continue;
     }
     const miss = Math.abs(view.workOf(shardId) - fittingWork(source, successor));
     if (miss < smallestMiss) {
-      best = transferOf(shardId, source, successor);
+      best = planTransfer(shardId, source, successor);
       smallestMiss = miss;
     }
     if (miss === 0 || ++compared === leadersComparedMax) break;
@@ -94,7 +94,7 @@ function fittingWork(source: StoreLoad, successor: StoreLoad): number {
   return more / (leaderScore(source) - leaderScore(successor));
 }
 
-function transferOf(shardId: number, source: StoreLoad, successor: StoreLoad): OperatorPlan {
+function planTransfer(shardId: number, source: StoreLoad, successor: StoreLoad): OperatorPlan {
   const [from, to] = [source.store.storeId, successor.store.storeId];
   const reason = `store ${from} leads ${source.leaders} shards, store ${to} leads ${successor.leaders}`;
   return {
@@ -107,24 +107,24 @@ function transferOf(shardId: number, source: StoreLoad, successor: StoreLoad): O
 }
 
 /** Returns why balancing may not transfer the shard's leadership, or null if it may. */
-export function transferableObstacle(
+export function transferBlocker(
   { view, operators }: Pick<PlanningContext, 'view' | 'operators'>,
   shard: ShardRecord,
 ): BlockingReason | null {
-  const held = operators.transferObstacle(shard.shardId, view.nowMs);
+  const held = operators.transferBlocker(shard.shardId, view.nowMs);
   if (held !== null) return held;
   return isJointShard(shard) ? { kind: 'unhealthy' } : null;
 }
 
 /** Returns why this shard's leadership should not go from one store to the other, or null if it may. */
-export function successorObstacle(
+export function successorBlocker(
   context: Pick<PlanningContext, 'view' | 'limits'>,
   shard: ShardRecord,
   source: StoreLoad,
   successor: StoreLoad,
   fair: number,
 ): BlockingReason | null {
-  const held = leaderPairObstacle(context, source, successor, fair);
+  const held = leaderPairBlocker(context, source, successor, fair);
   if (held !== null || !context.view.isHot(shard.shardId)) return held;
   const work = context.view.workOf(shard.shardId);
   return source.work - work < successor.work + work ? { kind: 'hot' } : null;

@@ -75,7 +75,7 @@ function nextMove(context: PlanningContext, choice: Choice, taken: ReadonlySet<n
     const worthy: StoreLoad[] = [];
     for (const target of targets) {
       if (!mayRelieve(source, target)) continue;
-      const held = pairObstacle(context, source, target, fair);
+      const held = pairBlocker(context, source, target, fair);
       if (held === null) worthy.push(target);
       if (held?.kind === 'tolerance' || worthy.length === targetsPerSourceMax) break;
     }
@@ -94,7 +94,7 @@ export function mayRelieve(source: StoreLoad, target: StoreLoad): boolean {
 const targetsPerSourceMax = 16;
 
 /** Returns why no replica should move from one store to the other, or null if one may. */
-export function pairObstacle(
+export function pairBlocker(
   { limits }: Pick<PlanningContext, 'limits'>,
   source: StoreLoad,
   target: StoreLoad,
@@ -124,7 +124,7 @@ function findMove(
     if (taken.has(shardId) || (view.leaderOf(shardId)?.leaderStoreId === from) !== choice.leaders) continue;
     if (view.isHot(shardId) !== choice.hot) continue;
     const shard = view.state.shards.get(shardId);
-    if (shard === undefined || movableObstacle(context, shard) !== null) continue;
+    if (shard === undefined || moveBlocker(context, shard) !== null) continue;
     for (const target of targets) {
       if (choice.spreads && !spreads(context, shard, source, target)) continue;
       if (!mayMove(context, shard, source, target)) continue;
@@ -136,11 +136,11 @@ function findMove(
 }
 
 /** Returns why balancing may not move the shard to any store, or null if it may. */
-export function movableObstacle(
+export function moveBlocker(
   { view, operators }: Pick<PlanningContext, 'view' | 'operators'>,
   shard: ShardRecord,
 ): BlockingReason | null {
-  const held = operators.moveObstacle(shard.shardId, view.nowMs);
+  const held = operators.moveBlocker(shard.shardId, view.nowMs);
   if (held !== null) return held;
   // Requested learners are not moved. Any other learner is about to be promoted or removed.
   if (!view.isHealthy(shard) || shard.replicas.some((r) => r.role !== ReplicaRole.VOTER)) return { kind: 'unhealthy' };
@@ -158,18 +158,18 @@ function mayMove(context: PlanningContext, shard: ShardRecord, source: StoreLoad
   const use = shardUse(context.view, shard.shardId);
   // After the move, the source's score must still be at least as high as the target's.
   if ((useOf(source) - use) / source.weight < (useOf(target) + use) / target.weight) return false;
-  return placeRejection(context, shard, source, target) === null;
+  return locationRejection(context, shard, source, target) === null;
 }
 
 /** Returns the host, label or zone constraint that forbids the move, or null if there is none. */
-export function placeRejection(
+export function locationRejection(
   { view }: Pick<PlanningContext, 'view'>,
   shard: ShardRecord,
   source: StoreLoad,
   target: StoreLoad,
 ): RejectionKind | null {
   if (replicaOn(shard, target.store.storeId) !== undefined) return 'holdsReplica';
-  const rules = view.rulesOf(shard);
+  const rules = view.effectiveRules(shard);
   if (!hasLabels(target.store, rules.votersOn)) return 'labels';
   if (!isApart(target.store, holders(view, shard, source.store.storeId))) return 'sharesHost';
   const others = voterHolders(view, shard, source.store.storeId);
@@ -180,7 +180,7 @@ export function placeRejection(
       return 'sharesHost';
     case 'strays':
       return 'labels';
-    case 'hasLeaderPlace':
+    case 'hasLeaderLocation':
       return 'leaderPlace';
     case 'spread':
     case 'crowd':

@@ -40,7 +40,7 @@ function hottestTransfer(
   for (const shardId of view.leaders.ledBy(source.store.storeId)) {
     const work = view.workOf(shardId);
     if (work <= (best?.work ?? 0) || taken.has(shardId) || !view.isHot(shardId)) continue;
-    if (operators.transferObstacle(shardId, view.nowMs) !== null) continue;
+    if (operators.transferBlocker(shardId, view.nowMs) !== null) continue;
     const shard = view.state.shards.get(shardId);
     if (shard === undefined || isJointShard(shard)) continue;
     for (const successor of rankSuccessors(context, shard, source.store.storeId)) {

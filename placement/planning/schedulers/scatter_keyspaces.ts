@@ -8,7 +8,7 @@ import type { OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
 import type { KeyspaceRecord, ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
-import { movableObstacle, placeRejection } from './balance_replicas.js';
+import { moveBlocker, locationRejection } from './balance_replicas.js';
 import type { PlanningContext } from '../planning_context.js';
 import { evenEnough, fairShare } from './scheduler.js';
 
@@ -73,12 +73,12 @@ function findMove(
     const shard = view.state.shards.get(shardId);
     if (shard?.keyspaceId !== keyspaceId || replicaOn(shard, from)?.role !== ReplicaRole.VOTER) continue;
     if (!swaps && !staysEven(view, shardId, source, target, fair)) continue;
-    if (movableObstacle(context, shard) !== null || placeRejection(context, shard, source, target) !== null) continue;
+    if (moveBlocker(context, shard) !== null || locationRejection(context, shard, source, target) !== null) continue;
     const isCheap = view.leaderOf(shardId)?.leaderStoreId !== from && !view.isHot(shardId);
-    if (isCheap) return moveOf(context, shard, source, target);
+    if (isCheap) return planMove(context, shard, source, target);
     costly ??= shard;
   }
-  return costly === null ? null : moveOf(context, costly, source, target);
+  return costly === null ? null : planMove(context, costly, source, target);
 }
 
 /** Whether the stores stay within the balancing tolerance after the move, so that it is not undone. */
@@ -99,7 +99,7 @@ function maySwap({ view }: PlanningContext, keyspaceId: number, source: StoreLoa
   return false;
 }
 
-function moveOf(
+function planMove(
   context: PlanningContext,
   shard: ShardRecord,
   source: StoreLoad,

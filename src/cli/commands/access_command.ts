@@ -4,7 +4,7 @@ import { grantsOf, textOfGrant } from '../grant_text.js';
 import { message, print, printRows } from '../output.js';
 
 /** Reports a change, and the unreachable stores that will enforce it only after they reconnect. */
-async function tellOfChange(
+async function reportChange(
   change: Promise<{ readonly storesBehind: readonly number[] }>,
   done: string,
 ): Promise<void> {
@@ -30,7 +30,7 @@ export function accessCommand(): Command {
   const change = (name: string, value: boolean, description: string, done: string): Command =>
     adminCommand(name)
       .description(description)
-      .run((admin) => tellOfChange(admin.changeAccess({ $case: 'require', value }), done));
+      .run((admin) => reportChange(admin.changeAccess({ $case: 'require', value }), done));
   const about = 'require authentication; you must present an admin token to run this';
   const require = change('require', true, about, 'access is required');
   const open = change(
@@ -65,13 +65,13 @@ export function roleCommand(): Command {
       const keyspaces = await admin.listKeyspaces();
       const grants = texts.flatMap((text) => grantsOf(text, keyspaces));
       const change = admin.changeAccess({ $case: 'putRole', value: { name, grants } });
-      await tellOfChange(change, `role ${name} has ${texts.length} grants`);
+      await reportChange(change, `role ${name} has ${texts.length} grants`);
     });
   const remove = adminCommand('delete')
     .description('delete a role that no user has')
     .argument('<role>')
     .run((admin, name: string) =>
-      tellOfChange(admin.changeAccess({ $case: 'deleteRole', value: name }), `role ${name} is deleted`),
+      reportChange(admin.changeAccess({ $case: 'deleteRole', value: name }), `role ${name} is deleted`),
     );
   return noun('role', 'manage roles and their permissions; the admin role has all permissions', [list, set, remove]);
 }
@@ -99,13 +99,13 @@ export function userCommand(): Command {
     .argument('[roles...]')
     .run(async (admin, name: string, roles: string[]) => {
       const has = roles.length === 0 ? 'no roles' : `the roles ${roles.join(', ')}`;
-      await tellOfChange(admin.setUser(name, roles), `user ${name} has ${has}`);
+      await reportChange(admin.setUser(name, roles), `user ${name} has ${has}`);
     });
   const remove = adminCommand('delete')
     .description('delete a user and revoke its tokens')
     .argument('<user>')
     .run((admin, name: string) =>
-      tellOfChange(admin.changeAccess({ $case: 'deleteUser', value: name }), `user ${name} is deleted`),
+      reportChange(admin.changeAccess({ $case: 'deleteUser', value: name }), `user ${name} is deleted`),
     );
   return noun('user', 'manage users', [list, set, remove]);
 }
@@ -155,7 +155,7 @@ export function tokenCommand(): Command {
     .description('revoke a token, including on open connections')
     .argument('<token>', 'its number', wholeNumber(1))
     .run((admin, tokenId: number) =>
-      tellOfChange(admin.changeAccess({ $case: 'deleteToken', value: tokenId }), `token ${tokenId} is revoked`),
+      reportChange(admin.changeAccess({ $case: 'deleteToken', value: tokenId }), `token ${tokenId} is revoked`),
     );
   return noun('token', 'manage access tokens', [create, list, revoke]);
 }

@@ -38,8 +38,8 @@ export function certCommand(): Command {
     .action(async ({ dir, hosts, users, days }: CertFlags) => {
       const first = hosts === undefined && users === undefined;
       if (first && existsSync(filesOf(dir, 'ca').cert)) {
-        const cure = 'pass --hosts or --users to renew them';
-        throw new CommandError(exitCodes.usage, `${dir} already contains certificates: ${cure}`);
+        const remedy = 'pass --hosts or --users to renew them';
+        throw new CommandError(exitCodes.usage, `${dir} already contains certificates: ${remedy}`);
       }
       const files = await writeCertificates({
         directory: dir,

@@ -109,7 +109,7 @@ function ttlOption(): Option {
   return new Option('--ttl <ms>', 'time to live in milliseconds').argParser(wholeNumber(1));
 }
 
-function lifeOf({ ttl }: WriteFlags): { readonly expireInMs?: number } {
+function parseExpiry({ ttl }: WriteFlags): { readonly expireInMs?: number } {
   return ttl === undefined ? {} : { expireInMs: ttl };
 }
 
@@ -129,11 +129,11 @@ async function watch(client: SkerryClient, key: string | undefined, flags: Watch
     const entry = type === 'set' ? jsonOfEntry(change, flags.base64) : jsonOfBytes({ key }, flags.base64);
     return JSON.stringify({ type, ...entry });
   };
-  const lineOf = wantsJson() ? asJson : asText;
+  const formatLine = wantsJson() ? asJson : asText;
   const range = { prefix: bytesOf(flags.prefix ?? '', flags), fullScan: flags.fullScan };
   let left = flags.limit ?? Infinity;
   for await (const changes of client.watch(key === undefined ? range : bytesOf(key, flags))) {
-    for (const change of changes.slice(0, left)) await write(`${lineOf(change)}\n`);
+    for (const change of changes.slice(0, left)) await write(`${formatLine(change)}\n`);
     left -= changes.length;
     if (left <= 0) return;
   }
@@ -161,7 +161,7 @@ export function kvCommand(): Command {
     .addOption(ttlOption())
     .run(async (client, key: string, value: string | undefined, flags: WriteFlags) => {
       const bytes = value === undefined ? await standardInput() : bytesOf(value, flags);
-      await writeIf(client, { type: 'set', key: bytesOf(key, flags), value: bytes, ...lifeOf(flags) }, flags);
+      await writeIf(client, { type: 'set', key: bytesOf(key, flags), value: bytes, ...parseExpiry(flags) }, flags);
     });
   const increment = withConditions(verb('increment', 'add to a counter, and print it'))
     .argument('<key>')
@@ -174,7 +174,7 @@ export function kvCommand(): Command {
         by: 'sum',
         key: bytesOf(key, flags),
         operand: BigInt(by),
-        ...lifeOf(flags),
+        ...parseExpiry(flags),
       } as const;
       const { findings } = await writeIf(client, sum, flags);
       await write(`${codecs.counter.decode(must(findings[0], 'what the sum made').counter)}\n`);

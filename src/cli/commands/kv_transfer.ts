@@ -42,7 +42,7 @@ export interface ImportedEntry {
 }
 
 /** Parses one line. @throws CommandError with the line number */
-export function recordOf(line: string, number: number, base64: boolean): ImportedEntry {
+export function parseRecord(line: string, number: number, base64: boolean): ImportedEntry {
   if (line.length > importLineBytesMax) {
     throw new CommandError(exitCodes.usage, `line ${number} is longer than ${importLineBytesMax} bytes`);
   }
@@ -94,7 +94,7 @@ async function importFrom(client: SkerryClient, file: string | undefined, flags:
   const progress = new ProgressBar('records imported', 0);
   try {
     await forEachBounded(numberedLines(input), transferInFlightMax, async ({ line, number }) => {
-      const { key, value, tag, expiresAt = Infinity } = recordOf(line, number, flags.base64 === true);
+      const { key, value, tag, expiresAt = Infinity } = parseRecord(line, number, flags.base64 === true);
       const expireInMs = expiresAt - Date.now();
       if (expireInMs <= 0) return;
       await client.set(key, value, { tag, ...(expireInMs === Infinity ? {} : { expireInMs }) });
@@ -106,7 +106,7 @@ async function importFrom(client: SkerryClient, file: string | undefined, flags:
 }
 
 /** Yields the lines of an export, skipping locks. */
-export async function* linesOf(entries: AsyncIterable<KeyEntry>, base64 = false): AsyncGenerator<string> {
+export async function* readLines(entries: AsyncIterable<KeyEntry>, base64 = false): AsyncGenerator<string> {
   for await (const entry of entries) {
     if (isLock(entry)) continue;
     const line = JSON.stringify(jsonOfEntry(entry, base64));
@@ -123,7 +123,7 @@ async function exportTo(
   const progress = new ProgressBar('records exported', 0);
   const entries = client.scan({ prefix: flags.prefix, fullScan: true, pageSize: exportPageRows });
   const lines = async function* (): AsyncGenerator<string> {
-    for await (const line of linesOf(entries, flags.base64)) {
+    for await (const line of readLines(entries, flags.base64)) {
       yield line;
       progress.add(1);
     }

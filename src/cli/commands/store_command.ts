@@ -75,7 +75,7 @@ interface DrainFlags {
 }
 
 /** Resolves a store id or address to a store id. */
-async function storeIdOf(admin: AdminClient, given: string): Promise<number> {
+async function resolveStoreId(admin: AdminClient, given: string): Promise<number> {
   if (/^[1-9]\d*$/.test(given)) return Number(given);
   const store = (await admin.listStores()).find(
     ({ address, state }) => address === given && state !== StoreState.TOMBSTONE,
@@ -110,7 +110,7 @@ export function storeCommand(): Command {
     .option('--cancel', 'cancel the drain and return the store to service')
     .option('--status', 'show what is left on the store, and how long the rest may take')
     .run(async (admin, given: string, flags: DrainFlags) => {
-      const storeId = await storeIdOf(admin, given);
+      const storeId = await resolveStoreId(admin, given);
       if (flags.status === true) {
         const drain = drainView(await admin.getDrain(storeId));
         await printRows([drain], drainColumns);

@@ -56,8 +56,8 @@ function commandText(command: InspectedCommand): string {
       const session = command.sessionId === 0 ? 'no session' : `session ${command.sessionId}/${command.sequence}`;
       const mutations = command.mutations.map((m) => {
         const value = m.valueBytes === null ? '' : ` (${m.valueBytes} B)`;
-        const life = m.expireInMs === null ? '' : ` for ${m.expireInMs} ms`;
-        return `${m.kind} ${preview(m.key)}${value}${life}`;
+        const ttl = m.expireInMs === null ? '' : ` for ${m.expireInMs} ms`;
+        return `${m.kind} ${preview(m.key)}${value}${ttl}`;
       });
       return `write [${session}] ${mutations.join(', ') || 'nothing'}`;
     }

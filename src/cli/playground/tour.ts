@@ -71,7 +71,7 @@ async function moveOneReplica(cluster: LocalCluster, admin: AdminClient, client:
   const after = shardView(await admin.getShard(before.shardId));
   await say(`  skerry shard move-replica ${before.shardId} --from ${from} --to ${target}`);
   await say(
-    `  shard ${before.shardId} before: ${placesOf(before)}\n  shard ${before.shardId} after:  ${placesOf(after)}`,
+    `  shard ${before.shardId} before: ${listLocations(before)}\n  shard ${before.shardId} after:  ${listLocations(after)}`,
   );
   const rows = await countOf(client.scan({ keysOnly: true, pageSize: 10_000 }));
   await say(`  all shards together still have ${rows.toLocaleString('en')} keys`);
@@ -83,7 +83,7 @@ async function countOf(rows: AsyncIterator<unknown>): Promise<number> {
   return count;
 }
 
-function placesOf(shard: ShardView): string {
+function listLocations(shard: ShardView): string {
   const stores = shard.replicas.map((r) => r.storeId).join(', ');
   return `replicas on stores ${stores}; leader on ${shard.leaderStoreId}; epoch ${shard.epoch.confVer}.${shard.epoch.version}`;
 }

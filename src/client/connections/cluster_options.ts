@@ -28,7 +28,7 @@ export interface ClusterOptions extends DialOptions {
 export function checkedOptions(options: ClusterOptions): PlacementOptions & { readonly timeoutMs: number } {
   const { runtime = libraryRuntime(), timeoutMs = timeoutMsDefault } = options;
   return {
-    addresses: addressesOf(options.placement),
+    addresses: parseAddresses(options.placement),
     runtime,
     dial: createDial(options, runtime),
     token: validateToken(options.token),
@@ -37,7 +37,7 @@ export function checkedOptions(options: ClusterOptions): PlacementOptions & { re
   };
 }
 
-function addressesOf(placement: ClusterOptions['placement'] | undefined): string[] {
+function parseAddresses(placement: ClusterOptions['placement'] | undefined): string[] {
   const parts = typeof placement === 'string' ? placement.split(',') : (placement ?? []);
   const addresses = parts.map((p) => p.trim()).filter((p) => p !== '');
   if (addresses.length === 0) {

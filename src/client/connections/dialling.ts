@@ -23,7 +23,7 @@ export interface DialOptions {
 
 /** Creates the dialer for placement members. @throws SkerryError INVALID_ARGUMENT */
 export function createDial({ dial, tls }: DialOptions, runtime: Runtime): Dial {
-  return dial ?? dialGrpc(runtime, tlsOf(tls, runtime));
+  return dial ?? dialGrpc(runtime, createTlsDialler(tls, runtime));
 }
 
 /** Creates the dialer for stores. @throws SkerryError INVALID_ARGUMENT */
@@ -34,9 +34,9 @@ export function createStoreDial(
   if (dial !== undefined) return dial;
   switch (storeProtocol) {
     case 'tcp':
-      return dialFrames(runtime, tlsOf(tls, runtime));
+      return dialFrames(runtime, createTlsDialler(tls, runtime));
     case 'grpc':
-      return dialGrpc(runtime, tlsOf(tls, runtime));
+      return dialGrpc(runtime, createTlsDialler(tls, runtime));
     default:
       throw invalidArgument('storeProtocol', 'UNKNOWN_VALUE', 'storeProtocol must be tcp or grpc');
   }
@@ -51,7 +51,7 @@ function warnOnce(message: string): void {
   process.emitWarning(message, { code: 'SKERRY_TLS_OPTION' });
 }
 
-function tlsOf(tls: ClientTls | undefined, runtime: Runtime): TlsDialler | null {
+function createTlsDialler(tls: ClientTls | undefined, runtime: Runtime): TlsDialler | null {
   try {
     const options = checkClientTls(tls, warnOnce);
     if (options === null) return null;

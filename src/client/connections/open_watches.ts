@@ -38,12 +38,12 @@ export class OpenWatches {
   }
 
   /** Handles a result that belongs to no outstanding operation. @throws WireError */
-  told(id: number, kind: ResultKind, body: Buffer): void {
+  dispatch(id: number, kind: ResultKind, body: Buffer): void {
     const feed = this.#feeds.get(id);
     if (kind === ResultKind.watch) {
       // If the operation was abandoned but still opened a watch, cancel that watch.
       if (feed === undefined) this.#say(id, 0);
-      else feed.told(body);
+      else feed.onEvents(body);
     } else if (feed !== undefined) {
       this.#feeds.delete(id);
       feed.end();

@@ -178,7 +178,7 @@ export class StoreConnection {
       this.#router.stores.answered(this.storeId);
       for (const { id, kind, body } of results) {
         const operation = this.#outstanding.take(id);
-        if (operation === null) this.#watches.told(id, kind, body);
+        if (operation === null) this.#watches.dispatch(id, kind, body);
         else {
           this.#router.answered(operation, kind, body);
           if (kind === ResultKind.watch) this.#watches.opened(id, operation);

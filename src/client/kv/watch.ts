@@ -42,7 +42,7 @@ export function watch<T>(
   checkOptionNames(options, watchOptionNames);
   const { since, ...rest } = options;
   const sinceRevision = since === undefined ? undefined : revisionNumber(since);
-  const changes = scope.raw.watch(subjectOf(scope, what), { ...rest, sinceRevision });
+  const changes = scope.raw.watch(parseSubject(scope, what), { ...rest, sinceRevision });
   const next = async (): Promise<IteratorResult<readonly Change<T>[], undefined>> => {
     for (;;) {
       const result = await changes.next();
@@ -68,7 +68,7 @@ export function watch<T>(
   return iterator;
 }
 
-function subjectOf({ keys }: Scope, what: Key | KeyList | KeyRange): KeyLike | KeyLike[] | UserKeyRange {
+function parseSubject({ keys }: Scope, what: Key | KeyList | KeyRange): KeyLike | KeyLike[] | UserKeyRange {
   if (typeof what === 'string' || what instanceof Uint8Array || isTuple(what)) return keys.encode(what);
   checkIsObject(what, '{ prefix } or { keys }');
   if (!('keys' in what)) return keys.encodeRange(what);

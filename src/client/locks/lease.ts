@@ -110,13 +110,13 @@ export class Lease implements AsyncDisposable {
     this.#endsWithEntry = on === 'one entry';
     this.#renewals = host.runtime.every(ttl * leaseRenewalShare, () => this.#renewAll());
     host.leases.add(this);
-    const look = (): boolean => this.#look();
+    const checkDeadline = (): boolean => this.#checkDeadline();
     const { signal } = this.#over;
     Object.defineProperties(signal, {
-      aborted: { get: look },
+      aborted: { get: checkDeadline },
       throwIfAborted: {
         value: () => {
-          if (look()) throw signal.reason;
+          if (checkDeadline()) throw signal.reason;
         },
       },
     });
@@ -124,7 +124,7 @@ export class Lease implements AsyncDisposable {
 
   /** Aborted when the lease is lost, before any of its entries can have expired, or when it is released. */
   get signal(): AbortSignal {
-    this.#look();
+    this.#checkDeadline();
     return this.#over.signal;
   }
 
@@ -137,7 +137,7 @@ export class Lease implements AsyncDisposable {
    */
   begin(keys: readonly Buffer[]): (revision: number | null) => void {
     const title = this.#title;
-    if (this.#look()) {
+    if (this.#checkDeadline()) {
       const message = `${title} has ended: create a new one and write its entries again`;
       throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'LEASE_OVER' } });
     }
@@ -221,7 +221,7 @@ export class Lease implements AsyncDisposable {
 
   #renewAll(): void {
     this.#addedSinceRenewal = 0;
-    if (this.#look()) return;
+    if (this.#checkDeadline()) return;
     for (const entry of this.#entries.values()) void this.#renew(entry);
   }
 
@@ -255,7 +255,7 @@ export class Lease implements AsyncDisposable {
   }
 
   /** Returns whether the lease has ended. It ends the lease first if an entry is close to expiring. */
-  #look(): boolean {
+  #checkDeadline(): boolean {
     if (this.#isOver || this.#leftMs() > 0) return this.#isOver;
     this.#oldest = earliest([...this.#entries.values()].map(({ sent }) => sent));
     if (this.#leftMs() <= 0) this.#finish('could not be renewed in time');
@@ -278,7 +278,7 @@ export class Lease implements AsyncDisposable {
     const leftMs = this.#leftMs();
     if (this.#isOver || leftMs === Infinity) return;
     this.#end = this.#host.runtime.after(leftMs, () => {
-      if (!this.#look()) this.#armEnd();
+      if (!this.#checkDeadline()) this.#armEnd();
     });
   }
 

@@ -151,7 +151,7 @@ function tooLate(name: Key): SkerryError {
 }
 
 /** An entry in a lock's wait queue. */
-interface Place {
+interface QueuePosition {
   readonly key: Buffer;
   readonly revision: number;
 }
@@ -162,13 +162,13 @@ class Candidate {
   detach: (() => void) | null = null;
   readonly #name: Key;
   readonly #locks: Scope;
-  readonly #line: Scope;
+  readonly #waitQueue: Scope;
   readonly #ttlMs: number;
   readonly #title: string;
   readonly #record: LockRecord;
   readonly #over = new AbortController();
   /** The lease on this call's wait queue entry, or null if it is not queued. */
-  #place: Lease | null = null;
+  #position: Lease | null = null;
   /** The watch that this call is waiting on. It is closed if the queue entry is lost. */
   #watch: AsyncIterator<unknown> | null = null;
   /** True if a write with an unknown outcome may have acquired the lock. */
@@ -183,12 +183,12 @@ class Candidate {
     );
     this.#name = name;
     this.#locks = { ...scope, keys: keys.locks, values: lockRecords };
-    this.#line = { ...scope, keys: keys.placesFor(name), values: lockRecords };
+    this.#waitQueue = { ...scope, keys: keys.placesFor(name), values: lockRecords };
     this.#ttlMs = ttlMs;
     this.#title = `the lock ${String(name)}`;
     this.#record = { owner: digits.join(''), value };
     // Reject a name that is too long for the wait queue now, not only when the lock is contended.
-    this.#line.keys.encode(this.#record.owner);
+    this.#waitQueue.keys.encode(this.#record.owner);
   }
 
   stop(reason: unknown): void {
@@ -202,10 +202,10 @@ class Candidate {
         // Without the undo, this call would wait for its own lock to expire.
         if (this.#isUnsure) await this.#undo({ signal: this.#over.signal });
         const ahead = await this.#ahead();
-        if (this.#place !== null) await this.#wait(ahead);
+        if (this.#position !== null) await this.#wait(ahead);
         const lock = ahead === null ? await this.#create() : null;
         if (lock !== null || !wait) return lock;
-        if (this.#place === null) await this.#join();
+        if (this.#position === null) await this.#join();
         failures = 0;
       } catch (error) {
         this.#over.signal.throwIfAborted();
@@ -220,42 +220,42 @@ class Candidate {
    */
   leave(): void {
     this.detach?.();
-    void this.#place?.release();
+    void this.#position?.release();
     if (this.#isUnsure) this.#locks.raw.track(this.#undo()).catch(leftToExpire);
   }
 
   /** Returns this call's predecessor, or the last waiter if it is not queued, or null if there is none. */
-  async #ahead(): Promise<Place | null> {
-    const { raw, keys } = this.#line;
+  async #ahead(): Promise<QueuePosition | null> {
+    const { raw, keys } = this.#waitQueue;
     const own = keys.encode(this.#record.owner);
-    const line: Place[] = [];
+    const waitQueue: QueuePosition[] = [];
     const places = raw.scan({ ...keys.encodeRange({}), keysOnly: true, signal: this.#over.signal });
-    for await (const { key, revision } of places) line.push({ key, revision });
-    line.sort((a, b) => a.revision - b.revision || a.key.compare(b.key));
-    const at = line.findIndex(({ key }) => key.equals(own));
-    if (at === -1 && line.length >= lockLineMax) {
-      const message = `${line.length} calls are already waiting for ${this.#title}`;
+    for await (const { key, revision } of places) waitQueue.push({ key, revision });
+    waitQueue.sort((a, b) => a.revision - b.revision || a.key.compare(b.key));
+    const at = waitQueue.findIndex(({ key }) => key.equals(own));
+    if (at === -1 && waitQueue.length >= lockLineMax) {
+      const message = `${waitQueue.length} calls are already waiting for ${this.#title}`;
       // The error is retryable for the caller, but this call stops.
       this.stop(new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details: { limit: 'lockLineMax' } }));
       this.#over.signal.throwIfAborted();
     }
-    return line[(at === -1 ? line.length : at) - 1] ?? null;
+    return waitQueue[(at === -1 ? waitQueue.length : at) - 1] ?? null;
   }
 
   async #join(): Promise<void> {
-    const lease = new Lease(this.#line, this.#ttlMs, `the wait queue entry for ${this.#title}`, 'one entry');
+    const lease = new Lease(this.#waitQueue, this.#ttlMs, `the wait queue entry for ${this.#title}`, 'one entry');
     lease.signal.addEventListener('abort', () => {
-      this.#place = null;
+      this.#position = null;
       void this.#watch?.return?.();
     });
-    this.#place = lease;
+    this.#position = lease;
     const { owner } = this.#record;
     try {
-      await new Atomic(this.#line).set(owner, this.#record, { lease }).commit({ signal: this.#over.signal });
+      await new Atomic(this.#waitQueue).set(owner, this.#record, { lease }).commit({ signal: this.#over.signal });
     } catch (error) {
       void lease.release();
       // The entry may have been written anyway, and would block other waiters until it expires.
-      const { raw, keys } = this.#line;
+      const { raw, keys } = this.#waitQueue;
       raw.track(raw.delete(keys.encode(owner))).catch(leftToExpire);
       throw error;
     }
@@ -265,7 +265,7 @@ class Candidate {
    * Resolves when the predecessor has left, when the lock is free, or when this call's queue entry is lost.
    * In the last case, the call rejoins at the end of the queue.
    */
-  async #wait(ahead: Place | null): Promise<void> {
+  async #wait(ahead: QueuePosition | null): Promise<void> {
     const { raw, keys } = this.#locks;
     const [key, sinceRevision] = ahead === null ? [keys.encode(this.#name)] : [ahead.key, ahead.revision];
     const watch = raw.watch(key, { signal: this.#over.signal, sinceRevision });

@@ -1,6 +1,6 @@
 import { inMicrotask } from '../../base/microtask.js';
 import type { KeySpan } from '../../base/encoded_key.js';
-import { boundsOf, checkRange, type KeyLike, keyOf, type UserKeyRange } from '../arguments.js';
+import { parseBounds, checkRange, type KeyLike, keyOf, type UserKeyRange } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import type { Signals } from '../abort_signals.js';
 import { invalidArgument, SkerryError } from '../errors.js';
@@ -242,7 +242,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
 }
 
 /** Validates the caller's keys or range. @throws SkerryError INVALID_ARGUMENT */
-export function subjectOf(
+export function parseSubject(
   what: KeyLike | readonly KeyLike[] | UserKeyRange,
   sinceRevision: number | undefined,
   partitioning: number,
@@ -262,7 +262,7 @@ export function subjectOf(
     return { keys: [...distinct.values()], sinceRevision: null };
   }
   checkRange(what);
-  const bounds = boundsOf(what);
+  const bounds = parseBounds(what);
   const span = encodedRange(partitioning, bounds);
   if (span === null) throw invalidArgument('range', 'RANGE_EMPTY', 'the range is empty');
   return { span, prefix: bounds.prefix };

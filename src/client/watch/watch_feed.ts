@@ -13,7 +13,7 @@ export interface WatchConnection {
  * before the first taken().
  */
 export class WatchFeed {
-  readonly #line: WatchConnection;
+  readonly #connection: WatchConnection;
   /** Results that have not been consumed yet. */
   readonly #results: WatchResult[] = [];
   #taken = 0;
@@ -22,13 +22,13 @@ export class WatchFeed {
   #follower: { readonly tell: (result: WatchResult) => void; readonly end: (since: number | null) => void } | null =
     null;
 
-  constructor(line: WatchConnection) {
-    this.#line = line;
-    line.allow(watchWindow);
+  constructor(connection: WatchConnection) {
+    this.#connection = connection;
+    connection.allow(watchWindow);
   }
 
   /** @throws WireError */
-  told(body: Buffer): void {
+  onEvents(body: Buffer): void {
     const { changes, sinceRevision } = decodeWatchResult(body);
     this.#results.push({ changes: changes.map(copyOf), sinceRevision });
     this.#deliver();
@@ -42,7 +42,7 @@ export class WatchFeed {
 
   /** Cancels the watch from the client's side. */
   close(): void {
-    if (!this.isOver) this.#line.close();
+    if (!this.isOver) this.#connection.close();
     this.end();
   }
 
@@ -55,7 +55,7 @@ export class WatchFeed {
   taken(): void {
     this.#taken++;
     if (this.isOver || this.#taken * 2 < watchWindow) return;
-    this.#line.allow(this.#taken);
+    this.#connection.allow(this.#taken);
     this.#taken = 0;
   }
 

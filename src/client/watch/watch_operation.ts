@@ -28,9 +28,9 @@ export class WatchOperation extends RepeatableOperation {
   }
 
   /** Called by the connection after the first response. Returns null if the watch is no longer wanted. */
-  open(line: WatchConnection): WatchFeed | null {
+  open(connection: WatchConnection): WatchFeed | null {
     if (this.#sinceRevision === null || this.shard === null) return null;
-    const feed = new WatchFeed(line);
+    const feed = new WatchFeed(connection);
     this.#resolve({ feed, sinceRevision: this.#sinceRevision, shard: this.shard });
     return feed;
   }

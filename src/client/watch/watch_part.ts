@@ -194,7 +194,7 @@ export class WatchPart {
       }
       since = await feed.follow(({ changes }) => {
         try {
-          this.#host.tell(this.#newsOf(changes), feed);
+          this.#host.tell(this.#findChanges(changes), feed);
         } catch (error) {
           this.#host.fail(error);
         }
@@ -217,10 +217,10 @@ export class WatchPart {
     for await (const rows of this.#pages()) {
       if (feed.isOver) return null;
       for (const { key } of rows) unseen.delete(nameOf(key));
-      const changes = this.#newsOf(rows);
+      const changes = this.#findChanges(rows);
       for (let result = feed.shift(); result !== null; result = feed.shift()) {
         for (const { key } of result.changes) unseen.delete(nameOf(key));
-        changes.push(...this.#newsOf(result.changes));
+        changes.push(...this.#findChanges(result.changes));
         if (result.sinceRevision > 0) again = result.sinceRevision;
         feed.taken();
       }
@@ -273,18 +273,18 @@ export class WatchPart {
    */
   async #withValues(heads: readonly KeyRow[]): Promise<readonly KeyRow[]> {
     const { core, signal } = this.#host;
-    const isNews = ({ key, row }: KeyRow): boolean => revisionOf(row) > (this.#known.get(nameOf(key)) ?? 0);
-    const news = heads.filter(isNews);
-    if (news.length === 0) return heads;
+    const isNewer = ({ key, row }: KeyRow): boolean => revisionOf(row) > (this.#known.get(nameOf(key)) ?? 0);
+    const changed = heads.filter(isNewer);
+    if (changed.length === 0) return heads;
     const deadlineMs = core.runtime.nowMs() + core.timeoutMs;
     const context = { core, consistency: consistencyLinearizable, deadlineMs, signal };
-    const items = news.map(({ key }) => itemOf(core, key, key));
-    return [...heads.filter((head) => !isNews(head)), ...(await batchGet(context, items))];
+    const items = changed.map(({ key }) => itemOf(core, key, key));
+    return [...heads.filter((head) => !isNewer(head)), ...(await batchGet(context, items))];
   }
 
   /** Returns the changes that have not been reported yet, and records them as reported. */
-  #newsOf(rows: readonly KeyRow[]): KeyChange[] {
-    const news: KeyChange[] = [];
+  #findChanges(rows: readonly KeyRow[]): KeyChange[] {
+    const changed: KeyChange[] = [];
     for (const { key, row } of rows) {
       const name = nameOf(key);
       const known = this.#known.get(name);
@@ -293,10 +293,10 @@ export class WatchPart {
       const cause = readTombstoneCause(row);
       if (cause === null) {
         this.#known.set(name, revision);
-        news.push({ type: 'set', key, ...decodeRow(row) });
-      } else if (this.#known.delete(name)) news.push({ type: cause, key, revision });
+        changed.push({ type: 'set', key, ...decodeRow(row) });
+      } else if (this.#known.delete(name)) changed.push({ type: cause, key, revision });
     }
-    return news;
+    return changed;
   }
 }
 

@@ -1,4 +1,4 @@
-import { DenoKvError, numberOf, storedSummand, type StoredValue, type Summand, summandOf } from './values.js';
+import { DenoKvError, numberOf, storedSummand, type StoredValue, type Summand, toSummand } from './values.js';
 
 /** The semantics of Deno KV mutations. */
 export type DenoMutation =
@@ -58,15 +58,15 @@ function notANumber(by: string): DenoKvError {
 }
 
 function sumOf(row: DenoRow | null, value: StoredValue, bounds: SumBounds | null): StoredValue {
-  let operand = summandOf(value);
-  const boundOf = (bound: StoredValue | null = null): Summand | null => (bound === null ? null : summandOf(bound));
+  let operand = toSummand(value);
+  const boundOf = (bound: StoredValue | null = null): Summand | null => (bound === null ? null : toSummand(bound));
   const [min, max] = [boundOf(bounds?.min), boundOf(bounds?.max)];
   if ([min, max].some((bound) => bound !== null && (bound.kind !== operand.kind || bound.kind === 'u64'))) {
     throw new DenoKvError('the bounds of a sum must have the same type as its operand, number or bigint');
   }
   if (row === null) return value;
   if (operand.kind === 'u64' && numberOf(row) === null) throw notANumber('sum');
-  const present = summandOf(row);
+  const present = toSummand(row);
   // A bigint may be added to a KvU64, because bigint operands meant KvU64 before Deno had bigint sums.
   if (
     present.kind === 'u64' &&

@@ -34,7 +34,7 @@ const markAt = 2;
  * Decodes an operand of a sum.
  * @throws DenoKvError if it is not numeric
  */
-export function summandOf(stored: StoredValue): Summand {
+export function toSummand(stored: StoredValue): Summand {
   const u64 = numberOf(stored);
   if (u64 !== null) return { kind: 'u64', n: u64 };
   const { tag, value } = stored;

@@ -12,15 +12,15 @@ export async function* watchKeys(
   signal: AbortSignal,
 ): AsyncGenerator<readonly (KeyEntry | null)[], void, undefined> {
   const ranges = keys.map(rangeOfKey);
-  let told: readonly number[] | null = null;
+  let lastSent: readonly number[] | null = null;
   for await (const changes of source.client.watch(keys, { signal })) {
     // An empty batch only marks the end of the initial state.
-    if (told !== null && changes.length === 0) continue;
+    if (lastSent !== null && changes.length === 0) continue;
     const found = await readSnapshot(source, ranges, { signal }, watchPauseMs);
     const entries = found.map(([entry]) => entry ?? null);
     const revisions = entries.map((entry) => entry?.revision ?? 0);
-    if (told !== null && revisions.every((revision, at) => revision === told?.[at])) continue;
-    told = revisions;
+    if (lastSent !== null && revisions.every((revision, at) => revision === lastSent?.[at])) continue;
+    lastSent = revisions;
     yield entries;
   }
 }

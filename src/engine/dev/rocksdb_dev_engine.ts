@@ -102,14 +102,14 @@ export async function openRocksdbDevEngine(options: RocksdbEngineOptions): Promi
     };
     await called((done) => db.open(settings, done));
   } catch (cause) {
-    const failure = failureOf(cause);
+    const failure = classifyFailure(cause);
     throw new EngineError(failure.code, `cannot open the engine at ${options.path}: ${failure.message}`, { cause });
   }
   return new RocksdbDevEngine(db, options);
 }
 
 /** The package has no error codes, but RocksDB's messages begin with the kind of failure. */
-function failureOf(error: unknown): { code: EngineErrorCode; message: string } {
+function classifyFailure(error: unknown): { code: EngineErrorCode; message: string } {
   if (error instanceof EngineError) return error;
   const message = messageOf(error);
   if (/corruption/i.test(message)) return { code: 'corruption', message };
@@ -144,7 +144,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
     batch.release();
     this.writeBacklogBytes += bytes;
     this.#mayReclaim = true;
-    const written = this.#writeOut(() => operationsOf(this.#db, payload), false);
+    const written = this.#writeOut(() => toDevOperations(this.#db, payload), false);
     return written.finally(() => void (this.writeBacklogBytes -= bytes));
   }
 
@@ -167,7 +167,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
     assert(start.length <= engineKeyBytesMax && end.length <= engineKeyBytesMax, 'range bounds are engine keys');
     const measure = async (iterator: DevIterator): Promise<RangeSize> => {
       const size = { bytes: 0, keys: 0, complete: true };
-      for await (const { key, value } of rowsOf(iterator, { start, end }, false)) {
+      for await (const { key, value } of iterateRows(iterator, { start, end }, false)) {
         size.bytes += key.length + value.length;
         size.keys++;
       }
@@ -227,7 +227,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
         return await work();
       } catch (error) {
         if (error instanceof EngineError) throw error;
-        const { code, message } = failureOf(error);
+        const { code, message } = classifyFailure(error);
         throw new EngineError(code, message, { cause: error });
       }
     });
@@ -243,7 +243,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
         const operations = await find();
         await called((done) => this.#db.batch(operations, { sync }, done));
       } catch (cause) {
-        const { code, message } = failureOf(cause);
+        const { code, message } = classifyFailure(cause);
         const error = new EngineError(code, `a write to the engine failed: ${message}`, { fatal: true, cause });
         this.latch(error);
         throw error;
@@ -279,7 +279,7 @@ async function iterated<T>(
 }
 
 /** Yields the rows of [start, end) from an unbounded iterator. */
-async function* rowsOf(iterator: DevIterator, range: RowRange, reverse: boolean): AsyncIterable<Row> {
+async function* iterateRows(iterator: DevIterator, range: RowRange, reverse: boolean): AsyncIterable<Row> {
   const { start, end } = rowBounds(range.start, range.end);
   if (Buffer.compare(start, end) >= 0) return;
   iterator.seek(reverse ? end : start);
@@ -292,7 +292,7 @@ async function* rowsOf(iterator: DevIterator, range: RowRange, reverse: boolean)
 
 async function readPage(iterator: DevIterator, options: RangeScan): Promise<RangePage> {
   const page = new PageRows(options);
-  for await (const { key, value } of rowsOf(iterator, options, options.reverse)) {
+  for await (const { key, value } of iterateRows(iterator, options, options.reverse)) {
     if (page.isFull) return { rows: page.rows, more: true };
     page.add(key, value);
   }
@@ -300,7 +300,7 @@ async function readPage(iterator: DevIterator, options: RangeScan): Promise<Rang
 }
 
 /** Decodes a packed batch. The package has no range tombstones, so ranges become point deletes. */
-async function operationsOf(db: DevDatabase, payload: Buffer): Promise<DevOperation[]> {
+async function toDevOperations(db: DevDatabase, payload: Buffer): Promise<DevOperation[]> {
   const ops: { kind: number; key: Buffer; value: Buffer }[] = [];
   visitAll([payload], (kind, key, value) => ops.push({ kind, key, value }));
   const operations: DevOperation[] = [];

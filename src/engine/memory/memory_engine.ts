@@ -91,7 +91,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
     batch.seal();
     const error = this.refusal() ?? this.#brokenDisk();
     if (error !== null) return this.#reject(error);
-    const written = copyOf(batch);
+    const written = copyBatch(batch);
     applyTo(this.contents, written);
     this.#unsynced.push(written);
     if (this.#unsynced.length > unsyncedBatchesMax) applyTo(this.#durable, must(this.#unsynced.shift(), 'a batch'));
@@ -191,7 +191,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
 }
 
 /** Copies a batch one part at a time. A row keeps its whole part alive, but parts are small. */
-function copyOf(batch: OpBatch): WrittenBatch {
+function copyBatch(batch: OpBatch): WrittenBatch {
   const ops: WrittenBatch['ops'][number][] = [];
   for (const packed of batch.packed) {
     const own = Buffer.from(packed);

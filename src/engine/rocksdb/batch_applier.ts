@@ -33,19 +33,19 @@ export class BatchApplier {
   readonly #binding: RocksdbBinding;
   readonly #db: Database;
   readonly #sizes: SizeMap;
-  readonly #stretches: EmptySpans;
+  readonly #emptySpans: EmptySpans;
   readonly #reader: RangeReader;
   readonly #raw: RawBatch;
   /** The number of batches that needed a redo record since the engine was opened. */
   largeRanges = 0;
   #rawBytes = 0;
 
-  constructor(binding: RocksdbBinding, db: Database, sizes: SizeMap, stretches: EmptySpans) {
+  constructor(binding: RocksdbBinding, db: Database, sizes: SizeMap, emptySpans: EmptySpans) {
     this.#binding = binding;
     this.#db = db;
     this.#sizes = sizes;
-    this.#stretches = stretches;
-    this.#reader = new RangeReader(binding, db, stretches, () => performance.now());
+    this.#emptySpans = emptySpans;
+    this.#reader = new RangeReader(binding, db, emptySpans, () => performance.now());
     this.#raw = binding.batch_init();
   }
 
@@ -99,7 +99,7 @@ export class BatchApplier {
 
   #runRanges(parts: readonly Buffer[]): void {
     // Later scans must skip point tombstones in steps, even after writes have divided the range.
-    const onTombstone = (key: Buffer): void => this.#stretches.noteDelete(key);
+    const onTombstone = (key: Buffer): void => this.#emptySpans.noteDelete(key);
     visitAll(parts, (kind, key, value) => {
       if (kind !== deleteRangeOp) {
         this.#visitPoint(kind, key, value);
@@ -128,7 +128,7 @@ export class BatchApplier {
         return;
       }
       const { start, end } = rowBounds(key, value);
-      const keys = this.#keysOf(start, end);
+      const keys = this.#listKeys(start, end);
       fits = keys !== null && earlier.length <= deleteRangePointsMax;
       if (keys === null || !fits) return;
       for (const found of keys) this.#delete(found);
@@ -142,7 +142,7 @@ export class BatchApplier {
    * Returns the keys in [start, end). Returns null if there are more than deleteRangePointsMax, if some are
    * corrupt, or if skipping tombstones takes too long. A range tombstone handles all of these cases.
    */
-  #keysOf(start: Buffer, end: Buffer): Buffer[] | null {
+  #listKeys(start: Buffer, end: Buffer): Buffer[] | null {
     const limits = { limit: deleteRangePointsMax, maxBytes: Infinity };
     try {
       const { rows, next } = this.#reader.read({ start, end, ...limits, reverse: false, valueBytesMax: 0 });
@@ -161,14 +161,14 @@ export class BatchApplier {
   readonly #note = (kind: number, key: Buffer, value: Buffer): void => {
     if (kind === putOp) {
       this.#sizes.notePut(key, value);
-      this.#stretches.notePut(key);
+      this.#emptySpans.notePut(key);
     } else if (kind === deleteRangeOp) {
       this.#sizes.noteRange(key, value);
       const { start, end } = rowBounds(key, value);
-      this.#stretches.noteRange(start, end);
+      this.#emptySpans.noteRange(start, end);
     } else {
       this.#sizes.noteDelete(key);
-      this.#stretches.noteDelete(key);
+      this.#emptySpans.noteDelete(key);
     }
   };
 

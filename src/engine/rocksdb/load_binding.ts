@@ -18,7 +18,7 @@ interface Candidate {
   readonly packageName: string;
   readonly requirements: string;
   /** Returns why loading must not be attempted on this system, or null. */
-  obstacle(): string | null;
+  problem(): string | null;
   load(): Promise<RocksdbBinding>;
 }
 
@@ -29,7 +29,7 @@ const candidates: Readonly<Record<BindingName, Candidate>> = {
   nxtedition: {
     packageName: '@nxtedition/rocksdb',
     requirements: 'Linux on x64 with AVX2 and glibc 2.34 or newer, or macOS on arm64',
-    obstacle: () => {
+    problem: () => {
       const missing = missingProcessorFeatures();
       return missing.length === 0 ? null : `cannot run on a processor without ${missing.join(', ')}`;
     },
@@ -38,7 +38,7 @@ const candidates: Readonly<Record<BindingName, Candidate>> = {
   harper: {
     packageName: harperPackage,
     requirements: 'Node.js 22 (from 22.18) or 24 and newer, on x64 or arm64 with macOS or Linux (glibc 2.34 or newer)',
-    obstacle: () => {
+    problem: () => {
       // The package has binaries for Windows, but the Raft log does not work there.
       if (process.platform === 'win32') return 'is not supported on Windows';
       const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
@@ -57,7 +57,7 @@ export async function loadBinding(names: readonly BindingName[] = bindingNames):
   const causes: unknown[] = [];
   for (const name of names) {
     const candidate = candidates[name];
-    let reason = usesMusl() ? 'has no binary that runs on musl (Alpine Linux)' : candidate.obstacle();
+    let reason = usesMusl() ? 'has no binary that runs on musl (Alpine Linux)' : candidate.problem();
     try {
       if (reason === null) return { name, binding: await candidate.load() };
     } catch (error) {

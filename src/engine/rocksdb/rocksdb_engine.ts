@@ -73,9 +73,9 @@ function opened(worker: Worker, path: string): Promise<void> {
       failure = new EngineError('died', `the storage thread of ${path} failed: ${cause.message}`, { cause });
     });
     worker.once('message', (refusal: StorageRefusal | null) => {
-      const cure = refusal?.code === 'corruption' ? corruptionRemedy : '';
+      const remedy = refusal?.code === 'corruption' ? corruptionRemedy : '';
       if (refusal === null) resolve();
-      else failure = new EngineError(refusal.code, `cannot open the engine at ${path}: ${refusal.message}${cure}`);
+      else failure = new EngineError(refusal.code, `cannot open the engine at ${path}: ${refusal.message}${remedy}`);
     });
   });
 }

@@ -41,13 +41,13 @@ interface RangeSlice {
 export class RangeReader {
   readonly #binding: IteratorBinding;
   readonly #db: Database;
-  readonly #stretches: EmptySpans;
+  readonly #emptySpans: EmptySpans;
   readonly #nowMs: () => number;
 
-  constructor(binding: IteratorBinding, db: Database, stretches: EmptySpans, nowMs: () => number) {
+  constructor(binding: IteratorBinding, db: Database, emptySpans: EmptySpans, nowMs: () => number) {
     this.#binding = binding;
     this.#db = db;
-    this.#stretches = stretches;
+    this.#emptySpans = emptySpans;
     this.#nowMs = nowMs;
   }
 
@@ -65,21 +65,21 @@ export class RangeReader {
     const foundNone = (to: Buffer, valueBytes: number): void => {
       const tookMs = nowMs - fromMs - valueBytes / valueBytesPerMs;
       if (isWide || tookMs >= slowStepMs)
-        this.#stretches.found(reverse ? to : from, reverse ? from : to, tookMs, isWide);
+        this.#emptySpans.found(reverse ? to : from, reverse ? from : to, tookMs, isWide);
       if (isWide) lostMs += tookMs;
       isWide = false;
     };
     for (;;) {
-      if (reverse) end = this.#stretches.skipDown(end);
-      else start = this.#stretches.skipUp(start);
+      if (reverse) end = this.#emptySpans.skipDown(end);
+      else start = this.#emptySpans.skipUp(start);
       const isOver = Buffer.compare(start, end) >= 0;
       if (isOver || (isWide && lostMs + nowMs - fromMs >= scanHoldMs)) {
         const edge = reverse ? end : start;
         foundNone(edge, 0);
         return { rows: page.rows, next: isOver ? null : edge };
       }
-      const low = reverse ? this.#stretches.stopDown(start, end) : start;
-      const high = reverse ? end : this.#stretches.stopUp(start, end);
+      const low = reverse ? this.#emptySpans.stopDown(start, end) : start;
+      const high = reverse ? end : this.#emptySpans.stopUp(start, end);
       const values = options.valueBytesMax !== 0;
       const iterator = this.#binding.iterator_init(this.#db, { ...allRows, gte: low, lt: high, reverse, values });
       try {
@@ -131,14 +131,14 @@ export class RocksdbView {
   readonly #binding: RocksdbBinding;
   readonly #iterator: RawIterator;
   /** The empty spans as of the view's creation. */
-  readonly #stretches: EmptySpans;
+  readonly #emptySpans: EmptySpans;
   /** Rows that were read beyond the last page. The next page usually begins with them. */
   #rest: Slice | null = null;
   #last: Promise<unknown> = Promise.resolve();
 
-  constructor(binding: RocksdbBinding, db: Database, stretches: EmptySpans) {
+  constructor(binding: RocksdbBinding, db: Database, emptySpans: EmptySpans) {
     this.#binding = binding;
-    this.#stretches = stretches.copy();
+    this.#emptySpans = emptySpans.copy();
     this.#iterator = binding.iterator_init(db, { ...allRows, highWaterMarkBytes: viewSliceBytes });
   }
 
@@ -161,7 +161,7 @@ export class RocksdbView {
     const { rows } = page;
     let slice = this.#rest?.start.equals(start) === true && this.#rest.end.equals(end) ? this.#rest : null;
     this.#rest = null;
-    if (slice === null) this.#binding.iterator_seek(this.#iterator, this.#stretches.skipUp(start), end);
+    if (slice === null) this.#binding.iterator_seek(this.#iterator, this.#emptySpans.skipUp(start), end);
     for (;;) {
       const count = Math.min(limit - rows.length + 1, viewSliceRows);
       const { rows: flat, finished } =

@@ -69,7 +69,7 @@ class Storage {
   readonly #directory: string;
   readonly #applier: BatchApplier;
   readonly #sizes: SizeMap;
-  readonly #stretches = new EmptySpans();
+  readonly #emptySpans = new EmptySpans();
   readonly #reader: RangeReader;
   /** The scans that are skipping many tombstones, and the scans queued behind them. */
   readonly #slowScans: Scan[] = [];
@@ -90,9 +90,9 @@ class Storage {
     this.#binding = binding;
     this.#db = db;
     this.#directory = directory;
-    this.#reader = new RangeReader(binding, db, this.#stretches, () => performance.now());
+    this.#reader = new RangeReader(binding, db, this.#emptySpans, () => performance.now());
     this.#sizes = new SizeMap((start, end, slices) => countSlice(this.#reader, start, end, slices));
-    this.#applier = new BatchApplier(binding, db, this.#sizes, this.#stretches);
+    this.#applier = new BatchApplier(binding, db, this.#sizes, this.#emptySpans);
     this.#reclaimer = new SpaceReclaimer(binding, db, this.#applier, () => freeBytes(directory));
     try {
       this.#applier.redo();
@@ -319,18 +319,18 @@ class Storage {
   }
 
   #postpone(scan: Scan): null {
-    this.#stretches.passages.add(scan.passage);
-    if (this.#slowScans.push(scan) === 1) setImmediate(() => this.#goOnScanning());
+    this.#emptySpans.passages.add(scan.passage);
+    if (this.#slowScans.push(scan) === 1) setImmediate(() => this.#resumeScans());
     return null;
   }
 
   /**
    * Runs one step of one slow scan. Messages that arrive in the meantime are handled before the next step.
    */
-  #goOnScanning(): void {
+  #resumeScans(): void {
     const scan = must(this.#slowScans.shift(), 'a scan that waits');
-    if (this.#slowScans.length > 0) setImmediate(() => this.#goOnScanning());
-    this.#stretches.passages.delete(scan.passage);
+    if (this.#slowScans.length > 0) setImmediate(() => this.#resumeScans());
+    this.#emptySpans.passages.delete(scan.passage);
     this.#read(scan.id, () => this.#scanOn(scan));
     this.#sendReplies();
   }
@@ -339,7 +339,7 @@ class Storage {
     if (this.#views.size >= openViewsMax) {
       throw new EngineError('tooManyViews', `${openViewsMax} views are open; close one first`);
     }
-    this.#views.set(id, new RocksdbView(this.#binding, this.#db, this.#stretches));
+    this.#views.set(id, new RocksdbView(this.#binding, this.#db, this.#emptySpans));
     return done;
   }
 

@@ -123,9 +123,9 @@ export class EarlyCampaigns {
 
   /** Wakes at most wakesPerTick groups (INV-65). */
   #wakeSlice(): void {
-    let room = this.#host.options.limits.wakesPerTick;
+    let budget = this.#host.options.limits.wakesPerTick;
     for (const [hostId, { peers, loss }] of this.#waking) {
-      for (; room > 0 && peers.length > 0; room--) {
+      for (; budget > 0 && peers.length > 0; budget--) {
         const peer = peers.pop();
         if (peer !== undefined) this.#wake(peer, hostId, loss);
       }
@@ -185,7 +185,7 @@ export class EarlyCampaigns {
   /** Starts at most earlyCampaignsPerTick campaigns (INV-65). */
   #campaignSlice(): void {
     const { tick, options } = this.#host;
-    let room = options.limits.earlyCampaignsPerTick;
+    let budget = options.limits.earlyCampaignsPerTick;
     for (const [peer, plan] of [...this.#planned]) {
       if (!this.#isNeeded(peer, plan)) {
         this.#planned.delete(peer);
@@ -193,8 +193,8 @@ export class EarlyCampaigns {
         if (!peer.stopped && peer.leaderId() === 0) peer.core.postponeElection(0);
         continue;
       }
-      if (plan.dueTick > tick || room === 0) continue;
-      room--;
+      if (plan.dueTick > tick || budget === 0) continue;
+      budget--;
       peer.campaign();
       plan.attemptsLeft--;
       plan.dueTick = tick + plan.everyTicks;

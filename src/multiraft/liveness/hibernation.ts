@@ -82,14 +82,14 @@ export class Hibernation {
   }
 
   /** Wakes this replica and cancels any hibernation in progress, because the group is in use. */
-  interrupt(tellLeader: boolean): void {
-    this.wake(tellLeader);
+  interrupt(notifyLeader: boolean): void {
+    this.wake(notifyLeader);
     this.#asked = null;
     this.#sleepers = null;
   }
 
-  /** Wakes this replica if it is hibernating. With `tellLeader`, a follower also wakes its leader. */
-  wake(tellLeader: boolean): void {
+  /** Wakes this replica if it is hibernating. With `notifyLeader`, a follower also wakes its leader. */
+  wake(notifyLeader: boolean): void {
     const peer = this.#peer;
     const parts = this.#parts;
     if (!this.asleep || peer.stopped) return;
@@ -98,7 +98,7 @@ export class Hibernation {
     this.#sleepers = null;
     parts.host.counters.wakes++;
     parts.awake.add(peer);
-    peer.core.wake(tellLeader);
+    peer.core.wake(notifyLeader);
     parts.turn.markDirty(peer);
   }
 
@@ -140,7 +140,7 @@ export class Hibernation {
   isAffectedBy(lostHostId: number): boolean {
     const { leaderId } = this.#peer.core;
     if (!this.#peer.isLeader()) return leaderId !== 0 && this.#peer.hostOf(leaderId) === lostHostId;
-    return this.asleep && !this.#quorumLives();
+    return this.asleep && !this.#isQuorumAlive();
   }
 
   /** Returns true for a hibernating leader with a member on that host. */
@@ -159,24 +159,24 @@ export class Hibernation {
     const sleepers = this.#sleepers;
     const peer = this.#peer;
     return memberIds(peer.confState).every(
-      (id) => id === peer.replicaId || sleepers?.includes(id) === true || this.isAway(id),
+      (id) => id === peer.replicaId || sleepers?.includes(id) === true || this.isDisconnected(id),
     );
   }
 
   /** Returns true if the leader is idle and a quorum is on live hosts (INV-64). */
   #mayLeadAsleep(): boolean {
-    return this.#peer.isIdle((id) => this.isAway(id)) && this.#quorumLives();
+    return this.#peer.isIdle((id) => this.isDisconnected(id)) && this.#isQuorumAlive();
   }
 
   /** Returns true if a majority of the voters is on live hosts. */
-  #quorumLives(): boolean {
+  #isQuorumAlive(): boolean {
     const { voters, votersOutgoing } = this.#peer.confState;
-    return this.#majorityLives(voters) && this.#majorityLives(votersOutgoing);
+    return this.#isMajorityAlive(voters) && this.#isMajorityAlive(votersOutgoing);
   }
 
-  #majorityLives(voters: ConfState['voters']): boolean {
+  #isMajorityAlive(voters: ConfState['voters']): boolean {
     let living = 0;
-    for (const id of voters) if (!this.isAway(id)) living++;
+    for (const id of voters) if (!this.isDisconnected(id)) living++;
     return voters.length === 0 || living >= majoritySize(voters.length);
   }
 
@@ -184,7 +184,7 @@ export class Hibernation {
    * Returns true for a replica on a failed host. A replica with an unknown host is never away, because its
    * recovery could not be detected.
    */
-  isAway(id: number): boolean {
+  isDisconnected(id: number): boolean {
     const hostId = this.#peer.hostOf(id);
     return id !== this.#peer.replicaId && hostId !== 0 && !this.#parts.liveness.isAlive(hostId);
   }

@@ -65,23 +65,23 @@ export class HostLeaseClock implements LeaseClock {
    * and each incoming batch, because a stale timestamp would make promises shorter than leaders expect.
    */
   stampNow(): void {
-    this.stampMs = this.#look();
+    this.stampMs = this.#readClock();
   }
 
   /** Called at the start of each tick. */
   tickBegins(): void {
-    this.#lastTickMs = this.stampMs = this.#look();
+    this.#lastTickMs = this.stampMs = this.#readClock();
   }
 
   /** Returns true while the lease from a round sent at `sentMs` is valid (INV-15). */
   covers(sentMs: number): boolean {
-    const nowMs = this.#look();
+    const nowMs = this.#readClock();
     // A round with the same timestamp as the invalidation does not count, as it may predate a suspension.
     return sentMs > this.#voidToMs && nowMs - sentMs < this.leaseMs;
   }
 
   /** Returns the current time, and invalidates all leases if it detects a stall or a clock jump (INV-15). */
-  #look(): number {
+  #readClock(): number {
     const nowMs = this.#runtime.nowMs();
     const wallAheadMs = this.#runtime.wallMs() - nowMs;
     const stepped = Math.abs(wallAheadMs - this.#wallAheadMs) > this.#clockStepMaxMs;

@@ -168,7 +168,7 @@ export class Peer implements Group, Replica {
   }
 
   transferLeader(toReplicaId: number): boolean {
-    if (!this.#isOpen() || (this.isLeader() && this.hibernation.isAway(toReplicaId))) return false;
+    if (!this.#isOpen() || (this.isLeader() && this.hibernation.isDisconnected(toReplicaId))) return false;
     this.#use();
     this.core.transferLeader(toReplicaId);
     return true;
@@ -211,7 +211,7 @@ export class Peer implements Group, Replica {
     const { groupId, replicaId, appliedIndex: applied, confState, hibernation } = this;
     const progress = Array.from(status.progress.values(), (member) => ({
       ...member,
-      recentActive: member.recentActive && !hibernation.isAway(member.replicaId),
+      recentActive: member.recentActive && !hibernation.isDisconnected(member.replicaId),
     }));
     return { ...status, groupId, replicaId, hibernates: hibernation.asleep, applied, confState, progress };
   }
@@ -233,7 +233,7 @@ export class Peer implements Group, Replica {
     const isUsual =
       sleep === BeatSleep.none && !this.stopped && this.#learnedHosts === null && this.hibernation.isAwake;
     if (!isUsual) return false;
-    if (type === MsgType.MsgHeartbeat) return this.core.hearAgain(from, term, commit);
+    if (type === MsgType.MsgHeartbeat) return this.core.repeatHeartbeat(from, term, commit);
     return this.core.answeredAgain(from, term, context);
   }
 
@@ -293,14 +293,14 @@ export class Peer implements Group, Replica {
   }
 
   /** Marks the group as in use, which restarts its hibernation timer. */
-  #use(tellLeader = true): void {
-    this.#stayAwake(tellLeader);
+  #use(notifyLeader = true): void {
+    this.#stayAwake(notifyLeader);
     this.#markDirty();
   }
 
-  #stayAwake(tellLeader = true): void {
+  #stayAwake(notifyLeader = true): void {
     this.usedTick = this.#host.tick;
-    this.hibernation.interrupt(tellLeader);
+    this.hibernation.interrupt(notifyLeader);
   }
 
   get isAwaited(): boolean {
@@ -368,7 +368,7 @@ export class Peer implements Group, Replica {
     for (const message of ready.messages) this.#send(message);
     if (hardState !== null || mark !== null || messagesAfterSync.length > 0) this.storage.append(ready);
     if (committedEntries.length > 0) this.#parts.apply.add(this, committedEntries);
-    if (readStates.length > 0) this.#parts.apply.hasten(this);
+    if (readStates.length > 0) this.#parts.apply.expedite(this);
   }
 
   #send(message: Message): void {

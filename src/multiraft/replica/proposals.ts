@@ -43,12 +43,12 @@ export class ProposalWaiters {
   add(entry: AwaitedEntry): void {
     const last = this.#entries.at(-1);
     if (last === undefined || last.index < entry.index) this.#entries.push(entry);
-    else this.#entries.splice(this.#placeOf(entry.index + 1), 0, entry);
+    else this.#entries.splice(this.#findIndex(entry.index + 1), 0, entry);
   }
 
   /** The entry that was proposed at this index in this term, or null. */
   find(index: number, term: number): AwaitedEntry | null {
-    for (let at = this.#placeOf(index); this.#entries[at]?.index === index; at++) {
+    for (let at = this.#findIndex(index); this.#entries[at]?.index === index; at++) {
       const entry = this.#entries[at];
       if (entry?.term === term) return entry;
     }
@@ -57,14 +57,14 @@ export class ProposalWaiters {
 
   /** Removes and returns the oldest entry waiting at `index`, or null if none is left (INV-62). */
   take(index: number): AwaitedEntry | null {
-    const at = this.#placeOf(index);
+    const at = this.#findIndex(index);
     if (this.#entries[at]?.index !== index) return null;
     return (at === 0 ? this.#entries.shift() : this.#entries.splice(at, 1)[0]) ?? null;
   }
 
   /** Removes and returns all entries up to and including `index`. */
   takeThrough(index: number): AwaitedEntry[] {
-    return this.#entries.splice(0, this.#placeOf(index + 1));
+    return this.#entries.splice(0, this.#findIndex(index + 1));
   }
 
   /** Removes and returns all entries, so that each is settled only once (INV-62). */
@@ -90,7 +90,7 @@ export class ProposalWaiters {
   }
 
   /** Returns the position of the first entry with at least this index, which is usually 0. */
-  #placeOf(index: number): number {
+  #findIndex(index: number): number {
     const entries = this.#entries;
     if ((entries[0]?.index ?? index) >= index) return 0;
     return firstIndex(entries.length, (at) => (entries[at]?.index ?? index) >= index);

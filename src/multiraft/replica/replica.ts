@@ -62,7 +62,7 @@ export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMac
   /** Reports that this replica's data or log is corrupt. */
   damaged(): void;
   /** Returns true if the replica has no work that needs ticks (INV-64), ignoring members that are away. */
-  isIdle(isAway: (replicaId: number) => boolean): boolean;
+  isIdle(isDisconnected: (replicaId: number) => boolean): boolean;
   /** Called on hibernation to release the memory that only an active group needs. */
   trim(): void;
 }

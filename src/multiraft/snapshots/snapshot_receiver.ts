@@ -51,14 +51,14 @@ export class SnapshotReceiver {
       this.#count++;
       const name = `${String(groupId)}-${String(meta.index)}-${String(meta.term)}-${String(this.#count)}.staged`;
       const writer = await StagedFileWriter.create(this.#host.disk, this.#host.stagingDirectory, name);
-      return this.#sinkOf(fromHost, head, writer);
+      return this.#createSink(fromHost, head, writer);
     } catch (error) {
       this.#receiving.delete(groupId);
       throw error;
     }
   }
 
-  #sinkOf(fromHost: number, head: SnapshotHeadInfo, writer: StagedFileWriter): SnapshotSink {
+  #createSink(fromHost: number, head: SnapshotHeadInfo, writer: StagedFileWriter): SnapshotSink {
     const { groupId } = head;
     return {
       write: async (chunk, crc32) => {

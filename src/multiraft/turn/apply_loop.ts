@@ -28,7 +28,7 @@ interface ApplyJob {
 }
 
 /** The keys that a group's state machine wants to read. */
-interface Wanted {
+interface KeysToRead {
   readonly peer: Replica;
   readonly keys: readonly Buffer[];
 }
@@ -43,7 +43,7 @@ interface Prepared {
 type Stage = 'idle' | 'reading' | 'evaluating';
 
 /** Returned by decode() instead of a count when the job was moved out of the queue to wait. */
-const held = -1;
+const blocked = -1;
 
 /**
  * Applies the committed entries of all groups, in passes:
@@ -66,11 +66,11 @@ export class ApplyLoop {
   readonly #host: HostContext;
   #queue: ApplyJob[] = [];
   /** Deferred client commands that no caller is waiting for. The next tick moves them to the queue. */
-  #unhurried = new Map<Replica, ApplyJob[]>();
+  #deferred = new Map<Replica, ApplyJob[]>();
   /** The bytes deferred since the last tick. */
   #deferredBytes = 0;
   /** Jobs of groups whose next entry has to wait for something outside the group. */
-  readonly #held = new Map<Replica, ApplyJob[]>();
+  readonly #blocked = new Map<Replica, ApplyJob[]>();
   readonly #batches: ApplyBatches;
   #stage: Stage = 'idle';
 
@@ -84,46 +84,46 @@ export class ApplyLoop {
     peer.applyJobs++;
     this.#host.counters.entriesCommitted += entries.length;
     const job: ApplyJob = { peer, entries, commands: [], isAlone: false };
-    const waiting = this.#held.get(peer);
+    const waiting = this.#blocked.get(peer);
     if (waiting !== undefined) waiting.push(job);
-    else if (!peer.isAwaited && entries.every(hasOnlyClientsCommands)) this.#postpone(job);
+    else if (!peer.isAwaited && entries.every(hasOnlyClientCommands)) this.#defer(job);
     else {
-      this.hasten(peer);
+      this.expedite(peer);
       this.#queue.push(job);
     }
   }
 
-  #postpone(job: ApplyJob): void {
-    const jobs = this.#unhurried.get(job.peer);
-    if (jobs === undefined) this.#unhurried.set(job.peer, [job]);
+  #defer(job: ApplyJob): void {
+    const jobs = this.#deferred.get(job.peer);
+    if (jobs === undefined) this.#deferred.set(job.peer, [job]);
     else jobs.push(job);
     this.#deferredBytes += entriesBytes(job.entries);
     if (this.#deferredBytes >= this.#host.options.limits.applyBatchBytes) this.#flushDeferred();
   }
 
   /** Moves a group's deferred entries to the queue, because a caller is now waiting for them. */
-  hasten(peer: Replica): void {
-    const jobs = this.#unhurried.get(peer);
+  expedite(peer: Replica): void {
+    const jobs = this.#deferred.get(peer);
     if (jobs === undefined) return;
-    this.#unhurried.delete(peer);
+    this.#deferred.delete(peer);
     this.#queue.push(...jobs);
     this.#host.wake();
   }
 
   #flushDeferred(): void {
     this.#deferredBytes = 0;
-    if (this.#unhurried.size === 0) return;
-    for (const jobs of this.#unhurried.values()) this.#queue.push(...jobs);
+    if (this.#deferred.size === 0) return;
+    for (const jobs of this.#deferred.values()) this.#queue.push(...jobs);
     // Replace the map instead of clearing it (see "Garbage" in ../index.ts).
-    this.#unhurried = new Map();
+    this.#deferred = new Map();
     this.#host.wake();
   }
 
   /** Puts jobs that had to wait back into the queue. */
   retryHeld(): void {
-    if (this.#held.size === 0) return;
-    for (const jobs of this.#held.values()) this.#queue.push(...jobs);
-    this.#held.clear();
+    if (this.#blocked.size === 0) return;
+    for (const jobs of this.#blocked.values()) this.#queue.push(...jobs);
+    this.#blocked.clear();
     this.#host.wake();
   }
 
@@ -132,12 +132,12 @@ export class ApplyLoop {
     if (this.#queue.length === 0 || this.#stage !== 'idle' || this.#batches.isBacklogged) return;
     const jobs = this.#take();
     if (jobs.length === 0) return;
-    const isPlain = jobs.every(({ commands }) => commands.every(areClients)) && jobs.every(hasOnlyNormal);
+    const isClientOnly = jobs.every(({ commands }) => commands.every(areClientCommands)) && jobs.every(hasOnlyNormal);
     // Write the shared batch before a state machine sees commands that need a batch of their own.
-    if (!isPlain) this.#batches.flush();
-    const wanted = this.#wantedBy(jobs);
+    if (!isClientOnly) this.#batches.flush();
+    const wanted = this.#collectKeysToRead(jobs);
     if (wanted.length === 0) {
-      this.#evaluate(jobs, null, isPlain);
+      this.#evaluate(jobs, null, isClientOnly);
       return;
     }
     this.#stage = 'reading';
@@ -145,7 +145,7 @@ export class ApplyLoop {
       (prepared) => {
         if (!isRunning(this.#host)) return;
         try {
-          this.#evaluate(prepared.jobs, prepared.overlay, isPlain);
+          this.#evaluate(prepared.jobs, prepared.overlay, isClientOnly);
         } catch (error) {
           this.#host.fail(error);
         }
@@ -164,9 +164,9 @@ export class ApplyLoop {
       if (job === undefined) break;
       if (taken.length > 0 && (bytes >= applyBatchBytes || entries >= applyBatchEntries)) break;
       const count = this.#decode(job, taken.length === 0);
-      if (count === held) continue;
+      if (count === blocked) continue;
       const ends = count < job.entries.length || job.isAlone;
-      if (count < job.entries.length) this.#cut(job, taken.length, count);
+      if (count < job.entries.length) this.#splitJob(job, taken.length, count);
       if (count > 0) taken.push(must(this.#queue[taken.length], 'the job, or its part before the cut'));
       if (ends) break;
       entries += job.entries.length;
@@ -179,8 +179,8 @@ export class ApplyLoop {
 
   /**
    * Decodes the entries of a job that can join the current pass, and returns their count. An entry that needs
-   * its own pass ends the current one and runs alone in the next. Returns `held` if the job was moved out of
-   * the queue to wait.
+   * its own pass ends the current one and runs alone in the next. Returns `blocked` if the job was moved out
+   * of the queue to wait.
    */
   #decode(job: ApplyJob, first: boolean): number {
     const { peer, entries } = job;
@@ -191,8 +191,8 @@ export class ApplyLoop {
       const readiness = peer.stopped ? 'any' : readinessOf(peer, commands);
       if (readiness !== 'any' && (at > 0 || !first)) return at;
       if (readiness === 'later' || readiness === 'never') {
-        this.#hold(peer, readiness);
-        return held;
+        this.#block(peer, readiness);
+        return blocked;
       }
       job.commands = added(job.commands, commands);
       if (readiness !== 'alone') continue;
@@ -203,16 +203,16 @@ export class ApplyLoop {
   }
 
   /** Suspends a group whose next entry cannot be applied yet, or stops it if it never can be (INV-46). */
-  #hold(peer: Replica, until: 'later' | 'never'): void {
+  #block(peer: Replica, until: 'later' | 'never'): void {
     // The group may be waiting for another group's deferred entries.
     this.#flushDeferred();
     const jobs = this.#queue.filter((job) => job.peer === peer);
     this.#queue = this.#queue.filter((job) => job.peer !== peer);
-    if (until === 'later') this.#held.set(peer, jobs);
+    if (until === 'later') this.#blocked.set(peer, jobs);
     else peer.damaged();
   }
 
-  #cut(job: ApplyJob, at: number, end: number): void {
+  #splitJob(job: ApplyJob, at: number, end: number): void {
     if (end === 0) return;
     const { peer, entries, commands, isAlone } = job;
     const behind: ApplyJob = { peer, entries: entries.slice(end), commands: [], isAlone: false };
@@ -225,21 +225,21 @@ export class ApplyLoop {
    * Reads the keys that the jobs need. If the values are too large, it returns the later half of the entries
    * to the queue and retries, down to a single entry.
    */
-  async #prepare(jobs: readonly ApplyJob[], wanted: readonly Wanted[]): Promise<Prepared> {
+  async #prepare(jobs: readonly ApplyJob[], wanted: readonly KeysToRead[]): Promise<Prepared> {
     const bytesMax = this.#host.options.limits.applyReadBytes;
     const overlay = await this.#read(wanted, (keys) => readKeys(this.#host, keys, bytesMax));
     if (overlay !== null) return { jobs, overlay };
     const [first] = jobs;
     assert(first !== undefined, 'at least one job has keys to read');
     if (jobs.length === 1 && first.entries.length === 1) {
-      const whole = new Set(this.#wantedBy(jobs, true).flatMap(({ keys }) => keys.map(overlayKey)));
+      const whole = new Set(this.#collectKeysToRead(jobs, true).flatMap(({ keys }) => keys.map(overlayKey)));
       const heads = await this.#read(wanted, (keys) => readHeads(this.#host, keys, bytesMax, whole));
       return { jobs, overlay: must(heads, 'value headers always fit the read limit') };
     }
     this.#queue.unshift(...jobs);
-    if (jobs.length === 1) this.#cut(first, 0, first.entries.length >> 1);
+    if (jobs.length === 1) this.#splitJob(first, 0, first.entries.length >> 1);
     const half = this.#queue.splice(0, Math.max(1, jobs.length >> 1));
-    return this.#prepare(half, this.#wantedBy(half));
+    return this.#prepare(half, this.#collectKeysToRead(half));
   }
 
   #commandsOf(peer: Replica, entry: Entry): readonly Command[] {
@@ -248,8 +248,8 @@ export class ApplyLoop {
     return peer.proposedCommands(entry.index, entry.term) ?? decodeEntryPayload(entry.data);
   }
 
-  #wantedBy(jobs: readonly ApplyJob[], isWhole = false): readonly Wanted[] {
-    const wanted: Wanted[] = [];
+  #collectKeysToRead(jobs: readonly ApplyJob[], isWhole = false): readonly KeysToRead[] {
+    const wanted: KeysToRead[] = [];
     for (const { peer, commands } of jobs) {
       if (peer.stopped) continue;
       for (const list of commands) {
@@ -262,7 +262,7 @@ export class ApplyLoop {
 
   /** Reads the keys. A replica whose values are corrupt is stopped, and the pass continues without it. */
   async #read(
-    wanted: readonly Wanted[],
+    wanted: readonly KeysToRead[],
     reader: (keys: readonly Buffer[]) => Promise<Overlay | null>,
   ): Promise<Overlay | null> {
     try {
@@ -284,10 +284,10 @@ export class ApplyLoop {
     return overlay;
   }
 
-  #evaluate(jobs: readonly ApplyJob[], overlay: Overlay | null, isPlain: boolean): void {
+  #evaluate(jobs: readonly ApplyJob[], overlay: Overlay | null, isClientOnly: boolean): void {
     this.#stage = 'evaluating';
     const batch = this.#batches.take();
-    assert(isPlain || batch.groups.length === 0, 'an entry with other than client commands gets its own batch');
+    assert(isClientOnly || batch.groups.length === 0, 'an entry with other than client commands gets its own batch');
     const { rows } = batch;
     const pass = new ApplyPass(rows, overlay);
     const touched: Replica[] = [];
@@ -307,7 +307,7 @@ export class ApplyLoop {
       peer.inPass = false;
       batch.addGroup(peer);
     }
-    if (isPlain) this.#batches.hold(batch);
+    if (isClientOnly) this.#batches.hold(batch);
     else this.#batches.write(batch, pass);
     for (const { peer, entries } of jobs) {
       peer.applyJobs--;
@@ -347,19 +347,19 @@ export class ApplyLoop {
 }
 
 /** Returns the wanted keys without duplicates. */
-function distinct(wanted: readonly Wanted[]): readonly Buffer[] {
+function distinct(wanted: readonly KeysToRead[]): readonly Buffer[] {
   const keys = new Map<string, Buffer>();
   for (const one of wanted) for (const key of one.keys) keys.set(overlayKey(key), key);
   return [...keys.values()];
 }
 
 /** Returns true if all commands are client writes, as in nearly all entries. */
-function areClients(commands: readonly Command[]): boolean {
+function areClientCommands(commands: readonly Command[]): boolean {
   for (const { kind } of commands) if (kind !== 'write') return false;
   return true;
 }
 
-function hasOnlyClientsCommands({ type, data }: Entry): boolean {
+function hasOnlyClientCommands({ type, data }: Entry): boolean {
   return type === EntryType.EntryNormal && !hasAdminCommand(data);
 }
 
@@ -369,6 +369,6 @@ function hasOnlyNormal({ entries }: ApplyJob): boolean {
 }
 
 function readinessOf(peer: Replica, commands: readonly Command[]): Readiness {
-  if (areClients(commands)) return 'any';
+  if (areClientCommands(commands)) return 'any';
   return peer.stateMachine.readiness?.(commands) ?? 'any';
 }

@@ -70,7 +70,7 @@ export class Inbound implements TransportHandlers {
     if (this.#isIgnored(fromHost, message)) return;
     const peer = this.#parts.peerFor(fromHost, groupId, message);
     if (isVoteRequest(message)) {
-      this.#checkStranger(fromHost, groupId, message, peer);
+      this.#checkUnknownSender(fromHost, groupId, message, peer);
       if (peer?.knows(message.from) === true) this.#parts.campaigns.candidateHeard(peer, message);
     }
     peer?.deliver(fromHost, message);
@@ -147,7 +147,7 @@ export class Inbound implements TransportHandlers {
   }
 
   /** An unknown candidate may have been removed while it was disconnected. If the store confirms, tell it. */
-  #checkStranger(fromHost: number, groupId: number, message: Message, peer: Peer | null): void {
+  #checkUnknownSender(fromHost: number, groupId: number, message: Message, peer: Peer | null): void {
     if (peer !== null && (!peer.isInitialized || peer.knows(message.from))) return;
     const epoch = this.#host.callbacks.stranger?.(groupId, message) ?? null;
     if (epoch === null) return;

@@ -68,7 +68,7 @@ export class TurnWriter implements LogWatcher {
       return;
     }
     peer.unsyncedWrites++;
-    const job = { peer, records, ready, bytes: bytesOf(records) };
+    const job = { peer, records, ready, bytes: recordBytes(records) };
     this.unsyncedBytes += job.bytes;
     if (this.#held.length === 0) {
       if (this.#give(job)) return;
@@ -158,7 +158,7 @@ export class TurnWriter implements LogWatcher {
   }
 }
 
-function bytesOf(records: readonly LogRecord[]): number {
+function recordBytes(records: readonly LogRecord[]): number {
   let bytes = 0;
   for (const record of records) {
     if (record.kind === 'append') for (const entry of record.entries) bytes += entry.data.length;

@@ -18,7 +18,7 @@ import { becomeFollower } from '../roles/transitions.js';
  */
 export function applyConfChange(core: Core, change: ConfChange): ConfState {
   const before = core.supersededConf ?? core.conf;
-  const outcome = outcomeOf(before, change);
+  const outcome = computeOutcome(before, change);
   if (!outcome.ok) return before;
   if (core.supersededConf === null) switchTo(core, outcome.conf, outcome.kept);
   else core.supersededConf = outcome.conf;
@@ -27,11 +27,11 @@ export function applyConfChange(core: Core, change: ConfChange): ConfState {
 
 /** Returns the configuration after a committed change, for a caller that replays a log without a core. */
 export function confStateAfter(conf: ConfState, change: ConfChange): ConfState {
-  const outcome = outcomeOf(conf, change);
+  const outcome = computeOutcome(conf, change);
   return outcome.ok ? outcome.conf : conf;
 }
 
-function outcomeOf(conf: ConfState, change: ConfChange): ChangeOutcome {
+function computeOutcome(conf: ConfState, change: ConfChange): ChangeOutcome {
   if (change.changes.length === 0) return leaveJointChange(conf);
   if (change.transition === ConfChangeTransition.Auto && change.changes.length === 1) {
     return simpleChange(conf, change.changes);

@@ -102,7 +102,7 @@ interface Draft {
 /** Changes at most one voter, without a joint configuration (INV-9). */
 export function simpleChange(conf: ConfState, changes: readonly ConfChangeSingle[]): ChangeOutcome {
   if (isJoint(conf)) return { ok: false, error: 'simpleWhileJoint' };
-  const draft = draftOf(conf, conf.votersOutgoing);
+  const draft = toDraft(conf, conf.votersOutgoing);
   for (const change of changes) applyOne(draft, change);
   if (draft.voters.size === 0) return { ok: false, error: 'removedAllVoters' };
   if (differences(conf.voters, draft.voters) > 1) return { ok: false, error: 'moreThanOneVoter' };
@@ -113,7 +113,7 @@ export function simpleChange(conf: ConfState, changes: readonly ConfChangeSingle
 export function enterJoint(conf: ConfState, autoLeave: boolean, changes: readonly ConfChangeSingle[]): ChangeOutcome {
   if (isJoint(conf)) return { ok: false, error: 'alreadyJoint' };
   if (conf.voters.length === 0) return { ok: false, error: 'noVoters' };
-  const draft = draftOf(conf, conf.voters);
+  const draft = toDraft(conf, conf.voters);
   for (const change of changes) applyOne(draft, change);
   if (draft.voters.size === 0) return { ok: false, error: 'removedAllVoters' };
   return finish(draft, autoLeave);
@@ -122,13 +122,13 @@ export function enterJoint(conf: ConfState, autoLeave: boolean, changes: readonl
 /** Drops the outgoing half (INV-9). */
 export function leaveJointChange(conf: ConfState): ChangeOutcome {
   if (!isJoint(conf)) return { ok: false, error: 'notJoint' };
-  const draft = draftOf(conf, []);
+  const draft = toDraft(conf, []);
   for (const id of draft.learnersNext) draft.learners.add(id);
   draft.learnersNext.clear();
   return finish(draft, false);
 }
 
-function draftOf(conf: ConfState, outgoing: readonly number[]): Draft {
+function toDraft(conf: ConfState, outgoing: readonly number[]): Draft {
   return {
     voters: new Set(conf.voters),
     outgoing,

@@ -9,7 +9,7 @@ import { answerRead, failForwardedReads, takeForwardedAnswer } from '../reads/re
 /* The message handlers of a follower. Voting is in election.ts. */
 
 /** Records a message from the current leader and restarts the election timer. */
-export function hearLeader(core: Core, from: number): void {
+export function recordLeaderContact(core: Core, from: number): void {
   core.electionElapsed = 0;
   core.leaderHeardAt = core.leaseStamp();
   core.leaderId = from;
@@ -27,7 +27,7 @@ function assertOneLeader(core: Core, m: Message): void {
 export const handleAppend: Handler = (core, m) => {
   assertOneLeader(core, m);
   if (!isContiguous(m)) return stepDropped;
-  hearLeader(core, m.from);
+  recordLeaderContact(core, m.from);
   const { log } = core;
   if (m.index < log.commit) {
     // Committed entries always match the leader's, so the leader can continue from the commit index.
@@ -67,7 +67,7 @@ function refuseAppend(core: Core, m: Message): void {
 
 export const handleHeartbeat: Handler = (core, m) => {
   assertOneLeader(core, m);
-  hearLeader(core, m.from);
+  recordLeaderContact(core, m.from);
   takeLeaderCommit(core, m.commit);
   core.send(core.message(MsgType.MsgHeartbeatResp, m.from, m.context));
   return stepOk;
@@ -87,7 +87,7 @@ function takeLeaderCommit(core: Core, commit: number): void {
 /** Handles MsgSnap (Raft §7). */
 export const handleSnapshot: Handler = (core, m) => {
   if (m.snapshot === null) return stepDropped;
-  hearLeader(core, m.from);
+  recordLeaderContact(core, m.from);
   const restored = restore(core, m.snapshot);
   core.acknowledge(m.from, restored ? core.log.lastIndex() : core.log.commit, m.context);
   return stepOk;

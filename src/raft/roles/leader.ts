@@ -54,9 +54,9 @@ function handleRejection(core: Core, peer: Progress, m: Message): void {
 
 function handleAcknowledgement(core: Core, leadership: Leadership, peer: Progress, index: number): void {
   assert(index <= core.log.lastIndex(), () => `raft: ${String(peer.id)} has an entry that its leader has not`);
-  const news = peer.acknowledge(index);
+  const isNew = peer.acknowledge(index);
   // An accepted probe has found where the logs match, even if `match` did not advance.
-  if (!news && !(peer.state === 'probe' && peer.match === index)) return;
+  if (!isNew && !(peer.state === 'probe' && peer.match === index)) return;
   if (peer.state === 'replicate') peer.inflights.freeTo(index);
   // After a snapshot, replication resumes only if the leader still has the entries that follow `match`,
   // regardless of which snapshot the follower installed.

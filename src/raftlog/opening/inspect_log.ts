@@ -62,7 +62,7 @@ export async function inspectRaftLog(source: LogSource, directory: string) {
   return {
     report,
     /** Yields all retained entries of a group, in pages of bounded size. A damaged group has none. */
-    entries: (groupId: number) => pagesOf(groupId, scanned?.replay.groups.get(groupId), host.table),
+    entries: (groupId: number) => readPages(groupId, scanned?.replay.groups.get(groupId), host.table),
     close: async () => {
       for (const segment of host.table.list) await segment.file?.close();
     },
@@ -84,7 +84,7 @@ async function otherFiles(source: LogSource, directory: string, names: readonly 
   return found;
 }
 
-async function* pagesOf(groupId: number, group: SegmentedGroup | undefined, table: SegmentTable) {
+async function* readPages(groupId: number, group: SegmentedGroup | undefined, table: SegmentTable) {
   if (group === undefined) throw new RaftLogError('entriesGone', `the log has no record of group ${groupId}`);
   for (let index = group.firstIndex(); index <= group.lastIndex(); index += inspectEntriesMax) {
     const wanted: WantedEntry[] = [];
@@ -150,20 +150,20 @@ function tailReport({ tail }: ScannedLog) {
 }
 
 export type DecodedEntry = ReturnType<typeof decodeInspected>;
-export type InspectedCommand = ReturnType<typeof commandOf>;
+export type InspectedCommand = ReturnType<typeof describeCommand>;
 
 /** Decodes an entry of a store's log. Malformed bytes produce a description instead of an exception. */
 export function decodeInspected({ index, entry }: Pick<FoundEntry, 'index' | 'entry'>) {
   if (entry === null) return { index, term: 0, bytes: 0, content: { kind: 'damaged' } } as const;
-  return { index, term: entry.term, bytes: entry.data.length, content: contentOf(entry) };
+  return { index, term: entry.term, bytes: entry.data.length, content: describeContent(entry) };
 }
 
-function contentOf(entry: Entry) {
-  if (entry.type !== EntryType.EntryNormal) return confChangeOf(entry);
+function describeContent(entry: Entry) {
+  if (entry.type !== EntryType.EntryNormal) return describeConfChange(entry);
   // A new leader appends an empty entry.
   if (entry.data.length === 0) return { kind: 'empty' } as const;
   try {
-    const commands = decodeEntryPayload(entry.data).map(({ kind, bytes }) => commandOf(kind, bytes));
+    const commands = decodeEntryPayload(entry.data).map(({ kind, bytes }) => describeCommand(kind, bytes));
     // The leader's clock in milliseconds since the Unix epoch. The entry's revisions are no earlier.
     const stampMs = decodeEntryStamp(entry.data).timeMs;
     return { kind: 'commands', stampMs, commands } as const;
@@ -173,7 +173,7 @@ function contentOf(entry: Entry) {
 }
 
 /** Describes each change as text, such as "AddNode 4". An empty list leaves the joint configuration. */
-function confChangeOf(entry: Entry) {
+function describeConfChange(entry: Entry) {
   const change = decodeConfChange(entry.data);
   if (change === null) return { kind: 'malformed', reason: 'not a membership change' } as const;
   const nameOf = (type: ConfChangeType): string =>
@@ -182,15 +182,15 @@ function confChangeOf(entry: Entry) {
 }
 
 /** Describes a command. The result is `malformed` if the state machine would also reject the bytes. */
-function commandOf(kind: Command['kind'], bytes: Buffer) {
+function describeCommand(kind: Command['kind'], bytes: Buffer) {
   try {
-    return kind === 'write' ? writeOf(bytes) : adminOf(bytes);
+    return kind === 'write' ? describeWrite(bytes) : describeAdminCommand(bytes);
   } catch (error) {
     return { kind: 'malformed', bytes: bytes.length, reason: messageOf(error) } as const;
   }
 }
 
-function writeOf(bytes: Buffer) {
+function describeWrite(bytes: Buffer) {
   const { sessionId, sequence, mutations } = decodeWriteCommand(bytes);
   return {
     kind: 'write',
@@ -208,7 +208,7 @@ function writeOf(bytes: Buffer) {
   } as const;
 }
 
-function adminOf(bytes: Buffer) {
+function describeAdminCommand(bytes: Buffer) {
   const { command } = AdminCommand.decode(bytes);
   if (command === undefined) return { kind: 'malformed', bytes: bytes.length, reason: 'an unknown command' } as const;
   if (command.$case === 'checksum') return { kind: 'checksum', checkId: command.value.checkId } as const;

@@ -94,7 +94,7 @@ async function replayAll(o: RecoveryOptions, segments: readonly Segment[], files
   const { replay, tail } = scanned;
   const gap = whatIsMissing(scanned);
   if (gap !== null) throw new RaftLogError('segmentMissing', gap);
-  await mendTail(tail, replay, o.logger);
+  await repairTail(tail, replay, o.logger);
   const { table } = o.host;
   // Recycle preallocated segments first, so that their numbers can be used again.
   while (table.last !== tail.segment) await files.recycle(table.pop());
@@ -111,7 +111,7 @@ async function replayAll(o: RecoveryOptions, segments: readonly Segment[], files
  * before the sync or the sync failed. Replay has relied on that batch, so it is rewritten and synced. A torn
  * batch after it is zeroed so that it is never read again.
  */
-async function mendTail(scan: SegmentScan, replay: Replay, logger: Logger): Promise<void> {
+async function repairTail(scan: SegmentScan, replay: Replay, logger: Logger): Promise<void> {
   const tail = scan.segment;
   tail.tail = scan.end;
   const file = tail.openFile();

@@ -1,6 +1,6 @@
 import { must } from '../../base/assert.js';
 import type { Logger } from '../../base/logger.js';
-import { lossesToldMax } from '../limits.js';
+import { lossesReportedMax } from '../limits.js';
 import { type DecodedState, decodeRecords, type RecordSink } from '../record_codec.js';
 import { type EntryAccess, SegmentedGroup } from '../segmented_group.js';
 import type { Segment } from '../segments/segment.js';
@@ -79,7 +79,7 @@ export class Replay implements RecordSink {
   /** Records the loss of a batch with records of these groups. Null means that the groups are unknown. */
   lose(groupIds: readonly number[] | null, segment: Segment, offset: number): void {
     this.lossCount++;
-    if (this.losses.length < lossesToldMax) this.losses.push({ segment: segment.sequence, offset, groupIds });
+    if (this.losses.length < lossesReportedMax) this.losses.push({ segment: segment.sequence, offset, groupIds });
     const lost = groupIds ?? [...this.groups.keys()];
     this.#logger.error(
       { segment: segment.sequence, offset, groups: groupIds === null ? 'all' : lost },

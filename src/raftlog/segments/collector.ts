@@ -2,7 +2,7 @@ import type { Logger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
 import type { Entry } from '../../raft/message.js';
 import { framesOffset } from '../format.js';
-import { collectorGroupsPerTurn, collectorSlotsPerTurn, collectorWindowBytes, restingRecordBytes } from '../limits.js';
+import { collectorGroupsPerTurn, collectorSlotsPerTurn, collectorWindowBytes, idleRecordBytes } from '../limits.js';
 import type { LogWriter } from '../log_writer.js';
 import { entryHeaderBytes } from '../record_codec.js';
 import type { EntryAccess, FoundEntry, SegmentedGroup, WantedEntry } from '../segmented_group.js';
@@ -42,7 +42,7 @@ export class Collector {
   #stopped = false;
   /** The bytes of relocated entries, and of relocated group records. */
   #movedBytes = 0;
-  #restingBytes = 0;
+  #idleBytes = 0;
   #saidFull = false;
 
   constructor(log: CollectedLog) {
@@ -71,7 +71,7 @@ export class Collector {
     const above = sealed > this.#log.logBytesMax;
     if (above && !this.#saidFull) this.#log.logger.warn({ sealed, needed }, 'raft log exceeds its size limit');
     this.#saidFull = above;
-    const cost = first.liveBytes + first.anchors * restingRecordBytes;
+    const cost = first.liveBytes + first.anchors * idleRecordBytes;
     // A mostly dead segment that a few groups pin is cheap to free, but not worth it in a small log.
     const pinned = sealed * 2 > this.#log.logBytesMax && cost * 4 <= first.sizeBytes;
     const worthIt = pinned || (sealed - needed) * (above ? 8 : 2) >= sealed;
@@ -79,7 +79,7 @@ export class Collector {
     // cover the whole log when an eighth of it is garbage.
     const released = addedBytes - needed - this.#movedBytes;
     const earned = this.#log.writer.batchBytes.sum + released * 8 + first.sizeBytes;
-    const credit = earned - (this.#movedBytes + this.#restingBytes) * 2;
+    const credit = earned - (this.#movedBytes + this.#idleBytes) * 2;
     return worthIt && cost <= credit;
   }
 
@@ -99,7 +99,7 @@ export class Collector {
   async #empty(segment: Segment): Promise<void> {
     // Group the entries by address, so that each window of the segment is read only once.
     const windows: WantedEntry[][] = [];
-    const resting: SegmentedGroup[] = [];
+    const idle: SegmentedGroup[] = [];
     let groupsSeen = 0;
     let slotsSeen = 0;
     for (const group of this.#log.groups.values()) {
@@ -109,7 +109,7 @@ export class Collector {
         await new Promise<void>((resolve) => this.#log.runtime.nextTurn(resolve));
       }
       if (this.#log.groups.get(group.groupId) !== group) continue;
-      if (group.anchor >= segment.base && group.anchor < segment.end) resting.push(group);
+      if (group.anchor >= segment.base && group.anchor < segment.end) idle.push(group);
       group.eachEntryIn(segment.base + framesOffset, segment.end, (index, address) => {
         const window = Math.floor((address - segment.base) / collectorWindowBytes);
         (windows[window] ??= []).push({ group, index, address, length: group.dataLengthOf(index) });
@@ -124,11 +124,11 @@ export class Collector {
         await this.#log.writer.synced();
       }
     }
-    for (const group of resting) {
-      const rests = group.anchor >= segment.base && group.anchor < segment.end;
-      if (!rests || this.#log.groups.get(group.groupId) !== group) continue;
+    for (const group of idle) {
+      const isAnchoredHere = group.anchor >= segment.base && group.anchor < segment.end;
+      if (!isAnchoredHere || this.#log.groups.get(group.groupId) !== group) continue;
       this.#log.rewrite(group, []);
-      this.#restingBytes += restingRecordBytes;
+      this.#idleBytes += idleRecordBytes;
     }
     await this.#log.writer.synced();
   }

@@ -103,12 +103,12 @@ export class LiveClock extends VirtualClock {
     if (atMs >= this.#wakeAtMs) return;
     this.#disarm();
     this.#wakeAtMs = atMs;
-    const restMs = atMs - this.#dueMs();
+    const remainingMs = atMs - this.#dueMs();
     const wake = (): void => void this.#run();
     this.#realTimer =
-      restMs <= 0 && this.#keepsProcess
+      remainingMs <= 0 && this.#keepsProcess
         ? realTimers.immediate(wake)
-        : realTimers.timeout(Math.max(0, Math.ceil(restMs)), wake, this.#keepsProcess);
+        : realTimers.timeout(Math.max(0, Math.ceil(remainingMs)), wake, this.#keepsProcess);
   }
 
   #disarm(): void {

@@ -93,7 +93,7 @@ export class MemoryDisk implements Disk {
   private runtime: Runtime | null = null;
   private readonly options: MemoryDiskOptions;
   /** Incremented by every power cut and kill. Handles from an earlier value are invalid. */
-  private life = 0;
+  private generation = 0;
 
   constructor(options: MemoryDiskOptions = {}) {
     this.options = options;
@@ -113,7 +113,7 @@ export class MemoryDisk implements Disk {
 
   /** Simulates a process crash: open handles become invalid, but the page cache survives. */
   killProcess(): void {
-    this.life++;
+    this.generation++;
     this.crashAfter = Number.POSITIVE_INFINITY;
   }
 
@@ -123,9 +123,9 @@ export class MemoryDisk implements Disk {
    */
   mount(runtime: Runtime | null = null): Disk {
     this.runtime = runtime;
-    const life = this.life;
+    const generation = this.generation;
     const alive = async <T>(call: () => Promise<T>): Promise<T> => {
-      if (life !== this.life) throw new PowerLoss();
+      if (generation !== this.generation) throw new PowerLoss();
       return call();
     };
     return {
@@ -220,20 +220,20 @@ export class MemoryDisk implements Disk {
   }
 
   private handle(path: string, inode: Inode): DiskFile {
-    const life = this.life;
+    const generation = this.generation;
     let closed = false;
     const begin = (operation: DiskOperation, changes: boolean): Promise<void> | null => {
       assert(!closed, () => `${path} is closed once, and not used after that: ${operation}`);
       // close() releases the descriptor even if it fails.
       closed = operation === 'close';
-      if (life !== this.life) throw new PowerLoss();
+      if (generation !== this.generation) throw new PowerLoss();
       return this.begin(operation, path, changes);
     };
     const sync = async (): Promise<void> => {
       try {
         await begin('datasync', true);
       } catch (error) {
-        if (life === this.life && !(error instanceof PowerLoss)) this.dropDirty(inode);
+        if (generation === this.generation && !(error instanceof PowerLoss)) this.dropDirty(inode);
         throw error;
       }
     };
@@ -310,15 +310,15 @@ export class MemoryDisk implements Disk {
   }
 
   private async beginLater(operation: DiskOperation, path: string, changes: boolean): Promise<void> {
-    const life = this.life;
+    const generation = this.generation;
     const { runtime } = this;
     const { latencyMs } = this.options;
     if (runtime !== null && latencyMs !== undefined) {
       await new Promise<void>((resolve) => void runtime.after(latencyMs(operation, path), resolve));
     }
-    if (life !== this.life) throw new PowerLoss();
+    if (generation !== this.generation) throw new PowerLoss();
     await this.intercept?.(operation, path);
-    if (life !== this.life) throw new PowerLoss();
+    if (generation !== this.generation) throw new PowerLoss();
     this.take(operation, changes);
   }
 

@@ -52,7 +52,7 @@ const streamBytesMax = 1024 * 1024;
 export class MemoryRpc {
   private readonly options: MemoryRpcOptions;
   private readonly hosts = new Map<string, Host>();
-  private readonly lines = new Set<Line>();
+  private readonly connections = new Set<Connection>();
 
   constructor(options: MemoryRpcOptions) {
     this.options = options;
@@ -65,14 +65,14 @@ export class MemoryRpc {
   /** Resets the connections of the process with this address or name, which has exited. */
   drop(name: string): void {
     this.hosts.delete(name);
-    for (const line of [...this.lines]) {
-      if (line.from === name || line.to === name) line.break('the connection was reset');
+    for (const connection of [...this.connections]) {
+      if (connection.from === name || connection.to === name) connection.break('the connection was reset');
     }
   }
 
   /** Resumes delivery on the links that are no longer cut. Call it when the cuts have changed. */
   healed(): void {
-    for (const line of this.lines) line.healed();
+    for (const connection of this.connections) connection.healed();
   }
 
   /** Returns the dialer of the process named `from`. It adds `headers` to each call. */
@@ -81,7 +81,7 @@ export class MemoryRpc {
   }
 
   /** Resolves to a connection, or to the reason for the failure. */
-  private connect(from: string, runtime: VirtualRuntime, address: string): Promise<Line | string> {
+  private connect(from: string, runtime: VirtualRuntime, address: string): Promise<Connection | string> {
     const net = this.options;
     return new Promise((resolve) => {
       net.runtime.after(net.delayMs(from, address) * 2, () => {
@@ -91,16 +91,16 @@ export class MemoryRpc {
           runtime.run(() => resolve(`no connection to ${address}`));
           return;
         }
-        const line = new Line(net, from, runtime, address, host, () => this.lines.delete(line));
-        this.lines.add(line);
-        runtime.run(() => resolve(line));
+        const connection = new Connection(net, from, runtime, address, host, () => this.connections.delete(connection));
+        this.connections.add(connection);
+        runtime.run(() => resolve(connection));
       });
     });
   }
 }
 
 /** A connection from a client to a server. */
-class Line {
+class Connection {
   readonly from: string;
   readonly to: string;
   readonly host: Host;
@@ -186,13 +186,13 @@ class Line {
 }
 
 class MemoryChannel implements RpcChannel {
-  private readonly connect: () => Promise<Line | string>;
+  private readonly connect: () => Promise<Connection | string>;
   private readonly runtime: VirtualRuntime;
   private readonly headers: Headers;
-  private line: Line | null = null;
+  private connection: Connection | null = null;
   private closed = false;
 
-  constructor(connect: () => Promise<Line | string>, runtime: VirtualRuntime, headers: Headers) {
+  constructor(connect: () => Promise<Connection | string>, runtime: VirtualRuntime, headers: Headers) {
     this.headers = headers;
     this.connect = connect;
     this.runtime = runtime;
@@ -200,7 +200,7 @@ class MemoryChannel implements RpcChannel {
 
   async connected(timeoutMs: number): Promise<string | null> {
     if (this.closed) return 'the channel was closed';
-    if (this.line !== null && this.line.broken === null) return null;
+    if (this.connection !== null && this.connection.broken === null) return null;
     const late = `no connection within ${Math.round(timeoutMs)} ms`;
     const found = (await within(this.runtime, timeoutMs, this.connect())) ?? late;
     if (typeof found === 'string') return found;
@@ -210,7 +210,7 @@ class MemoryChannel implements RpcChannel {
       found.break('the channel was closed');
       return 'the channel was closed';
     }
-    if (this.line === null || this.line.broken !== null) this.line = found;
+    if (this.connection === null || this.connection.broken !== null) this.connection = found;
     return null;
   }
 
@@ -222,8 +222,8 @@ class MemoryChannel implements RpcChannel {
     const bytes = method.requestSerialize(request);
     const untilMs = this.runtime.nowMs() + options.timeoutMs;
     const problem = await this.connected(options.timeoutMs);
-    if (problem !== null || this.line === null) throw new RpcError('failed', problem ?? 'not connected');
-    const { line } = this;
+    if (problem !== null || this.connection === null) throw new RpcError('failed', problem ?? 'not connected');
+    const { connection: line } = this;
     return new Promise((resolve, reject) => {
       const leftMs = Math.max(0, untilMs - this.runtime.nowMs());
       const over = (settle: () => void): void => {
@@ -258,7 +258,7 @@ class MemoryChannel implements RpcChannel {
 
   close(): void {
     this.closed = true;
-    this.line?.break('the channel was closed');
+    this.connection?.break('the channel was closed');
   }
 
   // A method avoids type narrowing: close() may have been called during an await.
@@ -273,13 +273,13 @@ class MemoryChannel implements RpcChannel {
     request: Buffer | null,
   ): RpcStream<Request> {
     const stream = new ClientStream(method, handlers);
-    const begin = (line: Line): void => stream.begin(line, { ...this.headers, ...headers }, request);
-    if (this.line !== null && this.line.broken === null) begin(this.line);
+    const begin = (connection: Connection): void => stream.begin(connection, { ...this.headers, ...headers }, request);
+    if (this.connection !== null && this.connection.broken === null) begin(this.connection);
     else {
       // As with gRPC, a stream can be opened before the connection is established.
       void this.connected(keepaliveCheckMs * keepaliveChecksMax).then((problem) => {
-        if (problem !== null || this.line === null) stream.end(problem ?? 'not connected');
-        else begin(this.line);
+        if (problem !== null || this.connection === null) stream.end(problem ?? 'not connected');
+        else begin(this.connection);
       });
     }
     return stream;
@@ -289,7 +289,7 @@ class MemoryChannel implements RpcChannel {
 class ClientStream<Request, Reply> implements RpcStream<Request> {
   private readonly method: RpcMethod<Request, Reply>;
   private readonly handlers: StreamHandlers<Reply>;
-  private line: Line | null = null;
+  private connection: Connection | null = null;
   private call: ServerCall | null = null;
   private over = false;
   private unwatch: () => void = () => undefined;
@@ -302,26 +302,26 @@ class ClientStream<Request, Reply> implements RpcStream<Request> {
     this.handlers = handlers;
   }
 
-  begin(line: Line, headers: Headers, request: Buffer | null): void {
+  begin(connection: Connection, headers: Headers, request: Buffer | null): void {
     if (this.over) return;
-    this.line = line;
-    const call = new ServerCall(line, headers, Infinity, {
+    this.connection = connection;
+    const call = new ServerCall(connection, headers, Infinity, {
       frame: (bytes) => {
         if (!this.over) this.handlers.frame(this.method.responseDeserialize(bytes));
       },
       ended: (reason) => this.end(reason),
     });
     this.call = call;
-    this.unwatch = line.watch({ client: (reason) => this.end(reason), server: () => call.cancel() });
-    line.toServer(() => call.open(this.method.path, request));
-    for (const bytes of this.early.splice(0)) this.send(line, call, bytes);
+    this.unwatch = connection.watch({ client: (reason) => this.end(reason), server: () => call.cancel() });
+    connection.toServer(() => call.open(this.method.path, request));
+    for (const bytes of this.early.splice(0)) this.send(connection, call, bytes);
   }
 
   write(request: Request): boolean {
     if (this.over) return true;
     const bytes = this.method.requestSerialize(request);
-    if (this.line === null || this.call === null) this.early.push(bytes);
-    else this.send(this.line, this.call, bytes);
+    if (this.connection === null || this.call === null) this.early.push(bytes);
+    else this.send(this.connection, this.call, bytes);
     return !this.blocked;
   }
 
@@ -329,7 +329,7 @@ class ClientStream<Request, Reply> implements RpcStream<Request> {
     if (this.over) return;
     this.over = true;
     this.unwatch();
-    const { line, call } = this;
+    const { connection: line, call } = this;
     if (line !== null && call !== null) line.toServer(() => call.cancel());
   }
 
@@ -340,12 +340,12 @@ class ClientStream<Request, Reply> implements RpcStream<Request> {
     this.handlers.closed(reason);
   }
 
-  private send(line: Line, call: ServerCall, bytes: Buffer): void {
+  private send(connection: Connection, call: ServerCall, bytes: Buffer): void {
     this.inFlightBytes += bytes.length;
     this.blocked = this.inFlightBytes > streamBytesMax;
-    line.toServer(() => {
+    connection.toServer(() => {
       call.receive(bytes);
-      line.toClient(() => this.taken(bytes.length));
+      connection.toClient(() => this.taken(bytes.length));
     });
   }
 
@@ -371,7 +371,7 @@ class ServerCall extends EventEmitter {
   readonly metadata: Metadata;
   request: unknown = null;
   destroyed = false;
-  private readonly line: Line;
+  private readonly connection: Connection;
   private readonly leftMs: number;
   private deadlineMs = Infinity;
   private readonly sink: ReplySink;
@@ -380,9 +380,9 @@ class ServerCall extends EventEmitter {
   private method: ServiceDefinition[string] | null = null;
 
   /** `leftMs` is the caller's remaining timeout, or Infinity for a stream. */
-  constructor(line: Line, headers: Headers, leftMs: number, sink: ReplySink) {
+  constructor(connection: Connection, headers: Headers, leftMs: number, sink: ReplySink) {
     super();
-    this.line = line;
+    this.connection = connection;
     this.leftMs = leftMs;
     this.sink = sink;
     this.metadata = new Metadata();
@@ -402,7 +402,7 @@ class ServerCall extends EventEmitter {
   }
 
   open(path: string, request: Buffer | null): void {
-    const { services, runtime } = this.line.host;
+    const { services, runtime } = this.connection.host;
     const service = services.find(({ definition }) => Object.values(definition).some((one) => one.path === path));
     const [name, method] = Object.entries(service?.definition ?? {}).find(([, one]) => one.path === path) ?? [];
     if (service === undefined || name === undefined || method === undefined) {
@@ -429,7 +429,7 @@ class ServerCall extends EventEmitter {
   write(reply: unknown): boolean {
     if (this.destroyed || this.method === null) return false;
     const bytes = this.method.responseSerialize(reply);
-    this.line.toClient(() => this.sink.frame(bytes));
+    this.connection.toClient(() => this.sink.frame(bytes));
     return true;
   }
 
@@ -461,7 +461,7 @@ class ServerCall extends EventEmitter {
   private finish(reason: string, failure?: RpcFailure): void {
     if (this.destroyed) return;
     this.destroyed = true;
-    this.line.toClient(() => this.sink.ended(reason, failure));
+    this.connection.toClient(() => this.sink.ended(reason, failure));
     this.emit('close');
   }
 }

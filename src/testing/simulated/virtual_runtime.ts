@@ -179,9 +179,9 @@ export class VirtualRuntime implements Runtime {
   after(delayMs: number, fn: () => void): TimerHandle {
     const dueMs = this.nowMs() + delayMs;
     let timer: Timer;
-    const arm = (restMs: number): void => {
+    const arm = (remainingMs: number): void => {
       const { sleptMs } = this;
-      timer = this.clock.addTimer(restMs / this.rate, () =>
+      timer = this.clock.addTimer(remainingMs / this.rate, () =>
         this.run(() => {
           // The timer may have been cancelled while the event loop was paused.
           if (timer.cancelled) return;

@@ -13,18 +13,18 @@ import { TcpStream } from './tcp_stream.js';
  */
 export function dialFrames(runtime: Runtime, tls: TlsDialler | null = null): StreamDial {
   return (address) => {
-    let line: Line | null = null;
+    let connection: Connection | null = null;
     let closed = false;
     return {
       connected: (timeoutMs) => {
         if (closed) return Promise.resolve('the channel was closed');
-        line?.cancel();
-        line = new Line(address, runtime, tls);
-        return line.opened(timeoutMs);
+        connection?.cancel();
+        connection = new Connection(address, runtime, tls);
+        return connection.opened(timeoutMs);
       },
       // Must be called after connected() has resolved to null. Kv.Batch is the only supported method.
       duplex: (method, handlers) => {
-        const used = line;
+        const used = connection;
         assert(used !== null && !closed, 'a stream needs a connection');
         used.use({
           frame: (bytes) => handlers.frame(method.responseDeserialize(bytes)),
@@ -35,14 +35,14 @@ export function dialFrames(runtime: Runtime, tls: TlsDialler | null = null): Str
       },
       close: () => {
         closed = true;
-        line?.cancel();
+        connection?.cancel();
       },
     };
   };
 }
 
 /** One connection, which is connecting, open or closed. */
-class Line {
+class Connection {
   readonly #address: string;
   readonly #runtime: Runtime;
   readonly stream: TcpStream;

@@ -26,10 +26,10 @@ export class TcpTransport extends StreamTransport {
       const kind = streamKindOf(preamble);
       // The stream itself rejects an unknown preamble and replies with its own version. Clients are treated
       // as unauthenticated only with TLS, because a plain connection carries no identity.
-      const isStranger = socket instanceof TLSSocket && identity.kind === 'anonymous';
+      const isAnonymous = socket instanceof TLSSocket && identity.kind === 'anonymous';
       const stream =
         kind === 'client'
-          ? new TcpStream(socket, kind, this.runtime, isStranger ? unauthenticatedPace : clientPace, this.#unfinished)
+          ? new TcpStream(socket, kind, this.runtime, isAnonymous ? unauthenticatedPace : clientPace, this.#unfinished)
           : new TcpStream(socket, kind ?? 'exchange', this.runtime);
       if (kind === 'exchange') this.acceptExchange(stream);
       else if (kind === 'snapshot') this.acceptSnapshot(stream);

@@ -22,19 +22,19 @@ export interface HttpServerOptions extends Omit<SocketServerOptions, 'accept' | 
    * If true, `answer` must check certificates itself with refusalOn(). Otherwise, TLS connections without a
    * valid certificate are closed.
    */
-  readonly judgesCertificates?: boolean;
+  readonly verifiesCertificates?: boolean;
 }
 
 /** Serves HTTP, or HTTPS if `tls` is set. @throws AddressInUseError, BindError */
 export function startHttpServer(options: HttpServerOptions): Promise<SocketServer> {
-  const { tls, answer, judgesCertificates = false } = options;
+  const { tls, answer, verifiesCertificates = false } = options;
   const http = httpOverSockets(answer);
   return SocketServer.start({
     ...options,
     protocols: ['http/1.1'],
     accept: (socket) => {
       const isGood = !(socket instanceof TLSSocket) || (socket.authorized && refusalOn(socket, tls) === null);
-      if (isGood || judgesCertificates) http.emit('connection', socket);
+      if (isGood || verifiesCertificates) http.emit('connection', socket);
       else socket.destroy();
     },
   });
@@ -156,8 +156,8 @@ function closeOf(answer: Writable): Promise<void> {
 /** The start of the HTTP/2 connection preface (RFC 9113 §3.4). No HTTP/1.1 request starts this way. */
 const preface = 'PRI * HTTP/2.0';
 
-function versionOf(begun: Buffer): 1 | 2 | null {
-  const text = begun.toString('latin1', 0, preface.length);
+function versionOf(firstBytes: Buffer): 1 | 2 | null {
+  const text = firstBytes.toString('latin1', 0, preface.length);
   if (!preface.startsWith(text)) return 1;
   return text.length === preface.length ? 2 : null;
 }

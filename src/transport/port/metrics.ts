@@ -88,7 +88,7 @@ export function startMetricsServer(
   gauge(
     'certificate_expires_seconds',
     'Unix time at which the certificate of this server expires, or 0 without TLS.',
-    () => (tls?.files.current().life?.untilMs ?? 0) / 1_000,
+    () => (tls?.files.current().validity?.untilMs ?? 0) / 1_000,
   );
   gauge(
     'certificate_overdue',

@@ -141,14 +141,14 @@ export class PortListener {
    * Detects the protocol, calls `known`, and hands the connection to an acceptor unless it must be rejected.
    */
   #readKind(socket: Socket, descriptor: number, known: () => void, refusal: () => string | null): void {
-    readBeginning(socket, recognize, (who, begun) => {
+    readBeginning(socket, recognize, (who, firstBytes) => {
       known();
-      const isHost = isOfHost(begun);
+      const isHost = isOfHost(firstBytes);
       if (descriptor >= this.#bounds.clients && !isHost) {
         this.#refuse(socket);
         return;
       }
-      const preamble = begun.subarray(0, preambleBytes);
+      const preamble = firstBytes.subarray(0, preambleBytes);
       const identity = identityOfSocket(socket);
       const reason = refusal() ?? (isHost ? this.#refusalOfHost(identity) : null);
       if (reason === null) {

@@ -75,22 +75,22 @@ export class SocketServer {
   }
 }
 
-/** Reads from the socket until `judge` returns a result, then puts the bytes back for the next reader. */
+/** Reads from the socket until `classify` returns a result, then puts the bytes back for the next reader. */
 export function readBeginning<T>(
   socket: Socket,
-  judge: (begun: Buffer) => T | null,
-  decided: (answer: T, begun: Buffer) => void,
+  classify: (firstBytes: Buffer) => T | null,
+  decided: (answer: T, firstBytes: Buffer) => void,
 ): void {
-  let begun: Buffer = Buffer.alloc(0);
+  let firstBytes: Buffer = Buffer.alloc(0);
   const handleData = (chunk: Buffer): void => {
-    begun = begun.length === 0 ? chunk : Buffer.concat([begun, chunk]);
-    const answer = judge(begun);
+    firstBytes = firstBytes.length === 0 ? chunk : Buffer.concat([firstBytes, chunk]);
+    const answer = classify(firstBytes);
     if (answer === null) return;
     socket.off('data', handleData);
     socket.off('end', handleEnd);
     socket.pause();
-    socket.unshift(begun);
-    decided(answer, begun);
+    socket.unshift(firstBytes);
+    decided(answer, firstBytes);
   };
   const handleEnd = (): void => void socket.destroy();
   socket.on('data', handleData);

@@ -71,8 +71,8 @@ export class Snapshots {
         return;
       } catch (error) {
         fruitless = outgoing.acked > acked ? 0 : fruitless + 1;
-        const goesOn = error instanceof SnapshotInterruptedError && outgoing.wasAccepted;
-        if (!goesOn || fruitless > snapshotResumesFruitlessMax) throw error;
+        const canResume = error instanceof SnapshotInterruptedError && outgoing.wasAccepted;
+        if (!canResume || fruitless > snapshotResumesFruitlessMax) throw error;
         await this.#untilUp(peer, error);
         const { logger } = this.#context;
         logger.info({ peer: peer.hostId, chunks: outgoing.acked }, 'resuming the snapshot on a new stream');

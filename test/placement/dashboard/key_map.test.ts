@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
-import { keyMapOf } from '../../../placement/dashboard/key_map.js';
+import { buildKeyMap } from '../../../placement/dashboard/key_map.js';
 import { keyBandsMax, keyColumnsMax, keyRowsShownMax, loadSamplesMax } from '../../../placement/limits.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
@@ -43,7 +43,7 @@ t.test('lists the hottest shard first, and names it in its row', async (t) => {
   });
   const history = new LoadHistory(view);
   history.sample(1_000);
-  const map = keyMapOf({ view, history }, { keyspace: 'ks1' });
+  const map = buildKeyMap({ view, history }, { keyspace: 'ks1' });
   t.same(
     map.rows.map(({ hottestShardId, values }) => [hottestShardId, ...values]),
     [
@@ -56,9 +56,9 @@ t.test('lists the hottest shard first, and names it in its row', async (t) => {
     map.hottest.map(({ shardId }) => shardId),
     [2, 1, 3],
   );
-  t.equal(keyMapOf({ view, history }, {}).keyspace, 'ks1', 'the largest keyspace comes first');
-  t.throws(() => keyMapOf({ view, history }, { keyspace: 'other' }), /other/);
-  t.throws(() => keyMapOf({ view, history }, { by: 'constructor' }), /constructor/);
+  t.equal(buildKeyMap({ view, history }, {}).keyspace, 'ks1', 'the largest keyspace comes first');
+  t.throws(() => buildKeyMap({ view, history }, { keyspace: 'other' }), /other/);
+  t.throws(() => buildKeyMap({ view, history }, { by: 'constructor' }), /constructor/);
 });
 
 t.test('the load history is bounded regardless of how long the leader runs', async (t) => {
@@ -67,7 +67,7 @@ t.test('the load history is bounded regardless of how long the leader runs', asy
   for (let at = 0; at < 2 * keyColumnsMax + 10; at++) history.sample(at);
   t.equal(history.samples.length, loadSamplesMax);
   t.equal(history.keys.all.length, keyColumnsMax);
-  const { columnsAtS } = keyMapOf({ view, history }, {});
+  const { columnsAtS } = buildKeyMap({ view, history }, {});
   t.equal(columnsAtS.length, keyColumnsMax);
 });
 
@@ -109,9 +109,9 @@ t.test('the history and the response stay small with 100,000 shards', async (t) 
   const { starts } = must(history.keys.all.at(-1)?.keyspaces.get(1), 'the keyspace');
   t.ok(starts.length <= keyBandsMax, `${starts.length} bands`);
   t.equal(history.keys.all[0]?.keyspaces.get(1)?.starts, starts, 'all columns share them');
-  const map = keyMapOf({ view, history }, { by: 'bytes' });
+  const map = buildKeyMap({ view, history }, { by: 'bytes' });
   t.ok(map.rows.length <= keyRowsShownMax);
   t.ok(JSON.stringify(map).length < 300_000, `${JSON.stringify(map).length} bytes`);
-  const [hottest] = keyMapOf({ view, history }, { by: 'writes' }).hottest;
+  const [hottest] = buildKeyMap({ view, history }, { by: 'writes' }).hottest;
   t.equal(hottest?.shardId, 77_778);
 });

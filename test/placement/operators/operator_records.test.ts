@@ -300,7 +300,7 @@ t.test('the next leader assumes that an earlier one may have sent the merge', (t
 t.test('the cooldown of a shard that an earlier leader moved continues', (t) => {
   const table = new OperatorTable();
   table.remember(by('scheduler', 5, move, { state: 'success', finishedAtMs: 4_000 }), 4_000);
-  t.same(table.moveObstacle(5, 5_000)?.kind, 'resting');
+  t.same(table.moveBlocker(5, 5_000)?.kind, 'resting');
   t.equal(table.history().length, 1);
   t.end();
 });

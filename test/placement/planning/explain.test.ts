@@ -22,7 +22,7 @@ function contextOf(
   const context = { ...contextIn(fixedView(spec)), ...changed };
   const shard = must(context.planning.view.state.shards.get(1), 'a shard');
   const held = (by: string): string =>
-    explainShard(context, shard).find((d) => d.by === by)?.obstacle?.kind ?? 'nothing';
+    explainShard(context, shard).find((d) => d.by === by)?.blocker?.kind ?? 'nothing';
   return { ...context, held };
 }
 
@@ -67,7 +67,7 @@ t.test('explains the drain of a store and its blocked shards', async (t) => {
   const shardIds = spec.shards.map((_, at) => at + 1);
   const context = contextOf(spec, { blocked: new Map(shardIds.map((id) => [id, { wants, obstacle }])) });
   const store = must(context.planning.view.state.stores.get(1), 'the store');
-  const found = explainStore(context, store).map((d) => `${d.by}: ${d.wants}: ${d.obstacle?.kind ?? 'nothing'}`);
+  const found = explainStore(context, store).map((d) => `${d.by}: ${d.wants}: ${d.blocker?.kind ?? 'nothing'}`);
   t.same(found, [
     'evict-leaders: 1 leaders left to transfer; store 1 is being drained: nothing',
     'replicas: 1 replicas left to move: noCandidate',
@@ -80,5 +80,5 @@ t.test('a dry run counts the changes that a policy would cause, and changes noth
   const changes = planPolicy(planning, 1, plainRules(5));
   t.same(changes, ['2 shards: add-replica', 'store 4 gets 1 replicas', 'store 5 gets 1 replicas']);
   const shard = must(planning.view.state.shards.get(1), 'a shard');
-  t.equal(planning.view.rulesOf(shard).voters, 3, 'the rules are as before');
+  t.equal(planning.view.effectiveRules(shard).voters, 3, 'the rules are as before');
 });

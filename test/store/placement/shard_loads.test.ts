@@ -15,7 +15,7 @@ function world(): {
       nowMs += 1_000;
       shard.readsTaken += readsPerS;
       shard.writesTaken += writesPerS;
-      loads.look(shard);
+      loads.sample(shard);
       if (!loads.hasChanged(7)) continue;
       worthTelling++;
       loads.report(7);
@@ -47,12 +47,12 @@ t.test('the end of a load is reported', (t) => {
 t.test('operations before the first sample are ignored, and an unused shard takes no memory', (t) => {
   let nowMs = 0;
   const loads = new ShardLoads({ nowMs: () => nowMs });
-  loads.look({ shardId: 1, readsTaken: 0, writesTaken: 0 });
+  loads.sample({ shardId: 1, readsTaken: 0, writesTaken: 0 });
   t.equal(loads.size, 0);
-  loads.look({ shardId: 1, readsTaken: 1_000_000, writesTaken: 0 });
+  loads.sample({ shardId: 1, readsTaken: 1_000_000, writesTaken: 0 });
   t.same(loads.report(1), { readsPerS: 0, writesPerS: 0 });
   nowMs += 1_000;
-  loads.look({ shardId: 1, readsTaken: 1_000_000, writesTaken: 0 });
+  loads.sample({ shardId: 1, readsTaken: 1_000_000, writesTaken: 0 });
   t.same(loads.report(1), { readsPerS: 0, writesPerS: 0 });
   t.equal(loads.size, 1);
   loads.forget(1);
@@ -64,11 +64,11 @@ t.test('samples that are too close together are combined', (t) => {
   let nowMs = 0;
   const loads = new ShardLoads({ nowMs: () => nowMs });
   const shard = { shardId: 1, readsTaken: 1, writesTaken: 0 };
-  loads.look(shard);
+  loads.sample(shard);
   for (let i = 0; i < 10_000; i++) {
     nowMs += 10;
     shard.readsTaken += 5;
-    loads.look(shard);
+    loads.sample(shard);
   }
   const { readsPerS } = loads.report(1);
   t.ok(Math.abs(readsPerS - 500) < 5, `${readsPerS} reads/s`);

@@ -17,15 +17,15 @@ t.test('each part of a write that a split separated is applied once, even after 
     parent.record(first(5, tookEffect ? 2 : 1), 10, took);
     const child = parent.copyFor(5);
     const [left, right] = [retry(5, 3, [2]), retry(5, 4, [2])];
-    t.equal(parent.judge(left), tookEffect ? 'duplicate' : 'apply');
+    t.equal(parent.deduplicate(left), tookEffect ? 'duplicate' : 'apply');
     if (!tookEffect) parent.record(left, 12, took);
     for (const table of [child, merge(parent, child), merge(child, parent), merge(parent, child).copyFor(5)]) {
-      t.equal(table.judge(right), tookEffect ? 'duplicate' : 'apply');
+      t.equal(table.deduplicate(right), tookEffect ? 'duplicate' : 'apply');
       if (tookEffect) continue;
       table.record(right, 21, took);
-      t.equal(table.judge(right), 'duplicate');
-      t.equal(table.judge(retry(5, 2)), 'refused', 'the whole comes too late now');
-      t.equal(table.judge(retry(5, 6, [2, 4])), 'duplicate', 'a part of the part');
+      t.equal(table.deduplicate(right), 'duplicate');
+      t.equal(table.deduplicate(retry(5, 2)), 'refused', 'the whole comes too late now');
+      t.equal(table.deduplicate(retry(5, 6, [2, 4])), 'duplicate', 'a part of the part');
     }
   }
 });
@@ -36,8 +36,8 @@ t.test('sequences below the higher low watermark of the two shards are expired',
   source.record(first(5, 40, 40), 10, took);
   target.record(first(5, 60, 60), 10, took);
   for (const merged of [merge(target, source), merge(source, target)]) {
-    t.same([merged.judge(retry(5, 50)), merged.judge(retry(5, 40))], ['expired', 'expired']);
-    t.same([merged.judge(retry(5, 60)), merged.judge(retry(5, 61))], ['duplicate', 'apply']);
+    t.same([merged.deduplicate(retry(5, 50)), merged.deduplicate(retry(5, 40))], ['expired', 'expired']);
+    t.same([merged.deduplicate(retry(5, 60)), merged.deduplicate(retry(5, 61))], ['duplicate', 'apply']);
   }
 });
 
@@ -48,7 +48,7 @@ t.test('a session that either shard may have evicted counts as evicted', async (
   const source = new SessionTable();
   source.record(first(of(7), 2, 2), 10, took);
   const merged = merge(target, source);
-  t.equal(merged.judge(retry(of(7), 1)), 'expired');
+  t.equal(merged.deduplicate(retry(of(7), 1)), 'expired');
   t.equal(sessionsIn(merged), 1, 'session 8 is not known to the source, but that one dropped nothing');
 });
 
@@ -61,9 +61,9 @@ t.test('after a merge, a session that was evicted and recreated still rejects un
   source.record(first(of(7), 3, 1), 10, took);
   source.record(first(of(9), 1, 1), 11, took);
   const merged = merge(target, source);
-  t.equal(merged.judge(retry(of(7), 1)), 'expired', 'it took effect before the target dropped the session');
-  t.same([merged.judge(retry(of(7), 2)), merged.judge(retry(of(7), 3))], ['duplicate', 'duplicate']);
-  t.equal(merged.judge(retry(of(9), 2)), 'apply', 'the target never dropped so young a session');
+  t.equal(merged.deduplicate(retry(of(7), 1)), 'expired', 'it took effect before the target dropped the session');
+  t.same([merged.deduplicate(retry(of(7), 2)), merged.deduplicate(retry(of(7), 3))], ['duplicate', 'duplicate']);
+  t.equal(merged.deduplicate(retry(of(9), 2)), 'apply', 'the target never dropped so young a session');
 });
 
 t.test('the results of a write are kept once, whichever shards had them', async (t) => {

@@ -28,32 +28,32 @@ class Rows {
 t.test('a write without a session always takes effect', async (t) => {
   const table = new SessionTable();
   table.record(first(0, 1), 10, took);
-  t.equal(table.judge(retry(0, 1)), 'apply');
+  t.equal(table.deduplicate(retry(0, 1)), 'apply');
   t.equal(sessionsIn(table), 0);
 });
 
 t.test('a recorded sequence is a duplicate, with or without the retry flag', async (t) => {
   const table = new SessionTable();
   table.record(first(7, 3, 1), 10, took);
-  t.equal(table.judge(retry(7, 3)), 'duplicate');
-  t.equal(table.judge(first(7, 3)), 'duplicate');
-  t.equal(table.judge(retry(7, 4)), 'apply');
-  t.equal(table.judge(retry(8, 3)), 'apply');
+  t.equal(table.deduplicate(retry(7, 3)), 'duplicate');
+  t.equal(table.deduplicate(first(7, 3)), 'duplicate');
+  t.equal(table.deduplicate(retry(7, 4)), 'apply');
+  t.equal(table.deduplicate(retry(8, 3)), 'apply');
 });
 
 t.test('a sequence below the low watermark is expired, so a delayed attempt cannot undo later writes', async (t) => {
   const table = new SessionTable();
   table.record(first(7, 9, 5), 10, took);
-  t.equal(table.judge(retry(7, 4)), 'expired');
-  t.equal(table.judge(first(7, 4)), 'expired');
-  t.equal(table.judge(retry(7, 5)), 'apply');
+  t.equal(table.deduplicate(retry(7, 4)), 'expired');
+  t.equal(table.deduplicate(first(7, 4)), 'expired');
+  t.equal(table.deduplicate(retry(7, 5)), 'apply');
 });
 
 t.test('a counter that is kept for retries does not keep its log entry in memory', async (t) => {
   const table = new SessionTable();
   const entry = Buffer.alloc(1024 * 1024);
   table.record(first(7, 1), 10, { revision: 1, findings: [{ found: false, counter: entry.subarray(0, 8) }] });
-  const [kept] = table.answerOf(retry(7, 1)).findings;
+  const [kept] = table.toAppliedWrite(retry(7, 1)).findings;
   t.equal(kept?.counter.length, 8);
   t.not(kept?.counter.buffer, entry.buffer);
 });
@@ -61,9 +61,9 @@ t.test('a counter that is kept for retries does not keep its log entry in memory
 t.test('above the sequence limit, the low watermark rises past the lowest sequences', async (t) => {
   const table = new SessionTable(small);
   for (const sequence of [1, 2, 3, 4, 5, 6]) table.record(first(7, sequence), 10 + sequence, took);
-  t.equal(table.judge(retry(7, 2)), 'expired');
-  t.equal(table.judge(retry(7, 3)), 'duplicate');
-  t.equal(table.judge(retry(7, 6)), 'duplicate');
+  t.equal(table.deduplicate(retry(7, 2)), 'expired');
+  t.equal(table.deduplicate(retry(7, 3)), 'duplicate');
+  t.equal(table.deduplicate(retry(7, 6)), 'duplicate');
 });
 
 t.test('the largest possible sequence can be forgotten, and the row stays readable', (t) => {
@@ -84,50 +84,50 @@ t.test('above the result limit, the low watermark rises past the oldest results'
   const findings = Array.from({ length: commandOpsMax }, () => ({ found: true, counter: Buffer.alloc(8) }));
   const count = sessionResultsMax / commandOpsMax + 2;
   for (let sequence = 1; sequence <= count; sequence++) table.record(first(7, sequence), 10, { revision: 1, findings });
-  t.equal(table.judge(retry(7, 2)), 'expired');
-  t.equal(table.judge(retry(7, 3)), 'duplicate');
-  t.same(table.answerOf(retry(7, 3)).findings, findings);
-  t.same(table.answerOf(retry(7, count)).findings, findings);
+  t.equal(table.deduplicate(retry(7, 2)), 'expired');
+  t.equal(table.deduplicate(retry(7, 3)), 'duplicate');
+  t.same(table.toAppliedWrite(retry(7, 3)).findings, findings);
+  t.same(table.toAppliedWrite(retry(7, count)).findings, findings);
 });
 
 t.test('above the session limit, the least recently used session is evicted and its retries expire', async (t) => {
   const table = new SessionTable(small);
   for (const id of [1, 2, 3]) table.record(first(of(id), 1), 10 + id, took);
-  t.equal(table.judge(retry(of(9), 1)), 'apply', 'nothing was dropped yet');
+  t.equal(table.deduplicate(retry(of(9), 1)), 'apply', 'nothing was dropped yet');
   table.record(first(of(1), 2), 20, took);
   table.record(first(of(4), 1), 21, took);
   t.equal(sessionsIn(table), 3);
-  t.equal(table.judge(retry(of(2), 1)), 'expired');
-  t.equal(table.judge(first(of(2), 1)), 'apply');
-  t.equal(table.judge(retry(of(9), 1)), 'apply', 'a younger session was never dropped');
-  t.equal(table.judge(retry(of(1), 1)), 'duplicate');
+  t.equal(table.deduplicate(retry(of(2), 1)), 'expired');
+  t.equal(table.deduplicate(first(of(2), 1)), 'apply');
+  t.equal(table.deduplicate(retry(of(9), 1)), 'apply', 'a younger session was never dropped');
+  t.equal(table.deduplicate(retry(of(1), 1)), 'duplicate');
 });
 
 t.test('a session that was evicted and recreated does not apply a late retry again', async (t) => {
   const table = new SessionTable(small);
   table.record(first(of(5), 3, 3), 10, took);
   for (const id of [6, 7, 8]) table.record(first(of(id), 1), 10 + id, took);
-  t.equal(table.judge(first(of(5), 4)), 'apply', 'a first attempt has not taken effect before');
+  t.equal(table.deduplicate(first(of(5), 4)), 'apply', 'a first attempt has not taken effect before');
   table.record(first(of(5), 4, 3), 20, took);
-  t.equal(table.judge(retry(of(5), 3)), 'expired', 'it took effect before the session was dropped');
-  t.equal(table.judge(retry(of(5), 4)), 'duplicate');
-  t.equal(table.judge(retry(of(5), 5)), 'expired', 'nobody knows whether it took effect');
-  t.equal(table.judge(first(of(5), 6)), 'apply');
+  t.equal(table.deduplicate(retry(of(5), 3)), 'expired', 'it took effect before the session was dropped');
+  t.equal(table.deduplicate(retry(of(5), 4)), 'duplicate');
+  t.equal(table.deduplicate(retry(of(5), 5)), 'expired', 'nobody knows whether it took effect');
+  t.equal(table.deduplicate(first(of(5), 6)), 'apply');
   const rows = new Rows();
   rows.write(table.takeChanges());
   for (const other of [SessionTable.load(rows.rows, small), table.copyFor(5)]) {
-    t.equal(other.judge(retry(of(5), 3)), 'expired', 'after a restart, a snapshot or a split too');
+    t.equal(other.deduplicate(retry(of(5), 3)), 'expired', 'after a restart, a snapshot or a split too');
   }
 });
 
 t.test('an unknown session that is older than an evicted one counts as possibly evicted', async (t) => {
   const table = new SessionTable(small);
   for (const id of [5, 6, 7, 8]) table.record(first(of(id), 1), 10 + id, took);
-  t.equal(table.judge(retry(of(4), 1)), 'expired');
+  t.equal(table.deduplicate(retry(of(4), 1)), 'expired');
   table.record(first(of(4), 1), 20, took);
-  t.equal(table.judge(retry(of(4), 2)), 'expired');
+  t.equal(table.deduplicate(retry(of(4), 2)), 'expired');
   table.record(first(of(9), 1), 21, took);
-  t.equal(table.judge(retry(of(9), 2)), 'apply', 'a younger one does not');
+  t.equal(table.deduplicate(retry(of(9), 2)), 'apply', 'a younger one does not');
 });
 
 t.test('among sessions last used at the same log index, the lowest id is evicted', async (t) => {
@@ -138,8 +138,8 @@ t.test('among sessions last used at the same log index, the lowest id is evicted
     const table = new SessionTable(small);
     for (const id of order) table.record(first(of(id), 1), 10, took);
     table.record(first(of(4), 1), 11, took);
-    t.equal(table.judge(retry(of(1), 1)), 'expired');
-    t.equal(table.judge(retry(of(3), 1)), 'duplicate');
+    t.equal(table.deduplicate(retry(of(1), 1)), 'expired');
+    t.equal(table.deduplicate(retry(of(3), 1)), 'duplicate');
   }
 });
 
@@ -164,12 +164,16 @@ t.test('a user who invents sessions evicts only their own', async (t) => {
   table.record(first(sessionIdFor(7, ada), 1), 10, took);
   table.record(first(highest, 1), 11, took);
   for (const id of [20, 21, 22, 23]) table.record(first(sessionIdFor(id, bob), 1), id, took);
-  t.equal(table.judge(retry(highest, 1)), 'expired', 'it was dropped');
+  t.equal(table.deduplicate(retry(highest, 1)), 'expired', 'it was dropped');
   const rows = new Rows();
   rows.write(table.takeChanges());
   for (const other of [table, SessionTable.load(rows.rows, small), table.copyFor(5)]) {
-    t.equal(other.judge(retry(sessionIdFor(7, ada), 1)), 'duplicate', 'it was used longest ago, and is still there');
-    t.equal(other.judge(retry(sessionIdFor(8, ada), 1)), 'apply', 'a session whose first attempt was lost');
+    t.equal(
+      other.deduplicate(retry(sessionIdFor(7, ada), 1)),
+      'duplicate',
+      'it was used longest ago, and is still there',
+    );
+    t.equal(other.deduplicate(retry(sessionIdFor(8, ada), 1)), 'apply', 'a session whose first attempt was lost');
   }
 });
 
@@ -197,7 +201,7 @@ const steps = fc.array(
 
 function applyStep(table: SessionTable, step: Step, index: number): string {
   const write = { ...step, ackedBelow: step.acked, partOf: [] };
-  const verdict = table.judge(write);
+  const verdict = table.deduplicate(write);
   if (verdict !== 'apply') return verdict;
   table.record(write, index, step.fails ? null : took);
   return step.fails ? 'failed' : 'apply';
@@ -259,9 +263,9 @@ t.test('the copy for a split keeps its verdicts and uses the log indexes of the 
   table.record(first(9, 3, 2), 70_000, took);
   table.record(first(8, 1), 70_001, took);
   const copy = table.copyFor(5);
-  t.equal(copy.judge(retry(9, 3)), 'duplicate');
+  t.equal(copy.deduplicate(retry(9, 3)), 'duplicate');
   copy.record(first(9, 4, 2), 6, took);
-  t.equal(copy.judge(retry(9, 4)), 'duplicate');
+  t.equal(copy.deduplicate(retry(9, 4)), 'duplicate');
   t.same(
     [...copy.rows()].map(([id, row]) => [id, row.lastIndex]),
     [
@@ -274,10 +278,10 @@ t.test('the copy for a split keeps its verdicts and uses the log indexes of the 
 t.test('a failed compare-and-swap is remembered until the client has its answer', async (t) => {
   const table = new SessionTable();
   table.record(first(7, 4), 10, null);
-  t.equal(table.judge(first(7, 4)), 'refused');
-  t.equal(table.judge(retry(7, 4)), 'refused');
+  t.equal(table.deduplicate(first(7, 4)), 'refused');
+  t.equal(table.deduplicate(retry(7, 4)), 'refused');
   const again = SessionTable.load([...table.rows()]);
-  t.equal(again.judge(retry(7, 4)), 'refused', 'a restarted replica remembers it too');
+  t.equal(again.deduplicate(retry(7, 4)), 'refused', 'a restarted replica remembers it too');
   table.record(first(7, 6, 5), 11, took);
-  t.equal(table.judge(first(7, 4)), 'expired');
+  t.equal(table.deduplicate(first(7, 4)), 'expired');
 });

@@ -214,8 +214,8 @@ t.test(
       state: ReplicaState.NORMAL,
     });
     t.match(driver.host.children, [{ parentShardId: 1, replicaId: 21 }]);
-    t.equal((await sessionsOf(driver.engine, 2)).judge(retry(5, 1)), 'duplicate');
-    t.equal(driver.host.children[0]?.sessions.judge(retry(5, 1)), 'duplicate');
+    t.equal((await sessionsOf(driver.engine, 2)).deduplicate(retry(5, 1)), 'duplicate');
+    t.equal(driver.host.children[0]?.sessions.deduplicate(retry(5, 1)), 'duplicate');
     t.equal(await driver.get('x'), '2', 'no row moves');
   },
 );
