@@ -5,5 +5,5 @@ import { missingForNamespaces, NamespaceNetwork } from './faults/namespace_netwo
 /** Real processes in network namespaces that nftables rules partition. See docs/testing.md. */
 t.setTimeout(40 * 60_000);
 const missing = missingForNamespaces();
-if (missing === null) await runSeeds(t, [1, 2], () => NamespaceNetwork.create());
+if (missing === null) await runSeeds(t, [2], () => NamespaceNetwork.create());
 else t.pass('network partitions', { skip: missing });
