@@ -9,7 +9,7 @@ import { clusterFor, eventually, shardId, shardsOf } from '../cluster/support.js
 import { type Ended, runSkerry } from '../cli/support/run_skerry.js';
 
 // Real processes can be slow on a busy machine.
-t.setTimeout(280_000);
+t.setTimeout(590_000);
 
 const cluster = await clusterFor(t, { stores: 4 });
 const admin = await AdminClient.connect({ ...cluster.connection, timeoutMs: 60_000 });

@@ -7,7 +7,7 @@ import { FakeCluster, failure } from '../client/support/fake_cluster.js';
 import { type Ended, noTerminal, onTerminal, runSkerry, skerryInShell } from './support/run_skerry.js';
 
 // Real processes can be slow on a busy machine.
-t.setTimeout(280_000);
+t.setTimeout(590_000);
 
 t.test('skerry kv', async (t) => {
   const cluster = await FakeCluster.start();

@@ -16,7 +16,7 @@ import {
 } from './support/run_skerry.js';
 
 // Real processes can be slow on a busy machine.
-t.setTimeout(280_000);
+t.setTimeout(590_000);
 
 const cluster = await clusterFor(t, { stores: 3 });
 await cluster.createKeyspace('default');

@@ -12,7 +12,7 @@ import { hidingPackages } from '../engine/hiding_packages.js';
 import { ended, runSkerry, skerryInShell, startSkerry } from './support/run_skerry.js';
 
 // Real processes can be slow on a busy machine.
-t.setTimeout(280_000);
+t.setTimeout(590_000);
 
 /** Extracts the server pids from the playground's startup messages. */
 function pidsIn(stderr: string): number[] {

@@ -10,7 +10,7 @@ import { type Ended, ended } from './support/run_skerry.js';
 /** Runs the examples of the README and the user documentation verbatim, on a fresh cluster. */
 
 // Real processes can be slow on a busy machine.
-t.setTimeout(280_000);
+t.setTimeout(590_000);
 
 /** Declarations that the shorter snippets of docs/client.md assume. */
 const around = `

@@ -20,7 +20,7 @@ import { clusterFor, eventually } from './support.js';
  * client keeps working.
  */
 
-t.setTimeout(300_000);
+t.setTimeout(590_000);
 
 const cluster = await clusterFor(t, { tls: true });
 await cluster.createKeyspace('default');

@@ -4,7 +4,7 @@ import { RegisterLoad } from './register_load.js';
 import { clusterFor, eventually, insist, shardId, shardsOf, storesOf, wholeOne } from './support.js';
 
 // The timeout only detects hangs. It is generous because the machine may be busy.
-t.setTimeout(300_000);
+t.setTimeout(590_000);
 
 t.test('replicas are added, moved and removed under load, and a fourth store takes its share', async (t) => {
   const cluster = await clusterFor(t);

@@ -9,7 +9,7 @@ import { clusterFor } from '../cluster/support.js';
 import { findBrowser, startBrowser } from './support/browser.js';
 
 // The timeout only guards against hangs. It is generous because the machine may be busy.
-t.setTimeout(280_000);
+t.setTimeout(590_000);
 const patience = { timeout: 60_000 };
 
 const path = findBrowser();

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { simulate } from './simulation.js';
 
-t.setTimeout(300_000);
+t.setTimeout(590_000);
 
 t.test(
   'a fixed set of seeds passes: no lost or duplicated writes, no stale reads, and the cluster converges after faults',
