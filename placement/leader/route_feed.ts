@@ -5,6 +5,7 @@ import type { LeaderTable } from '../view/leader_table.js';
 import { routesPerFrameMax, watcherBacklogMax, watchersMax } from '../limits.js';
 import { buildRoute, storeToWire } from '../services/convert.js';
 import type { ClusterState } from '../state/cluster_state.js';
+import { keyspaceNotFound } from '../../src/base/wire_errors.js';
 
 /** The output stream of a watcher. */
 export interface WatchSink {
@@ -127,6 +128,13 @@ export class RouteFeed {
   }
 
   private pump(watcher: WatcherState): void {
+    const { keyspaceId } = watcher;
+    if (!watcher.closed && this.state().wasDropped(keyspaceId)) {
+      const error = keyspaceNotFound('', keyspaceId);
+      watcher.sink.write({ error, routes: [], stores: [], initialDone: false, memberList: undefined });
+      this.end(watcher);
+      return;
+    }
     if (watcher.dirtyShards.size > watcherBacklogMax) {
       this.end(watcher);
       return;

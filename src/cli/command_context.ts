@@ -161,7 +161,7 @@ function connectOptions(command: Command): ConnectOptions {
 /** For commands that work with several keyspaces, or with the whole cluster. */
 export async function withCluster<T>(command: Command, use: (cluster: BackupCluster) => Promise<T>): Promise<T> {
   const connect = (keyspace: string): Promise<SkerryClient> =>
-    SkerryClient.connect({ ...connectOptions(command), keyspace });
+    SkerryClient.connect({ ...connectOptions(command), keyspace, pinKeyspace: true });
   return withAdmin(command, (admin) =>
     withMeta(command, (meta) => use({ admin, meta, runtime: nodeRuntime(), connect })),
   );

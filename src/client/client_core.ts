@@ -17,8 +17,9 @@ import type { RouterLimits, RouterPort, RouterStats } from './router/router_port
 import type { CachedShard } from './router/shard_cache.js';
 import { Signals } from './abort_signals.js';
 import { StorePool, type StoreTraffic } from './connections/store_pool.js';
+import type { CloseCode } from './router/operation_errors.js';
 
-interface CoreOptions extends PlacementOptions {
+export interface CoreOptions extends PlacementOptions {
   readonly keyspace: string;
   readonly timeoutMs: number;
   readonly connectTimeoutMs: number;
@@ -46,6 +47,10 @@ export class ClientCore implements RouterPort, TransactionPort {
   readonly keyspace: Keyspace;
   readonly timeoutMs: number;
   readonly runtime: Runtime;
+  /** True if placement's last response said that the keyspace does not exist. */
+  isDropped = false;
+  /** Called each time that placement says so. */
+  onDropped: () => void = () => undefined;
   readonly #placement: PlacementClient;
   readonly #router: Router;
   readonly #pool: StorePool;
@@ -86,11 +91,23 @@ export class ClientCore implements RouterPort, TransactionPort {
       changed: (routes, stores, initialDone) => {
         this.#pool.learn(stores);
         this.#router.applyRoutes(routes);
+        this.isDropped = false;
         this.#routesKnown ||= initialDone;
         this.#lookReady();
       },
+      dropped: () => this.#noteDropped(),
     });
     this.#router.openSession();
+  }
+
+  #noteDropped(): void {
+    this.isDropped = true;
+    this.onDropped();
+  }
+
+  /** Returns the keyspace that now has the name of this one. @throws SkerryError KEYSPACE_NOT_FOUND */
+  findKeyspaceByName(): Promise<Keyspace> {
+    return this.#placement.keyspace(this.keyspace.name, this.runtime.nowMs() + placementCallTimeoutMs);
   }
 
   /** Waits up to `waitMs` for the routes and a session. Whatever is still missing is fetched on demand. */
@@ -223,8 +240,10 @@ export class ClientCore implements RouterPort, TransactionPort {
       (error: unknown) => {
         if (this.#closed) return;
         const isDropped = error instanceof SkerryError && error.code === 'KEYSPACE_NOT_FOUND';
-        if (isDropped) this.#router.keyspaceDropped(error.message);
-        else this.#router.lookUpDone([], messageOf(error));
+        if (isDropped) {
+          this.#router.keyspaceDropped(error.message);
+          this.#noteDropped();
+        } else this.#router.lookUpDone([], messageOf(error));
       },
     );
   }
@@ -250,11 +269,12 @@ export class ClientCore implements RouterPort, TransactionPort {
     );
   }
 
-  close(): void {
+  /** Unfinished and later operations fail with this code and message. */
+  close(code: CloseCode = 'CLIENT_CLOSED', message = 'the client was closed'): void {
     if (this.#closed) return;
     this.#closed = true;
     this.#timer?.cancel();
-    this.#router.close();
+    this.#router.close(code, message);
     this.#pool.close();
     this.#placement.close();
   }

@@ -24,7 +24,8 @@ import type {
 import * as check from './arguments.js';
 import { Signals } from './abort_signals.js';
 import { atomicWrite, type BatchContext, batchGet, type BatchItem, batchWrite, itemOf } from './router/batch.js';
-import { ClientCore, type ClientStats, type KnownShard } from './client_core.js';
+import type { ClientCore, ClientStats, KnownShard } from './client_core.js';
+import { KeyspaceBinding } from './keyspace_binding.js';
 import { invalidArgument } from './errors.js';
 import * as limits from './limits.js';
 import type { OwnStore } from '../rpc/own_store.js';
@@ -42,6 +43,11 @@ import { createStoreDial, type StoreProtocol } from './connections/dialling.js';
 export interface ConnectOptions extends ClusterOptions {
   /** The name of the keyspace. Default: `default`. */
   readonly keyspace?: string | undefined;
+  /**
+   * If the keyspace is dropped and another one with its name is created, the client normally continues in the
+   * new one. With this option, it keeps failing with KEYSPACE_NOT_FOUND instead. Default: false.
+   */
+  readonly pinKeyspace?: boolean | undefined;
   /** The timeout of connect() in milliseconds. Default: 10 s. */
   readonly connectTimeoutMs?: number | undefined;
   /** The maximum number of operations in flight. Further operations are queued. Default: 4,096. */
@@ -70,6 +76,7 @@ export interface ConnectOptions extends ClusterOptions {
 export const connectOptionNames: ReadonlySet<string> = new Set([
   'placement',
   'keyspace',
+  'pinKeyspace',
   'timeoutMs',
   'connectTimeoutMs',
   'token',
@@ -120,11 +127,15 @@ export type WriteAnswer =
 
 /** The byte-level client. See index.ts for its guarantees. Methods throw or reject only with SkerryError. */
 export class SkerryClient {
-  readonly #core: ClientCore;
+  readonly #binding: KeyspaceBinding;
   readonly #watches = new Signals<Watch>((watch, reason) => watch.abort(reason));
 
-  private constructor(core: ClientCore) {
-    this.#core = core;
+  private constructor(binding: KeyspaceBinding) {
+    this.#binding = binding;
+  }
+
+  get #core(): ClientCore {
+    return this.#binding.core;
   }
 
   /**
@@ -141,7 +152,7 @@ export class SkerryClient {
     const waitingOps = count(options.waitingOps, 'waitingOps', Infinity);
     const waitingBytesDefault = waitingOps === Infinity ? limits.waitingBytesMax : Infinity;
     const checked = checkedOptions(options);
-    const core = await ClientCore.connect({
+    const coreOptions = {
       ...checked,
       keyspace: options.keyspace ?? 'default',
       connectTimeoutMs: check.validateTimeoutMs(options.connectTimeoutMs ?? limits.timeoutMsDefault),
@@ -153,8 +164,8 @@ export class SkerryClient {
       },
       dialStore: createStoreDial(options, checked.runtime),
       ownStore: options.ownStore,
-    });
-    return new SkerryClient(core);
+    };
+    return new SkerryClient(await KeyspaceBinding.connect(coreOptions, options.pinKeyspace === true));
   }
 
   get clusterId(): number {
@@ -213,6 +224,20 @@ export class SkerryClient {
 
   // Called within a promise's executor, so that an exception becomes a rejection.
   #write(mutation: Mutation, options: OperationOptions, resolve: (result: WriteResult) => void, reject: Reject): void {
+    if (!this.#binding.isStale) this.#submitWrite(mutation, options, resolve, reject);
+    else this.#afterRebind(() => this.#submitWrite(mutation, options, resolve, reject), reject);
+  }
+
+  #afterRebind(submit: () => void, reject: Reject): void {
+    this.#binding.rebind().then(submit).catch(reject);
+  }
+
+  #submitWrite(
+    mutation: Mutation,
+    options: OperationOptions,
+    resolve: (result: WriteResult) => void,
+    reject: Reject,
+  ): void {
     const init = this.#init(mutation.key, bytesOfMutation(mutation), options, reject);
     this.#core.submit(new WriteOperation(init, noKeys, [mutation], resolve), options.signal);
   }
@@ -241,6 +266,11 @@ export class SkerryClient {
   }
 
   #getRow(key: KeyLike, options: ReadOptions, resolve: (row: Buffer | null) => void, reject: Reject): void {
+    if (!this.#binding.isStale) this.#submitGet(key, options, resolve, reject);
+    else this.#afterRebind(() => this.#submitGet(key, options, resolve, reject), reject);
+  }
+
+  #submitGet(key: KeyLike, options: ReadOptions, resolve: (row: Buffer | null) => void, reject: Reject): void {
     check.checkOptionNames(options, check.readOptionNames);
     const userKey = check.keyOf(key);
     const init = this.#init(userKey, userKey.length, options, reject);
@@ -248,7 +278,8 @@ export class SkerryClient {
   }
 
   /** Returns whether a key exists. */
-  exists(key: KeyLike, options: ReadOptions = noOptions): Promise<boolean> {
+  async exists(key: KeyLike, options: ReadOptions = noOptions): Promise<boolean> {
+    if (this.#binding.isStale) await this.#binding.rebind();
     return new Promise((resolve, reject) => {
       check.checkOptionNames(options, check.readOptionNames);
       const userKey = check.keyOf(key);
@@ -285,6 +316,7 @@ export class SkerryClient {
 
   /** Like batchGet(), but includes revisions and expiry times. */
   async getEntries(keys: readonly KeyLike[], options: ReadOptions = noOptions): Promise<(DecodedRow | null)[]> {
+    if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.readOptionNames);
     checkBatchSize(keys.length, 'keys');
     const userKeys = keys.map((key) => check.keyOf(key));
@@ -301,6 +333,7 @@ export class SkerryClient {
    * for three round trips.
    */
   async getLocked(keys: readonly KeyLike[], options: OperationOptions = noOptions): Promise<(DecodedRow | null)[]> {
+    if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.writeOptionNames);
     checkBatchSize(keys.length, 'keys', true);
     const userKeys = keys.map((key) => check.keyOf(key));
@@ -329,6 +362,7 @@ export class SkerryClient {
     mutations: readonly ClientMutation[],
     options: BatchWriteOptions = noOptions,
   ): Promise<{ applied: boolean }> {
+    if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.batchWriteOptionNames);
     const atomic = options.atomic ?? false;
     checkBatchSize(mutations.length, 'mutations', atomic);
@@ -351,6 +385,7 @@ export class SkerryClient {
    * applied
    */
   async write(request: WriteRequest, options: OperationOptions = noOptions): Promise<WriteAnswer> {
+    if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.writeOptionNames);
     const { report = false } = request;
     const after = check.validateRevision(request.after ?? 0);
@@ -394,6 +429,7 @@ export class SkerryClient {
    * `timeoutMs` applies to each page, and `deadline` to the whole scan.
    */
   async *scan(options: ScanOptions = noOptions): AsyncGenerator<KeyEntry, void, undefined> {
+    if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.scanOptionNames);
     const rows = scanRows(this.#core, {
       ...check.parseBounds(options),
@@ -415,6 +451,7 @@ export class SkerryClient {
    * applies to each page, and `deadline` to the whole count.
    */
   async count(options: CountOptions = noOptions): Promise<number> {
+    if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.countOptionNames);
     return countRows(this.#core, {
       ...check.parseBounds(options),
@@ -490,6 +527,7 @@ export class SkerryClient {
    *   `fullScan`, which scans the whole keyspace and deletes the keys individually.
    */
   async deleteRange(range: UserKeyRange, options: OperationOptions = noOptions): Promise<void> {
+    if (this.#binding.isStale) await this.#binding.rebind();
     const bounds = check.parseDeletionBounds(range);
     check.checkOptionNames(options, check.writeOptionNames);
     await deleteRange(this.#batchContext(options), bounds);
@@ -510,7 +548,7 @@ export class SkerryClient {
 
   /** Closes all connections. Outstanding operations fail with CLIENT_CLOSED. The call is idempotent. */
   close(): void {
-    this.#core.close();
+    this.#binding.close();
   }
 }
 

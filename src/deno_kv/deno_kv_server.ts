@@ -28,6 +28,10 @@ export class DenoKvServer {
   private readonly options: DenoKvServerOptions;
   private readonly server: SocketServer;
   private readonly keyspace: KeyspaceOpener;
+  /**
+   * The id changes when the keyspace is dropped and restored, but connected clients keep sending the old one.
+   */
+  private readonly databaseIds = new Set<string>();
   private readonly database: Promise<Source>;
   /** Aborts the watches when the server closes. */
   private readonly over = new AbortController();
@@ -93,6 +97,7 @@ export class DenoKvServer {
     const rights: calls.DatabasePermissions = () =>
       calls.rightsIn(this.options.admit(caller), database.client.keyspaceId);
     rights();
+    this.databaseIds.add(calls.databaseIdOf(database));
     const body = await this.read(exchange);
     const [path = ''] = url.split('?');
     const [, endpoint, call] = /^(\/[a-z]+)(\/[a-z_]+)$/.exec(path) ?? [];
@@ -102,7 +107,7 @@ export class DenoKvServer {
       exchange.answer(200, 'application/json').end(metadata);
       return;
     }
-    checkHeaders(exchange, database);
+    checkHeaders(exchange, this.databaseIds);
     switch (call) {
       case '/snapshot_read':
         send(exchange, await calls.snapshotRead(database, rights, body, isEventual));
@@ -195,10 +200,10 @@ function drained(answer: Writable): Promise<void> {
   });
 }
 
-function checkHeaders({ headers }: HttpExchange, database: Source): void {
+function checkHeaders({ headers }: HttpExchange, databaseIds: ReadonlySet<string>): void {
   const version = headers['x-denokv-version'];
   if (version !== '2' && version !== '3') throw new HttpRefusal(400, 'x-denokv-version must be 2 or 3');
-  if (headers['x-denokv-database-id'] !== calls.databaseIdOf(database)) {
+  if (!databaseIds.has(String(headers['x-denokv-database-id']))) {
     throw new HttpRefusal(400, 'the database id does not match; open the database again');
   }
 }

@@ -23,7 +23,6 @@ export interface Front {
   readonly logger: Logger;
   /** A client of the keyspace that holds the Redis data. */
   readonly client: SkerryClient;
-  readonly keyspaceId: number;
   /** The commands on keys, by name. */
   readonly commands: Commands;
   readonly scripts: Scripts;
@@ -125,7 +124,7 @@ export abstract class RedisSession implements RedisCaller {
   rights(): KeyspaceRights | null {
     const { error, rights } = this.front.admit(this.credentials);
     if (error !== undefined) throw new RedisError('NOAUTH Authentication required.');
-    return rights === null ? null : rights.in(this.front.keyspaceId);
+    return rights === null ? null : rights.in(this.front.client.keyspaceId);
   }
 
   /** @throws RedisError NOPERM */
@@ -157,7 +156,7 @@ export abstract class RedisSession implements RedisCaller {
     // A change of permissions creates a new object, so the same object needs no second check.
     if (rights === null || (rights === listensWith.rights && credentials === listensWith.credentials)) return true;
     this.listensWith = { credentials, rights };
-    const { read } = rights.in(this.front.keyspaceId);
+    const { read } = rights.in(this.front.client.keyspaceId);
     const names = [...subscriptions.channel.values(), ...subscriptions.shard.values()];
     return names.every((name) => read.has(name)) && (subscriptions.pattern.size === 0 || read.isAll);
   }

@@ -22,6 +22,7 @@ export class Nodes {
   private readonly addresses = new Map<number, string>();
   private readonly stopping = new AbortController();
   private renewal: TimerHandle | null = null;
+  private isFollowing = false;
 
   constructor(own: Node, client: SkerryClient, runtime: Runtime, logger: Logger) {
     this.own = own;
@@ -33,7 +34,11 @@ export class Nodes {
 
   start(): void {
     this.renew();
-    this.renewal = this.runtime.every(nodeRenewalMs, () => this.renew());
+    this.renewal = this.runtime.every(nodeRenewalMs, () => {
+      this.renew();
+      // The watch ends if the keyspace is dropped, and must continue once it has been restored.
+      if (!this.isFollowing) void this.follow();
+    });
     void this.follow();
   }
 
@@ -67,6 +72,7 @@ export class Nodes {
   }
 
   private async follow(): Promise<void> {
+    this.isFollowing = true;
     try {
       for await (const changes of this.client.watch({ prefix: nodeRows }, { signal: this.stopping.signal })) {
         for (const change of changes) {
@@ -76,8 +82,12 @@ export class Nodes {
         }
       }
     } catch (err) {
-      const isExpected = err instanceof SkerryError && (err.code === 'ABORTED' || err.code === 'CLIENT_CLOSED');
-      if (!isExpected) this.logger.error({ err }, 'stopped tracking the Redis addresses of other stores');
+      const expected = ['ABORTED', 'CLIENT_CLOSED', 'KEYSPACE_NOT_FOUND'];
+      const isExpected = err instanceof SkerryError && expected.includes(err.code);
+      if (!isExpected) this.logger.error({ err }, 'cannot track the Redis addresses of other stores');
+      // The next watch reports only the entries that exist, so it would never remove an outdated address.
+      for (const storeId of this.addresses.keys()) if (storeId !== this.own.storeId) this.addresses.delete(storeId);
+      this.isFollowing = false;
     }
   }
 }

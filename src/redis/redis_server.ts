@@ -153,7 +153,6 @@ export class RedisServer {
       runtime,
       logger,
       client,
-      keyspaceId: client.keyspaceId,
       commands: { ...known, ...scripts.commands },
       channels,
       peers,

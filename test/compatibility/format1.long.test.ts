@@ -6,7 +6,6 @@ import { Prng } from '../../src/base/prng.js';
 import { dataKey, redoKey } from '../../src/engine/keys.js';
 import { loadBinding } from '../../src/engine/rocksdb/load_binding.js';
 import { called, openDatabase } from '../../src/engine/rocksdb/rocksdb_binding.js';
-import { NodeDisk } from '../../src/raftlog/node_disk.js';
 import { openEngineCopy } from '../../src/salvage/engine_copy.js';
 import { decodeFormat1Session } from '../../src/salvage/format1/codec.js';
 import { Format1Sessions } from '../../src/salvage/format1/sessions.js';
@@ -96,6 +95,7 @@ t.test('a staged snapshot is read', requiresRelease('45cd09f'), async (t) => {
   const old = await importOld<{ StagedFileWriter: { create(...args: unknown[]): Promise<Writer> } }>(
     'src/multiraft/staging.js',
   );
+  const { NodeDisk } = await importOld<{ NodeDisk: new () => unknown }>('src/raftlog/node_disk.js');
   const header = {
     groupId: 1,
     replicaId: 2,

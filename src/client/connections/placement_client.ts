@@ -22,6 +22,8 @@ type Routes = Pick<ListRoutesResponse, 'routes' | 'stores'>;
 interface WatchHandlers {
   /** `initialDone` is true once all routes that existed when the watch began have arrived. */
   changed(routes: readonly ShardRoute[], stores: readonly Store[], initialDone: boolean): void;
+  /** Called at every attempt to subscribe after the keyspace was dropped. */
+  dropped(): void;
 }
 
 /** The addresses, transport and credentials for the placement service. */
@@ -140,6 +142,7 @@ export class PlacementClient {
       let refused: (() => void) | null = null;
       const frame = (response: WatchRoutesResponse): void => {
         if (response.error !== undefined) {
+          if (response.error.detail?.$case === 'keyspaceNotFound') handlers.dropped();
           refused?.();
           return;
         }

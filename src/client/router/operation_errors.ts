@@ -75,12 +75,15 @@ export function tooLateError(operation: Operation, leftMs: number, neededMs: num
 /** The error for abort() and close(). details.maybeApplied says whether a write may have been applied. */
 export function givenUpError(
   operation: Operation,
-  code: 'ABORTED' | 'CLIENT_CLOSED',
+  code: 'ABORTED' | CloseCode,
   message: string,
   cause: unknown,
 ): SkerryError {
   return new SkerryError(code, message, { cause, details: { maybeApplied: isUncertain(operation) } });
 }
+
+/** Why a router accepts no more operations: its client was closed, or has moved to a recreated keyspace. */
+export type CloseCode = 'CLIENT_CLOSED' | 'KEYSPACE_NOT_FOUND';
 
 /** The error for a failure that the retry table does not retry. */
 export function finalError(

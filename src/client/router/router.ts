@@ -5,7 +5,7 @@ import type { Keyspace, ShardRoute } from '../../gen/skerry/v1/meta.js';
 import { decodeErrorResult, ResultKind, WireError } from '../../wire/kv_codec.js';
 import { backoffMs } from '../../base/backoff.js';
 import { consistencyLinearizable } from './consistency.js';
-import { type SkerryError, withKeyspaceName } from '../errors.js';
+import { SkerryError, withKeyspaceName } from '../errors.js';
 import { AdmissionControl } from './admission_control.js';
 import { redirectsMax, retryDelays } from '../limits.js';
 import { LoadControl } from '../load/load_control.js';
@@ -14,7 +14,7 @@ import { RouteLookups } from './route_lookups.js';
 import { type AttemptRun, type Operation, WriteOperation } from './operation.js';
 import {
   busyError,
-  closedError,
+  type CloseCode,
   deadlineError,
   finalError,
   givenUpError,
@@ -55,7 +55,8 @@ export class Router {
   /** Abandoned writes may use half of the in-flight slots. The rest is kept for shards that respond. */
   readonly #abandonedMax: number;
   readonly #routeLookups: RouteLookups;
-  #closed = false;
+  /** Creates the error for new operations. It is null while the router is open. */
+  #closedError: (() => SkerryError) | null = null;
   #retries = 0;
   readonly #failures: Partial<Record<FailureKind, number>> = {};
 
@@ -97,7 +98,7 @@ export class Router {
 
   /** Submits an operation. It is settled exactly once, at its deadline at the latest. */
   submit(operation: Operation): void {
-    const refusal = this.#closed ? closedError() : this.#admissionControl.enter(operation);
+    const refusal = this.#closedError?.() ?? this.#admissionControl.enter(operation);
     if (refusal === null) return;
     operation.state = 'done';
     operation.detach?.();
@@ -215,7 +216,8 @@ export class Router {
 
   /** Submits a transaction step. It bypasses the admission queue, because its write was already admitted. */
   submitStep(step: Operation): void {
-    if (this.#closed) {
+    const closedError = this.#closedError;
+    if (closedError !== null) {
       step.state = 'done';
       this.#port.nextTurn(() => step.reject(closedError()));
       return;
@@ -436,7 +438,7 @@ export class Router {
    * Completes a lookup by failing its operations. A new keyspace with the same name is a different keyspace.
    */
   keyspaceDropped(message: string): void {
-    const text = `${message}; the keyspace was dropped: reconnect if it has been recreated`;
+    const text = `${message}; the keyspace was dropped`;
     for (const operation of this.#routeLookups.done()) {
       if (operation.state === 'routing') this.#fail(operation, finalError(operation, 'KEYSPACE_NOT_FOUND', null, text));
     }
@@ -474,11 +476,11 @@ export class Router {
   }
 
   /** Fails all unfinished operations and accepts no new ones. */
-  close(): void {
-    this.#closed = true;
+  close(code: CloseCode = 'CLIENT_CLOSED', message = 'the client was closed'): void {
+    this.#closedError = () => new SkerryError(code, message);
     this.#admissionControl.close();
     for (const operation of this.#wheel.clear()) {
-      operation.reject(givenUpError(operation, 'CLIENT_CLOSED', 'the client was closed', undefined));
+      operation.reject(givenUpError(operation, code, message, undefined));
       operation.state = 'done';
       operation.detach?.();
     }
