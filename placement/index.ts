@@ -22,6 +22,7 @@
  * - leader/: tasks that only the leader runs
  * - services/: the gRPC services
  * - dashboard/: the HTTP server and the data of the web dashboard
+ * - rebuild/: recovery of the placement service itself, after the loss of its majority
  * - recovery/, scrub/, clock/: unsafe recovery, consistency checks, and cron schedules
  *
  * State and view:
@@ -117,6 +118,10 @@
  *    advanced unobserved. Old reports, routes and replicas are then stale everywhere.
  * 5. Normal repair takes over: the checkers add the missing replicas, and the rest of the old group is
  *    destroyed.
+ *
+ * If the placement group itself loses its majority, an administrator starts a new generation of it from one
+ * stopped member (rebuild/rebuild_placement.ts; INV-58). The stores keep a catalog of the records that this
+ * needs (leader/catalog_feed.ts), and ignore earlier generations.
  *
  * Missing:
  *

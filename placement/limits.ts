@@ -168,6 +168,33 @@ export const recoveriesPerCommandMax = 512;
 export const recoveriesPerTickMax = 64;
 export const recoveryResendMs = 2_000;
 
+/**
+ * What a placement recovery adds to each counter. The lost members cannot have advanced this far without any
+ * store learning of it.
+ */
+export const recoverySkips = Object.freeze({
+  /** Ids of shards, replicas, operators and sessions, and versions of the metadata table. */
+  ids: 2 ** 28,
+  /** Versions of the access rules and of the member list. */
+  versions: 1_000_000,
+  /** Ids of stores, keyspaces, users and tokens. People read these, so they stay short. */
+  records: 1_000,
+  members: 10,
+});
+/** The stores are sent the counters when they have advanced by this much. */
+export const catalogCounterStep: number = 2 ** 16;
+/** Maximum concurrent calls of a placement recovery to stores, and the timeout of each in milliseconds. */
+export const recoveryCallsMax = 16;
+export const recoveryCallTimeoutMs = 15_000;
+/** How many bytes of a surviving member's log are read at a time. */
+export const survivorLogBytesMax = 4 * 1024 * 1024;
+/** How many stores a starting member asks whether it was replaced, and how many milliseconds it waits. */
+export const generationCheckStoresMax = 8;
+export const generationCheckMs = 2_000;
+/** Maximum stores of other clusters that are listed, and for how many milliseconds after their last call. */
+export const foreignStoresMax = 64;
+export const foreignStoreKeptMs = 60_000;
+
 /** Maximum placement members: five, plus one during a replacement. */
 export const membersMax = 6;
 /** Maximum stores named in an error message. The error's detail lists all of them. */
@@ -236,6 +263,7 @@ export const splitKeysBytesMax = 16 * 1024 * 1024;
 export const engineCacheBytes = 8 * 1024 * 1024;
 export const engineWriteBufferBytes = 32 * 1024 * 1024;
 
+assert(catalogCounterStep * 1_000 < recoverySkips.ids, 'a recovery skips the ids that were not announced');
 assert(shardsPerCreateMax <= shardsCreatingMax, 'a whole command of shards may be created at a time');
 assert(findingsPerCommandMax <= inconsistenciesMax, 'what the group remembers fits into a few commands');
 assert(drainSampleMs < drainMeasureMs && drainMeasureMs < drainWindowMs, 'a rate comes of several looks');

@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { must } from '../src/base/assert.js';
 import { securityProblems, serverSettings } from '../src/config/tls_settings.js';
 import { engineSelectionSchema } from '../src/engine/open_engine.js';
 import { isWildcard, parseHostPort, wildcardProblem } from '../src/transport/port/host_port.js';
@@ -162,6 +163,15 @@ export function placementConfigProblems(config: PlacementConfig): string[] {
 /** Returns the host:port to listen on, or an empty string if the configuration is incomplete. */
 export function listenAddress({ address, memberId, members }: PlacementConfig): string {
   return address !== '' ? address : (members.find((m) => m.memberId === memberId)?.address ?? '');
+}
+
+/** Returns the host:port at which others reach this member. The configuration must be valid. */
+export function ownAddress(config: PlacementConfig): string {
+  if (config.join.length > 0) return config.address;
+  return must(
+    config.members.find((m) => m.memberId === config.memberId),
+    'this member',
+  ).address;
 }
 
 function joinProblems(config: PlacementConfig): string[] {

@@ -1,6 +1,5 @@
 import { createHash } from 'node:crypto';
 import { callNeeds } from '../src/access/call_needs.js';
-import { must } from '../src/base/assert.js';
 import { ConfigError } from '../src/base/config_schema.js';
 import type { Logger } from '../src/base/logger.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
@@ -32,16 +31,18 @@ import {
   identityOf,
   prepareDataDirectory,
   saveIdentity,
+  supersededError,
   withBinding,
 } from './group/member_directory.js';
 import { findCluster } from './group/join_cluster.js';
 import type { LeaderWorkSettings } from './leader/leader_work.js';
 import { engineCacheBytes, engineWriteBufferBytes, introductionMs, introductionPauseMs } from './limits.js';
+import { storesKnowLaterGeneration } from './members/generation_check.js';
 import { MemberConnections } from './members/member_connections.js';
 import type { SocketServer } from '../src/transport/port/socket_server.js';
 import { startMetricsServer } from '../src/transport/port/metrics.js';
 import { placementRegistry } from './placement_metrics.js';
-import { listenAddress, type PlacementConfig, placementConfigProblems } from './placement_config.js';
+import { listenAddress, ownAddress, type PlacementConfig, placementConfigProblems } from './placement_config.js';
 import { PlacementMember } from './group/placement_member.js';
 import { Schedules } from './clock/schedules.js';
 import { type Assets, readAssets } from './dashboard/assets.js';
@@ -171,6 +172,10 @@ export class PlacementServer {
       ...(config.auditLog === '' ? {} : { audit: auditTo(config.auditLog, logger) }),
     });
     this.member = member;
+    if (await storesKnowLaterGeneration(dialGrpc(runtime, this.tls?.dialling('store')), member.state)) {
+      await directories.markSuperseded();
+      throw supersededError(config.dataDir);
+    }
     const handlers = dashboardService(member, this.dial);
     this.grpc = await startGrpcServer({
       address: listenAddress(config),
@@ -274,7 +279,10 @@ export class PlacementServer {
     config: PlacementConfig,
   ): Promise<{ directory: MemberDirectory; members: readonly MemberAddress[] }> {
     const found = await identityOf(config.dataDir);
-    const place = config.join.length === 0 ? firstMember(config) : await this.joiningMember(config, found);
+    if (found?.superseded === true) throw supersededError(config.dataDir);
+    const place =
+      recoveredMember(config, found) ??
+      (config.join.length === 0 ? firstMember(config) : await this.joiningMember(config, found));
     const { memberId, origin, members } = place;
     const directory = await prepareDataDirectory(config.dataDir, memberId, origin);
     this.identity = directory.identity;
@@ -353,16 +361,15 @@ function firstMember({ memberId, members }: PlacementConfig): ServerPlace {
   return { memberId, origin: { transportId: transportClusterId(members) }, members };
 }
 
-function othersOf(members: readonly MemberAddress[], memberId: number): number[] {
-  return members.map((m) => m.memberId).filter((id) => id !== memberId);
+/** A recovered member keeps its configuration, but the other members in it belong to the old group. */
+function recoveredMember(config: PlacementConfig, found: MemberIdentity | null): ServerPlace | null {
+  if (found?.recoveredGeneration === undefined) return null;
+  const memberId = config.join.length === 0 ? config.memberId : found.memberId;
+  return { memberId, origin: {}, members: [{ memberId, address: ownAddress(config) }] };
 }
 
-function ownAddress(config: PlacementConfig): string {
-  if (config.join.length > 0) return config.address;
-  return must(
-    config.members.find((m) => m.memberId === config.memberId),
-    'this member',
-  ).address;
+function othersOf(members: readonly MemberAddress[], memberId: number): number[] {
+  return members.map((m) => m.memberId).filter((id) => id !== memberId);
 }
 
 /**

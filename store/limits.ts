@@ -179,6 +179,14 @@ export const snapshotClaimMs = 30_000;
 /** How long a store rejects new replicas after a snapshot did not fit on its disk, in milliseconds. */
 export const snapshotPauseMs = 30_000;
 
+/** Maximum rows and bytes of the catalog that are read from the engine at a time. */
+export const catalogPageRowsMax = 4_096;
+export const catalogPageBytesMax = 1024 * 1024;
+/** Maximum replicas in one page for a placement recovery. With the longest keys, that is about 8 MiB. */
+export const replicasPerPageMax = 1_024;
+/** How often a store repeats that it calls the placement service of another cluster, in milliseconds. */
+export const foreignPlacementLogMs = 60_000;
+
 /** The backoff between rounds of attempts over the placement members, in milliseconds. */
 export const placementDelays: DelayBounds = { firstMs: 100, maxMs: 2_000 };
 /** The delay before a store retries registering an address that another store holds, in milliseconds. */

@@ -1,4 +1,4 @@
-import { supportedVersions } from '../src/base/cluster_version.js';
+import { type ClusterVersion, supportedVersions } from '../src/base/cluster_version.js';
 import { type Runtime, type TimerHandle, sleep } from '../src/base/runtime.js';
 import { toError } from '../src/base/thrown.js';
 import { dataRange } from '../src/engine/keys.js';
@@ -36,6 +36,7 @@ import { PlacementSession } from './placement/placement_session.js';
 import { ReplicaRecovery } from './replicas/replica_recovery.js';
 import { Replicas } from './replicas/replicas.js';
 import { ShardReports } from './placement/shard_reports.js';
+import { StoredCatalog } from './placement/stored_catalog.js';
 import type { ShardStateMachine } from './shard/shard_state_machine.js';
 import { UnwantedReplicas } from './replicas/unwanted_replicas.js';
 import type { StoreParts } from './store_parts.js';
@@ -55,7 +56,8 @@ export class Store {
   private readonly repairs: RepairPreparation;
   private readonly parts: StoreParts;
   private readonly reports: ShardReports;
-  private readonly addresses: KnownAddresses;
+  readonly addresses: KnownAddresses;
+  readonly catalog: StoredCatalog;
   private readonly unwanted: UnwantedReplicas;
   private readonly merges: MergeDriver;
   readonly expiry: ExpirySweeper;
@@ -69,6 +71,7 @@ export class Store {
   static async open(parts: StoreParts): Promise<Store> {
     const store = new Store(parts);
     await store.addresses.load();
+    await store.catalog.load();
     store.clock.update();
     await loadReplicas({ ...parts, replicas: store.replicas });
     const isNew = store.replicas.machines().next().done === true;
@@ -118,6 +121,7 @@ export class Store {
     this.kv = new KvService({ ...parts, clock, replicas, access, lockConflict, forward, fatal });
     this.reports = new ShardReports(replicas, runtime);
     this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
+    this.catalog = new StoredCatalog(parts.engine);
     this.diskWatch = new DiskWatch(parts, (room) => {
       this.kv.diskFull = room !== 'enough';
       this.multi.setDiskSpaceLevel(room);
@@ -139,9 +143,14 @@ export class Store {
       }),
       storeReport: () => this.report(),
       addresses: this.addresses,
+      catalog: this.catalog,
       access,
       fatal,
     });
+  }
+
+  get clusterVersion(): ClusterVersion {
+    return this.parts.clusterVersion.current;
   }
 
   /** Starts communicating with peers and placement. The listeners must already be open. */

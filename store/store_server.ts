@@ -26,6 +26,7 @@ import { storeMetrics } from './store_metrics.js';
 import { DenoKvServer } from '../src/deno_kv/index.js';
 import { RedisServer } from '../src/redis/index.js';
 import { PlacementCalls, RpcPlacementConnector } from './placement/placement_calls.js';
+import { placementRecoveryService } from './placement/placement_recovery_service.js';
 import { RecordedVersion } from './placement/recorded_version.js';
 import { Registration, type StoreDescription } from './placement/registration.js';
 import { withPort } from '../src/transport/port/host_port.js';
@@ -174,7 +175,14 @@ export class StoreServer {
     forgetLostRows(directory.enginePath);
     const clients = (this.clients = new ClientStreams(store.kv));
     const acceptFrames = transport.acceptor((stream, identity) => clients.accept(stream, identity));
-    const services = [kvGrpcService(store.kv)];
+    const recovery = {
+      store,
+      logger,
+      fatal,
+      description: () => this.asRegistered(),
+      serversAreKnown: this.tls !== null,
+    };
+    const services = [kvGrpcService(store.kv), placementRecoveryService(recovery)];
     this.grpc = await startGrpcServer({ address: port, services, acceptFrames, runtime, logger });
     await store.start();
     this.registration.reportAddress();

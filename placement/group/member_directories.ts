@@ -80,6 +80,12 @@ export class MemberDirectories {
     await this.saved;
   }
 
+  /** Records that a recovery has replaced this member's group, and resolves after that is durable. */
+  async markSuperseded(): Promise<void> {
+    this.update({ superseded: true });
+    await this.saved;
+  }
+
   private update(change: Partial<MemberIdentity>): void {
     const identity = { ...this.identity, ...change };
     this.identity = identity;

@@ -23,14 +23,21 @@ export type FirstDirectory = z.output<typeof firstDirectorySchema>;
 
 const identitySchema = z.object({
   kind: z.literal('placement'),
-  /** Format 2 means that the engine uses the harper binding, so releases without it reject the directory. */
-  format: z.literal([1, 2]),
+  /**
+   * Format 2 means that the engine uses the harper binding, and format 3 that a recovery wrote the directory.
+   * Releases without these features reject it.
+   */
+  format: z.literal([1, 2, 3]),
   engineBinding: z.enum(bindingNames).optional(),
   memberId: z.int(),
   /** The cluster id that the members use among themselves. */
   transportId: z.int().optional(),
   /** Set when the member joined a running cluster. */
   joinedClusterId: z.int().optional(),
+  /** Set if a recovery made this member the first of that generation. It selects the engine and the log. */
+  recoveredGeneration: z.int().optional(),
+  /** True once the member has learned that a recovery replaced its group. */
+  superseded: z.boolean().optional(),
   /** A random id, generated once per directory. */
   directoryId: z.string(),
   /** True if the member may have voted or acknowledged entries (see member_directories.ts). */
@@ -44,7 +51,11 @@ export type MemberIdentity = z.output<typeof identitySchema>;
 const version0IdentitySchema = z.object({ format: z.literal(1), memberId: z.int(), directoryId: z.never().optional() });
 
 export function withBinding(identity: MemberIdentity, engineBinding: BindingName): MemberIdentity {
-  return { ...identity, engineBinding, format: engineBinding === 'harper' ? 2 : identity.format };
+  return {
+    ...identity,
+    engineBinding,
+    format: engineBinding === 'harper' && identity.format === 1 ? 2 : identity.format,
+  };
 }
 
 export interface MemberDirectory {
@@ -75,10 +86,8 @@ export async function prepareDataDirectory(
     const isNew = { directoryId: randomUUID(), takesPart: false, firstDirectories: [] };
     identity = { kind: 'placement', format: 1, memberId, ...origin, ...isNew };
     await saveIdentity(path, identity);
-  } else if (identity.memberId !== memberId) {
-    const message = `${path} belongs to placement member ${identity.memberId}, but this is member ${memberId}`;
-    throw new MemberDirectoryError(`${message}: give each member its own directory`);
   }
+  checkOwner(path, identity, memberId);
   if (mayFollow(identity, origin)) {
     // The member list was corrected. This is safe because the member has not participated yet.
     identity = { ...identity, ...origin };
@@ -86,14 +95,35 @@ export async function prepareDataDirectory(
   }
   const directory = {
     identity,
-    enginePath: join(path, 'engine'),
-    logPath: join(path, 'raft'),
+    ...storagePaths(path, identity),
     stagingPath: join(path, 'staging'),
   };
   // Staged snapshots can be deleted: each was either installed atomically or not at all.
   await rm(directory.stagingPath, { recursive: true, force: true });
   await mkdir(directory.stagingPath, { recursive: true });
   return directory;
+}
+
+/** @throws MemberDirectoryError if the directory belongs to another member. */
+export function checkOwner(path: string, identity: MemberIdentity, memberId: number): void {
+  if (identity.memberId === memberId) return;
+  const message = `${path} belongs to placement member ${identity.memberId}, but this is member ${memberId}`;
+  throw new MemberDirectoryError(`${message}: give each member its own directory`);
+}
+
+export function supersededError(path: string): MemberDirectoryError {
+  const problem = `placement was recovered without the member in ${path}, so that directory can never be used again`;
+  const remedy = 'run skerry placement member add HOST:PORT, and start the member with --join and an empty directory';
+  return new MemberDirectoryError(`${problem}: ${remedy}`);
+}
+
+/** Each recovery writes a new engine and log, so that the old ones stay intact until it has finished. */
+export function storagePaths(
+  path: string,
+  { recoveredGeneration }: MemberIdentity,
+): Pick<MemberDirectory, 'enginePath' | 'logPath'> {
+  const suffix = recoveredGeneration === undefined ? '' : `-${recoveredGeneration}`;
+  return { enginePath: join(path, `engine${suffix}`), logPath: join(path, `raft${suffix}`) };
 }
 
 /** Whether an initial member that has never participated may adopt a different member list. */

@@ -1,4 +1,5 @@
 import { Authenticator } from '../../src/access/authenticator.js';
+import { must } from '../../src/base/assert.js';
 import type { Disk } from '../../src/base/disk.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
@@ -32,11 +33,11 @@ import { Waiters } from './waiters.js';
 import { TypedFailure } from '../typed_failure.js';
 
 /** The only group of a placement host. */
-const placementGroupId = 1;
+export const placementGroupId = 1;
 /** The position at which the log of every initial member begins. */
-const bootstrapPosition = { index: 5, term: 5 };
+export const bootstrapPosition = { index: 5, term: 5 };
 const clusterIdBits = 52;
-const emptyConfState: ConfState = Object.freeze({
+export const emptyConfState: ConfState = Object.freeze({
   voters: [],
   votersOutgoing: [],
   learners: [],
@@ -104,6 +105,7 @@ export class PlacementMember {
   private readonly moved = new Set<number>();
   private retry: TimerHandle | null = null;
   private closed = false;
+  private isSuperseded = false;
   /** Members that are not recorded yet. On a joining member, this is all members until its first snapshot. */
   private firstMembers: readonly MemberAddress[];
   private firstMembersVersion = 0;
@@ -140,6 +142,7 @@ export class PlacementMember {
       learned: (list) => this.learnMembers(list),
     });
     machine.onChange = (changes) => this.stateChanged(changes);
+    machine.onRows = (written) => this.work?.sessions.rowsWritten(written);
     machine.onLeader = () => runtime.nextTurn(() => this.roleChanged());
   }
 
@@ -232,8 +235,16 @@ export class PlacementMember {
    * - A member that has no state yet uses the list until it has one.
    * - A member whose state is older than the list also connects to the new members, until they have brought
    *   its state up to date.
+   * - The list of another group is never adopted. If that group is a later generation, this member stops.
    */
   learnMembers(list: MemberList): void {
+    const generation = list.generation ?? 0;
+    const hasRecovered = generation > 0 || this.state.generation > 0;
+    if (hasRecovered && list.transportId !== this.options.transportId) {
+      // A member without a state does not know its generation yet.
+      if (this.machine.applied !== null) this.learnGeneration(generation);
+      return;
+    }
     if (this.machine.applied !== null) {
       const known = this.newerList?.version ?? this.state.metaRecord.membersVersion;
       if (list.version <= known) return;
@@ -244,6 +255,16 @@ export class PlacementMember {
       this.firstMembers = list.members;
     }
     this.followMembers();
+  }
+
+  /** Stops this member permanently if a recovery has started a later generation of the group (INV-58). */
+  learnGeneration(generation: number): void {
+    if (this.isSuperseded || generation <= this.state.generation) return;
+    const { logger, directories, removed, fatal } = this.options;
+    this.isSuperseded = true;
+    logger.error({ generation }, 'placement was recovered without this member, which can never rejoin with its data');
+    this.stopLeading();
+    directories.markSuperseded().then(removed, (error: unknown) => fatal(toError(error)));
   }
 
   private isInGroup(): boolean {
@@ -302,12 +323,13 @@ export class PlacementMember {
 
   /** The member list that is sent to stores, clients and other members. */
   memberList(): MemberList {
-    const { membersVersion, nextMemberId } = this.state.metaRecord;
+    const { membersVersion, nextMemberId, generation } = this.state.metaRecord;
     return {
       members: [...this.members()],
       version: membersVersion,
       nextMemberId,
       transportId: this.options.transportId,
+      ...(generation === undefined ? {} : { generation }),
     };
   }
 
@@ -450,12 +472,14 @@ export class PlacementMember {
   }
 
   private lead(): void {
+    if (this.isSuperseded) return;
     this.options.logger.info({ term: this.group.term() }, 'leading the placement group');
     // The mirror of the previous leader reported new shard leaders, but not deleted shards.
     this.leaders.keepOnly((shardId) => this.state.shards.get(shardId) !== undefined);
     this.work = new LeaderWork({
       ...this.options,
       state: () => this.state,
+      applied: must(this.machine.applied, 'the applied position of a leader'),
       leaders: this.leaders,
       proposer: this.proposer,
       routeChanged: (shardId) => this.routeChanged(shardId),

@@ -6,13 +6,14 @@ import type { ApplyContext, StagedSnapshot, StateMachine, StateSnapshot } from '
 import type { Command } from '../../src/wire/entry_codec.js';
 import type { ConfChange } from '../../src/raft/confchange/conf_change.js';
 import type { ConfState, SnapshotMeta } from '../../src/raft/message.js';
+import type { AppliedRows } from '../leader/catalog_feed.js';
 import { snapshotChunkBytesMax, snapshotChunkRowsMax } from '../limits.js';
 import { MemberDirectoryError } from './member_directory.js';
 import { decodeSnapshotRows, encodeSnapshotRows, type SnapshotRow } from './placement_snapshot.js';
 import { ClusterState } from '../state/cluster_state.js';
 import { decodeCommand } from '../state/command_codec.js';
 import type { CommandOutcome } from '../state/commands.js';
-import { appliedKey, changedRows, isAppliedKey, restoreRow, rowRange } from '../state/rows.js';
+import { appliedKey, changedRows, isAppliedKey, restoreRow, rowRange, rowsWithoutOperators } from '../state/rows.js';
 import type { StateChanges } from '../state/state_changes.js';
 
 /** Administrative commands are the only kind in the placement group. */
@@ -34,6 +35,8 @@ interface AppliedRecord extends SnapshotMeta {
 export class PlacementStateMachine implements StateMachine {
   /** Called after every batch, and with null when a snapshot has replaced the whole state. */
   onChange: (changes: StateChanges | null) => void = () => undefined;
+  /** Called after every batch, before onChange. */
+  onRows: (written: AppliedRows) => void = () => undefined;
   /** Called when the group's leader or this member's role has changed. */
   onLeader: () => void = () => undefined;
   private current: ClusterState;
@@ -99,12 +102,18 @@ export class PlacementStateMachine implements StateMachine {
 
   finishBatch(ctx: ApplyContext): void {
     const changes = this.current.takeChanges();
-    for (const row of changedRows(this.current, changes)) {
+    const rows = changedRows(this.current, changes);
+    for (const row of rows) {
       if (row.value === null) ctx.batch.delete(row.key);
       else ctx.batch.put(row.key, row.value);
     }
-    ctx.batch.put(appliedKey, encodeApplied(must(this.appliedRecord, 'an applied position'), this.current));
-    ctx.after(() => this.onChange(changes));
+    const applied = must(this.appliedRecord, 'an applied position');
+    ctx.batch.put(appliedKey, encodeApplied(applied, this.current));
+    const written = { rows, term: applied.term, index: applied.index, meta: this.current.metaRecord };
+    ctx.after(() => {
+      this.onRows(written);
+      this.onChange(changes);
+    });
   }
 
   /** A member's host id equals its replica id. */
@@ -145,6 +154,15 @@ export class PlacementStateMachine implements StateMachine {
   leaderChanged(): void {
     this.onLeader();
   }
+}
+
+/** Writes a rebuilt state, which has no operators, into an empty engine. Resolves when it is durable. */
+export async function writeState(engine: Engine, state: ClusterState, applied: SnapshotMeta): Promise<void> {
+  const batch = engine.newBatch();
+  for (const { key, value } of rowsWithoutOperators(state)) batch.put(key, must(value, 'the value of an existing row'));
+  batch.put(appliedKey, encodeApplied(applied, state));
+  await engine.write(batch);
+  await engine.sync();
 }
 
 /** Scans all rows, one page at a time. */

@@ -5,6 +5,7 @@ import type { MemberList } from '../../src/gen/skerry/v1/members.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { HeldReplica, StoreReport, StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
 import { ClusterView, type StoreTimes } from '../view/cluster_view.js';
+import { ForeignStores } from '../view/foreign_stores.js';
 import { LoadHistory } from '../view/load_history.js';
 import {
   descriptorBacklogMax,
@@ -13,6 +14,7 @@ import {
   inconsistenciesMax,
   shardsPerCommandMax,
 } from '../limits.js';
+import { CatalogFeed, type LogPosition } from './catalog_feed.js';
 import { DrainWatch } from './drain_watch.js';
 import { KeyspaceProgress } from './keyspace_progress.js';
 import { LogQueue } from './log_queue.js';
@@ -61,6 +63,8 @@ export interface LeaderWorkOptions {
   readonly logger: Logger;
   readonly settings: LeaderWorkSettings;
   readonly state: () => ClusterState;
+  /** The log position of the state when the work begins. */
+  readonly applied: LogPosition;
   readonly leaders: LeaderTable;
   readonly proposer: Proposer;
   readonly routeChanged: (shardId: number) => void;
@@ -85,6 +89,7 @@ export class LeaderWork {
   readonly surveys: ReplicaSurveys;
   readonly recovery: RecoveryDriver;
   readonly removals: MemberRemovals;
+  readonly foreignStores = new ForeignStores();
   private readonly options: LeaderWorkOptions;
   private readonly directCommands = new DirectCommands((storeId, command) => this.sessions.send(storeId, command));
   private readonly keyspaces: KeyspaceProgress;
@@ -103,7 +108,8 @@ export class LeaderWork {
     this.drains = new DrainWatch(this.view);
     this.history = new LoadHistory(this.view);
     this.removals = new MemberRemovals(this.view, (command) => proposer.propose(command));
-    this.sessions = new StoreSessions(runtime, state, options.memberList, (id) => this.view.sessionEnded(id));
+    const catalog = new CatalogFeed(state(), options.applied);
+    this.sessions = new StoreSessions(runtime, state, options.memberList, (id) => this.view.sessionEnded(id), catalog);
     this.ids = new IdPool((count) => this.refillIds(count));
     const toLog = {
       propose: (command: PlacementCommand) => proposer.tryPropose(command),

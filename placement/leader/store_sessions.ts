@@ -2,6 +2,7 @@ import type { Runtime } from '../../src/base/runtime.js';
 import { placementUnavailable, type TypedError } from '../../src/base/wire_errors.js';
 import type { MemberList } from '../../src/gen/skerry/v1/members.js';
 import { type StoreCommand, StoreSessionResponse } from '../../src/gen/skerry/v1/placement.js';
+import type { AppliedRows, CatalogFeed } from './catalog_feed.js';
 import { commandsPerFrameMax, sessionBacklogMax } from '../limits.js';
 import { storeToWire } from '../services/convert.js';
 import type { ClusterState } from '../state/cluster_state.js';
@@ -31,6 +32,8 @@ interface SessionState extends StoreSession {
   accessDue: boolean;
   /** True until the store has been sent the current cluster version. */
   versionDue: boolean;
+  /** The keys of the catalog rows that the store has not been sent yet. */
+  catalogDue: Set<string> | 'all';
   blocked: boolean;
 }
 
@@ -44,6 +47,7 @@ export class StoreSessions {
   private readonly state: () => ClusterState;
   private readonly memberList: () => MemberList;
   private readonly ended: (storeId: number) => void;
+  private readonly catalog: CatalogFeed;
 
   /** `ended` is called when a store's session closes. */
   constructor(
@@ -51,7 +55,9 @@ export class StoreSessions {
     state: () => ClusterState,
     memberList: () => MemberList,
     ended: (storeId: number) => void,
+    catalog: CatalogFeed,
   ) {
+    this.catalog = catalog;
     this.runtime = runtime;
     this.state = state;
     this.memberList = memberList;
@@ -82,10 +88,11 @@ export class StoreSessions {
       sink,
       queue: [],
       // Include removed stores. This store may have missed their removal, and still have their addresses.
-      dirtyStores: new Set(Array.from({ length: this.state().metaRecord.nextStoreId - 1 }, (_, i) => i + 1)),
+      dirtyStores: new Set(allocatedStoreIds(this.state())),
       membersDue: true,
       accessDue: true,
       versionDue: true,
+      catalogDue: 'all',
       blocked: false,
       drained: () => {
         session.blocked = false;
@@ -135,6 +142,16 @@ export class StoreSessions {
     this.flushSoon();
   }
 
+  /** Passes the changes of the catalog on to the stores. */
+  rowsWritten(written: AppliedRows): void {
+    const keys = this.catalog.applied(written);
+    if (keys.length === 0) return;
+    for (const { catalogDue } of this.byStore.values()) {
+      if (catalogDue !== 'all') for (const key of keys) catalogDue.add(key);
+    }
+    this.flushSoon();
+  }
+
   /** Closes all sessions with a redirect to the new leader, if it is known. */
   endAll(leaderAddress: string): void {
     for (const session of [...this.byStore.values()]) {
@@ -159,10 +176,15 @@ export class StoreSessions {
       session.dirtyStores.size > 0 ||
       session.membersDue ||
       session.accessDue ||
-      session.versionDue;
+      session.versionDue ||
+      this.isCatalogDue(session);
     while (!session.blocked && hasPendingUpdates()) {
       session.blocked = !session.sink.write(this.frame(session));
     }
+  }
+
+  private isCatalogDue({ catalogDue }: SessionState): boolean {
+    return this.catalog.isEnabled && (catalogDue === 'all' || catalogDue.size > 0);
   }
 
   private frame(session: SessionState): StoreSessionResponse {
@@ -177,12 +199,14 @@ export class StoreSessions {
     session.accessDue = false;
     const clusterVersion = session.versionDue ? state.clusterVersion : undefined;
     session.versionDue = false;
+    const catalog = this.isCatalogDue(session) ? this.catalog.update(session.catalogDue) : undefined;
+    if (catalog !== undefined) session.catalogDue = new Set();
     let count = 0;
     for (let weight = 0; count < session.queue.length && weight < commandsPerFrameMax; count++) {
       weight += weightOf(session.queue[count]);
     }
     const commands = session.queue.splice(0, count);
-    return { error: undefined, commands, stores, leaderAddress: '', memberList, access, clusterVersion };
+    return { error: undefined, commands, stores, leaderAddress: '', memberList, access, clusterVersion, catalog };
   }
 }
 
@@ -195,6 +219,12 @@ export function redirect(leaderAddress: string): StoreSessionResponse {
 /** The last frame of a session. */
 export function refused(error: TypedError | undefined): StoreSessionResponse {
   return { ...StoreSessionResponse.create(), error };
+}
+
+/** The ids of all current and removed stores, without those that a recovery has skipped. */
+function allocatedStoreIds(state: ClusterState): number[] {
+  const ids = Array.from({ length: state.metaRecord.nextStoreId - 1 }, (_, i) => i + 1);
+  return ids.filter((storeId) => state.stores.get(storeId) !== undefined || state.wasRemoved(storeId));
 }
 
 /** A placeholder for a store that is no longer in the state, so that other stores disconnect from it. */

@@ -8,6 +8,7 @@ export interface RemovalWatchOptions {
   readonly runtime: Runtime;
   readonly lines: MemberConnections;
   readonly ownId: number;
+  readonly transportId: number;
   readonly clusterId: () => number;
   /** The members to poll, which are all other members. */
   readonly members: () => readonly MemberAddress[];
@@ -63,6 +64,8 @@ export class RemovalWatch {
     const list = answer?.memberList;
     if (answer?.clusterId !== clusterId() || list === undefined || this.ended) return false;
     this.options.learned(list);
+    // The list of another generation says nothing about the members of this one.
+    if (list.transportId !== this.options.transportId) return false;
     return list.nextMemberId > ownId && !list.members.some((m) => m.memberId === ownId);
   }
 }

@@ -60,7 +60,8 @@ export function examineCluster(
   const counts: ShardCounts = { withoutLeader: 0, underReplicated: 0 };
   const blocked: HealthIssue[] = [];
   for (const shard of member.state.shards.all()) {
-    const hasLeader = work === null ? member.leaders.get(shard.shardId)?.leaderReplicaId !== 0 : leads(work, shard);
+    const hasLeader =
+      work === null ? (member.leaders.get(shard.shardId)?.leaderReplicaId ?? 0) !== 0 : leads(work, shard);
     if (!hasLeader) counts.withoutLeader++;
     if (work === null) continue;
     if (isUnderReplicated(work, shard)) counts.underReplicated++;
@@ -98,7 +99,11 @@ function findingsOf(
   blocked: readonly HealthIssue[],
 ): HealthIssue[] {
   const { state } = member;
-  const found: HealthIssue[] = [...memberFindings(member, work), ...storeFindings(member, work)];
+  const found: HealthIssue[] = [
+    ...memberFindings(member, work),
+    ...missingStoreFindings(member, work),
+    ...storeFindings(member, work),
+  ];
   const add = (text: string, cure: string): void => void found.push({ text, cure });
   for (const keyspace of state.keyspaces.all()) {
     if (keyspace.phase === 'creating') add(`keyspace ${keyspace.name} is still being created`, 'skerry shard list');
@@ -150,6 +155,25 @@ function memberFindings(member: PlacementMember, work: LeaderWork | null): Healt
   for (const { memberId: id, address } of member.members()) {
     if (id === memberId || transport.isConnected(id)) continue;
     found.push({ text: `placement member ${id} at ${address} does not respond: start it again`, cure: start });
+  }
+  return found;
+}
+
+/** Finds the signs of a placement service that has lost its data and started a new cluster. */
+function missingStoreFindings({ state, options }: PlacementMember, work: LeaderWork | null): HealthIssue[] {
+  const found: HealthIssue[] = [];
+  const foreign = work?.foreignStores.list(options.runtime.nowMs()) ?? [];
+  for (const clusterId of [...new Set(foreign.map((store) => store.clusterId))].slice(0, listedIssuesMax)) {
+    const addresses = foreign.filter((store) => store.clusterId === clusterId).map(({ address }) => address);
+    const named = addresses.slice(0, listedIssuesMax).join(',');
+    const problem = `stores of cluster ${clusterId} (${named}) are calling this placement service of cluster ${state.clusterId}`;
+    found.push({
+      text: `${problem}: correct their configuration or, if placement lost its data, stop it and recover it`,
+      cure: `skerry recover placement plan --config placement.yaml --stores ${named}`,
+    });
+  }
+  if (state.clusterId !== 0 && [...state.stores.all()].every((store) => store.state === 'tombstone')) {
+    found.push({ text: 'the cluster has no stores', cure: 'skerry-store --config store.yaml' });
   }
   return found;
 }

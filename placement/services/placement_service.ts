@@ -85,6 +85,7 @@ export function placementService(member: PlacementMember): PlacementServer {
       return { clusterId: member.state.clusterId, clusterVersion: member.state.clusterVersion };
     }),
     registerStore: atLeader(member, methods.registerStore, async (request, { work }) => {
+      checkGeneration(member, request);
       checkRegistration(request);
       checkOwner(request, work);
       const { storeId, address, labels, version, engine, directoryId, raftTiming } = request;
@@ -123,7 +124,9 @@ export function placementService(member: PlacementMember): PlacementServer {
       return { route, stores: storesOf(member, [route]) };
     }),
     listRoutes: local(member, methods.listRoutes, (request, ctx) => listRoutes(request, ctx)),
-    getShardById: local(member, methods.getShardById, async ({ shardId, keyspaceId, startKey }, ctx) => {
+    getShardById: local(member, methods.getShardById, async (request, ctx) => {
+      checkGeneration(member, request);
+      const { shardId, keyspaceId, startKey } = request;
       const byId = await findUpToDate(ctx, () => member.state.shards.get(shardId));
       // The shard may have been merged into another one. If the caller passed its start key, return the shard
       // that now holds that key.
@@ -287,7 +290,8 @@ function storeSession(
     if (session === null) {
       const fault =
         authorizeRequest(member, PlacementService.storeSession.path, frame, identifyCaller(member, call)) ??
-        clusterFault(member.state.clusterId, frame.clusterId) ??
+        foreignStoreFault(member, work, frame) ??
+        generationFault(member, frame) ??
         storeFault(member, frame.storeId) ??
         (frame.store === undefined ? null : versionFault(member, frame.storeId, frame.store)) ??
         timingFault(member, work, frame.storeId, frame.store?.raftTiming);
@@ -329,6 +333,35 @@ function timingFault(
     if (conflict !== null) return failedPrecondition('RAFT_TIMING_DIFFERS', conflict, [otherId]);
   }
   return null;
+}
+
+/** Rejects a store of another cluster, and records its call for the cluster's health. */
+function foreignStoreFault(member: PlacementMember, work: LeaderWork, frame: StoreSessionRequest): TypedError | null {
+  const fault = clusterFault(member.state.clusterId, frame.clusterId);
+  if (fault?.detail?.$case !== 'clusterMismatch') return fault;
+  const { runtime, logger } = member.options;
+  const store = { clusterId: frame.clusterId, address: (frame.store?.address ?? '').slice(0, addressBytesMax) };
+  if (work.foreignStores.called(store, runtime.nowMs())) {
+    logger.error(
+      store,
+      'a store of another cluster is calling; if placement lost its data, see skerry recover placement',
+    );
+  }
+  return fault;
+}
+
+type GenerationEvidence = Pick<StoreSessionRequest, 'generation'>;
+
+/** A store that knows a later generation of the group stops this member, and must try another one. */
+function generationFault(member: PlacementMember, { generation = 0 }: GenerationEvidence): TypedError | null {
+  if (generation <= member.state.generation) return null;
+  member.learnGeneration(generation);
+  return placementUnavailable('');
+}
+
+function checkGeneration(member: PlacementMember, request: GenerationEvidence): void {
+  const fault = generationFault(member, request);
+  if (fault !== null) throw new TypedFailure(fault);
 }
 
 /** The part of a registration or report that shows the version of a store. */

@@ -11,6 +11,7 @@ import { alreadyExists, serverIsBusy } from '../../src/base/wire_errors.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { AccessTable } from './access_table.js';
 import type { CommandOutcome, PlacementCommand, ScrubFinding, ShardPlan } from './commands.js';
+import { containsId, excludeId } from './id_ranges.js';
 import { KeyspaceTable } from './keyspace_table.js';
 import { type MemberCommand, MemberTable } from './member_table.js';
 import { MetadataTable } from './metadata_table.js';
@@ -63,6 +64,10 @@ export class ClusterState {
     return this.meta.clusterVersion;
   }
 
+  get generation(): number {
+    return this.meta.generation ?? 0;
+  }
+
   get isVersionHeld(): boolean {
     return this.metadata.get(versionHoldKey) !== undefined;
   }
@@ -73,7 +78,9 @@ export class ClusterState {
 
   /** Whether the keyspace existed and was dropped. A lagging member may wrongly return false. */
   wasDropped(keyspaceId: number): boolean {
-    return keyspaceId > 0 && keyspaceId < this.meta.nextKeyspaceId && this.keyspaces.get(keyspaceId) === undefined;
+    const { nextKeyspaceId, skippedKeyspaceIds } = this.meta;
+    if (keyspaceId <= 0 || keyspaceId >= nextKeyspaceId || this.keyspaces.get(keyspaceId) !== undefined) return false;
+    return !containsId(skippedKeyspaceIds, keyspaceId);
   }
 
   /** The number of voters that this shard should have. */
@@ -84,7 +91,8 @@ export class ClusterState {
   /** Whether the store belonged to this cluster and was removed. */
   wasRemoved(storeId: number): boolean {
     const store = this.stores.get(storeId);
-    return store === undefined ? storeId > 0 && storeId < this.meta.nextStoreId : store.state === 'tombstone';
+    if (store !== undefined) return store.state === 'tombstone';
+    return storeId > 0 && storeId < this.meta.nextStoreId && !containsId(this.meta.skippedStoreIds, storeId);
   }
 
   /** Returns the rows that changed since the last call. */
@@ -153,15 +161,18 @@ export class ClusterState {
     const { supportedVersions } = command;
     const conflict = supportedVersions && versionConflict('this store', supportedVersions, this.clusterVersion);
     if (typeof conflict === 'string') refuseState('VERSION_UNSUPPORTED', conflict);
-    const before = this.stores.registrant(command.storeId, command.directoryId);
+    const { skippedStoreIds = [] } = this.meta;
+    const wasSkipped = containsId(skippedStoreIds, command.storeId);
+    const before = wasSkipped ? undefined : this.stores.registrant(command.storeId, command.directoryId);
     const other = this.stores.atAddress(command.address);
     if (other !== undefined && other.storeId !== before?.storeId) {
       // The previous owner may have moved to another port without registering again yet, so the address is
       // reassigned.
       this.putStore({ ...other, address: '' });
     }
-    const storeId = before?.storeId ?? this.meta.nextStoreId;
-    if (before === undefined) this.setMeta({ nextStoreId: storeId + 1 });
+    const storeId = wasSkipped ? command.storeId : (before?.storeId ?? this.meta.nextStoreId);
+    if (wasSkipped) this.setMeta({ skippedStoreIds: excludeId(skippedStoreIds, storeId) });
+    else if (before === undefined) this.setMeta({ nextStoreId: storeId + 1 });
     this.putStore({
       storeId,
       address: command.address,

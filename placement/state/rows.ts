@@ -3,7 +3,7 @@ import { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { ClusterState } from './cluster_state.js';
 import { type MetaRecord, toShardRecord } from './state_records.js';
-import type { StateChanges } from './state_changes.js';
+import { StateChanges } from './state_changes.js';
 
 /**
  * The state as engine rows. Keys are 'p' ‖ kind ‖ id u64 (big-endian). Values are JSON, except that a shard
@@ -47,6 +47,44 @@ export const appliedKey = rowKey('applied', 0);
 
 export function isAppliedKey(key: Buffer): boolean {
   return key.equals(appliedKey);
+}
+
+/** The key of the row with the counters and the cluster id. */
+export const metaKey = rowKey('meta', 0);
+
+const catalogKinds: ReadonlySet<number | undefined> = new Set(
+  (['meta', 'access', 'stores', 'keyspaces', 'members', 'targets', 'recoveries'] as const).map((kind) => kinds[kind]),
+);
+
+/** Whether a row belongs to the catalog, which the stores keep (leader/catalog_feed.ts). */
+export function isCatalogKey(key: Buffer): boolean {
+  return catalogKinds.has(key[1]);
+}
+
+export function catalogRows(state: ClusterState): StateRow[] {
+  return changedRows(state, catalogChanges(state));
+}
+
+/** All rows of a state, except those of operators. */
+export function rowsWithoutOperators(state: ClusterState): StateRow[] {
+  const changes = catalogChanges(state);
+  for (const { shardId } of state.shards.all()) changes.shards.add(shardId);
+  for (const { shardId } of state.findings.all()) changes.findings.add(shardId);
+  for (const { key } of state.metadata.list('', '')) changes.metadata.add(key);
+  return changedRows(state, changes);
+}
+
+/** Marks every row of the catalog as changed. */
+function catalogChanges(state: ClusterState): StateChanges {
+  const changes = new StateChanges();
+  changes.meta = true;
+  changes.access = true;
+  for (const { storeId } of state.stores.all()) changes.stores.add(storeId);
+  for (const { keyspaceId } of state.keyspaces.all()) changes.keyspaces.add(keyspaceId);
+  for (const { memberId } of state.members.all()) changes.members.add(memberId);
+  for (const { shardId } of state.targets.all()) changes.targets.add(shardId);
+  for (const { shardId } of state.recoveries.all()) changes.recoveries.add(shardId);
+  return changes;
 }
 
 /** The rows to write for a set of changes. */

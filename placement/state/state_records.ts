@@ -1,6 +1,7 @@
 import type { ClusterVersion } from '../../src/base/cluster_version.js';
 import type { Epoch, Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
+import type { IdRange } from './id_ranges.js';
 
 /** The administrative state of a store. Its liveness is observed separately (view/cluster_view.ts). */
 export type StoredStoreState = 'up' | 'maintenance' | 'draining' | 'tombstone';
@@ -101,6 +102,17 @@ export interface MetaRecord {
   /** True when the keyspace `default` exists or existed. */
   readonly hadDefaultKeyspace: boolean;
   readonly clusterVersion: ClusterVersion;
+  /** Raised by each recovery of the placement service. Absent before the first one. */
+  readonly generation?: number;
+  /**
+   * The keyspace ids that recoveries have skipped. A store that was down may hold such a keyspace, which must
+   * not be deleted as if it had been dropped.
+   */
+  readonly skippedKeyspaceIds?: readonly IdRange[];
+  /**
+   * The store ids that recoveries have skipped. A store that was down may have one, and can still register.
+   */
+  readonly skippedStoreIds?: readonly IdRange[];
 }
 
 /** The keyspace that clients use if they do not name one. */

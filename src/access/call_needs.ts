@@ -53,6 +53,8 @@ const services: Readonly<Record<string, Readonly<Partial<Record<Need, string>>>>
     'cluster-read': 'ListStoreAddresses',
     keyspace: 'GetKeyspace LookupRoute ListRoutes WatchRoutes',
   },
+  // Stores serve these, and also require that the server is a placement member.
+  PlacementRecovery: { server: 'Describe ListReplicas Fence' },
   RaftTransport: { server: 'Exchange Snapshot' },
   Recover: { recover: 'Plan Apply Status' },
 };

@@ -35,6 +35,9 @@ export const shardTimeVersion = 2;
 /** The first version with range locks, exclusive locks and large transactions. */
 export const interactiveTransactionVersion = 3;
 
+/** The first version in which the stores keep a catalog from which placement can be rebuilt. */
+export const placementRecoveryVersion = 3;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 

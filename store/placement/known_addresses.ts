@@ -24,6 +24,8 @@ interface KnownAddressesOptions extends Pick<StoreParts, 'storeId' | 'engine' | 
 export class KnownAddresses {
   /** The version of the member list that has been persisted, or 0 if there is none. */
   membersVersion = 0;
+  /** The newest member list, which may not be durable yet. */
+  memberList: MemberList | undefined;
   private readonly options: KnownAddressesOptions;
   private readonly stores = new Map<number, string>();
   private isListed = false;
@@ -44,6 +46,7 @@ export class KnownAddresses {
     if (members !== null) {
       const list = MemberList.decode(members);
       this.options.members.learn(list);
+      this.memberList = list;
       this.membersVersion = list.version;
     }
     if (stores === null) return;
@@ -62,6 +65,7 @@ export class KnownAddresses {
     const { engine, members } = this.options;
     if (list.version <= members.version) return false;
     members.learn(list);
+    this.memberList = list;
     const batch = engine.newBatch();
     batch.put(membersKey, Buffer.from(MemberList.encode(list).finish()));
     await Promise.all([engine.write(batch), engine.sync()]);

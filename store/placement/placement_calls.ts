@@ -3,6 +3,7 @@ import { placementCallTimeoutMs } from '../../src/base/limits.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
+import type { MemberList } from '../../src/gen/skerry/v1/members.js';
 import {
   type BootstrapResponse,
   type GetShardByIdRequest,
@@ -16,19 +17,26 @@ import {
 import type { Dial, RpcChannel, RpcStream, StreamHandlers } from '../../src/rpc/channel.js';
 import { MemberRotation } from '../../src/rpc/member_rotation.js';
 import { probeUnreportedVersion } from '../../src/rpc/version_probe.js';
-import { placementDelays } from '../limits.js';
+import { foreignPlacementLogMs, placementDelays } from '../limits.js';
 
 const limits = { timeoutMs: placementCallTimeoutMs };
 
 /** Chooses the placement member to contact next, and the backoff before that. */
 export class PlacementCalls extends MemberRotation {
+  /** The newest generation of the placement group that this store knows. Earlier ones are ignored. */
+  generation = 0;
   private readonly runtime: Runtime;
-  private readonly strangers = new Set<string>();
+  private readonly foreignLoggedAtMs = new Map<string, number>();
   private failures = 0;
 
   constructor(addresses: readonly string[], runtime: Runtime) {
     super(addresses);
     this.runtime = runtime;
+  }
+
+  override learn(list: MemberList): void {
+    super.learn(list);
+    this.generation = Math.max(this.generation, list.generation ?? 0);
   }
 
   /** Resets the backoff. The current member stays selected. */
@@ -57,7 +65,7 @@ export class PlacementCalls extends MemberRotation {
     const address = this.present;
     let isKnown = false;
     try {
-      const response = await connector.getShardById(address, request);
+      const response = await connector.getShardById(address, { ...request, generation: this.generation });
       isKnown = response.route !== undefined;
       return response;
     } finally {
@@ -66,21 +74,21 @@ export class PlacementCalls extends MemberRotation {
   }
 
   /**
-   * Whether an error only means that another cluster now uses a former member's address, so that the store
-   * can continue with the other members. For an address in the configuration, it is a configuration error.
+   * Whether an error means that the member belongs to another cluster, which is then logged. The store keeps
+   * serving and trying all members: its data is intact, and placement may only have lost its disks.
    */
-  isStranger(address: string, { detail, message }: TypedError, logger: Logger): boolean {
+  isForeign(address: string, { detail, message }: TypedError, logger: Logger): boolean {
     // The other cluster has no id yet.
     const isNew = detail?.$case === 'failedPrecondition' && detail.value.reason === 'NOT_BOOTSTRAPPED';
-    if ((detail?.$case !== 'clusterMismatch' && !isNew) || this.isNamed(address)) return false;
-    if (!this.strangers.has(address)) {
-      const known = { address, problem: message };
-      logger.warn(
-        known,
-        'this address belongs to another cluster: start the members in `placement`, or list current ones',
-      );
-    }
-    this.strangers.add(address);
+    if (detail?.$case !== 'clusterMismatch' && !isNew) return false;
+    const nowMs = this.runtime.nowMs();
+    if (nowMs - (this.foreignLoggedAtMs.get(address) ?? -Infinity) < foreignPlacementLogMs) return true;
+    this.foreignLoggedAtMs.set(address, nowMs);
+    logger.error(
+      { address, problem: message },
+      'this placement address belongs to another cluster; the store keeps serving: correct `placement` or, ' +
+        'if placement lost its data, run skerry recover placement',
+    );
     return true;
   }
 }

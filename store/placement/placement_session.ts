@@ -16,6 +16,7 @@ import type { KnownAddresses } from './known_addresses.js';
 import { catchUpCheckMs, checksumReportsMax, reportDelayMs, sessionFrameShardsMax } from '../limits.js';
 import type { StoreParts } from '../store_parts.js';
 import type { ShardReports } from './shard_reports.js';
+import type { StoredCatalog } from './stored_catalog.js';
 
 interface PlacementSessionOptions extends Pick<
   StoreParts,
@@ -26,7 +27,9 @@ interface PlacementSessionOptions extends Pick<
   readonly storeReport: () => StoreReport;
   readonly addresses: Pick<KnownAddresses, 'updateMembers' | 'updateStores'>;
   readonly access: Pick<StoreAccess, 'update'>;
-  /** Called if the store has failed or does not belong to the cluster. */
+  readonly registration: Pick<StoreParts['registration'], 'recorded'>;
+  readonly catalog: Pick<StoredCatalog, 'update'>;
+  /** Called if the store has failed. */
   readonly fatal: (error: unknown) => void;
 }
 
@@ -145,6 +148,11 @@ export class PlacementSession {
       this.ended(address, 'the member is not the leader', response.leaderAddress);
       return;
     }
+    // The first frame has the member list. The store may have been fenced since it opened the session.
+    if (response.memberList !== undefined && (response.memberList.generation ?? 0) < members.generation) {
+      this.ended(address, 'the member belongs to a group that a recovery has replaced');
+      return;
+    }
     this.connected = true;
     members.succeeded();
     try {
@@ -154,6 +162,8 @@ export class PlacementSession {
       fatal(error);
       return;
     }
+    // The catalog is written first, so that it is never older than the access rules or the replicas.
+    if (response.catalog !== undefined) this.options.catalog.update(response.catalog).catch(fatal);
     if (response.memberList !== undefined) this.reportOnceKept(addresses.updateMembers(response.memberList));
     if (response.access !== undefined) this.reportOnceKept(access.update(response.access));
     if (response.stores.length > 0) addresses.updateStores(response.stores).catch(fatal);
@@ -168,12 +178,10 @@ export class PlacementSession {
   }
 
   private refused(address: string, error: TypedError): void {
-    const { members, logger, fatal } = this.options;
-    if (!members.isStranger(address, error, logger)) {
-      if (error.detail?.$case === 'clusterMismatch') {
-        fatal(new Error(`the placement service at ${address} belongs to another cluster: ${error.message}`));
-        return;
-      }
+    const { members, logger, registration } = this.options;
+    // A recovery that ran without this store may not know it.
+    if (error.detail?.$case === 'storeNotFound') registration.recorded('');
+    if (!members.isForeign(address, error, logger)) {
       logger.warn({ address, error: error.message }, 'the placement service refused a frame');
     }
     this.ended(address, error.message);
@@ -212,7 +220,7 @@ export class PlacementSession {
   }
 
   private send(part: Partial<StoreSessionRequest>): void {
-    const { clusterId, storeId } = this.options;
-    this.line?.write({ ...StoreSessionRequest.create(), ...part, clusterId, storeId });
+    const { clusterId, storeId, members } = this.options;
+    this.line?.write({ ...StoreSessionRequest.create(), ...part, clusterId, storeId, generation: members.generation });
   }
 }

@@ -118,8 +118,10 @@ export class Registration {
   }
 
   private register(change: Partial<RegisterStoreRequest>): Promise<RegisterStoreResponse> {
-    const { connector, store } = this.options;
-    return this.ask((member) => connector.registerStore(member, { ...store(), ...change, supportedVersions }));
+    const { connector, store, members } = this.options;
+    return this.ask((member) =>
+      connector.registerStore(member, { ...store(), ...change, supportedVersions, generation: members.generation }),
+    );
   }
 
   /** Asks one member after another until one answers. @throws PlacementRefusal */
@@ -139,7 +141,11 @@ export class Registration {
         }
         const { detail, message } = response.error;
         const passes = detail !== undefined && passing.has(detail.$case);
-        if (!passes && !members.isStranger(address, response.error, logger)) throw new PlacementRefusal(response.error);
+        // A new store has no data to keep serving, and starts over with the cluster that it was configured
+        // for.
+        const maySkip = this.reporting || !members.isNamed(address);
+        if (!passes && !(maySkip && members.isForeign(address, response.error, logger)))
+          throw new PlacementRefusal(response.error);
         problem = message;
         if (detail?.$case === 'placementUnavailable') leader = detail.value.leaderAddress;
       } catch (error) {

@@ -12,6 +12,7 @@ import {
   watcherBacklogMax,
   watchersMax,
 } from '../../placement/limits.js';
+import { CatalogFeed } from '../../placement/leader/catalog_feed.js';
 import { RouteFeed } from '../../placement/leader/route_feed.js';
 import type { WatchSink } from '../../placement/leader/route_feed.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
@@ -200,6 +201,7 @@ t.test('sends the commands of a turn in bounded frames, and drops those above th
     () => state,
     noMembers,
     () => undefined,
+    new CatalogFeed(state, { term: 1, index: 1 }),
   );
   const sink = new SessionSinkStub();
   const session = sessions.open(7, sink);
@@ -231,6 +233,7 @@ t.test('a store learns of removed stores, including those removed while it was d
     () => state,
     noMembers,
     () => undefined,
+    new CatalogFeed(state, { term: 1, index: 1 }),
   );
   const sink = new SessionSinkStub();
   sessions.open(1, sink);
@@ -256,6 +259,7 @@ t.test('a frame holds fewer commands if they are large', async (t) => {
     () => stateWith(0),
     noMembers,
     () => undefined,
+    new CatalogFeed(stateWith(0), { term: 1, index: 1 }),
   );
   const sink = new SessionSinkStub();
   sessions.open(7, sink);
@@ -276,6 +280,7 @@ t.test('a second session of a store replaces the first, and losing leadership re
     () => stateWith(0),
     noMembers,
     () => undefined,
+    new CatalogFeed(stateWith(0), { term: 1, index: 1 }),
   );
   const first = new SessionSinkStub();
   const second = new SessionSinkStub();

@@ -19,6 +19,8 @@ import { supportedVersions } from '../../src/base/cluster_version.js';
 export class SimCluster extends MachineCluster {
   private readonly placementPrng = new Prng(this.prng.nextU32());
   private strangers = 0;
+  /** How often placement has been recovered. */
+  placementRecoveries = 0;
 
   /** The machines that faults can affect. Removed placement members are excluded. */
   get machines(): (StoreMachine | PlacementMachine)[] {
@@ -89,13 +91,15 @@ export class SimCluster extends MachineCluster {
 
   /** Returns the active placement leader, or null if there is none. */
   placementLeader(): PlacementMember | null {
-    const leaders = this.placements.flatMap((m) => (m.member !== null && m.member.leading !== null ? [m.member] : []));
+    const leaders = this.placements.flatMap((m) =>
+      m.member !== null && m.member.leading !== null && !m.isLost ? [m.member] : [],
+    );
     return leaders.sort((a, b) => b.term - a.term)[0] ?? null;
   }
 
   /** Returns the shards of all keyspaces in key order, according to the most up-to-date placement member. */
   shards(): Shard[] {
-    const members = this.placements.flatMap((m) => (m.member === null ? [] : [m.member]));
+    const members = this.placements.flatMap((m) => (m.member === null || m.isLost ? [] : [m.member]));
     const best = members.sort((a, b) => b.appliedIndex - a.appliedIndex)[0];
     if (best === undefined) return [];
     // No store knows about a keyspace that is still being planned.

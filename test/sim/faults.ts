@@ -60,7 +60,7 @@ export class Faults {
 
   /** Returns the admin client, reconnecting it after membership changes as an administrator would. */
   private async connected(): Promise<AdminClient> {
-    const { agreed } = this.placement;
+    const agreed = this.placement.agreed + this.cluster.placementRecoveries;
     if (this.admin !== null && this.adminAsOf === agreed) return this.admin;
     const admin = await this.cluster.admin();
     this.admin?.close();

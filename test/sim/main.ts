@@ -16,7 +16,7 @@ import { exitCodes } from './verdict.js';
  *
  * - `npm run sim -- [--seed N | --seeds A..B] [--minutes M] [--jobs J] [--trace] [--first] [--mutant NAME]`
  *   runs seeds. --first stops at the first failure. --steps, --stores and --shards override the seed's
- *   choices.
+ *   choices. --placement-losses makes placement lose its majority that many times.
  * - `npm run sim -- --mutants [--seeds A..B]` injects each bug in mutants.ts and passes if all are detected.
  * - `npm run sim -- placement [CASE]` simulates only placement, with many stores and shards
  *   (test/placement/simulator).
@@ -26,7 +26,7 @@ import { exitCodes } from './verdict.js';
  */
 const usage =
   'usage: npm run sim -- [--seed N | --seeds A..B] [--minutes M] [--jobs J] [--trace] [--first] [--mutant NAME]\n' +
-  '                       [--steps K] [--stores S] [--shards H]\n' +
+  '                       [--steps K] [--stores S] [--shards H] [--placement-losses L]\n' +
   '       npm run sim -- --mutants [--seeds A..B]\n' +
   '       npm run sim -- placement [CASE]';
 
@@ -42,6 +42,7 @@ const options = {
   steps: { type: 'string' },
   stores: { type: 'string' },
   shards: { type: 'string' },
+  'placement-losses': { type: 'string' },
   jobs: { type: 'string' },
   trace: { type: 'boolean', default: false },
   every: { type: 'string', default: '1' },
@@ -85,12 +86,14 @@ const first = Number(range[1]);
 const minutes = values.minutes === undefined ? Infinity : numberOf(values.minutes, 'minutes', 1);
 const last = values.minutes !== undefined && values.seed === undefined ? Infinity : Number(range[2]);
 /** The overrides of the seed's plan. */
+const losses = values['placement-losses'];
 const change: PlanChange = {
+  ...(losses === undefined ? {} : { placementLosses: numberOf(losses, 'placement-losses', 0) }),
   ...(values.steps === undefined ? {} : { steps: numberOf(values.steps, 'steps', 1) }),
   ...(values.stores === undefined ? {} : { stores: numberOf(values.stores, 'stores', 3) }),
   ...(values.shards === undefined ? {} : { shards: numberOf(values.shards, 'shards', 1) }),
 };
-const changeArguments = (['steps', 'stores', 'shards'] as const).flatMap((name) => {
+const changeArguments = (['steps', 'stores', 'shards', 'placement-losses'] as const).flatMap((name) => {
   const value = values[name];
   return value === undefined ? [] : [`--${name}`, value];
 });

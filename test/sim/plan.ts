@@ -28,6 +28,8 @@ export interface Plan {
   readonly cancelSeed: number;
   /** Seeds the changes to placement members. */
   readonly placementSeed: number;
+  /** How often placement loses its majority and is recovered. It is 0 unless it is requested. */
+  readonly placementLosses: number;
   /** Seeds the timing of keyspace creation during the run. */
   readonly keyspaceSeed: number;
   /** Seeds the choice of the address that a new store duplicates. */
@@ -152,6 +154,7 @@ export interface PlanChange {
   readonly steps?: number;
   readonly stores?: number;
   readonly shards?: number;
+  readonly placementLosses?: number;
 }
 
 export function planOf(seed: number, change: PlanChange = {}): Plan {
@@ -169,6 +172,9 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
   for (const name of faultNames.filter(isPlacementFault)) {
     rates[name] = members.chance(0.6) ? 0 : fullRates[name] * (0.3 + 0.7 * members.random());
   }
+  const { placementLosses = 0 } = change;
+  // An operator does not repeat a membership change that was requested from a lost group.
+  if (placementLosses > 0) rates.addMember = rates.removeMember = 0;
   const cancels = new Prng(seed * 22_695_477 + 3);
   rates.cancelMerge = cancels.chance(0.3) ? 0 : fullRates.cancelMerge * (0.3 + 0.7 * cancels.random());
   const keyspaces = new Prng(seed * 1_103_515_245 + 7);
@@ -190,7 +196,8 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
   const isOrdered = new Prng(seed * 134_775_813 + 7).chance(0.5);
   return {
     stores: change.stores ?? prng.int(3, 5),
-    placements: prng.chance(0.3) ? 3 : 1,
+    placements: prng.chance(placementLosses > 0 ? 0.8 : 0.3) ? 3 : 1,
+    placementLosses,
     shards: change.shards ?? prng.int(1, 4),
     isOrdered,
     clients: prng.int(2, 3),

@@ -10,6 +10,7 @@ import { playCloseCall } from './close_calls.js';
 import { SimCluster } from './cluster.js';
 import { Faults } from './faults.js';
 import { diskBytes, diskReserveBytes } from '../../src/testing/machines/machine.js';
+import { PlacementLoss } from './placement_loss.js';
 import type { FaultName, PlanChange } from './plan.js';
 import { planOf } from './plan.js';
 import { ExpiringKeys } from './expiring.js';
@@ -36,6 +37,7 @@ import { keyspaceOf, Workload } from './workload.js';
  *   harm_guard.ts         allows a disk failure only if every shard keeps a majority
  *   placement_changes.ts  adds and removes placement members, and kills the leader during an operator;
  *                         the members also get the same faults as other machines
+ *   placement_loss.ts     loses the placement majority on request, recovers it, and checks that ids are unique
  *   workload.ts           the key-value clients and their history
  *   watchers.ts           clients that watch for changes
  *   transactors.ts        clients that run cross-shard transactions
@@ -57,7 +59,7 @@ import { keyspaceOf, Workload } from './workload.js';
  * that failed with any code other than UNDETERMINED must have had no effect. The last value that each watcher
  * received must match the stored value.
  *
- * Missing: placement members never lose a disk, and no bits flip on their disks.
+ * Missing: no bits flip on the disks of placement members.
  */
 
 export interface Counts {
@@ -72,6 +74,7 @@ export interface Counts {
   readonly compared: number;
   /** The number of committed multi-key transactions. */
   readonly transactions: number;
+  readonly placementRecoveries: number;
   readonly virtualMs: number;
 }
 
@@ -122,7 +125,9 @@ class Simulation {
   private readonly faults: Faults;
   private readonly clocks: ClockFaults;
   private readonly storeRaft = new RaftOracle();
-  private readonly placementRaft = new RaftOracle();
+  /** Each generation of the placement group has its own log. The key is its transport id. */
+  private readonly placementRaft = new Map<number, RaftOracle>();
+  private readonly placementLoss: PlacementLoss;
   private readonly shards = new ShardOracle();
   private readonly steps: number;
   private readonly hash = createHash('sha256');
@@ -147,6 +152,7 @@ class Simulation {
     this.lockers = new Lockers(this.cluster.around, plan);
     this.redis = new RedisFronts(this.cluster, plan);
     this.faults = new Faults(this.cluster, plan, this.workload, this.clocks, new Prng(this.prng.nextU32()));
+    this.placementLoss = new PlacementLoss(this.cluster, plan);
     this.note(`plan ${JSON.stringify(plan)}`);
   }
 
@@ -164,6 +170,7 @@ class Simulation {
     this.redis.start();
     for (let step = 0; step < this.steps; step++) {
       this.faults.step();
+      this.placementLoss.step(step);
       await this.clock.advance(this.prng.int(5, 150));
       this.observe(step % shardLookSteps === 0);
       this.clocks.observe();
@@ -190,6 +197,7 @@ class Simulation {
         merged: this.shards.mergedCount,
         compared: this.shards.compared,
         transactions: this.transactors.committed + this.redis.committed,
+        placementRecoveries: this.cluster.placementRecoveries,
         virtualMs: this.clock.nowMs,
       },
       faults: this.faults.counts,
@@ -208,10 +216,13 @@ class Simulation {
       this.storeRaft.observe({ name: machine.name, multi: store.multi, raftLog });
       if (withRows) this.shards.observe(machine.name, store, machine.engine);
     }
-    for (const { name, member, raftLog, runtime } of this.cluster.placements) {
+    for (const { name, member, raftLog, runtime, transportId } of this.cluster.placements) {
       if (member === null || raftLog === null || runtime?.isPaused === true) continue;
-      this.placementRaft.observe({ name, multi: member.multi, raftLog });
+      const oracle = this.placementRaft.get(transportId) ?? new RaftOracle();
+      this.placementRaft.set(transportId, oracle);
+      oracle.observe({ name, multi: member.multi, raftLog });
     }
+    if (withRows) this.placementLoss.observe();
   }
 
   private async converge(): Promise<void> {
@@ -227,7 +238,8 @@ class Simulation {
       const { workload, transactors, expiring, lockers, redis } = this;
       const all = [workload, transactors, expiring, lockers, redis];
       const lanes = all.reduce((sum, { running }) => sum + running, 0);
-      const problem = lanes > 0 ? `${lanes} lanes of clients run` : this.cluster.disorder();
+      const problem =
+        lanes > 0 ? `${lanes} lanes of clients run` : (this.placementLoss.pending() ?? this.cluster.disorder());
       if (problem === null) break;
       if (this.clock.nowMs >= until) {
         throw new LivenessError(`the cluster does not come back into order: ${problem}\n${this.cluster.describe()}`);

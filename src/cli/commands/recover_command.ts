@@ -4,6 +4,7 @@ import type { ShardRecovery, ShardRecoveryStatus, UnrecoverableShard } from '../
 import { adminCommand, noun } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { message, printJson, printRows, wantsJson, type Column } from '../output.js';
+import { recoverPlacementCommand } from './recover_placement_command.js';
 
 /** `skerry recover` recovers shards that have permanently lost their quorum. Recovery is never automatic. */
 
@@ -80,9 +81,10 @@ export function recoverCommand(): Command {
   const status = adminCommand('status')
     .description('list the shards that are being recovered')
     .run(async (admin) => printRows(await admin.recoveryStatus(), statusColumns));
-  return noun('recover', 'recover shards that have permanently lost a majority of their replicas', [
+  return noun('recover', 'recover shards, or the placement service, after the permanent loss of a majority', [
     plan,
     apply,
     status,
+    recoverPlacementCommand(),
   ]);
 }

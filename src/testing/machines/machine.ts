@@ -62,6 +62,7 @@ export abstract class Machine {
    */
   private clockErrorMs = 0;
   private failSyncs = false;
+  protected logPath = logDirectory;
   /** Callbacks for when the process starts serving or exits. */
   private readonly waiting: (() => void)[] = [];
 
@@ -158,13 +159,17 @@ export abstract class Machine {
     network: MemoryNetwork,
     host: { readonly hostId: number; readonly clusterId: number; readonly incarnation: number },
   ) {
-    const disk = this.disk.mount(runtime);
     const common = { runtime, logger: silentLogger };
-    const onFatal = this.fatal(runtime);
-    const log = await openRaftLog({ ...common, disk, directory: logDirectory, segmentBytes, onFatal });
+    const { disk, log } = await this.openLog(runtime, this.logPath);
     const transport = new MemoryTransport({ ...common, ...host, network, address: this.name });
     this.around.net.join(this.name, network, host.hostId, runtime);
     return { disk, log, transport, stagingDirectory: '/staging' };
+  }
+
+  protected async openLog(runtime: VirtualRuntime, directory: string) {
+    const disk = this.disk.mount(runtime);
+    const options = { runtime, logger: silentLogger, disk, directory, segmentBytes, onFatal: this.fatal(runtime) };
+    return { disk, log: await openRaftLog(options) };
   }
 
   private is(state: 'running' | 'down'): void {
@@ -230,7 +235,7 @@ export abstract class Machine {
     return disk;
   }
 
-  private newEngine(): MemoryEngine {
+  protected newEngine(): MemoryEngine {
     return new MemoryEngine({ settle: (run) => this.runtime?.after(operationMs, run) });
   }
 

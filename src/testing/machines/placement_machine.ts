@@ -14,6 +14,8 @@ import type { AuditEntry } from '../../../placement/audit_log.js';
 import type { LeaderWorkSettings } from '../../../placement/leader/leader_work.js';
 import { moveLimitsDefault, shardSizesDefault } from '../../../placement/planning/planning_settings.js';
 import { PlacementMember } from '../../../placement/group/placement_member.js';
+import { readSurvivor, type Survivor, writeGroupOfOne } from '../../../placement/rebuild/member_storage.js';
+import type { RecoveredGroup } from '../../../placement/rebuild/rebuild_placement.js';
 import { dashboardService } from '../../../placement/dashboard/dashboard_service.js';
 import { accessService } from '../../../placement/services/access_service.js';
 import { adminService } from '../../../placement/services/admin_service.js';
@@ -22,9 +24,16 @@ import { metadataService } from '../../../placement/services/metadata_service.js
 import { placementService } from '../../../placement/services/placement_service.js';
 import { recoverService } from '../../../placement/services/recover_service.js';
 import type { VirtualRuntime } from '../simulated/virtual_runtime.js';
-import { Machine } from './machine.js';
+import { logDirectory, Machine } from './machine.js';
 
-const transportClusterId = 4_711;
+const firstTransportId = 4_711;
+
+/** A placement recovery that a machine runs before it starts its member. */
+export interface Recovery {
+  /** It is called again if the machine fails before the new group is durable. */
+  run(runtime: VirtualRuntime, found: Survivor | null): Promise<RecoveredGroup>;
+  done(group: RecoveredGroup): void;
+}
 
 const settingsDefault: LeaderWorkSettings = {
   times: { storeDisconnectMs: 3_000, storeDownMs: 8_000 },
@@ -49,27 +58,40 @@ export class PlacementMachine extends Machine {
   joinAddresses: () => readonly string[] = () => this.around.placementAddresses;
   /** True once the group has removed this member. */
   wasRemoved = false;
+  /** True if a recovery has replaced, or is replacing, this member's group. */
+  isLost = false;
+  /** While true, the machine does not boot. */
+  isSwitchedOff = false;
+  recovery: Recovery | null = null;
+  transportId = firstTransportId;
+  private isRecovered = false;
   /** The contents of the identity file of a member that has joined. */
   private joined: { readonly clusterId: number } | null = null;
-  /** The simulation never loses a placement disk, so the members skip the handshake of their directories. */
+  /** Only a recovery follows the loss of a disk here, so the members skip the handshake of directories. */
   private readonly directories = new MemberDirectories(
     { kind: 'placement', format: 1, memberId: 0, directoryId: this.name, takesPart: true, firstDirectories: [] },
     () => Promise.resolve(),
   );
 
+  override boot(): void {
+    if (!this.isSwitchedOff) super.boot();
+  }
+
   protected async startProcess(runtime: VirtualRuntime): Promise<void> {
+    if (this.recovery !== null) await this.recover(runtime, this.recovery);
     const { net, placementAddresses } = this.around;
     let members: readonly MemberAddress[] = placementAddresses.map((address, at) => ({ memberId: at + 1, address }));
-    if (!placementAddresses.includes(this.name)) members = await this.join(runtime);
-    const { memberId, joined } = this;
-    const host = { hostId: memberId, clusterId: transportClusterId, incarnation: ++this.incarnation };
+    if (this.isRecovered) members = [{ memberId: this.memberId, address: this.name }];
+    else if (!placementAddresses.includes(this.name)) members = await this.join(runtime);
+    const { memberId, joined, transportId } = this;
+    const host = { hostId: memberId, clusterId: transportId, incarnation: ++this.incarnation };
     const parts = await this.raftParts(runtime, net.placementRaft, host);
     const member = await PlacementMember.open({
       runtime,
       logger: silentLogger,
       memberId,
       members,
-      transportId: transportClusterId,
+      transportId,
       directories: this.directories,
       joined,
       settings: this.settings,
@@ -95,6 +117,26 @@ export class PlacementMachine extends Machine {
     this.member = member;
   }
 
+  /** Like the command, this writes a new engine and log, and switches to them when they are durable. */
+  private async recover(runtime: VirtualRuntime, recovery: Recovery): Promise<void> {
+    const old = await this.openLog(runtime, this.logPath);
+    const group = await recovery.run(runtime, await readSurvivor({ engine: this.engine, log: old.log }));
+    await old.log.close();
+    const { state, memberId, transportId } = group;
+    const logPath = `${logDirectory}-${state.generation}`;
+    const { log } = await this.openLog(runtime, logPath);
+    const engine = this.newEngine();
+    await writeGroupOfOne({ engine, log }, state, memberId);
+    await log.close();
+    this.engine = engine;
+    this.logPath = logPath;
+    this.transportId = transportId;
+    this.joined = { clusterId: state.clusterId };
+    this.isRecovered = true;
+    this.recovery = null;
+    recovery.done(group);
+  }
+
   /** Learns the member's identity on the first start. Returns the member list that the group reports. */
   private async join(runtime: VirtualRuntime): Promise<readonly MemberAddress[]> {
     const dial = this.around.net.rpc.dial(this.name, runtime);
@@ -104,6 +146,7 @@ export class PlacementMachine extends Machine {
         throw new Error('this placement member has not been added to the cluster');
       this.memberId = cluster.memberId;
       this.joined = { clusterId: cluster.clusterId };
+      this.transportId = cluster.transportId;
     }
     return cluster?.members ?? [];
   }

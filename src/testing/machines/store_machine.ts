@@ -5,6 +5,7 @@ import { cacheBytesMin } from '../../engine/limits.js';
 import type { RaftLog } from '../../raftlog/raft_log.js';
 import { kvGrpcService } from '../../../store/kv/kv_grpc.js';
 import { PlacementCalls, RpcPlacementConnector } from '../../../store/placement/placement_calls.js';
+import { placementRecoveryService } from '../../../store/placement/placement_recovery_service.js';
 import { RecordedVersion } from '../../../store/placement/recorded_version.js';
 import { type PlacementRefusal, Registration, type StoreDescription } from '../../../store/placement/registration.js';
 import { Store } from '../../../store/store.js';
@@ -69,7 +70,14 @@ export class StoreMachine extends Machine {
       raft: { hibernateAfterTicks: 4 },
       fatal: this.fatal(runtime),
     });
-    net.rpc.listen(this.name, runtime, [kvGrpcService(store.kv)]);
+    const recovery = placementRecoveryService({
+      store,
+      logger: silentLogger,
+      fatal: this.fatal(runtime),
+      description: () => this.asRegistered(),
+      serversAreKnown: false,
+    });
+    net.rpc.listen(this.name, runtime, [kvGrpcService(store.kv), recovery]);
     await store.start();
     this.raftLog = raftLog;
     this.store = store;

@@ -66,6 +66,8 @@ function sessionOf(
     reportIntervalMs,
     storeReport: () => StoreReport.create({ membersVersion: known.membersVersion }),
     addresses: known,
+    catalog: { update: nobody },
+    registration: { recorded: nobody },
     access: { update: () => Promise.resolve(false) },
     fatal,
   });
@@ -171,7 +173,7 @@ t.test('a store switches members when one accepts the connection but never respo
   t.equal(await hears, 7);
 });
 
-t.test('a member of another cluster is fatal only if its address is in the configuration', async (t) => {
+t.test('a member of another cluster is logged and skipped, even if its address is in the configuration', async (t) => {
   const clock = new VirtualClock();
   const runtime = new VirtualRuntime(clock, 1);
   const members = new PlacementCalls(['configured:1'], runtime);
@@ -194,7 +196,7 @@ t.test('a member of another cluster is fatal only if its address is in the confi
     return { write: () => true, cancel: () => undefined };
   };
   const connector = { openSession, bootstrap: nobody, registerStore: nobody, getShardById: nobody, close: nobody };
-  const logger = { ...silentLogger, warn: (fields: object) => void warnings.push(fields) };
+  const logger = { ...silentLogger, error: (fields: object) => void warnings.push(fields) };
   const session = sessionOf(members, runtime, connector, { logger, fatal: (error) => void fatals.push(error) });
   session.start();
   await clock.advance(60_000);
@@ -203,6 +205,7 @@ t.test('a member of another cluster is fatal only if its address is in the confi
   t.same(warnings, [{ address: 'its-leader:1', problem: refusal.error.message }], 'told once');
   answers.set('configured:1', refusal);
   await clock.advance(60_000);
-  t.match(fatals, [{ message: /configured:1 belongs to another cluster/ }]);
+  t.same(fatals, []);
+  t.ok(warnings.some((fields) => 'address' in fields && fields.address === 'configured:1'));
   session.stop();
 });

@@ -87,14 +87,13 @@ t.test('a store retries while its address is taken, and treats any other rejecti
   t.match(refusals, [{ typed: { detail: { value: { reason: 'STORE_TOMBSTONE' } } } }]);
 });
 
-t.test('a remembered member that now belongs to another cluster is skipped, but a configured one is not', async (t) => {
+t.test('a registered store skips members of another cluster, whether remembered or configured', async (t) => {
   for (const error of [clusterMismatch(7, 8), failedPrecondition('NOT_BOOTSTRAPPED')]) {
     const { clock, registration, members, told, refusals } = worldOf([error, error]);
     members.learn(MemberList.create({ version: 1, members: [{ memberId: 1, address: 'remembered:1' }] }));
     members.leave('p:1');
     registration.reportAddress();
     await clock.advance(10_000);
-    t.same([told.length, refusals.length], [2, 1], error.message);
-    t.equal(members.present, 'p:1');
+    t.same([told.length, refusals.length], [3, 0], error.message);
   }
 });

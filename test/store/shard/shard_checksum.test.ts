@@ -175,6 +175,8 @@ t.test('unsent checksums are queued up to a limit, and the oldest are dropped', 
   const sent: number[] = [];
   let opened = false;
   const session = new PlacementSession({
+    catalog: { update: () => Promise.resolve() },
+    registration: { recorded: () => undefined },
     clusterVersion: new RecordedVersion(initialClusterVersion, () => undefined),
     clusterId: 1,
     storeId: 1,

@@ -1,0 +1,143 @@
+import { randomUUID } from 'node:crypto';
+import { rm } from 'node:fs/promises';
+import { ConfigError } from '../../src/base/config_schema.js';
+import { silentLogger } from '../../src/base/logger.js';
+import type { Runtime } from '../../src/base/runtime.js';
+import { tlsOfServer, requireName } from '../../src/config/tls_settings.js';
+import { EngineError } from '../../src/engine/engine.js';
+import { openEngine, selectBinding } from '../../src/engine/open_engine.js';
+import { RaftLogError } from '../../src/raftlog/log_error.js';
+import { NodeDisk } from '../../src/raftlog/node_disk.js';
+import { openRaftLog } from '../../src/raftlog/raft_log.js';
+import { dialGrpc } from '../../src/rpc/grpc_channel.js';
+import { parseHostPort } from '../../src/transport/port/host_port.js';
+import {
+  checkOwner,
+  identityOf,
+  type MemberIdentity,
+  prepareDataDirectory,
+  saveIdentity,
+  storagePaths,
+  withBinding,
+} from '../group/member_directory.js';
+import { engineCacheBytes, engineWriteBufferBytes } from '../limits.js';
+import { ownAddress, type PlacementConfig, placementConfigProblems } from '../placement_config.js';
+import { type MemberStorage, readSurvivor, writeGroupOfOne } from './member_storage.js';
+import {
+  applyPlacementRecovery,
+  type PlacementRecoveryPlan,
+  planPlacementRecovery,
+  type RecoveredGroup,
+} from './rebuild_placement.js';
+import { PlacementRecoveryError } from './recovery_error.js';
+
+export interface RecoverMemberOptions {
+  /** The configuration of the stopped member. */
+  readonly config: PlacementConfig;
+  readonly runtime: Runtime;
+  /** The addresses of some stores. */
+  readonly seeds: readonly string[];
+  /** The id of the plan to apply, or null to only create a plan. */
+  readonly planId: string | null;
+}
+
+/**
+ * Runs a placement recovery (rebuild_placement.ts) on the data directory of a stopped member.
+ * @throws PlacementRecoveryError, ConfigError, MemberDirectoryError
+ */
+export async function recoverMember(options: RecoverMemberOptions): Promise<PlacementRecoveryPlan> {
+  const { config, runtime, seeds, planId } = options;
+  const address = validatedAddress(config);
+  const tls = tlsOfServer(config, 'placement', runtime, silentLogger);
+  requireName(tls, address);
+  const identity = await identityOf(config.dataDir);
+  if (identity !== null && config.join.length === 0) checkOwner(config.dataDir, identity, config.memberId);
+  const member = { memberId: identity?.memberId ?? config.memberId, address };
+  const recover = async (old: MemberStorage | null): Promise<PlacementRecoveryPlan> => {
+    const found = old === null ? null : await readSurvivor(old);
+    const rebuild = { runtime, dial: dialGrpc(runtime, tls?.dialling('store')), seeds, found, member };
+    if (planId === null) return planPlacementRecovery(rebuild);
+    const group = await applyPlacementRecovery(rebuild, planId);
+    await installGroup(options, identity, group);
+    return group.plan;
+  };
+  // The old engine stays open throughout, because its lock keeps the member from being started.
+  return identity === null ? recover(null) : withStorage(options, identity, (old) => recover(old));
+}
+
+/** @throws ConfigError */
+function validatedAddress(config: PlacementConfig): string {
+  const problems = placementConfigProblems(config);
+  if (problems.length > 0) throw new ConfigError(problems);
+  const address = ownAddress(config);
+  if (parseHostPort(address)?.port) return address;
+  throw new ConfigError(['members: this member needs a fixed port, because the stores are told its address']);
+}
+
+/**
+ * Writes the new group beside the old engine and log, and then switches to it by replacing the identity file.
+ * An interrupted recovery therefore leaves the old state as it was.
+ */
+async function installGroup(
+  options: RecoverMemberOptions,
+  before: MemberIdentity | null,
+  { state, memberId, transportId }: RecoveredGroup,
+): Promise<void> {
+  const { dataDir } = options.config;
+  // A directory must have an identity before it has other files.
+  if (before === null) await prepareDataDirectory(dataDir, memberId);
+  const identity: MemberIdentity = {
+    kind: 'placement',
+    format: 3,
+    memberId,
+    transportId,
+    joinedClusterId: state.clusterId,
+    recoveredGeneration: state.generation,
+    directoryId: randomUUID(),
+    takesPart: true,
+    firstDirectories: [],
+  };
+  for (const path of Object.values(storagePaths(dataDir, identity))) await rm(path, { recursive: true, force: true });
+  const complete = await withStorage(options, identity, async (storage, withEngine) => {
+    await writeGroupOfOne(storage, state, memberId);
+    return withEngine;
+  });
+  await saveIdentity(dataDir, complete);
+}
+
+/**
+ * Opens the engine and log that an identity names. `use` also gets the identity with the engine's binding.
+ */
+async function withStorage<T>(
+  { config, runtime }: RecoverMemberOptions,
+  identity: MemberIdentity,
+  use: (storage: MemberStorage, identity: MemberIdentity) => Promise<T>,
+): Promise<T> {
+  const { enginePath, logPath } = storagePaths(config.dataDir, identity);
+  let selected = identity;
+  const record = (name: Parameters<typeof withBinding>[1]): void => void (selected = withBinding(identity, name));
+  const binding = await selectBinding(config.engine, { enginePath, recorded: identity.engineBinding, record });
+  // A failed write also rejects the call that made it, which ends the recovery.
+  const onFatal = (): void => undefined;
+  const sizes = { cacheBytes: engineCacheBytes, writeBufferBytes: engineWriteBufferBytes };
+  const explain = (error: unknown): never => {
+    throw explainOpenFailure(config.dataDir, error);
+  };
+  const engine = await openEngine({ binding, ...sizes, path: enginePath, onFatal }, silentLogger).catch(explain);
+  try {
+    const logOptions = { disk: new NodeDisk(), directory: logPath, runtime, logger: silentLogger, onFatal };
+    const log = await openRaftLog(logOptions).catch(explain);
+    return await use({ engine, log }, selected).finally(() => log.close());
+  } finally {
+    await engine.close();
+  }
+}
+
+function explainOpenFailure(dataDir: string, error: unknown): unknown {
+  if (error instanceof EngineError && error.code === 'locked') {
+    return new PlacementRecoveryError('PLACEMENT_ALIVE', `a placement member is running in ${dataDir}: stop it first`);
+  }
+  if (!(error instanceof EngineError || error instanceof RaftLogError)) return error;
+  const remedy = 'use another surviving member, or an empty data directory';
+  return new PlacementRecoveryError('INVALID_TARGET', `cannot open ${dataDir} (${error.message}): ${remedy}`);
+}

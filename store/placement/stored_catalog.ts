@@ -1,0 +1,77 @@
+import { endOfPrefix } from '../../src/base/encoded_key.js';
+import type { Engine } from '../../src/engine/engine.js';
+import { storeKey } from '../../src/engine/keys.js';
+import { keyAfter, valueIn } from '../../src/engine/scan_options.js';
+import { type CatalogRow, CatalogUpdate } from '../../src/gen/skerry/v1/placement.js';
+import { catalogPageBytesMax, catalogPageRowsMax } from '../limits.js';
+
+/** The header row is the last update without its rows. */
+const headerKey = storeKey('catalog');
+const rowPrefix = storeKey('catalog/');
+const rowsEnd = endOfPrefix(rowPrefix);
+
+/**
+ * This store's copy of the catalog, which is the part of the placement state that cannot be derived from the
+ * replicas (placement/leader/catalog_feed.ts). The store never interprets it. It is read only to rebuild a
+ * placement service that has lost its disks.
+ */
+export class StoredCatalog {
+  readonly #engine: Engine;
+  #position = { generation: 0, index: 0 };
+
+  constructor(engine: Engine) {
+    this.#engine = engine;
+  }
+
+  async load(): Promise<void> {
+    const [header = null] = await this.#engine.getMany([headerKey]);
+    if (header !== null) this.#position = CatalogUpdate.decode(header);
+  }
+
+  /**
+   * Applies an update, unless it comes from a deposed leader and is older than this copy. The write is issued
+   * before this method returns, so it is durable before any replica that a later command creates. Rejects
+   * only if the engine has failed.
+   */
+  async update(update: CatalogUpdate): Promise<void> {
+    const { generation, index } = update;
+    if ((generation - this.#position.generation || index - this.#position.index) < 0) return;
+    this.#position = { generation, index };
+    const batch = this.#engine.newBatch();
+    if (update.full) batch.deleteRange(rowPrefix, rowsEnd);
+    for (const { key, value } of update.rows) {
+      const rowKey = Buffer.concat([rowPrefix, key]);
+      if (value === undefined) batch.delete(rowKey);
+      else batch.put(rowKey, Buffer.from(value));
+    }
+    batch.put(headerKey, Buffer.from(CatalogUpdate.encode({ ...update, full: true, rows: [] }).finish()));
+    await this.#engine.write(batch);
+    await this.#engine.sync();
+  }
+
+  /**
+   * Returns the whole catalog, or null if there is none. A copy that lost rows to corruption counts as none,
+   * because a recovery would take its missing keyspaces for dropped ones.
+   * @throws EngineError
+   */
+  async read(): Promise<CatalogUpdate | null> {
+    const view = await this.#engine.openView();
+    try {
+      const header = await valueIn(view, headerKey);
+      if (header === null) return null;
+      const rows: CatalogRow[] = [];
+      const limits = { end: rowsEnd, limit: catalogPageRowsMax, maxBytes: catalogPageBytesMax, reverse: false };
+      for (let start = rowPrefix; ;) {
+        const page = await view.scan({ start, ...limits });
+        for (const { key, value } of page.rows) rows.push({ key: key.subarray(rowPrefix.length), value });
+        const last = page.rows.at(-1);
+        if (!page.more || last === undefined) break;
+        start = keyAfter(last.key);
+      }
+      const catalog = { ...CatalogUpdate.decode(header), rows };
+      return catalog.rowCount === rows.length ? catalog : null;
+    } finally {
+      await view.close();
+    }
+  }
+}

@@ -1,0 +1,234 @@
+import t from 'tap';
+import {
+  applyPlacementRecovery,
+  type PlacementRecoveryPlan,
+  planPlacementRecovery,
+} from '../../../placement/rebuild/rebuild_placement.js';
+import type { RecoveryErrorReason } from '../../../placement/rebuild/recovery_error.js';
+import { must } from '../../../src/base/assert.js';
+import { MetaClient } from '../../../src/client/index.js';
+import { storeKey } from '../../../src/engine/keys.js';
+import { PlacementPolicy } from '../../../src/gen/skerry/v1/admin.js';
+import type { PlacementMachine } from '../../../src/testing/machines/placement_machine.js';
+import { checkCover } from '../../sim/shard_oracle.js';
+import { startWholeCluster, type WholeCluster } from '../support/whole_cluster.js';
+
+/** The options of a recovery without a survivor. */
+function fromStores({ runtime, dial, store, member }: WholeCluster, seed = store(0).name) {
+  return { runtime, dial, seeds: [seed], found: null, member: { memberId: 1, address: member(0).name } };
+}
+
+/** Stops all members, recovers `target` with whatever its disk holds, and waits until it leads. */
+async function recover(world: WholeCluster, target: PlacementMachine): Promise<PlacementRecoveryPlan> {
+  const { cluster, clock } = world;
+  for (const machine of cluster.placements) {
+    machine.kill();
+    if (machine !== target) Object.assign(machine, { wasRemoved: true, isLost: true });
+  }
+  await clock.advance(1_000);
+  const plans: PlacementRecoveryPlan[] = [];
+  target.recovery = {
+    run: async (_runtime, found) => {
+      const options = { ...fromStores(world), found, member: { memberId: target.memberId, address: target.name } };
+      return applyPlacementRecovery(options, (await planPlacementRecovery(options)).planId);
+    },
+    done: ({ plan }) => void plans.push(plan),
+  };
+  target.boot();
+  await clock.until(() => cluster.placementLeader() !== null, 'the recovered member leads');
+  return must(plans[0], 'a plan');
+}
+
+function rejection(reason: RecoveryErrorReason) {
+  return { name: 'PlacementRecoveryError', reason };
+}
+
+function isolate({ cluster }: WholeCluster, name: string): void {
+  for (const other of [...cluster.machines.map((machine) => machine.name), 'client', 'admin']) {
+    cluster.net.cut(name, other);
+    cluster.net.cut(other, name);
+  }
+}
+
+function meta({ cluster, clock, runtime, dial }: WholeCluster): Promise<MetaClient> {
+  return clock.resolve(MetaClient.connect({ placement: cluster.around.placementToAsk(), runtime, dial }));
+}
+
+t.test('stores that meet a new, empty cluster keep serving, and it is rebuilt from them', async (t) => {
+  const world = await startWholeCluster(t, { stores: 3, placements: 1 });
+  const { cluster, clock, admin, member, store } = world;
+  await admin((a) => a.createKeyspace('dropped', { wait: true }));
+  await admin((a) => a.dropKeyspace('dropped'));
+  await admin((a) => a.createKeyspace('pair', { policy: PlacementPolicy.fromPartial({ voters: 2 }), wait: true }));
+  const keyspaces = await admin((a) => a.listKeyspaces());
+  const policy = await admin((a) => a.getKeyspacePolicy('pair'));
+  const client = await world.connect();
+  await clock.resolve(client.set('a', '1'));
+  member(0).loseDisk();
+  member(0).boot();
+  store(1).powerCut();
+  store(1).boot();
+  await clock.advance(10_000);
+  t.equal(cluster.running().length, 3);
+  await clock.resolve(client.set('z', '2'));
+  const { findings, cures } = await admin((a) => a.clusterStatus());
+  t.match(findings, [/^stores of cluster \d+ .* are calling/, 'the cluster has no stores']);
+  t.match(cures[0], /^skerry recover placement plan .* --stores store-/);
+
+  t.match(await recover(world, member(0)), { survivor: null, clusterId: store(0).clusterId });
+  await clock.until(() => cluster.running().every((one) => one.store.session.connected), 'the stores reconnect');
+  t.same(await admin((a) => a.listKeyspaces()), keyspaces);
+  t.same(await admin((a) => a.getKeyspacePolicy('pair')), policy);
+  checkCover(cluster.shards());
+  const later = await world.connect();
+  t.same(await clock.resolve(Promise.all([later.get('a'), later.get('z')])), [Buffer.from('1'), Buffer.from('2')]);
+});
+
+t.test('a survivor that is behind keeps its metadata and learns the rest from the stores', async (t) => {
+  const world = await startWholeCluster(t, { stores: 3, placements: 3 });
+  const { cluster, clock, admin } = world;
+  const survivor = must(
+    cluster.placements.find(({ member }) => member?.leading === null),
+    'a follower',
+  );
+  const before = await meta(world);
+  await clock.resolve(before.set('early', '1'));
+  await clock.advance(500);
+  survivor.powerCut();
+  const lostVersion = await clock.resolve(before.set('late', '2'));
+  const late = await admin((a) => a.createKeyspace('late', { wait: true }));
+  await admin((a) =>
+    a.splitShard({ shardId: cluster.shards()[0]?.shardId ?? 0, splitKey: Buffer.from('c'), wait: true }),
+  );
+  await cluster.requireAccess();
+  await clock.advance(2_000);
+  const shards = cluster.shards();
+
+  t.match(await recover(world, survivor), {
+    survivor: { behind: true },
+    access: { required: true },
+    metadataEntries: 1,
+  });
+  t.same(cluster.shards(), shards);
+  await t.rejects(
+    meta(world).then((client) => clock.resolve(client.get('early'))),
+    { code: 'UNAUTHENTICATED' },
+  );
+  await admin((a) => a.changeAccess({ $case: 'require', value: false }));
+  t.ok((await clock.resolve((await meta(world)).set('late', '3'))) > lostVersion, 'no metadata version is reused');
+  const next = await admin((a) => a.createKeyspace('next', { wait: true }));
+  t.ok(next.keyspaceId > late.keyspaceId);
+  await clock.resolve((await world.connect('late')).set('k', 'v'));
+});
+
+t.test('a survivor keeps an acknowledged write that it did not know to be committed', async (t) => {
+  const world = await startWholeCluster(t, { stores: 3, placements: 3 });
+  const { cluster, clock } = world;
+  const [survivor, other] = cluster.placements.filter(({ member }) => member?.leading === null);
+  other?.kill();
+  const client = await meta(world);
+  await clock.resolve(client.set('last', 'word'));
+  for (const machine of cluster.placements) machine.powerCut();
+  t.match(await recover(world, must(survivor, 'a follower')), { survivor: { behind: false } });
+  t.equal((await clock.resolve((await meta(world)).get('last')))?.value.toString(), 'word');
+});
+
+t.test('an old majority that returns stops as soon as a store reaches it', async (t) => {
+  const world = await startWholeCluster(t, { stores: 3, placements: 3 });
+  const { cluster, clock, member } = world;
+  await recover(world, member(2));
+  member(2).kill();
+  const old = [member(0), member(1)];
+  for (const machine of old) machine.boot();
+  await clock.until(() => old.every(({ state }) => state === 'running'), 'the old members start');
+  let sessions = 0;
+  await clock.until(() => {
+    sessions += cluster.running().filter(({ store }) => store.session.connected).length;
+    return old.some(({ state }) => state === 'down');
+  }, 'the old leader stops');
+  t.equal(sessions, 0, 'no store follows it');
+  member(2).boot();
+  await clock.until(() => old.every(({ state }) => state === 'down'), 'the other old member stops');
+});
+
+t.test('a store and a keyspace that only absent stores know of are not deleted', async (t) => {
+  const world = await startWholeCluster(t, { stores: 4, placements: 1 });
+  const { cluster, clock, member, store, admin } = world;
+  await clock.advance(1_000);
+  isolate(world, store(0).name);
+  store(3).retire();
+  await clock.advance(5_000);
+  const { keyspaceId } = await admin((a) => a.createKeyspace('unseen', { replicas: 2, wait: true }));
+  const newStoreId = store(3).storeId;
+  const replicas = (): number =>
+    cluster
+      .running()
+      .flatMap((one) => [...one.store.replicas.machines()])
+      .filter(({ shard }) => shard.keyspaceId === keyspaceId).length;
+  member(0).loseDisk();
+  cluster.net.healAll();
+  for (const at of [1, 2, 3]) isolate(world, store(at).name);
+
+  const plan = await recover(world, member(0));
+  t.same(
+    plan.keyspaces.map(({ name }) => name),
+    ['sim'],
+  );
+  t.match(plan.warnings.join('\n'), /these stores do not respond/);
+  cluster.net.healAll();
+  await clock.advance(40_000);
+  t.equal(replicas(), 2);
+  t.equal(store(3).storeId, newStoreId);
+  t.ok(store(3).store?.session.connected, 'the unknown store has registered under its id');
+
+  member(0).loseDisk();
+  t.match((await recover(world, member(0))).keyspaces, [{ name: 'sim' }, { name: `recovered-${keyspaceId}` }]);
+});
+
+t.test('the shards of a keyspace that was being created are completed', async (t) => {
+  const world = await startWholeCluster(t, { stores: 3, placements: 1 });
+  const { cluster, clock, member, store, admin } = world;
+  await clock.advance(1_000);
+  store(2).pause();
+  await admin((a) => a.createKeyspace('half', { shards: 6, replicas: 1, wait: false }));
+  await clock.advance(200);
+  member(0).loseDisk();
+  store(2).powerCut();
+  store(2).boot();
+  await recover(world, member(0));
+  await clock.until(() => cluster.placementLeader()?.state.keyspaces.named('half')?.phase === 'ready', 'it is ready');
+  checkCover(cluster.shards());
+  const client = await world.connect('half');
+  await t.resolves(clock.resolve(Promise.all(Array.from({ length: 50 }, (_, i) => client.set(`key-${i}`, 'v')))));
+});
+
+t.test('a recovery is rejected while it is unnecessary or unsafe', async (t) => {
+  const world = await startWholeCluster(t, { stores: 3, placements: 1 });
+  const { cluster, clock, member, store } = world;
+  const options = fromStores(world);
+  const plan = (change: object = {}) => clock.resolve(planPlacementRecovery({ ...options, ...change }));
+  await t.rejects(plan(), rejection('PLACEMENT_ALIVE'));
+  member(0).loseDisk();
+  await clock.advance(1_000);
+  await t.rejects(plan({ seeds: [] }), { reason: 'INVALID_TARGET', message: /--stores/ });
+  await t.rejects(plan({ seeds: [member(0).name] }), rejection('STORE_UNAVAILABLE'));
+  const { planId } = await plan();
+  store(2).kill();
+  await t.rejects(clock.resolve(applyPlacementRecovery(options, planId)), rejection('PLAN_CHANGED'));
+  t.equal(store(0).store?.addresses.memberList?.generation, undefined, 'no store was fenced');
+
+  const current = (await plan()).planId;
+  const both = await clock.resolve(Promise.allSettled([0, 1].map(() => applyPlacementRecovery(options, current))));
+  t.ok(
+    both.some(({ status }) => status === 'rejected'),
+    'two concurrent recoveries cannot both succeed',
+  );
+  await t.resolves(clock.resolve(applyPlacementRecovery(options, current)), 'an interrupted recovery can be repeated');
+
+  for (const { machine } of cluster.running()) {
+    const batch = machine.engine.newBatch();
+    batch.deleteRange(storeKey('catalog/pk'), storeKey('catalog/pl'));
+    await clock.resolve(machine.engine.write(batch));
+  }
+  await t.rejects(plan(), rejection('NO_CATALOG'), 'a catalog that has lost rows is not used');
+});
