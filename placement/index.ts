@@ -131,7 +131,6 @@
  * - A merge in progress can be rolled back only through the target's log, so the source shard is unavailable
  *   while the target has no quorum.
  * - A recovery that its store permanently rejects stays listed until an administrator intervenes.
- * - A member's new address is recorded only when that member becomes the leader.
  * - A client without a route stream cannot find placement if it starts after all of its configured members
  *   were replaced.
  * - Between two additions, the group has an even number of voters, which tolerates no more failures than a

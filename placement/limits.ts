@@ -113,6 +113,17 @@ export const leadersComparedMax = 16;
  * that no other store can accept. The rest is reserved for the growth of its existing replicas.
  */
 export const filledShareMax = 0.85;
+/** Replicas move off a store that uses this fraction of its capacity. The gap above prevents oscillation. */
+export const relievedShareMin: number = 0.9;
+/**
+ * Replicas also move off a store whose disk has been full for this many milliseconds. That is longer than a
+ * store reports a full disk after a snapshot did not fit.
+ */
+export const fullDiskGraceMs = 60_000;
+/** For this many milliseconds afterwards, what the store used when it was full counts as its capacity. */
+export const fullDiskMemoryMs = 30 * 60_000;
+/** How long a store may take to reclaim the space of a removed replica, in milliseconds. */
+export const reclaimDelayMs = 5 * 60_000;
 /** Bytes added to each replica's size in balancing, because shards with less data all cost about the same. */
 export const replicaBaseBytes = 4 * 1024 * 1024;
 /** A store whose wall clock differs from most others by more milliseconds than this should not lead. */
@@ -264,6 +275,7 @@ export const engineCacheBytes = 8 * 1024 * 1024;
 export const engineWriteBufferBytes = 32 * 1024 * 1024;
 
 assert(catalogCounterStep * 1_000 < recoverySkips.ids, 'a recovery skips the ids that were not announced');
+assert(filledShareMax < relievedShareMin, 'balancing does not fill a store until it must be relieved');
 assert(shardsPerCreateMax <= shardsCreatingMax, 'a whole command of shards may be created at a time');
 assert(findingsPerCommandMax <= inconsistenciesMax, 'what the group remembers fits into a few commands');
 assert(drainSampleMs < drainMeasureMs && drainMeasureMs < drainWindowMs, 'a rate comes of several looks');

@@ -163,6 +163,7 @@ export class PlacementServer {
       lines: this.lines,
       log,
       engine: this.engine,
+      dialStore: dialGrpc(runtime, this.tls?.dialling('store')),
       transport,
       disk,
       stagingDirectory: directory.stagingPath,
@@ -172,7 +173,7 @@ export class PlacementServer {
       ...(config.auditLog === '' ? {} : { audit: auditTo(config.auditLog, logger) }),
     });
     this.member = member;
-    if (await storesKnowLaterGeneration(dialGrpc(runtime, this.tls?.dialling('store')), member.state)) {
+    if (await storesKnowLaterGeneration(member.options.dialStore, member.state)) {
       await directories.markSuperseded();
       throw supersededError(config.dataDir);
     }

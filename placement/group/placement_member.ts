@@ -11,6 +11,7 @@ import { MultiRaft } from '../../src/multiraft/multiraft.js';
 import type { MultiRaftOptionsInput } from '../../src/multiraft/options.js';
 import type { RaftLog } from '../../src/raftlog/raft_log.js';
 import type { ConfState } from '../../src/raft/message.js';
+import type { Dial } from '../../src/rpc/channel.js';
 import type { StreamTransport } from '../../src/transport/stream_transport.js';
 import type { Audit } from '../audit_log.js';
 import type { MemberDirectories } from './member_directories.js';
@@ -20,6 +21,7 @@ import { LeaderWork, type LeaderWorkSettings } from '../leader/leader_work.js';
 import { VersionUpgrade } from '../leader/version_upgrade.js';
 import { leadRetryMs } from '../limits.js';
 import type { MemberChange } from '../members/member_changes.js';
+import { storesKnowLaterGeneration } from '../members/generation_check.js';
 import { MemberNotices } from '../members/member_notices.js';
 import type { MemberConnections } from '../members/member_connections.js';
 import { Membership } from '../members/placement_membership.js';
@@ -59,6 +61,7 @@ export interface PlacementMemberOptions {
   readonly joined: { readonly clusterId: number } | null;
   readonly settings: LeaderWorkSettings;
   readonly lines: MemberConnections;
+  readonly dialStore: Dial;
   readonly log: RaftLog;
   readonly engine: Engine;
   readonly transport: StreamTransport;
@@ -106,6 +109,7 @@ export class PlacementMember {
   private retry: TimerHandle | null = null;
   private closed = false;
   private isSuperseded = false;
+  private isCheckingGeneration = false;
   /** Members that are not recorded yet. On a joining member, this is all members until its first snapshot. */
   private firstMembers: readonly MemberAddress[];
   private firstMembersVersion = 0;
@@ -140,6 +144,9 @@ export class PlacementMember {
       members: () => this.others(),
       isDoubtful: () => this.leaderId() === 0 || !this.isInGroup(),
       learned: (list) => this.learnMembers(list),
+      otherGroup: ({ generation = 0 }) => {
+        if (machine.applied !== null && generation > this.state.generation) this.supersede();
+      },
     });
     machine.onChange = (changes) => this.stateChanged(changes);
     machine.onRows = (written) => this.work?.sessions.rowsWritten(written);
@@ -199,6 +206,12 @@ export class PlacementMember {
       clusterId: () => this.state.clusterId,
       list: () => this.memberList(),
       former: () => (this.work === null ? [] : this.state.metaRecord.formerMembers),
+      moved: () => {
+        const recorded = this.state.members.get(memberId)?.address ?? this.ownAddress;
+        return this.ownAddress === '' || recorded === this.ownAddress
+          ? undefined
+          : { memberId, address: this.ownAddress };
+      },
       isConnected: (id) => transport.isConnected(id),
       unreachable: (id) => this.tryOtherAddress(id),
     });
@@ -207,7 +220,7 @@ export class PlacementMember {
 
   /**
    * Alternates between the recorded and the configured address of an unreachable member. Normally the leader
-   * records the new address of a member that moved, but if a majority moved at the same time, there is no
+   * records the new address of a member that has moved, but if a majority moved at the same time, there is no
    * leader. Members with lower ids are skipped because they dial this one.
    */
   private tryOtherAddress(memberId: number): void {
@@ -235,14 +248,15 @@ export class PlacementMember {
    * - A member that has no state yet uses the list until it has one.
    * - A member whose state is older than the list also connects to the new members, until they have brought
    *   its state up to date.
-   * - The list of another group is never adopted. If that group is a later generation, this member stops.
+   * - The list of another group is never adopted. If that group is a later generation, this member checks
+   *   whether it must stop.
    */
   learnMembers(list: MemberList): void {
     const generation = list.generation ?? 0;
     const hasRecovered = generation > 0 || this.state.generation > 0;
     if (hasRecovered && list.transportId !== this.options.transportId) {
       // A member without a state does not know its generation yet.
-      if (this.machine.applied !== null) this.learnGeneration(generation);
+      if (this.machine.applied !== null) this.suspectGeneration(generation);
       return;
     }
     if (this.machine.applied !== null) {
@@ -257,12 +271,28 @@ export class PlacementMember {
     this.followMembers();
   }
 
-  /** Stops this member permanently if a recovery has started a later generation of the group (INV-58). */
-  learnGeneration(generation: number): void {
-    if (this.isSuperseded || generation <= this.state.generation) return;
+  /**
+   * Called when a request names a later generation of the group. A request alone must not stop a member
+   * permanently, so the stores are asked to confirm it.
+   */
+  suspectGeneration(generation: number): void {
+    if (this.isCheckingGeneration || generation <= this.state.generation) return;
+    this.isCheckingGeneration = true;
+    storesKnowLaterGeneration(this.options.dialStore, this.state).then(
+      (isConfirmed) => {
+        this.isCheckingGeneration = false;
+        if (isConfirmed) this.supersede();
+      },
+      (error: unknown) => this.options.fatal(toError(error)),
+    );
+  }
+
+  /** Stops this member permanently, because a recovery has started a later generation (INV-58). */
+  private supersede(): void {
+    if (this.isSuperseded || this.closed) return;
     const { logger, directories, removed, fatal } = this.options;
     this.isSuperseded = true;
-    logger.error({ generation }, 'placement was recovered without this member, which can never rejoin with its data');
+    logger.error({}, 'placement was recovered without this member, which can never rejoin with its data');
     this.stopLeading();
     directories.markSuperseded().then(removed, (error: unknown) => fatal(toError(error)));
   }

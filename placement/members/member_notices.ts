@@ -1,6 +1,6 @@
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
-import { type MemberList, MembersService } from '../../src/gen/skerry/v1/members.js';
+import { type MemberAddress, type MemberList, MembersService } from '../../src/gen/skerry/v1/members.js';
 import { RpcError } from '../../src/rpc/channel.js';
 import { formerMemberKeptMs, formerMemberNoticeMs, memberNoticeMs } from '../limits.js';
 import type { FormerMember } from '../state/state_records.js';
@@ -15,6 +15,8 @@ export interface MemberNoticesOptions {
   readonly list: () => MemberList;
   /** The removed members that this member must notify. */
   readonly former: () => readonly FormerMember[];
+  /** This member with its actual address if that differs from its record, and otherwise undefined. */
+  readonly moved: () => MemberAddress | undefined;
   /** Whether another member's host is connected. */
   readonly isConnected: (memberId: number) => boolean;
   /** Called when a member did not respond to a notice. */
@@ -28,6 +30,8 @@ export interface MemberNoticesOptions {
  *
  * Removed members are notified as well. Otherwise, a member that missed its removal would request votes
  * forever once all members it knew had been replaced. The list lets it detect its removal (removal_watch.ts).
+ *
+ * A member that has moved notifies all others until the leader has recorded its new address.
  */
 export class MemberNotices {
   private readonly options: MemberNoticesOptions;
@@ -51,8 +55,9 @@ export class MemberNotices {
     const { clusterId, list, ownId, isConnected } = this.options;
     if (clusterId() === 0) return;
     const present = list();
+    const hasMoved = this.options.moved() !== undefined;
     for (const { memberId } of present.members) {
-      if (memberId === ownId || isConnected(memberId) || this.asked.has(memberId)) continue;
+      if (memberId === ownId || (isConnected(memberId) && !hasMoved) || this.asked.has(memberId)) continue;
       this.asked.add(memberId);
       void this.tell(memberId, present).finally(() => this.asked.delete(memberId));
     }
@@ -70,7 +75,7 @@ export class MemberNotices {
   private async tell(memberId: number, list: MemberList): Promise<void> {
     const { lines, clusterId, logger } = this.options;
     try {
-      const request = { clusterId: clusterId(), list };
+      const request = { clusterId: clusterId(), list, moved: this.options.moved() };
       const { error } = await lines.unary(memberId, MembersService.tell, request, memberNoticeMs);
       if (error !== undefined) logger.warn({ memberId, error }, 'a member rejected the member list');
     } catch (error) {

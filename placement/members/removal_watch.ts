@@ -16,6 +16,8 @@ export interface RemovalWatchOptions {
   readonly isDoubtful: () => boolean;
   /** Called with the member list of another member. */
   readonly learned: (list: MemberList) => void;
+  /** Called instead if that member belongs to another generation of this cluster's group. */
+  readonly otherGroup: (list: MemberList) => void;
   /** Called once, when this member has been permanently removed. */
   readonly removed: () => void;
 }
@@ -63,9 +65,11 @@ export class RemovalWatch {
     const answer = await answerTo(lines.unary(memberId, PlacementService.getClusterInfo, {}, removalCheckMs));
     const list = answer?.memberList;
     if (answer?.clusterId !== clusterId() || list === undefined || this.ended) return false;
+    if (list.transportId !== this.options.transportId) {
+      this.options.otherGroup(list);
+      return false;
+    }
     this.options.learned(list);
-    // The list of another generation says nothing about the members of this one.
-    if (list.transportId !== this.options.transportId) return false;
     return list.nextMemberId > ownId && !list.members.some((m) => m.memberId === ownId);
   }
 }

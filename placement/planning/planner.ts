@@ -14,6 +14,7 @@ import { balanceReplicas } from './schedulers/balance_replicas.js';
 import { SchedulerCursors } from './schedulers/cursors.js';
 import { evictLeaders } from './schedulers/evict_leaders.js';
 import { hotShards } from './schedulers/hot_shards.js';
+import { relieveDisks } from './schedulers/relieve_disks.js';
 import { scatterKeyspaces } from './schedulers/scatter_keyspaces.js';
 import type { Scheduler } from './schedulers/scheduler.js';
 import { addInFlight } from '../view/store_loads.js';
@@ -26,7 +27,7 @@ export interface PlannerOptions extends Omit<ControllerOptions, 'table'>, Planni
 }
 
 /** Repair schedulers run first. The balancing schedulers then run in the order listed. */
-const repairSchedulers: readonly Scheduler[] = [evictLeaders];
+const repairSchedulers: readonly Scheduler[] = [evictLeaders, relieveDisks];
 const balanceSchedulers: readonly Scheduler[] = [balanceReplicas, balanceLeaders, hotShards, scatterKeyspaces];
 
 /**

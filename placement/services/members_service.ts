@@ -1,5 +1,11 @@
 import { version1Only, versionConflict } from '../../src/base/cluster_version.js';
-import { MemberRole, type MembersServer, MembersService, type MemberStatus } from '../../src/gen/skerry/v1/members.js';
+import {
+  type MemberAddress,
+  MemberRole,
+  type MembersServer,
+  MembersService,
+  type MemberStatus,
+} from '../../src/gen/skerry/v1/members.js';
 import { isWildcard, parseHostPort, wildcardProblem } from '../../src/transport/port/host_port.js';
 import { answerIntroduction } from '../group/member_directories.js';
 import { addressBytesMax } from '../limits.js';
@@ -30,11 +36,12 @@ export function membersService(member: PlacementMember): MembersServer {
     }),
     // A joining member accepts the list before it has a state, because it may know no member that could send
     // one.
-    tell: serve(member, methods.tell, ({ clusterId, list }) => {
+    tell: serve(member, methods.tell, async ({ clusterId, list, moved }) => {
       const fault = clusterFault(member.clusterId, clusterId);
-      if (fault !== null) return Promise.reject(new TypedFailure(fault));
+      if (fault !== null) throw new TypedFailure(fault);
       if (list !== undefined) member.learnMembers(list);
-      return Promise.resolve({});
+      if (moved !== undefined && list?.transportId === member.options.transportId) await recordMove(member, moved);
+      return {};
     }),
     meet: local(member, methods.meet, (request) => {
       if (request.transportId === member.options.transportId) {
@@ -61,6 +68,14 @@ export function membersService(member: PlacementMember): MembersServer {
 async function until(ctx: LeaderContext, holds: () => boolean): Promise<void> {
   await ctx.until(holds);
   if (!holds()) throw notInTime(ctx);
+}
+
+/** Records the new address of another member. Members other than the leader ignore it. */
+async function recordMove(member: PlacementMember, { memberId, address }: MemberAddress): Promise<void> {
+  const recorded = member.state.members.get(memberId);
+  if (member.leading === null || recorded === undefined || recorded.address === address) return;
+  checkAddress(address);
+  await member.proposer.propose({ kind: 'putMember', memberId, address });
 }
 
 function allRecorded(member: PlacementMember): boolean {

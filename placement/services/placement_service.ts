@@ -352,10 +352,10 @@ function foreignStoreFault(member: PlacementMember, work: LeaderWork, frame: Sto
 
 type GenerationEvidence = Pick<StoreSessionRequest, 'generation'>;
 
-/** A store that knows a later generation of the group stops this member, and must try another one. */
+/** A store that knows a later generation of the group must try another member. */
 function generationFault(member: PlacementMember, { generation = 0 }: GenerationEvidence): TypedError | null {
   if (generation <= member.state.generation) return null;
-  member.learnGeneration(generation);
+  member.suspectGeneration(generation);
   return placementUnavailable('');
 }
 

@@ -9,6 +9,7 @@ import type { ClusterState } from '../state/cluster_state.js';
 import type { KeyspaceRecord, ShardRecord, StoredStoreState, StoreRecord } from '../state/state_records.js';
 import { epochIsNewer } from '../state/state_records.js';
 import { StoreUse, type Use } from './store_use.js';
+import { DiskPressure } from './disk_pressure.js';
 import { FlappingStores } from './flapping_stores.js';
 
 /** The times without a heartbeat after which a store counts as disconnected and as down. */
@@ -73,6 +74,7 @@ export class ClusterView {
   private readonly use = new StoreUse();
   private readonly slow = new SlowStores();
   private readonly clocks = new WallClocks();
+  private readonly disks = new DiskPressure();
   private readonly flapping = new FlappingStores();
   /** Temporary rules for a dry run, by keyspace. */
   private readonly rulesTried = new Map<number, PlacementRules>();
@@ -110,6 +112,7 @@ export class ClusterView {
   noticeStore(storeId: number): void {
     if (this.state.wasRemoved(storeId)) {
       this.slow.forget(storeId);
+      this.disks.forget(storeId);
       this.clocks.forget(storeId);
     }
     if (!this.firstSeenMs.has(storeId)) this.firstSeenMs.set(storeId, this.now);
@@ -120,6 +123,7 @@ export class ClusterView {
     if (this.observations.has(storeId) && !this.isConnected(storeId)) this.flapping.cameBack(storeId, this.now);
     this.observations.set(storeId, { report, atMs: this.now, sessionEnded: false });
     this.slow.heard(storeId, report.fsyncP99Us, this.now);
+    this.disks.reported(storeId, report, this.use.on(storeId).bytes, this.now);
     if (report.wallMs !== 0) this.clocks.heard(storeId, report.wallMs, this.now);
     const named = new Set(report.quarantined.map((r) => r.replicaId));
     const changed: number[] = [];
@@ -334,6 +338,19 @@ export class ClusterView {
     const { storeId } = store;
     if (!this.acceptsReplicas(store) || this.isStalled(storeId)) return false;
     return !this.slow.has(storeId) && !this.isFlapping(storeId) && this.clocks.estimateError(storeId) === 0;
+  }
+
+  /** The bytes that the store can use, or 0 if that is not known. */
+  capacityBytes(storeId: number): number {
+    const report = this.report(storeId);
+    return report === undefined ? 0 : this.disks.capacityBytes(storeId, report);
+  }
+
+  /** Whether replicas should move off the store's disk. `replicaBytes` excludes those that are leaving. */
+  needsDiskRelief(storeId: number, replicaBytes: number): boolean {
+    const report = this.isConnected(storeId) ? this.report(storeId) : undefined;
+    const bytes = { now: this.use.on(storeId).bytes, planned: replicaBytes };
+    return report !== undefined && this.disks.needsRelief(storeId, report, bytes, this.now);
   }
 
   /** Whether the store's disk has stalled for so long that the store has given up its leaderships. */

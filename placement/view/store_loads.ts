@@ -3,7 +3,6 @@ import type { ClusterView } from './cluster_view.js';
 import { computePlanEffect, type OperatorPlan } from '../operators/operator.js';
 import type { OperatorTable } from '../operators/operator_table.js';
 import type { StoreRecord } from '../state/state_records.js';
-import type { StoreReport } from '../../src/gen/skerry/v1/placement.js';
 
 /** A store's load as it will be once all changes in flight are complete. */
 export interface StoreLoad {
@@ -46,7 +45,7 @@ export function storeLoads(view: ClusterView, operators: OperatorTable): Map<num
       weight: capacityWeight(view.report(store.storeId)?.capacityBytes ?? 0, capacityMax),
       replicas: view.state.shards.idsOn(store.storeId).size,
       bytes: view.useOf(store.storeId).bytes,
-      spareBytes: spareBytes(view.report(store.storeId)),
+      spareBytes: spareBytes(view.capacityBytes(store.storeId), view.report(store.storeId)?.usedBytes ?? 0),
       leaders: view.leaders.countOn(store.storeId),
       work: view.useOf(store.storeId).work,
       incoming: 0,
@@ -66,9 +65,8 @@ export function hasSpace(load: StoreLoad | undefined): boolean {
 }
 
 /** A store that has not reported its disk usage is assumed to have space. */
-function spareBytes(report: StoreReport | undefined): number {
-  if (report === undefined || report.capacityBytes === 0 || report.usedBytes === 0) return Infinity;
-  return report.capacityBytes * filledShareMax - report.usedBytes;
+function spareBytes(capacityBytes: number, usedBytes: number): number {
+  return capacityBytes === 0 || usedBytes === 0 ? Infinity : capacityBytes * filledShareMax - usedBytes;
 }
 
 /** Adds a planned change to the loads as if it were complete. */

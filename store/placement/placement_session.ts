@@ -74,7 +74,7 @@ export class PlacementSession {
         this.scheduleFlush();
       }),
     ];
-    this.connect();
+    this.connect(this.options.members.present);
   }
 
   /** Sends the store's report without waiting for the next interval. */
@@ -118,9 +118,8 @@ export class PlacementSession {
     this.line = null;
   }
 
-  private connect(): void {
-    const { members, connector, reports } = this.options;
-    const address = members.present;
+  private connect(address: string): void {
+    const { connector, reports } = this.options;
     this.line = connector.openSession(address, {
       frame: (response) => this.receive(address, response),
       closed: (reason) => this.ended(address, reason),
@@ -135,7 +134,10 @@ export class PlacementSession {
     const { members, logger, runtime } = this.options;
     this.hangUp();
     logger.debug({ address, reason, leader }, 'the placement session ended');
-    this.retryTimer = runtime.after(members.failed(address, leader), () => this.connect());
+    const pauseMs = members.failed(address, leader);
+    // Choose now, because other calls may rotate back to the failed member during the pause.
+    const next = members.present;
+    this.retryTimer = runtime.after(pauseMs, () => this.connect(next));
   }
 
   private receive(address: string, response: StoreSessionResponse): void {

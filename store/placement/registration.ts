@@ -129,8 +129,9 @@ export class Registration {
     call: (address: string) => Promise<T>,
   ): Promise<T> {
     const { runtime, logger, members } = this.options;
+    let next = members.present;
     for (let warned = false; ; warned = true) {
-      const address = members.present;
+      const address = next;
       let problem: string;
       let leader = '';
       try {
@@ -152,7 +153,10 @@ export class Registration {
         if (error instanceof PlacementRefusal) throw error;
         problem = messageOf(error);
       }
-      await sleep(runtime, members.failed(address, leader));
+      const pauseMs = members.failed(address, leader);
+      // Choose now, because other calls may rotate back to the failed member during the pause.
+      next = members.present;
+      await sleep(runtime, pauseMs);
       if (this.stopped) throw new Error('the store is stopping');
       const known = { address, problem, members: members.addresses };
       if (!warned) logger.warn(known, 'placement does not answer yet: retrying');

@@ -125,6 +125,8 @@ export class ShardReports {
   private readonly dirty = new Set<number>();
   /** What was reported last, by shard. */
   private readonly reported = new Map<number, { readonly print: string; readonly size: ShardSize | undefined }>();
+  /** Shards that this session has not mentioned yet. Placement may still list this store as their leader. */
+  private readonly unmentioned = new Set<number>();
   private readonly sizes = new Map<number, ShardSize>();
   private readonly loads: ShardLoads;
   /** When each unresponsive replica fell silent, by shard and replica. */
@@ -157,7 +159,10 @@ export class ShardReports {
   /** Called for a new session, in which every shard that this store leads must be reported again. */
   reset(): void {
     this.reported.clear();
-    for (const machine of this.replicas.machines()) this.dirty.add(machine.shardId);
+    for (const { shardId } of this.held()) {
+      this.dirty.add(shardId);
+      this.unmentioned.add(shardId);
+    }
   }
 
   /** All replicas on disk, for the first frames of a session. */
@@ -229,6 +234,7 @@ export class ShardReports {
         const resized = size !== undefined && (known?.size === undefined || changedMuch(known.size, size));
         if (known?.print === print && !resized && !this.loads.hasChanged(shardId)) continue;
         this.reported.set(shardId, { print, size });
+        this.unmentioned.delete(shardId);
         if (report.progress.some((p) => p.pending)) this.catchingUp.add(shardId);
         else this.catchingUp.delete(shardId);
         delta.shards.push({ ...report, ...this.loads.report(shardId) });
@@ -237,7 +243,7 @@ export class ShardReports {
         this.sizes.delete(shardId);
         this.silent.delete(shardId);
         this.loads.forget(shardId);
-        if (this.reported.delete(shardId)) delta.noLongerLed.push(shardId);
+        if (this.reported.delete(shardId) || this.unmentioned.delete(shardId)) delta.noLongerLed.push(shardId);
       }
     }
     for (const shardId of unsettled) this.dirty.add(shardId);

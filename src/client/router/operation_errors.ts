@@ -33,7 +33,7 @@ function toFailureCause(failure: LastFailure | null): SkerryError | undefined {
 }
 
 const waitedFor: Readonly<Record<Operation['state'], string>> = {
-  waiting: 'it was still waiting for an in-flight slot, a session, or an earlier write to its key',
+  waiting: 'it was still waiting for an in-flight slot or for an earlier write to its key',
   routing: 'it was still waiting for its route; are the placement members reachable?',
   resting: 'no store could serve it; skerry cluster health says why',
   sent: 'it was waiting for a response',
@@ -55,6 +55,12 @@ function outOfTime(operation: Operation, what: string): SkerryError {
         details: { attempts: operation.attempts },
       }),
   );
+}
+
+/** The error for a write that timed out before the client had a session. */
+export function noSessionError(operation: Operation): SkerryError {
+  const cause = 'the first write of a client needs a session from placement, which did not provide one';
+  return outOfTime(operation, `timed out: ${cause} (a majority of the placement members must be running)`);
 }
 
 export function deadlineError(operation: Operation): SkerryError {

@@ -20,6 +20,7 @@ import {
   givenUpError,
   heldUpError,
   isUncertain,
+  noSessionError,
   keysInSeveralShardsError,
 } from './operation_errors.js';
 import { type FailureKind, classifyFailure, retryTable } from './retry_table.js';
@@ -459,7 +460,9 @@ export class Router {
     this.#wheel.advance(nowMs, (operation) => {
       if (nowMs >= operation.deadlineMs) {
         this.#load.expired(operation, nowMs);
-        this.#fail(operation, deadlineError(operation));
+        const lacksSession =
+          operation instanceof WriteOperation && operation.state === 'waiting' && this.session.id === 0;
+        this.#fail(operation, lacksSession ? noSessionError(operation) : deadlineError(operation));
         return;
       }
       this.#wheel.add(operation, operation.deadlineMs);

@@ -96,6 +96,7 @@ export class PlacementMachine extends Machine {
       joined,
       settings: this.settings,
       lines: new MemberConnections(members, net.rpc.dial(this.name, runtime)),
+      dialStore: net.rpc.dial(this.name, runtime),
       ...parts,
       engine: this.engine,
       fatal: this.fatal(runtime),

@@ -65,7 +65,7 @@ t.test('when the leader stops another takes over, and nothing is lost', async (t
 });
 
 t.test('a member that is down is a health issue until it is back', async (t) => {
-  const cluster = await ScriptedCluster.start(0, {}, 3);
+  const cluster = await ScriptedCluster.start(1, {}, 3);
   const { group } = cluster;
   const away = must(group.others[0], 'a follower');
   const problems = async (): Promise<readonly string[]> => {

@@ -8,6 +8,7 @@ import { balanceLeaders } from '../../../placement/planning/schedulers/balance_l
 import { balanceReplicas } from '../../../placement/planning/schedulers/balance_replicas.js';
 import { evictLeaders } from '../../../placement/planning/schedulers/evict_leaders.js';
 import { hotShards } from '../../../placement/planning/schedulers/hot_shards.js';
+import { relieveDisks } from '../../../placement/planning/schedulers/relieve_disks.js';
 import { scatterKeyspaces } from '../../../placement/planning/schedulers/scatter_keyspaces.js';
 import type { Scheduler } from '../../../placement/planning/schedulers/scheduler.js';
 import { fixedView, nowMs } from '../support/fixed_view.js';
@@ -19,6 +20,7 @@ const schedulers: Readonly<Record<string, Scheduler>> = {
   'balance-replicas': balanceReplicas,
   'evict-leaders': evictLeaders,
   'hot-shards': hotShards,
+  'relieve-disks': relieveDisks,
   'scatter-keyspaces': scatterKeyspaces,
 };
 

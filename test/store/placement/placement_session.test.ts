@@ -209,3 +209,23 @@ t.test('a member of another cluster is logged and skipped, even if its address i
   t.ok(warnings.some((fields) => 'address' in fields && fields.address === 'configured:1'));
   session.stop();
 });
+
+t.test('a session tries the other of two members next, even if other calls switch members meanwhile', async (t) => {
+  const clock = new VirtualClock();
+  const runtime = new VirtualRuntime(clock, 1);
+  const members = new PlacementCalls(['a:1', 'b:1'], runtime);
+  const asked: string[] = [];
+  const openSession: PlacementConnector['openSession'] = (address, handlers) => {
+    asked.push(address);
+    runtime.nextTurn(() => handlers.closed('unreachable'));
+    // A query about a leaderless shard fails during the backoff.
+    runtime.after(10, () => members.leave(members.present));
+    return { write: () => true, cancel: () => undefined };
+  };
+  const connector = { openSession, bootstrap: nobody, registerStore: nobody, getShardById: nobody, close: nobody };
+  const session = sessionOf(members, runtime, connector);
+  session.start();
+  await clock.advance(20_000);
+  session.stop();
+  t.same(asked.slice(0, 6), ['a:1', 'b:1', 'a:1', 'b:1', 'a:1', 'b:1']);
+});

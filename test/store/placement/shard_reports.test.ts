@@ -33,7 +33,7 @@ class LedShards {
       membershipSettled: () => true,
       status: () => ({ groupId: shardId, replicaId: 1, term: 1, lastIndex: 9, progress: this.progress(shardId) }),
     });
-    return { machine, group, machines: () => ids.map(machine).values() } as never;
+    return { machine, group, quarantined: () => [].values(), machines: () => ids.map(machine).values() } as never;
   }
 
   private progress(shardId: number): Progress[] {

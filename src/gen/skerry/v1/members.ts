@@ -117,6 +117,8 @@ export interface MembersRemoveResponse {
 export interface MembersTellRequest {
   clusterId: number;
   list: MemberList | undefined;
+  /** Set by a member whose address differs from its record. The leader then records the new address. */
+  moved?: MemberAddress | undefined;
 }
 
 /** MembersTellResponse is empty on success. */
@@ -872,7 +874,7 @@ export const MembersRemoveResponse: MessageFns<MembersRemoveResponse> = {
 };
 
 function createBaseMembersTellRequest(): MembersTellRequest {
-  return { clusterId: 0, list: undefined };
+  return { clusterId: 0, list: undefined, moved: undefined };
 }
 
 export const MembersTellRequest: MessageFns<MembersTellRequest> = {
@@ -882,6 +884,9 @@ export const MembersTellRequest: MessageFns<MembersTellRequest> = {
     }
     if (message.list !== undefined) {
       MemberList.encode(message.list, writer.uint32(18).fork()).join();
+    }
+    if (message.moved !== undefined) {
+      MemberAddress.encode(message.moved, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -915,6 +920,14 @@ export const MembersTellRequest: MessageFns<MembersTellRequest> = {
             message.list = MemberList.decode(reader, reader.uint32());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.moved = MemberAddress.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -934,6 +947,8 @@ export const MembersTellRequest: MessageFns<MembersTellRequest> = {
     const message = createBaseMembersTellRequest();
     message.clusterId = object.clusterId ?? 0;
     message.list = object.list !== undefined && object.list !== null ? MemberList.fromPartial(object.list) : undefined;
+    message.moved =
+      object.moved !== undefined && object.moved !== null ? MemberAddress.fromPartial(object.moved) : undefined;
     return message;
   },
 };

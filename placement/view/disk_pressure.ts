@@ -1,0 +1,64 @@
+import type { StoreReport } from '../../src/gen/skerry/v1/placement.js';
+import { fullDiskGraceMs, fullDiskMemoryMs, reclaimDelayMs, relievedShareMin } from '../limits.js';
+
+interface DiskHistory {
+  /** Since when the store has reported a full disk without interruption, or null. */
+  fullSinceMs: number | null;
+  /** What the store used when its disk had last been full for a long time, and when that was. */
+  lastFull: { readonly usedBytes: number; readonly atMs: number } | null;
+  /** The recent maximum of the size of the store's replicas. */
+  peak: { readonly bytes: number; readonly atMs: number };
+}
+
+/** Tracks which disks are too full, for the scheduler that moves replicas off them. */
+export class DiskPressure {
+  readonly #disks = new Map<number, DiskHistory>();
+
+  /** `replicaBytes` is the size of the store's replicas, as their leaders estimate it. */
+  reported(storeId: number, { diskFull, usedBytes }: StoreReport, replicaBytes: number, nowMs: number): void {
+    const disk = this.#disks.get(storeId) ?? { fullSinceMs: null, lastFull: null, peak: { bytes: 0, atMs: nowMs } };
+    this.#disks.set(storeId, disk);
+    const wasFullForLong = this.#isFullForLong(disk, nowMs);
+    disk.fullSinceMs = diskFull ? (disk.fullSinceMs ?? nowMs) : null;
+    if (diskFull && wasFullForLong) disk.lastFull = { usedBytes, atMs: nowMs };
+    else if (nowMs - (disk.lastFull?.atMs ?? nowMs) > fullDiskMemoryMs) disk.lastFull = null;
+    if (replicaBytes >= disk.peak.bytes || nowMs - disk.peak.atMs > reclaimDelayMs) {
+      disk.peak = { bytes: replicaBytes, atMs: nowMs };
+    }
+  }
+
+  /**
+   * The bytes that the store can use. If other files share its disk, the disk is full below the reported
+   * capacity, and balancing must not fill it up again as soon as it has been relieved.
+   */
+  capacityBytes(storeId: number, report: StoreReport): number {
+    const usedWhenFull = this.#disks.get(storeId)?.lastFull?.usedBytes ?? 0;
+    return usedWhenFull === 0 ? report.capacityBytes : Math.min(report.capacityBytes, usedWhenFull);
+  }
+
+  /**
+   * Whether more replicas should leave the store. `planned` counts the moves in flight as complete. The
+   * space of replicas that have left recently counts as free, because reclaiming it takes minutes.
+   */
+  needsRelief(
+    storeId: number,
+    report: StoreReport,
+    replicaBytes: { readonly now: number; readonly planned: number },
+    nowMs: number,
+  ): boolean {
+    const disk = this.#disks.get(storeId);
+    if (disk === undefined) return false;
+    // A full store reclaims space within seconds, so its reports are current.
+    if (this.#isFullForLong(disk, nowMs)) return true;
+    const freedBytes = Math.max(disk.peak.bytes, replicaBytes.now) - replicaBytes.planned;
+    return report.capacityBytes > 0 && report.usedBytes - freedBytes >= report.capacityBytes * relievedShareMin;
+  }
+
+  forget(storeId: number): void {
+    this.#disks.delete(storeId);
+  }
+
+  #isFullForLong({ fullSinceMs }: DiskHistory, nowMs: number): boolean {
+    return fullSinceMs !== null && nowMs - fullSinceMs >= fullDiskGraceMs;
+  }
+}
