@@ -6,7 +6,7 @@ import { packageRoot } from '../../src/base/package_root.js';
 /* Checks the statements about dependencies in docs/licences.md. */
 
 const read = (path: string): string => readFileSync(join(packageRoot, path), 'utf8');
-const allowed = new Set(['MIT', 'ISC', 'BSD-3-Clause', 'Apache-2.0']);
+const allowed = new Set(['MIT', 'ISC', '0BSD', 'BSD-3-Clause', 'Apache-2.0']);
 
 /** An SPDX expression without inner brackets. */
 function isAllowed(expression: string): boolean {
