@@ -17,6 +17,7 @@ import { Checksums } from './shard/checksums.js';
 import { CommandExecutor } from './placement/command_executor.js';
 import { DiskWatch } from './disk_watch.js';
 import { ExpirySweeper } from './expiry/expiry_sweeper.js';
+import { LogRetention } from './history/log_retention.js';
 import { KvService } from './kv/kv_service.js';
 import { LockResolver } from './transactions/lock_resolver.js';
 import { LockSweeper } from './transactions/lock_sweeper.js';
@@ -61,6 +62,7 @@ export class Store {
   private readonly unwanted: UnwantedReplicas;
   private readonly merges: MergeDriver;
   readonly expiry: ExpirySweeper;
+  readonly logRetention: LogRetention;
   readonly lockSweeper: LockSweeper;
   readonly diskWatch: DiskWatch;
   private timers: readonly TimerHandle[] = [];
@@ -74,6 +76,7 @@ export class Store {
     await store.catalog.load();
     store.clock.update();
     await loadReplicas({ ...parts, replicas: store.replicas });
+    await store.logRetention.load();
     const isNew = store.replicas.machines().next().done === true;
     await store.access.load(isNew || (parts.lostRows ?? null) !== null);
     return store;
@@ -97,6 +100,10 @@ export class Store {
       damaged: (shardId, replicaId) => this.replicas.damaged(shardId, replicaId),
       fatal,
     });
+    const historyChanged = (shardId: number): void => {
+      this.logRetention.track(shardId);
+      this.kv.history.shardChanged(shardId);
+    };
     this.replicas = new Replicas({
       ...parts,
       multi: this.multi,
@@ -106,7 +113,9 @@ export class Store {
         this.session.shardChanged(shardId);
         this.kv.watches.shardChanged(shardId);
         this.lockSweeper.track(shardId);
+        historyChanged(shardId);
       },
+      historyChanged,
       locksChanged: (shardId) => this.lockSweeper.track(shardId),
       checksumWanted: (request) => this.checksums.take(request),
       fatal,
@@ -129,6 +138,7 @@ export class Store {
     this.unwanted = new UnwantedReplicas({ ...parts, replicas, fatal });
     this.merges = new MergeDriver({ replicas, multi, runtime, logger });
     this.expiry = new ExpirySweeper({ replicas, runtime: clusterRuntime, logger });
+    this.logRetention = new LogRetention(parts, replicas);
     this.timeRepair = new TimeRepair({ runtime, logger, clock, replicas, reportNow: () => this.session.reportNow() });
     const recovery = new ReplicaRecovery({ ...parts, replicas, multi });
     this.session = new PlacementSession({
@@ -159,6 +169,7 @@ export class Store {
     this.multi.start();
     this.session.start();
     this.expiry.start();
+    this.logRetention.start();
     const { runtime } = this.parts;
     this.scanRevisions();
     this.timers = [
@@ -195,8 +206,11 @@ export class Store {
     this.lockSweeper.stop();
     // The sweeper's proposals complete when the host closes.
     const swept = this.expiry.stop();
+    const trimmed = this.logRetention.stop();
     await this.multi.close();
     await swept;
+    await trimmed;
+    await this.kv.readSnapshots.stop();
     await prepared;
     await this.checksums.stop();
     this.kv.deadlines.stop();

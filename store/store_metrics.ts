@@ -24,6 +24,7 @@ export function storeMetrics(store: Store, raftLog: RaftLog, transport: StreamTr
   serviceMetrics(meter, store);
   diskMetrics(meter, store);
   clockMetrics(meter, store);
+  historyMetrics(meter, store);
   eventLoopLag(meter);
   peerMetrics(meter, transport);
   return registry;
@@ -108,6 +109,13 @@ function diskMetrics({ gauge }: Meter, { diskWatch, kv }: Store): void {
   gauge('disk_free_bytes', 'Free space on the disk of the data directory.', () => diskWatch.freeBytes);
   gauge('disk_used_bytes', 'Bytes that this store uses.', () => diskWatch.usedBytes);
   gauge('disk_full', '1 while writes are refused because the disk is nearly full.', () => (kv.diskFull ? 1 : 0));
+}
+
+function historyMetrics({ counter, gauge }: Meter, { logRetention, kv }: Store): void {
+  gauge('change_log_bytes', 'Approximate size of the change log before compression.', () => logRetention.bytes);
+  gauge('change_log_replicas', 'Replicas that keep a change log.', () => logRetention.loggingReplicas);
+  counter('changes_sent_total', 'Changes sent to feeds and backups.', () => kv.history.changesSent);
+  gauge('read_snapshots', 'Open read snapshots of clients.', () => kv.readSnapshots.count);
 }
 
 function clockMetrics({ counter, gauge }: Meter, { clock, timeRepair }: Store): void {

@@ -7,6 +7,7 @@
  *   1  revisions, expiry, transactions and access control
  *   2  expiry time is separate from revisions; log entries carry their cluster version
  *   3  range locks and large transactions; the stores keep a catalog for placement recovery
+ *      closed revisions, read snapshots and the change log
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -37,6 +38,9 @@ export const interactiveTransactionVersion = 3;
 
 /** The first version in which the stores keep a catalog from which placement can be rebuilt. */
 export const placementRecoveryVersion = 3;
+
+/** The first version with closed revisions, read snapshots and the change log. */
+export const historyVersion = 3;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -39,6 +39,17 @@ export const hashShardsDefault = 16;
 export const expireInMsMax = 100 * 366 * 24 * 60 * 60 * 1000;
 /** The latest time at which an entry may expire, milliseconds since the Unix epoch: the year 2200. */
 export const expiresAtMsMax = 7_258_118_400_000;
+/** The shortest and the longest retention of a keyspace's history, in milliseconds. */
+export const retainMsMin = 1_000;
+export const retainMsMax = 366 * 24 * 60 * 60 * 1000;
+/** The steps in which history is dropped, in milliseconds. Each step wakes a shard that has been written. */
+export function historyStepMs(retainMs: number): number {
+  return Math.max(1_000, retainMs / 16);
+}
+/** How long a hold on a keyspace's history lasts at most without a renewal, in milliseconds. */
+export const holdTtlMsMax = 24 * 60 * 60 * 1000;
+/** How long a store keeps a read snapshot that its client neither reads nor renews, in milliseconds. */
+export const readSnapshotIdleMs = 60_000;
 /** The longest keyspace name. */
 export const keyspaceNameBytesMax = 128;
 /** Addresses of placement members that a client or a store knows at a time. */

@@ -19,6 +19,7 @@
  * - router/: routing, retries and deadlines. It is a state machine without I/O, timers or promises.
  * - connections/: framed TCP connections to stores, and gRPC connections to the placement service.
  * - watch/: watches that span any number of shards.
+ * - history/: consistent snapshots and the change feed.
  * - transactions/: two-phase commit for atomic writes across shards (transaction.ts).
  * - locks/: leases, locks and leader election, built on entries whose TTL the client keeps renewing.
  * - queue/: durable message queues, built on ordered keys and checked writes (queue_consumer.ts).
@@ -67,6 +68,16 @@ export type { ClientStats, KnownShard } from './client_core.js';
 export type { BatchMutation, KeyValue } from './deprecated_types.js';
 export { SkerryError, type SkerryErrorCode } from './errors.js';
 export type { Atomic, CommitResult, Expiry, Held } from './kv/atomic.js';
+export type { LogBatch, LoggedChange } from './history/change_reader.js';
+export type {
+  HistoryHold,
+  HistoryStatus,
+  KeyspaceHistory,
+  LogOptions,
+  LogRequest,
+} from './history/keyspace_history.js';
+export type { ChangeBatch, ChangesOptions, Feed, FeedChange, RangeDeletion, TransactionBatch } from './kv/changes.js';
+export type { Snapshot, SnapshotListOptions, SnapshotOptions } from './kv/snapshot.js';
 export { type Codec, codecs } from './kv/codecs.js';
 export type { Entry, MaybeEntry, NoEntry, Revision } from './kv/entry.js';
 export type { Key, KeyPart, KeyRange } from './kv/key_codec.js';

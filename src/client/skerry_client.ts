@@ -27,6 +27,7 @@ import { atomicWrite, type BatchContext, batchGet, type BatchItem, batchWrite, i
 import type { ClientCore, ClientStats, KnownShard } from './client_core.js';
 import { KeyspaceBinding } from './keyspace_binding.js';
 import { invalidArgument } from './errors.js';
+import { KeyspaceHistory } from './history/keyspace_history.js';
 import * as limits from './limits.js';
 import type { OwnStore } from '../rpc/own_store.js';
 import { noKeys, type OperationInit, WriteOperation } from './router/operation.js';
@@ -127,11 +128,14 @@ export type WriteAnswer =
 
 /** The byte-level client. See index.ts for its guarantees. Methods throw or reject only with SkerryError. */
 export class SkerryClient {
+  /** The closed revisions and the change log of the keyspace. */
+  readonly history: KeyspaceHistory;
   readonly #binding: KeyspaceBinding;
   readonly #watches = new Signals<Watch>((watch, reason) => watch.abort(reason));
 
   private constructor(binding: KeyspaceBinding) {
     this.#binding = binding;
+    this.history = new KeyspaceHistory(binding);
   }
 
   get #core(): ClientCore {
@@ -548,6 +552,7 @@ export class SkerryClient {
 
   /** Closes all connections. Outstanding operations fail with CLIENT_CLOSED. The call is idempotent. */
   close(): void {
+    void this.history.closeSnapshots();
     this.#binding.close();
   }
 }

@@ -4,6 +4,7 @@ import { engineKeyBytesMax } from './limits.js';
  * The key layout of a store's engine. The first byte identifies the kind of row. Integers are big-endian.
  *
  *   0                                                 reserved for the engine (op_batch.ts rejects them)
+ *   'c' ‖ keyspaceId u32 ‖ shardId u64 ‖ position     the change log (store/history/log_rows.ts)
  *   'd' ‖ keyspaceId u32 ‖ encoded key                a user's value
  *   'l' ‖ keyspaceId u32 ‖ encoded key                the locks of unfinished transactions (KeyLocks)
  *   'e' ‖ second u32 ‖ keyspaceId u32 ‖ encoded key   a TTL index entry (hint): may expire by that second

@@ -29,6 +29,7 @@ export class ReplayHost implements ShardHost<ShardStateMachine> {
   readonly descriptorChanged = ignore;
   readonly leaderChanged = ignore;
   readonly locksChanged = ignore;
+  readonly historyChanged = ignore;
   readonly takeChecksum = ignore;
   readonly group = ignore;
   readonly #machines = new Map<number, ShardStateMachine>();

@@ -11,7 +11,9 @@ export type CopyOp = Readonly<Omit<CopyOpMessage, 'startKey' | 'endKey' | 'sha25
   readonly sha256: Buffer;
 };
 
-export type CopyPage = Readonly<Omit<CopyPageMessage, 'nextKey' | 'sha256' | 'content'>> & {
+export type CopyPage = Readonly<Omit<CopyPageMessage, 'nextKey' | 'sha256' | 'content' | 'resolved'>> & {
+  /** The page has every change at or below this revision. It is 0 if the store does not report it. */
+  readonly resolved: number;
   readonly nextKey: Buffer;
   readonly sha256: Buffer;
   /** Null if the caller already has the content. */
@@ -45,5 +47,5 @@ export function encodeCopyPageHead(page: Omit<CopyPage, 'content'>, contentBytes
 export function decodeCopyPage(body: Buffer): CopyPage {
   const page = decoded(CopyPageMessage, body);
   const content = page.content === undefined ? null : viewOf(page.content);
-  return { ...page, nextKey: viewOf(page.nextKey), sha256: viewOf(page.sha256), content };
+  return { ...page, nextKey: viewOf(page.nextKey), sha256: viewOf(page.sha256), content, resolved: page.resolved ?? 0 };
 }

@@ -21,6 +21,8 @@ export const OpKind = Object.freeze({
   watch: 13,
   watchMore: 14,
   copy: 15,
+  history: 20,
+  readSnapshot: 21,
 } as const);
 export type OpKind = (typeof OpKind)[keyof typeof OpKind];
 
@@ -34,6 +36,8 @@ export const ResultKind = Object.freeze({
   rows: 6,
   watch: 7,
   copy: 8,
+  history: 12,
+  readSnapshot: 13,
   run: 9,
 } as const);
 export type ResultKind = (typeof ResultKind)[keyof typeof ResultKind];
@@ -162,7 +166,7 @@ const opKinds = byTag(Object.values(OpKind));
 
 /** Builds a table from the tag of a length-delimited field to its kind. */
 function byTag<Kind extends number>(kinds: readonly Kind[]): (Kind | undefined)[] {
-  const found = new Array<Kind | undefined>(128).fill(undefined);
+  const found = new Array<Kind | undefined>(256).fill(undefined);
   for (const kind of kinds) found[(kind << 3) | 2] = kind;
   return found;
 }
@@ -176,7 +180,7 @@ function opSize(op: WireOp): number {
     numberFieldSize(op.timeoutMs) +
     numberFieldSize(op.consistency) +
     (op.allowForward ? 2 : 0) +
-    (op.kind === OpKind.unknown ? 0 : bytesFieldSize(op.body.length)) +
+    (op.kind === OpKind.unknown ? 0 : bytesFieldSize(op.body.length) + (op.kind > OpKind.copy ? 1 : 0)) +
     (op.followingWrites?.reduce((sum, { length }) => sum + 1 + bytesFieldSize(length), 0) ?? 0)
   );
 }
@@ -189,7 +193,12 @@ function writeOp(writer: Writer, op: WireOp): void {
   writer.numberField(opTimeoutTag, op.timeoutMs);
   writer.numberField(opConsistencyTag, op.consistency);
   writer.boolField(opAllowForwardTag, op.allowForward);
-  if (op.kind !== OpKind.unknown) writer.bytesField((op.kind << 3) | 2, op.body);
+  if (op.kind !== OpKind.unknown) {
+    // The tags of the kinds above `copy` take two bytes.
+    writer.varint((op.kind << 3) | 2);
+    writer.varint(op.body.length);
+    writer.raw(op.body);
+  }
   if (op.followingWrites === undefined) return;
   for (const write of op.followingWrites) {
     writer.varint(opFollowingWritesTag);

@@ -42,6 +42,8 @@ export function authorizeOperation(
       return authorizeScan(rights, shard, decodeScanOp(body));
     case OpKind.copy:
       return authorizeScan(rights, shard, decodeCopyOp(body));
+    case OpKind.history:
+    case OpKind.readSnapshot:
     case OpKind.watchMore:
     case OpKind.unknown:
       return denied(rights, 'of a server', shard);

@@ -55,6 +55,8 @@ import {
   opTimeoutMaxMs,
   writeBytesMax,
 } from '../limits.js';
+import { HistoryService } from '../history/history_service.js';
+import { ReadSnapshots } from '../history/read_snapshots.js';
 import { LoadMeter } from '../load_meter.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { epochOf } from '../shard/descriptor.js';
@@ -116,6 +118,8 @@ export class KvService {
   readonly admission = new StoreAdmission();
   readonly deadlines: DeadlineWheel;
   readonly watches: Watches;
+  readonly history: HistoryService;
+  readonly readSnapshots: ReadSnapshots;
   readonly lockConflict: LockListener;
   /** True while only the disk reserve is left. Writes that need space are rejected. */
   diskFull = false;
@@ -144,6 +148,9 @@ export class KvService {
     this.watches = new Watches(replicas, access, this.admission);
     this.reads = new KvReads(runtime, replicas, this, this.batcher);
     this.revisionBounds = new RevisionBounds(options.clock, options.clusterVersion);
+    const { batcher, deadlines, revisionBounds, admission } = this;
+    this.history = new HistoryService({ ...options, batcher, deadlines, revisionBounds });
+    this.readSnapshots = new ReadSnapshots({ ...options, admission, deadlines });
     this.options = options;
   }
 
@@ -226,6 +233,7 @@ export class KvService {
     if (this.stopping) return serverIsBusy('stopping', busyRetryAfterMs);
     const { error, rights } = this.access.admit(caller);
     if (error !== undefined) return error;
+    if (op.kind === OpKind.readSnapshot) return this.readSnapshots.execute(op, caller, rights);
     const machine = this.replicas.machine(op.shardId);
     if (machine === undefined || machine.phase === 'removed' || machine.phase === 'uninitialized') {
       return shardNotFound(op.shardId);
@@ -308,6 +316,12 @@ export class KvService {
         const refusal = refusalOfSpan(rights, shard, copy);
         return refusal ?? this.admit(op, caller, machine, group, (call) => reads.copy(call, copy));
       }
+      case OpKind.history: {
+        const request = this.history.check(op.body, machine, rights);
+        if ('message' in request) return request;
+        return this.admit(op, caller, machine, group, (call) => this.history.start(call, request));
+      }
+      case OpKind.readSnapshot:
       case OpKind.watchMore:
       case OpKind.unknown:
         return invalidArgument('op', 'MALFORMED', 'this store does not support this kind of operation');

@@ -12,6 +12,7 @@ import {
   snapshotPageBytesMax,
   pageRowsMax,
 } from '../limits.js';
+import { resolvedRevision } from '../history/shard_history.js';
 import { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { RowTag } from '../snapshots/shard_snapshot.js';
@@ -28,6 +29,7 @@ const pageLimits = {
 interface Copy {
   readonly shard: Shard;
   readonly revision: number;
+  readonly resolved: number;
   readonly view: EngineView;
   /** The idle timeout, which closes the view if the client stops requesting pages. */
   readonly idle: Due;
@@ -63,7 +65,7 @@ export class ShardCopies {
       call.fail(failedPrecondition('VIEW_GONE', 'the view of this shard copy is closed: restart from the first page'));
       return;
     }
-    const { shard, view, revision } = copy;
+    const { shard, view, revision, resolved } = copy;
     const keys = new ShardKeys(shard);
     const { start, end } = keys.rangeOfScan(op);
     const parts: Buffer[] = [];
@@ -95,7 +97,7 @@ export class ShardCopies {
       else if (this.copies.has(id)) this.deadlines.add(copy.idle, copyIdleMs);
     }
     const sha256 = hash.digest();
-    const head = { view: isLast ? 0 : id, revision, nextKey: encodedKeyOf(next ?? end), entries, sha256 };
+    const head = { view: isLast ? 0 : id, revision, resolved, nextKey: encodedKeyOf(next ?? end), entries, sha256 };
     // The content is omitted if the caller already has it.
     const isKnown = sha256.equals(op.sha256);
     call.settle(ResultKind.copy, encodeCopyPageHead(head, isKnown ? null : bytes), isKnown ? undefined : parts);
@@ -105,11 +107,12 @@ export class ShardCopies {
     if (this.copies.size + this.opening >= copiesMax) return null;
     // The view includes everything that has been applied so far.
     const { shard, revision } = machine;
+    const resolved = resolvedRevision(machine);
     this.opening++;
     try {
       const view = await this.engine.openView();
       const id = ++this.lastId;
-      this.copies.set(id, { shard, revision, view, idle: { ...notInWheel, expire: () => this.close(id) } });
+      this.copies.set(id, { shard, revision, resolved, view, idle: { ...notInWheel, expire: () => this.close(id) } });
       return id;
     } finally {
       this.opening--;

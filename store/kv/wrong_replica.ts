@@ -25,7 +25,7 @@ export function routedByEpoch(op: WireOp, epoch: Epoch): boolean {
 }
 
 export function needsLeader({ kind, consistency }: OpDemand): boolean {
-  if (kind === OpKind.write || kind === OpKind.watch || kind === OpKind.copy) return true;
+  if (kind === OpKind.write || kind === OpKind.watch || kind === OpKind.copy || kind === OpKind.history) return true;
   return consistency !== Consistency.STALE && consistency !== Consistency.FOLLOWER;
 }
 

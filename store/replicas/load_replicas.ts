@@ -19,7 +19,7 @@ import { startingGroupsMax } from '../limits.js';
 import { decodeReplicaRecord, encodeReplicaRecord, initialPosition } from '../shard/replica_records.js';
 import { rebuildTtlIndex } from '../expiry/ttl_index.js';
 import type { Replicas } from './replicas.js';
-import { SessionTable } from '../shard/session_table.js';
+import { historyRecordId, SessionTable } from '../shard/session_table.js';
 import { ShardStateMachine } from '../shard/shard_state_machine.js';
 import {
   installShardSnapshot,
@@ -30,6 +30,7 @@ import {
 } from '../snapshots/shard_snapshot.js';
 import type { StoreParts } from '../store_parts.js';
 import { LockTable } from '../transactions/lock_table.js';
+import { keyspaceLog } from '../history/log_rows.js';
 
 /** A name that no staged file has. */
 const noFile = 'lost-to-damage';
@@ -49,10 +50,11 @@ type LoadOptions = StoreParts & { readonly replicas: Replicas };
  */
 export async function loadReplicas(options: LoadOptions): Promise<void> {
   const { engine, raftLog, disk, stagingDirectory, replicas, lostRows = null } = options;
-  if (lostRows !== null) await giveUpReplicas(engine, lostRows);
   // Load the sessions of all shards in one scan instead of one scan per shard.
   const allSessions = { start: sessionRange(0).start, end: sessionRange(Number.MAX_SAFE_INTEGER - 1).end };
   const sessions = await loadSessions(engine, allSessions);
+  if (lostRows !== null)
+    await giveUpReplicas(engine, lostRows, (id) => sessions.get(id)?.has(historyRecordId) === true);
   const locks: Row[] = [];
   for await (const row of rowsIn(engine, locksRange())) locks.push(row);
   const drops: LogRecord[] = [];
@@ -87,13 +89,14 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
  * Marks the replicas that lost rows. Each gets an INSTALLING record that can never complete, so every start
  * quarantines the replica until it is replaced.
  */
-async function giveUpReplicas(engine: Engine, lost: LostRows): Promise<void> {
+async function giveUpReplicas(engine: Engine, lost: LostRows, hasHistory: (shardId: number) => boolean): Promise<void> {
   const batch = engine.newBatch();
   for await (const { shardId, record } of replicaRecords(engine)) {
     const { replicaId, state, shard, appliedIndex, appliedTerm } = record;
     if (state !== ReplicaState.NORMAL || shard === undefined) continue;
     const keyed = keyedRanges(shard.keyspaceId, shard.startKey, shard.endKey);
-    if (![...keyed, sessionRange(shardId)].some((range) => isLost(range, lost))) continue;
+    const log = hasHistory(shardId) ? [keyspaceLog(shard.keyspaceId)] : [];
+    if (![...keyed, ...log, sessionRange(shardId)].some((range) => isLost(range, lost))) continue;
     const position = { appliedIndex, appliedTerm };
     const given = { replicaId, state: ReplicaState.INSTALLING, shard, ...position, stagedFile: noFile };
     batch.put(replicaKey(shardId), encodeReplicaRecord(given));

@@ -1,7 +1,7 @@
 import { sleep } from '../../src/base/runtime.js';
 import { type TypedError, failedPrecondition, shardNotFound } from '../../src/base/wire_errors.js';
 import { replicaOn } from '../../src/base/shard_rules.js';
-import { replicaKey } from '../../src/engine/keys.js';
+import { replicaKey, sessionKey } from '../../src/engine/keys.js';
 import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
 import { type Epoch, type Shard, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { ForceReplica, ReplicaSurvey, SurveyedReplica } from '../../src/gen/skerry/v1/placement.js';
@@ -11,12 +11,13 @@ import { EntryType } from '../../src/raft/message.js';
 import type { GroupLog } from '../../src/raftlog/segmented_group.js';
 import { epochOf } from '../shard/descriptor.js';
 import { forceApplyMs, pollMs, suffixBytesMax, surveyPartMax } from '../limits.js';
-import { encodeReplicaRecord } from '../shard/replica_records.js';
+import { encodeReplicaRecord, encodeSessionRecord } from '../shard/replica_records.js';
 import type { Replicas } from './replicas.js';
 import { SessionTable } from '../shard/session_table.js';
 import { LockTable } from '../transactions/lock_table.js';
 import { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
+import { dropChanges } from '../history/shard_history.js';
 
 /**
  * Unsafe recovery: a shard that has permanently lost its quorum restarts from one surviving replica (`skerry
@@ -166,6 +167,12 @@ export class ReplicaRecovery {
     const batch = replicas.engine.newBatch();
     const record = { replicaId, state: ReplicaState.NORMAL, shard, appliedIndex: index, appliedTerm: term };
     batch.put(replicaKey(shardId), encodeReplicaRecord(record));
+    if (sessions.history !== null) {
+      // The lost majority may have delivered changes that this replica lacks, so all cursors must expire.
+      sessions.clock.pass(Math.max(sessions.clock.revision, Math.floor(replicas.time.clock.nowMs()) * 1000));
+      sessions.setHistory(dropChanges(sessions.history, sessions.clock.revision));
+      for (const [id, row] of sessions.rows()) batch.put(sessionKey(shardId, id), encodeSessionRecord(row));
+    }
     await replicas.engine.write(batch);
     await replicas.engine.sync();
     await multi.stopGroup(shardId);

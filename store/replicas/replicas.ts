@@ -76,6 +76,7 @@ interface ReplicasOptions extends Pick<StoreParts, 'storeId' | 'engine' | 'runti
   /** Called when a shard's descriptor or leader changes, or its replica is created or destroyed. */
   readonly changed: (shardId: number) => void;
   readonly locksChanged: (shardId: number) => void;
+  readonly historyChanged: (shardId: number) => void;
   /** A replica applied a checksum command. */
   readonly checksumWanted: (request: ChecksumRequest) => void;
   /** The engine failed, or a peer could not be started. */
@@ -115,6 +116,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly fail: (error: unknown) => void;
   readonly takeChecksum: (request: ChecksumRequest) => void;
   readonly locksChanged: (shardId: number) => void;
+  readonly historyChanged: (shardId: number) => void;
   private readonly multi: MultiRaft;
   private readonly options: ReplicasOptions;
   private readonly entries = new ReplicaEntries();
@@ -135,6 +137,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.fail = options.fatal;
     this.takeChecksum = options.checksumWanted;
     this.locksChanged = options.locksChanged;
+    this.historyChanged = options.historyChanged;
     this.multi = options.multi;
     this.repairs = options.repairs;
     this.time = options.time;

@@ -1,24 +1,30 @@
 import type { EngineBatch } from '../../src/engine/engine.js';
 
+/** The write to which a change belongs. */
+interface Origin {
+  readonly revision: number;
+  /** The number of ranges that the same write has deleted before this change. */
+  readonly rangesBefore: number;
+}
+
 /** A change to the rows of one replica. Keys are engine keys. Buffers are valid only during the call. */
 export type AppliedChange =
-  | {
+  /** If only the expiry changed, the header has an older revision than the write. */
+  | (Origin & {
       readonly kind: 'set';
       readonly key: Buffer;
       readonly head: Buffer;
       readonly value: Buffer;
-      /** The revision of the write. If only the expiry changed, the header has an older revision. */
-      readonly revision: number;
       /** The previous expiry of the entry, or 0 if it is unknown or there was none. */
       readonly previousExpiryMs: number;
-    }
+    })
   /** Also published if the entry did not exist. */
-  | { readonly kind: 'delete'; readonly key: Buffer; readonly revision: number }
-  | { readonly kind: 'deleteRange'; readonly start: Buffer; readonly end: Buffer; readonly revision: number }
+  | (Origin & { readonly kind: 'delete'; readonly key: Buffer })
+  | (Origin & { readonly kind: 'deleteRange'; readonly start: Buffer; readonly end: Buffer })
   /** The row of an expired entry is removed. Each replica does this on its own, outside the Raft log. */
   | { readonly kind: 'expire'; readonly key: Buffer; readonly revision: number }
-  /** A replicated row that is not an entry, such as a session or a lock. A null value deletes it. */
-  | { readonly kind: 'internal'; readonly key: Buffer; readonly value: Buffer | null };
+  /** A replicated row that is not an entry: a session, a lock or a logged change. A null value deletes it. */
+  | { readonly kind: 'internal'; readonly key: Buffer; readonly head?: Buffer; readonly value: Buffer | null };
 
 export interface ChangeListener {
   /** Rows that the listener adds to `batch` are written atomically with the change. */
@@ -29,8 +35,8 @@ const noListeners: readonly ChangeListener[] = [];
 
 /**
  * The stream of changes to one replica's rows. Every change goes through apply(), which writes it and passes
- * it to the listeners: watches, the TTL index, the expiry sweeper and checksums. The code that applies
- * commands does not know any of them.
+ * it to the listeners: the change log, read snapshots, watches, the TTL index, the expiry sweeper and
+ * checksums. The code that applies commands does not know any of them.
  */
 export class AppliedChanges {
   /** Replaced on each change, so that a listener may unsubscribe while it is being called. */
@@ -51,7 +57,7 @@ export class AppliedChanges {
   apply(change: AppliedChange, batch: EngineBatch): void {
     if (change.kind === 'set') batch.put(change.key, change.value, change.head);
     else if (change.kind === 'deleteRange') batch.deleteRange(change.start, change.end);
-    else if (change.kind === 'internal' && change.value !== null) batch.put(change.key, change.value);
+    else if (change.kind === 'internal' && change.value !== null) batch.put(change.key, change.value, change.head);
     else batch.delete(change.key);
     for (const listener of this.#listeners) listener.changed(change, batch);
   }

@@ -73,12 +73,14 @@ function applyMutations(
   if (step?.content.$case === 'prepare') return prepare(write, step.content.value, clock, ctx, stepTarget(shard, ctx));
   const { report = false } = write.command;
   const findings: Finding[] = [];
-  const rows = rowWriter(shard.changes, revision, ctx);
+  let rows = rowWriter(shard.changes, revision, ctx);
   let range = 0;
   for (let at = 0; at < mutations.length; at++) {
     const mutation = must(mutations[at], 'a mutation');
     if (mutation.kind === 'deleteRange') {
-      shard.changes.apply({ kind: 'deleteRange', ...must(ranges[range++], 'a range'), revision }, ctx.batch);
+      const { start, end } = must(ranges[range], 'a range');
+      shard.changes.apply({ kind: 'deleteRange', start, end, revision, rangesBefore: range }, ctx.batch);
+      rows = rowWriter(shard.changes, revision, ctx, ++range);
     } else {
       const finding = applyToRow(mutation, write.keyAt(at), clock, report, ctx, rows);
       if (report) findings.push(finding);
@@ -90,11 +92,16 @@ function applyMutations(
 }
 
 /** Returns a writer that applies row changes with this revision. */
-export function rowWriter(changes: AppliedChanges, revision: number, { batch }: ApplyContext): RowWriter {
+export function rowWriter(
+  changes: AppliedChanges,
+  revision: number,
+  { batch }: ApplyContext,
+  rangesBefore = 0,
+): RowWriter {
   return {
     put: (key, value, head, previousExpiryMs = 0) =>
-      changes.apply({ kind: 'set', key, head, value, revision, previousExpiryMs }, batch),
-    delete: (key) => changes.apply({ kind: 'delete', key, revision }, batch),
+      changes.apply({ kind: 'set', key, head, value, revision, rangesBefore, previousExpiryMs }, batch),
+    delete: (key) => changes.apply({ kind: 'delete', key, revision, rangesBefore }, batch),
   };
 }
 

@@ -13,6 +13,8 @@ import type { StoreParts } from '../store_parts.js';
 import type { AppliedChange, ChangeListener } from './applied_changes.js';
 import { epochOf } from './descriptor.js';
 import { decodeReplicaRecord } from './replica_records.js';
+import type { LogStream } from '../../src/gen/skerry/v1/history.js';
+import { affectsSpan, streamRange } from '../history/log_rows.js';
 
 /** A ChecksumCommand that a replica has applied. */
 export interface ChecksumRequest {
@@ -24,6 +26,8 @@ export interface ChecksumRequest {
   readonly index: number;
   /** The shard's clock as of the command. */
   readonly timeUs: number;
+  /** The streams of the shard's change log as of the command. */
+  readonly streams: readonly LogStream[];
   /** The changes that the current batch made before the command, or null if they are unknown. */
   readonly changes: RowChanges | null;
 }
@@ -160,8 +164,8 @@ export class RowChanges implements ChangeListener {
 
   changed(change: AppliedChange): void {
     if (change.kind === 'deleteRange') this.noteRange(change.start, change.end);
-    else if (change.kind === 'set') this.note(change.key, Buffer.concat([change.head, change.value]));
-    else this.note(change.key, change.kind === 'internal' ? change.value : null);
+    else if (change.kind === 'delete' || change.kind === 'expire' || change.value === null) this.note(change.key, null);
+    else this.note(change.key, change.head === undefined ? change.value : Buffer.concat([change.head, change.value]));
   }
 
   note(key: Buffer, value: Buffer | null): void {
@@ -193,14 +197,14 @@ export class RowChanges implements ChangeListener {
 }
 
 /**
- * Computes a CRC-32 over a shard's bounds and epoch, and then over its sessions, rows and locks in key order,
- * with their lengths. Equal state gives equal checksums on every replica, regardless of the engine's file
- * layout. Expired entries are skipped, because each replica removes them at its own pace. `rows` and `bytes`
- * count sessions, rows and locks, including their keys.
+ * Computes a CRC-32 over a shard's bounds and epoch, and then over its sessions, rows, locks and logged
+ * changes in key order, with their lengths. Equal state gives equal checksums on every replica, regardless of
+ * the engine's file layout. Expired entries are skipped, because each replica removes them at its own pace.
+ * `rows` and `bytes` count all of these, including their keys.
  */
 async function sumShard(
   view: EngineView,
-  { shard, timeUs }: ChecksumRequest,
+  { shard, timeUs, streams }: ChecksumRequest,
   changes: RowChanges,
   pace: (bytes: number) => Promise<void>,
 ): Promise<Pick<ReplicaChecksum, 'checksum' | 'rows' | 'bytes'>> {
@@ -223,6 +227,12 @@ async function sumShard(
   await sumRange(view, sessionRange(shardId), changes, add, pace);
   await sumRange(view, values, changes, addLive, pace);
   await sumRange(view, locks, changes, add, pace);
+  const addOwn = (key: Buffer, value: Buffer): void => {
+    if (affectsSpan({ key, value }, shard)) add(key, value);
+  };
+  for (const stream of streams) {
+    if (stream.after < stream.upTo) await sumRange(view, streamRange(keyspaceId, stream), changes, addOwn, pace);
+  }
   return sum;
 }
 

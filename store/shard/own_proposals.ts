@@ -10,9 +10,12 @@ export function proposeAdmin(group: Group, command: NonNullable<AdminCommand['co
   group.propose({ kind: 'admin', bytes: Buffer.from(AdminCommand.encode({ command }).finish()) }, done);
 }
 
-/** Proposes a write without a session, so it is not deduplicated. Even an empty write advances the clock. */
-export function proposeWrite(group: Group, mutations: readonly Mutation[], done: Done): void {
-  const command = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations };
+/**
+ * Proposes a write without a session, so it is not deduplicated. Even an empty write advances the clock, and
+ * raises the revision above `after`.
+ */
+export function proposeWrite(group: Group, mutations: readonly Mutation[], done: Done, after = 0): void {
+  const command = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations, after };
   group.propose({ kind: 'write', bytes: encodeWriteCommand(command) }, done);
 }
 

@@ -69,7 +69,8 @@ export function buryReplica(batch: EngineBatch, shard: Shard, replicaId: number)
 
 export function encodeSessionRecord(record: SessionRecord): Buffer {
   const { ackedBelow, applied, lastIndex, refused, droppedBefore, revisions, clock, mayExpire, droppedUpTo } = record;
-  if (record.reports.length > 0) return Buffer.from(SessionRecord.encode(record).finish());
+  if (record.reports.length > 0 || record.history !== undefined)
+    return Buffer.from(SessionRecord.encode(record).finish());
   const writer = new Writer(
     numberFieldSize(ackedBelow) +
       numbersFieldSize(applied) +

@@ -1,5 +1,5 @@
 import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
-import { SessionOwners, tableRecord, tableRecordId } from './session_table.js';
+import { historyRecordId, SessionOwners, tableRecord, tableRecordId } from './session_table.js';
 import { initialClock, mergeClocks } from './shard_clock.js';
 
 type Rows = Iterable<readonly [sessionId: number, record: SessionRecord]>;
@@ -39,10 +39,14 @@ export function mergeSessions(target: Rows, source: Rows, index: number): Map<nu
   return merged.set(tableRecordId, tableRecord(new SessionOwners(lost).droppedIds(), clock, mayExpire));
 }
 
-/** Removes the table's own record from its rows. */
+/**
+ * Removes the rows that are not sessions, and returns the table's own record. The caller merges the
+ * histories.
+ */
 function takeTableRecord(rows: Map<number, SessionRecord>): SessionRecord {
   const record = rows.get(tableRecordId) ?? tableRecord([], initialClock, false);
   rows.delete(tableRecordId);
+  rows.delete(historyRecordId);
   return record;
 }
 

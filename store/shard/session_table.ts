@@ -5,6 +5,7 @@ import { type Finding as StoredFinding, SessionRecord } from '../../src/gen/sker
 import type { Finding, WriteCommand } from '../../src/wire/kv_codec.js';
 import { sessionResultsMax, sessionSequencesMax, shardSessionsMax } from '../limits.js';
 import { type ClockRecord, ShardClock } from './shard_clock.js';
+import type { ShardHistory } from '../../src/gen/skerry/v1/history.js';
 
 /**
  * Request deduplication for one shard. The table records which writes of each client session were applied, so
@@ -41,7 +42,8 @@ import { type ClockRecord, ShardClock } from './shard_clock.js';
  *
  * A retry gets the response of the first attempt. The table therefore keeps the revision of each applied
  * write, and its mutation results if the client requested them. The table's own row also stores the shard's
- * clock (shard_clock.ts), so the clock follows the table into snapshots, splits and merges.
+ * clock (shard_clock.ts), so the clock follows the table into snapshots, splits and merges. So does
+ * the shard's history, which has a row of its own because it changes rarely.
  *
  * The table assumes that an attempt without `retry` is the first to arrive. To violate this, the network
  * would have to delay a first attempt until its retry has been applied and the session has been evicted. The
@@ -51,9 +53,11 @@ type WriteVerdict = 'apply' | 'duplicate' | 'refused' | 'expired';
 
 /** Row id of the table's own record (tableRecord()). No client session has id 0. */
 export const tableRecordId = 0;
+/** Row id of the shard's history. It is above every number that a client can send. */
+export const historyRecordId = 2 ** 63;
 
 /** A session's row without the fields of the table's own record, to save memory across many sessions. */
-interface Session extends Omit<SessionRecord, keyof ClockRecord | 'mayExpire' | 'droppedUpTo'> {
+interface Session extends Omit<SessionRecord, keyof ClockRecord | 'mayExpire' | 'droppedUpTo' | 'history'> {
   reports: { readonly sequence: number; readonly findings: Finding[] }[];
 }
 
@@ -89,6 +93,7 @@ export class SessionTable {
   private owners: SessionOwners | null = null;
   private shardClock = new ShardClock();
   private hasExpiry = false;
+  private shardHistory: ShardHistory | null = null;
 
   constructor(limits: Readonly<typeof defaultLimits> = defaultLimits) {
     this.limits = limits;
@@ -106,7 +111,8 @@ export class SessionTable {
         if (record.droppedUpTo.length > 0) table.owners = new SessionOwners(record.droppedUpTo);
         table.shardClock = new ShardClock(record);
         table.hasExpiry = record.mayExpire;
-      } else table.begin(sessionId, record);
+      } else if (sessionId === historyRecordId) table.shardHistory = record.history ?? null;
+      else table.begin(sessionId, record);
     }
     return table;
   }
@@ -124,6 +130,17 @@ export class SessionTable {
 
   clockChanged(): void {
     this.changed(tableRecordId);
+  }
+
+  /** The state of the shard's change log, or null if it keeps none (store/history/shard_history.ts). */
+  get history(): ShardHistory | null {
+    return this.shardHistory;
+  }
+
+  setHistory(history: ShardHistory | null): void {
+    if (history === this.shardHistory) return;
+    this.shardHistory = history;
+    this.changed(historyRecordId);
   }
 
   /** Whether the shard has ever had an entry with an expiry. */
@@ -234,7 +251,8 @@ export class SessionTable {
     const changes: SessionChange[] = [];
     for (const sessionId of this.dirty ?? []) {
       const session = this.sessions.get(sessionId);
-      const record = session === undefined ? null : toRecord(session);
+      let record = session === undefined ? null : toRecord(session);
+      if (sessionId === historyRecordId) record = this.historyRecord();
       changes.push([sessionId, sessionId === tableRecordId ? this.ownRecord() : record]);
     }
     this.dirty = null;
@@ -245,6 +263,12 @@ export class SessionTable {
     const own = this.ownRecord();
     if (own.clock > 0 || own.droppedUpTo.length > 0) yield [tableRecordId, own];
     for (const [sessionId, session] of this.sessions) yield [sessionId, toRecord(session)];
+    const history = this.historyRecord();
+    if (history !== null) yield [historyRecordId, history];
+  }
+
+  private historyRecord(): SessionRecord | null {
+    return this.shardHistory === null ? null : { ...blank, history: this.shardHistory };
   }
 
   private ownRecord(): SessionRecord {
@@ -340,6 +364,7 @@ function toRecord(session: Session): SessionRecord {
     timeEpoch,
     mayExpire,
     droppedUpTo,
+    history: undefined,
   };
 }
 

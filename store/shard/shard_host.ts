@@ -25,6 +25,8 @@ export interface ShardHost<Machine> extends SnapshotHost {
   leaderChanged(replica: Machine, leaderId: number): void;
   /** The shard's lock table has changed. */
   locksChanged(shardId: number): void;
+  /** The shard's history has changed through a HistoryCommand. */
+  historyChanged(shardId: number): void;
   /** Requests a checksum as of this entry. Called before the current batch is handed to the engine. */
   takeChecksum(request: ChecksumRequest): void;
 }

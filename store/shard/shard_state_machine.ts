@@ -3,6 +3,7 @@ import { describeVersionRange, supportedVersions } from '../../src/base/cluster_
 import { replicaKey, sessionKey } from '../../src/engine/keys.js';
 import type { ChecksumCommand, CommitMergeCommand, SessionRecord, SplitCommand } from '../../src/gen/skerry/v1/kv.js';
 import { ConfChangeContext, ReplicaState } from '../../src/gen/skerry/v1/kv.js';
+import type { HistoryCommand } from '../../src/gen/skerry/v1/history.js';
 import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type {
   ApplyContext,
@@ -17,6 +18,8 @@ import type { ConfState, SnapshotMeta } from '../../src/raft/message.js';
 import type { Command, EntryStamp } from '../../src/wire/entry_codec.js';
 import { LeaderClock } from '../clock/leader_clock.js';
 import { TtlIndexer } from '../expiry/ttl_index.js';
+import { ChangeLogWriter } from '../history/log_rows.js';
+import { applyHistoryCommand, listStreams, mergeHistories, splitHistory } from '../history/shard_history.js';
 import { installShardSnapshot, openShardSnapshot, snapshotFormatVersion } from '../snapshots/shard_snapshot.js';
 import { LockTable } from '../transactions/lock_table.js';
 import { AppliedChanges } from './applied_changes.js';
@@ -108,6 +111,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     this.lockTable = state.locks ?? new LockTable();
     this.moveTo(state.applied.index, state.applied.term);
     this.changes.subscribe(new TtlIndexer(host.hints, this));
+    this.changes.subscribe(new ChangeLogWriter(this));
   }
 
   /** The descriptor as of the last applied entry. */
@@ -370,7 +374,23 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
         return this.changeTo(rollbackMerge(this.current, command.value.epoch));
       case 'repairTime':
         return { kind: 'repairTime' };
+      case 'history':
+        return this.applyHistory(command.value, ctx);
     }
+  }
+
+  private applyHistory(command: HistoryCommand, ctx: ApplyContext): WriteOutcome {
+    // Stores absorb the shard at different log positions, so its state must not change any more (INV-46).
+    if (this.isMerging) return { kind: 'refused', reason: 'merging' };
+    const { sessions } = this;
+    if (sessions.history === null && command.change !== undefined) {
+      // The log then begins at the current time, even in a shard that has been idle.
+      sessions.clock.tick(ctx.stamp);
+      sessions.clockChanged();
+    }
+    sessions.setHistory(applyHistoryCommand(sessions.history, command, this));
+    this.host.historyChanged(this.shardId);
+    return { kind: 'changed', shard: this.current };
   }
 
   /**
@@ -380,7 +400,8 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     this.writeSessions(ctx);
     const { replicaId, current: shard, appliedIndex: index, timeUs } = this;
     const changes = this.batchChanges?.copy() ?? null;
-    this.host.takeChecksum({ checkId, bytesPerSecond, shard, replicaId, index, timeUs, changes });
+    const streams = this.sessions.history === null ? [] : listStreams(this.sessions.history, this);
+    this.host.takeChecksum({ checkId, bytesPerSecond, shard, replicaId, index, timeUs, streams, changes });
     return { kind: 'checksum' };
   }
 
@@ -397,10 +418,12 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     if (typeof merge === 'string') return { kind: 'refused', reason: merge };
     const source = this.host.merges.takeSource(merge.source, merge.into);
     this.writeSessions(ctx);
+    const history = mergeHistories(this, source);
     const rows = mergeSessions(this.sessions.rows(), source.sessions.rows(), this.appliedIndex);
     const gone = [...this.sessions.rows()].filter(([sessionId]) => !rows.has(sessionId));
     this.writeSessions(ctx, [...gone.map(([sessionId]): SessionChange => [sessionId, null]), ...rows]);
     this.sessionTable = SessionTable.load(rows);
+    this.sessions.setHistory(history);
     this.lockTable.take(source.locks);
     buryReplica(ctx.batch, source.shard, source.replicaId);
     ctx.after(() => this.host.merges.done(this.shardId, source));
@@ -412,12 +435,14 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     const split = splitShard(this.current, command);
     if (split.kind === 'refused') return split;
     const { left, right } = split;
+    const history = splitHistory(this.sessions.history, this);
     this.setShard(left);
     const locks = this.lockTable.splitAt(this.shardKeys.end);
     const own = right.replicas.find((r) => r.storeId === this.host.storeId);
     assert(own !== undefined, 'the new shard has a replica wherever the old one has one');
     if (this.host.reserveChild(right.shardId, own.replicaId)) {
       const sessions = this.sessions.copyFor(initialPosition.index);
+      sessions.setHistory(history);
       addReplica(ctx.batch, right, own.replicaId, sessions.rows());
       const child = { parentShardId: left.shardId, shard: right, replicaId: own.replicaId, sessions, locks };
       ctx.after(() => this.host.splitDone(child));

@@ -36,7 +36,7 @@ export type WriteOutcome =
   | { readonly kind: 'repairTime' }
   /** An administrative command was meant for another epoch, or does not fit the shard. */
   | { readonly kind: 'refused'; readonly reason: 'epoch' | 'joint' | 'splitKey' | 'replicas' | MergeRefusal }
-  /** The shard's membership or merge state changed. */
+  /** The shard's membership, merge state or history changed. */
   | { readonly kind: 'changed'; readonly shard: Shard }
   /** This replica was removed by an earlier entry. */
   | { readonly kind: 'removed' };

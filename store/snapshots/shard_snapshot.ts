@@ -23,6 +23,7 @@ import { pageRowsMax, snapshotChunkBytesMax, snapshotLoadBytesMax, snapshotPageB
 import { confStateOf } from '../shard/descriptor.js';
 import { decodeReplicaRecord, dropReplica, dropRows, encodeReplicaRecord } from '../shard/replica_records.js';
 import { tableRecordId } from '../shard/session_table.js';
+import { logLoadTarget, packLog } from '../history/log_transfer.js';
 
 /**
  * The format of a shard's snapshot, version 2: packed rows (src/engine/packed_rows.ts) with a tag
@@ -31,10 +32,13 @@ import { tableRecordId } from '../shard/session_table.js';
  *   session   key = session id u64, value = SessionRecord
  *   data      key = encoded key, value = user's value
  *   locks     key = encoded key, value = KeyLocks
+ *   log       key = shard id u64 ‖ position, value = the change (store/history/log_rows.ts)
+ *
+ * Only a shard with history has log rows, so they do not occur before cluster version 3.
  */
 export const snapshotFormatVersion = 2;
 
-export const RowTag = Object.freeze({ session: 1, data: 2, locks: 4 } as const);
+export const RowTag = Object.freeze({ session: 1, data: 2, locks: 4, log: 8 } as const);
 
 /** The snapshot is corrupt or has an unknown format version. */
 export class SnapshotFormatError extends Error {
@@ -92,6 +96,7 @@ async function* readChunks(view: EngineView, shard: Shard): AsyncGenerator<Buffe
     ahead = readPage(view, targets[at], page.next);
     yield* page.chunks;
   }
+  rows += yield* packLog(view, shard, RowTag.log);
   yield packedEnd(rows);
   return null;
 }
@@ -175,7 +180,7 @@ export async function installShardSnapshot(
  */
 async function loadSnapshotRows(engine: Engine, shard: Shard, chunks: AsyncIterable<Buffer>): Promise<ShardTables> {
   const { shardId } = shard;
-  const loader = await engine.openLoader(snapshotTargets(shard));
+  const loader = await engine.openLoader([...snapshotTargets(shard), logLoadTarget(shard, RowTag.log)]);
   try {
     await pipe(chunks, loader);
     await loader.finish();

@@ -54,6 +54,9 @@ export interface Plan {
   /** The number of Redis frontends. */
   readonly redisFronts: number;
   readonly redisSeed: number;
+  /** The retention of the keyspace's history. If it is 0, no client uses snapshots or the change log. */
+  readonly retainMs: number;
+  readonly historySeed: number;
 }
 
 /**
@@ -193,6 +196,7 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
   rates.stepClock = clockFault === 'none' ? 0 : fullRates.stepClock;
   const lockers = new Prng(seed * 39_373 + 396);
   const redis = new Prng(seed * 742_938_285 + 1);
+  const history = new Prng(seed * 950_706_376 + 12100);
   const isOrdered = new Prng(seed * 134_775_813 + 7).chance(0.5);
   return {
     stores: change.stores ?? prng.int(3, 5),
@@ -228,5 +232,7 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
     // Redis requires an ordered keyspace.
     redisFronts: isOrdered && redis.chance(0.6) ? redis.int(2, 3) : 0,
     redisSeed: redis.nextU32(),
+    retainMs: history.chance(0.5) ? (history.chance(0.5) ? 2_000 : 86_400_000) : 0,
+    historySeed: history.nextU32(),
   };
 }

@@ -20,6 +20,7 @@ import { checkCover, ShardOracle } from './shard_oracle.js';
 import type { FailureKind } from './verdict.js';
 import { classifyFailure, LivenessError, SafetyError, UndecidedError } from './verdict.js';
 import { Transactors } from './transactors.js';
+import { Historians } from './historians.js';
 import { Lockers } from './lockers.js';
 import { RedisFronts } from './redis_fronts.js';
 import { Watchers } from './watchers.js';
@@ -42,6 +43,7 @@ import { keyspaceOf, Workload } from './workload.js';
  *   watchers.ts           clients that watch for changes
  *   transactors.ts        clients that run cross-shard transactions
  *   expiring.ts           clients that write expiring entries while clocks jump
+ *   historians.ts         clients that check snapshots and feeds against the change log
  *   lockers.ts            clients that compete for a lock
  *   redis_fronts.ts       the stores' Redis frontends
  *   close_calls.ts        scripted combinations of faults at the end of a run
@@ -121,6 +123,7 @@ class Simulation {
   private readonly transactors: Transactors;
   private readonly expiring: ExpiringKeys;
   private readonly lockers: Lockers;
+  private readonly historians: Historians;
   private readonly redis: RedisFronts;
   private readonly faults: Faults;
   private readonly clocks: ClockFaults;
@@ -150,6 +153,7 @@ class Simulation {
     this.clocks = new ClockFaults(this.cluster, plan);
     this.expiring = new ExpiringKeys(this.cluster, plan, this.clocks);
     this.lockers = new Lockers(this.cluster.around, plan);
+    this.historians = new Historians(this.cluster.around, plan);
     this.redis = new RedisFronts(this.cluster, plan);
     this.faults = new Faults(this.cluster, plan, this.workload, this.clocks, new Prng(this.prng.nextU32()));
     this.placementLoss = new PlacementLoss(this.cluster, plan);
@@ -161,7 +165,9 @@ class Simulation {
     await this.cluster.begin(keyspaceOf(planOf(this.seed, this.options)));
     // The other seeds verify that nothing depends on authentication.
     if (this.seed % 4 === 3) await this.cluster.requireAccess();
+    await this.historians.begin();
     await this.faults.begin();
+    this.historians.start();
     this.workload.start();
     this.watchers.start();
     this.transactors.start();
@@ -233,10 +239,11 @@ class Simulation {
     this.transactors.stop();
     this.expiring.stop();
     this.redis.stop();
+    this.historians.stop();
     const until = this.clock.nowMs + convergenceMs;
     for (;;) {
-      const { workload, transactors, expiring, lockers, redis } = this;
-      const all = [workload, transactors, expiring, lockers, redis];
+      const { workload, transactors, expiring, lockers, redis, historians } = this;
+      const all = [workload, transactors, expiring, lockers, redis, historians];
       const lanes = all.reduce((sum, { running }) => sum + running, 0);
       const problem =
         lanes > 0 ? `${lanes} lanes of clients run` : (this.placementLoss.pending() ?? this.cluster.disorder());
@@ -282,6 +289,7 @@ class Simulation {
     await this.lockers.check();
     await this.redis.check();
     await this.watchers.check();
+    await this.historians.check();
     const { verdict } = checkHistory(this.workload.history.history());
     if (verdict.kind === 'violation') throw new SafetyError(`not linearizable: ${verdict.key}: ${verdict.detail}`);
     if (verdict.kind === 'unknown') throw new UndecidedError(`${verdict.key}: ${verdict.reason}`);

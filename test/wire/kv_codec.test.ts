@@ -311,7 +311,14 @@ t.test('batch responses are byte for byte those of the generated code, both ways
 
 t.test('the content of a copy page can be appended after the encoded frame', (t) => {
   const content = Buffer.alloc(1_000, 'row');
-  const page = { view: 5, revision: 300, nextKey: Buffer.from('k'), entries: 2, sha256: Buffer.alloc(32, 1) };
+  const page = {
+    view: 5,
+    revision: 300,
+    resolved: 290,
+    nextKey: Buffer.from('k'),
+    entries: 2,
+    sha256: Buffer.alloc(32, 1),
+  };
   const results = [
     { id: 1, kind: wire.ResultKind.exists, body: wire.encodeExistsResult(true) },
     { id: 2, kind: wire.ResultKind.copy, body: wire.encodeCopyPageHead(page, content.length) },

@@ -30,10 +30,12 @@ import { Queue } from '../queue/queue.js';
 import type { EnqueueOptions } from '../queue/types.js';
 import { connectOptionNames, SkerryClient, type ConnectOptions, type WriteAnswer } from '../skerry_client.js';
 import { Atomic, expiryNames, toExpiryOptions, type Expiry } from './atomic.js';
+import { type ChangeBatch, type ChangesOptions, type Feed, followChanges, type TransactionBatch } from './changes.js';
 import { codecs, type Codec } from './codecs.js';
 import { maybeEntryOf, noEntry, type MaybeEntry, type Revision, type Scope } from './entry.js';
 import { isInRange, KeyCodec, type Key, type KeyPart, type KeyRange } from './key_codec.js';
 import { List, type ListOptions } from './list.js';
+import { type Snapshot, type SnapshotOptions, takeSnapshot } from './snapshot.js';
 import { ValueCodec, type Schema } from './value_codec.js';
 import { watch, type Changes, type KeyList, type KvWatchOptions } from './watch.js';
 
@@ -259,6 +261,32 @@ export class Kv<V = unknown> implements AsyncDisposable {
     return watch<T>(this.#scope, what, options);
   }
 
+  /**
+   * Takes a consistent snapshot of the keyspace or subspace. It contains every write that was acknowledged
+   * before the call, blocks no writer and needs no history. See docs/history.md for the guarantees.
+   *
+   *     await using snapshot = await kv.snapshot();
+   *     for await (const entry of snapshot.list({ prefix: ['order'] })) total += entry.value.amount;
+   */
+  snapshot(options?: SnapshotOptions): Promise<Snapshot<V>> {
+    return takeSnapshot(this.#scope, options);
+  }
+
+  /**
+   * Delivers every committed change of a range at least once, in order for each key. The keyspace must keep
+   * a history (`skerry keyspace history set`). The feed starts with the first next(). See docs/history.md.
+   * @throws SkerryError INVALID_ARGUMENT. The iteration fails with FAILED_PRECONDITION and the reason
+   * HISTORY_OFF or CURSOR_EXPIRED, or with PERMISSION_DENIED, ABORTED, CLIENT_CLOSED or KEYSPACE_NOT_FOUND.
+   */
+  changes<T extends V = V>(
+    range: KeyRange,
+    options: ChangesOptions & { readonly transactions: true },
+  ): Feed<TransactionBatch<T>>;
+  changes<T extends V = V>(range: KeyRange, options?: ChangesOptions): Feed<ChangeBatch<T>>;
+  changes<T extends V = V>(range: KeyRange, options?: ChangesOptions): Feed<ChangeBatch<T>> {
+    return followChanges<T>(this.#scope, range, options);
+  }
+
   /** Starts an atomic write, which can span several keys and shards. */
   atomic(): Atomic<V> {
     return new Atomic(this.#scope);
@@ -336,7 +364,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
     leases.isClosed = true;
     for (const consumer of consumers) consumer.abort();
     await Promise.all([...leases].map((lease) => lease.release()));
-    await raw.settled();
+    await Promise.all([raw.settled(), raw.history.closeSnapshots()]);
     raw.close();
   }
 

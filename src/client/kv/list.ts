@@ -1,4 +1,10 @@
-import { checkOptionNames, validatePositiveInteger, readOptionNames, type ReadOptions } from '../arguments.js';
+import {
+  checkOptionNames,
+  validatePositiveInteger,
+  readOptionNames,
+  type ReadOptions,
+  type ScanOptions,
+} from '../arguments.js';
 import { invalidArgument } from '../errors.js';
 import { scanPageRowsDefault } from '../limits.js';
 import type { KeyEntry } from '../skerry_client.js';
@@ -15,6 +21,8 @@ export interface ListOptions extends ReadOptions {
   readonly after?: string | null | undefined;
 }
 
+type Scan = (options: ScanOptions) => AsyncIterable<KeyEntry>;
+
 const listOptionNames: ReadonlySet<string> = new Set(['limit', 'reverse', 'after', ...readOptionNames]);
 
 /**
@@ -25,10 +33,13 @@ export class List<T> implements AsyncIterable<Entry<T>> {
   readonly #scope: Scope;
   readonly #range: KeyRange;
   readonly #options: ListOptions;
+  readonly #scan: Scan;
   #cursor: string | undefined;
   #hasMore = true;
 
-  constructor(scope: Scope, range: KeyRange, options: ListOptions) {
+  /** `scan` is the source of the rows. The default reads the current entries. */
+  constructor(scope: Scope, range: KeyRange, options: ListOptions, scan: Scan = (one) => scope.raw.scan(one)) {
+    this.#scan = scan;
     this.#scope = scope;
     this.#range = range;
     this.#options = options;
@@ -72,7 +83,7 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     const fullScan = range.fullScan ?? false;
     const scan = { ...options, ...range, end, ...most, keysOnly, fullScan, after: keyOfCursor(after) };
     this.#hasMore = true;
-    for await (const row of raw.scan(scan)) {
+    for await (const row of this.#scan(scan)) {
       if (!keys.has(row.key)) continue;
       if (left-- === 0) return;
       this.#cursor = row.key.toString('base64url');

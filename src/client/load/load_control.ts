@@ -67,6 +67,7 @@ export class LoadControl {
 
   /** Records a successful response. */
   served(operation: Operation, nowMs: number): void {
+    if (operation.isBackground) return;
     this.waiting.answered(nowMs);
     this.window.observe(operation.writtenMs, nowMs);
     this.#timeOf(operation).observe(nowMs - operation.writtenMs, nowMs);
@@ -75,7 +76,7 @@ export class LoadControl {
 
   /** Records a timeout, which counts as a latency sample of that length. */
   expired(operation: Operation, nowMs: number): void {
-    if (operation.written && nowMs - operation.writtenMs > serviceTargetMs) {
+    if (operation.written && !operation.isBackground && nowMs - operation.writtenMs > serviceTargetMs) {
       this.window.observe(operation.writtenMs, nowMs);
     }
   }

@@ -70,7 +70,7 @@ export class AdmissionControl {
 
   /** Admits a part of an already admitted operation, without waiting for a slot. */
   add(part: Operation): void {
-    this.admission.add(part);
+    if (!part.isBackground) this.admission.add(part);
     this.#wheel.add(part, part.deadlineMs);
   }
 
@@ -92,7 +92,7 @@ export class AdmissionControl {
   /** Frees a finished operation's slot and queue positions. The caller must then call letIn(). */
   leave(operation: Operation): void {
     if (operation instanceof WriteOperation && !operation.isCoordinated) this.#turns.leave(operation);
-    this.admission.leave(operation);
+    if (!operation.isBackground) this.admission.leave(operation);
   }
 
   /** Starts the queued operations that can run now. Those with too little time left fail instead. */

@@ -84,6 +84,10 @@ export abstract class Operation implements WireOp, WheelEntry {
   /** True while it counts as in flight. */
   admitted = false;
   apart = false;
+  /** True if a store may hold it for long. It then takes no in-flight slot and is no latency sample. */
+  isBackground = false;
+  /** If not 0, only this store can serve it, and it fails if the store is unreachable. */
+  pinnedStoreId = 0;
   /** The number of attempts so far. */
   attempts = 0;
   /** The route of the current attempt. */

@@ -51,7 +51,7 @@ export async function* scanRows(core: ClientCore, request: ScanRequest): AsyncGe
  * A cursor may come from an untrusted source, so it can only narrow the range. Returns null if nothing is
  * left.
  */
-function rangeAfterKey({ startKey, endKey }: KeySpan, last: Buffer, reverse: boolean): KeySpan | null {
+export function rangeAfterKey({ startKey, endKey }: KeySpan, last: Buffer, reverse: boolean): KeySpan | null {
   if (reverse) {
     if (last.compare(startKey) <= 0) return null;
     return { startKey, endKey: endKey.length === 0 || last.compare(endKey) < 0 ? last : endKey };

@@ -147,7 +147,7 @@ export class Router {
       }
       this.#writes.settleIn(operation, shard.shardId);
     }
-    const storeId = this.stores.choose(shard, operation, this.#runtime.nowMs());
+    const storeId = operation.pinnedStoreId || this.stores.choose(shard, operation, this.#runtime.nowMs());
     if (storeId === 0) {
       this.#lookUp(operation);
       return;
@@ -357,7 +357,8 @@ export class Router {
         else this.#rest(operation, 0, namesStranger(operation, reply));
         return;
       case 'refresh':
-        if (mayGoOnAtOnce(this.cache, this.stores, operation, kind)) this.#dispatch(operation);
+        if (operation.pinnedStoreId !== 0) this.#fail(operation, finalError(operation, code, reply, message));
+        else if (mayGoOnAtOnce(this.cache, this.stores, operation, kind)) this.#dispatch(operation);
         else if (operation.attemptsSincePause <= redirectsMax && reply !== null) this.#lookUp(operation);
         else this.#rest(operation, 0, true);
         return;

@@ -358,6 +358,8 @@ export class FakeCluster {
       case 'watch':
       case 'watchMore':
       case 'copy':
+      case 'history':
+      case 'readSnapshot':
       case undefined:
         return errorResult('no operation', { $case: 'invalidArgument', value: { field: 'op', reason: 'EMPTY' } });
     }

@@ -14,6 +14,7 @@ export interface SimMutant {
     | 'merge'
     | 'watches'
     | 'transactions'
+    | 'history'
     | 'expiry'
     | 'locks';
   /** The path relative to the directory of compiled files. */
@@ -250,6 +251,30 @@ export const simMutants: readonly SimMutant[] = [
     find: 'this.addressed.set(groupId, { replicaId: present.replicaId, atMs: this.options.runtime.nowMs() });',
     replace: '',
     about: 'nobody learns that a member of a shard was destroyed on an old view of its configuration',
+  },
+  {
+    name: 'late-commit',
+    area: 'history',
+    file: 'store/history/shard_history.js',
+    find: 'resolved = lock.revision;',
+    replace: '{ }',
+    about: 'a revision counts as resolved although a transaction may still commit below it (INV-70)',
+  },
+  {
+    name: 'snapshot-keeps-later-changes',
+    area: 'history',
+    file: 'store/history/snapshot_part.js',
+    find: 'change.revision > revision',
+    replace: 'false',
+    about: 'a snapshot contains changes above its revision',
+  },
+  {
+    name: 'split-forgets-the-log',
+    area: 'history',
+    file: 'store/history/shard_history.js',
+    find: 'inherited: listStreams(history, parent)',
+    replace: 'inherited: []',
+    about: 'the new shard of a split lacks the earlier changes of its keys (INV-71)',
   },
 ];
 

@@ -33,6 +33,7 @@ t.test('the session encoder writes every field exactly as the generated code doe
     timeEpoch: fc.nat(),
     mayExpire: fc.boolean(),
     droppedUpTo: fc.array(number, { maxLength: 5 }),
+    history: fc.constant(undefined),
   });
   fc.assert(
     fc.property(record, (fields) => {

@@ -392,6 +392,8 @@ function readResult(kind: ResultKind, body: Buffer): OpResult {
     }
     case ResultKind.copy:
       return { page: decodeCopyPage(body) };
+    case ResultKind.history:
+    case ResultKind.readSnapshot:
     case ResultKind.watch:
     case ResultKind.run:
     case ResultKind.unknown:

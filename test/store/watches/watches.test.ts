@@ -191,7 +191,7 @@ t.test('a watch closes when its client cancels it or disconnects', async (t) => 
   client.stream.close();
   await world.clock.advance(50);
   t.equal(watches.count, 0, 'also one that was still being opened');
-  t.equal(world.store(1).store.replicas.machine(1)?.changes.listenerCount, 1, 'only the TTL index still listens');
+  t.equal(world.store(1).store.replicas.machine(1)?.changes.listenerCount, 2, 'the TTL index and the change log');
 });
 
 t.test('a call without a stream cannot watch', async (t) => {

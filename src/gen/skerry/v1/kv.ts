@@ -8,6 +8,14 @@
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import type { handleBidiStreamingCall, handleUnaryCall, UntypedServiceImplementation } from '@grpc/grpc-js';
 import { Error } from './error.js';
+import {
+  HistoryCommand,
+  HistoryOp,
+  HistoryResult,
+  ReadSnapshotOp,
+  ReadSnapshotResult,
+  ShardHistory,
+} from './history.js';
 import { Epoch, Replica, Shard } from './meta.js';
 
 export const protobufPackage = 'skerry.v1';
@@ -450,7 +458,9 @@ export interface AdminCommand {
     | { $case: 'commitMerge'; value: CommitMergeCommand }
     | { $case: 'forbidMerge'; value: ForbidMergeCommand }
     | { $case: 'rollbackMerge'; value: RollbackMergeCommand }
-    | { $case: 'repairTime'; value: RepairTimeCommand }
+    | { $case: 'repairTime'; value: RepairTimeCommand } //
+    /** Cluster version 3. */
+    | { $case: 'history'; value: HistoryCommand }
     | undefined;
 }
 
@@ -572,6 +582,8 @@ export interface SessionRecord {
   timeMs: number;
   /** Session 0: how often time_ms has been set back by a repair. */
   timeEpoch: number;
+  /** Only in the row of session 2^63, which exists while the shard keeps a change log (cluster version 3). */
+  history: ShardHistory | undefined;
 }
 
 /** KeptReport holds the mutation results of a write, to be returned to its retries. */
@@ -677,6 +689,8 @@ export interface BatchOp {
     /** Flow control for the open watch with the same id. */
     | { $case: 'watchMore'; value: WatchMore }
     | { $case: 'copy'; value: CopyOp }
+    | { $case: 'history'; value: HistoryOp }
+    | { $case: 'readSnapshot'; value: ReadSnapshotOp }
     | undefined;
   /** With `write`: the later writes of a write run, each an encoded WriteCommand. See docs/protocol.md. */
   followingWrites: Uint8Array[];
@@ -745,6 +759,8 @@ export interface BatchResult {
     | { $case: 'rows'; value: RowsResult }
     | { $case: 'watch'; value: WatchResult }
     | { $case: 'copy'; value: CopyPage }
+    | { $case: 'history'; value: HistoryResult }
+    | { $case: 'readSnapshot'; value: ReadSnapshotResult }
     | { $case: 'run'; value: RunResult }
     | undefined;
 }
@@ -768,6 +784,11 @@ export interface CopyPage {
   nextKey: Uint8Array;
   entries: number;
   sha256: Uint8Array;
+  /**
+   * The shard's resolved revision when the view was opened: the view has every change at or below it. Absent
+   * if the store is of cluster version 2 or older.
+   */
+  resolved?: number | undefined;
   /**
    * The entries, each in this format (see ValueResult for the row):
    *
@@ -3842,6 +3863,9 @@ export const AdminCommand: MessageFns<AdminCommand> = {
       case 'repairTime':
         RepairTimeCommand.encode(message.command.value, writer.uint32(58).fork()).join();
         break;
+      case 'history':
+        HistoryCommand.encode(message.command.value, writer.uint32(82).fork()).join();
+        break;
     }
     return writer;
   },
@@ -3915,6 +3939,14 @@ export const AdminCommand: MessageFns<AdminCommand> = {
             message.command = { $case: 'repairTime', value: RepairTimeCommand.decode(reader, reader.uint32()) };
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.command = { $case: 'history', value: HistoryCommand.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3972,6 +4004,12 @@ export const AdminCommand: MessageFns<AdminCommand> = {
       case 'repairTime': {
         if (object.command?.value !== undefined && object.command?.value !== null) {
           message.command = { $case: 'repairTime', value: RepairTimeCommand.fromPartial(object.command.value) };
+        }
+        break;
+      }
+      case 'history': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'history', value: HistoryCommand.fromPartial(object.command.value) };
         }
         break;
       }
@@ -4644,6 +4682,7 @@ function createBaseSessionRecord(): SessionRecord {
     droppedUpTo: [],
     timeMs: 0,
     timeEpoch: 0,
+    history: undefined,
   };
 }
 
@@ -4700,6 +4739,9 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     }
     if (message.timeEpoch !== 0) {
       writer.uint32(96).uint32(message.timeEpoch);
+    }
+    if (message.history !== undefined) {
+      ShardHistory.encode(message.history, writer.uint32(122).fork()).join();
     }
     return writer;
   },
@@ -4853,6 +4895,14 @@ export const SessionRecord: MessageFns<SessionRecord> = {
             message.timeEpoch = reader.uint32();
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.history = ShardHistory.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4882,6 +4932,8 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     message.droppedUpTo = object.droppedUpTo?.map((e) => e) || [];
     message.timeMs = object.timeMs ?? 0;
     message.timeEpoch = object.timeEpoch ?? 0;
+    message.history =
+      object.history !== undefined && object.history !== null ? ShardHistory.fromPartial(object.history) : undefined;
     return message;
   },
 };
@@ -5601,6 +5653,12 @@ export const BatchOp: MessageFns<BatchOp> = {
       case 'copy':
         CopyOp.encode(message.op.value, writer.uint32(122).fork()).join();
         break;
+      case 'history':
+        HistoryOp.encode(message.op.value, writer.uint32(162).fork()).join();
+        break;
+      case 'readSnapshot':
+        ReadSnapshotOp.encode(message.op.value, writer.uint32(170).fork()).join();
+        break;
     }
     for (const v of message.followingWrites) {
       writer.uint32(130).bytes(v!);
@@ -5741,6 +5799,22 @@ export const BatchOp: MessageFns<BatchOp> = {
             message.op = { $case: 'copy', value: CopyOp.decode(reader, reader.uint32()) };
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            message.op = { $case: 'history', value: HistoryOp.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.op = { $case: 'readSnapshot', value: ReadSnapshotOp.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 16: {
             if (tag !== 130) {
               break;
@@ -5819,6 +5893,18 @@ export const BatchOp: MessageFns<BatchOp> = {
       case 'copy': {
         if (object.op?.value !== undefined && object.op?.value !== null) {
           message.op = { $case: 'copy', value: CopyOp.fromPartial(object.op.value) };
+        }
+        break;
+      }
+      case 'history': {
+        if (object.op?.value !== undefined && object.op?.value !== null) {
+          message.op = { $case: 'history', value: HistoryOp.fromPartial(object.op.value) };
+        }
+        break;
+      }
+      case 'readSnapshot': {
+        if (object.op?.value !== undefined && object.op?.value !== null) {
+          message.op = { $case: 'readSnapshot', value: ReadSnapshotOp.fromPartial(object.op.value) };
         }
         break;
       }
@@ -6275,6 +6361,12 @@ export const BatchResult: MessageFns<BatchResult> = {
       case 'copy':
         CopyPage.encode(message.result.value, writer.uint32(66).fork()).join();
         break;
+      case 'history':
+        HistoryResult.encode(message.result.value, writer.uint32(98).fork()).join();
+        break;
+      case 'readSnapshot':
+        ReadSnapshotResult.encode(message.result.value, writer.uint32(106).fork()).join();
+        break;
       case 'run':
         RunResult.encode(message.result.value, writer.uint32(74).fork()).join();
         break;
@@ -6359,6 +6451,22 @@ export const BatchResult: MessageFns<BatchResult> = {
             message.result = { $case: 'copy', value: CopyPage.decode(reader, reader.uint32()) };
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.result = { $case: 'history', value: HistoryResult.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.result = { $case: 'readSnapshot', value: ReadSnapshotResult.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 9: {
             if (tag !== 74) {
               break;
@@ -6425,6 +6533,18 @@ export const BatchResult: MessageFns<BatchResult> = {
       case 'copy': {
         if (object.result?.value !== undefined && object.result?.value !== null) {
           message.result = { $case: 'copy', value: CopyPage.fromPartial(object.result.value) };
+        }
+        break;
+      }
+      case 'history': {
+        if (object.result?.value !== undefined && object.result?.value !== null) {
+          message.result = { $case: 'history', value: HistoryResult.fromPartial(object.result.value) };
+        }
+        break;
+      }
+      case 'readSnapshot': {
+        if (object.result?.value !== undefined && object.result?.value !== null) {
+          message.result = { $case: 'readSnapshot', value: ReadSnapshotResult.fromPartial(object.result.value) };
         }
         break;
       }
@@ -6501,6 +6621,7 @@ function createBaseCopyPage(): CopyPage {
     nextKey: new Uint8Array(0),
     entries: 0,
     sha256: new Uint8Array(0),
+    resolved: undefined,
     content: undefined,
   };
 }
@@ -6521,6 +6642,9 @@ export const CopyPage: MessageFns<CopyPage> = {
     }
     if (message.sha256.length !== 0) {
       writer.uint32(42).bytes(message.sha256);
+    }
+    if (message.resolved !== undefined) {
+      writer.uint32(56).uint64(message.resolved);
     }
     if (message.content !== undefined) {
       writer.uint32(50).bytes(message.content);
@@ -6581,6 +6705,14 @@ export const CopyPage: MessageFns<CopyPage> = {
             message.sha256 = reader.bytes();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.resolved = longToNumber(reader.uint64());
+            continue;
+          }
           case 6: {
             if (tag !== 50) {
               break;
@@ -6611,6 +6743,7 @@ export const CopyPage: MessageFns<CopyPage> = {
     message.nextKey = object.nextKey ?? new Uint8Array(0);
     message.entries = object.entries ?? 0;
     message.sha256 = object.sha256 ?? new Uint8Array(0);
+    message.resolved = object.resolved ?? undefined;
     message.content = object.content ?? undefined;
     return message;
   },

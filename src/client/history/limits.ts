@@ -1,0 +1,38 @@
+import type { DelayBounds } from '../../base/backoff.js';
+
+/** The default timeout of a request to one shard, in milliseconds. It allows for an orphaned lock. */
+export const historyTimeoutMsDefault = 30_000;
+/** Shards that one call addresses at a time. */
+export const shardCallsMax = 64;
+/** How often setRetention() visits the shards before it gives up. A merge can undo one visit. */
+export const retentionPassesMax = 5;
+
+/**
+ * How long a store may hold a request for changes, in milliseconds. It bounds the delay after a partition.
+ */
+export const pollWaitMs = 5_000;
+/** The time that such a request gets in addition, in milliseconds. */
+export const pollTimeoutMs = 5_000;
+/** The shortest interval between two polls of a shard that has no backlog, in milliseconds. */
+export const pollIntervalMs = 10;
+/** The page bytes that a feed divides among its shards. It buffers about two pages of each. */
+export const feedPageBytesTotal = 8 * 1024 * 1024;
+/** The smallest and the largest page of one shard. */
+export const feedPageBytesMin = 4 * 1024;
+export const feedPageBytesMax = 512 * 1024;
+/** Spans in a cursor. With more shards, neighbours share their lowest position. */
+export const cursorSpansMax = 32;
+/** In that case idle shards are closed at this interval, or at 100 shards per second if that is slower. */
+export const checkpointIntervalMs = 1_000;
+export const checkpointMsPerShard = 10;
+/** The shortest interval between batches that only advance the cursor, in milliseconds. */
+export const emptyBatchIntervalMs = 10_000;
+
+/** How long a store may take to open or seal its part of a snapshot, in milliseconds. */
+export const snapshotStoreTimeoutMs = 3_000;
+/** The backoff between attempts to open or read a snapshot. */
+export const snapshotRetryDelays: DelayBounds = { firstMs: 10, maxMs: 500 };
+/** How long a snapshot is kept without a read, in milliseconds. It keeps overwritten rows on the disks. */
+export const snapshotUnusedMsMax = 10 * 60_000;
+/** Keys that getMany() reads from a snapshot at a time. */
+export const snapshotGetsMax = 32;

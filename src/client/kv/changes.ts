@@ -1,0 +1,148 @@
+import { decodeKey, encodeKey, inRange, partitioningHash, partitioningRange } from '../../base/encoded_key.js';
+import { decodeRow, revisionText } from '../../wire/row_codec.js';
+import { parseBounds, checkOptionNames, noOptions, validateTimeoutMs } from '../arguments.js';
+import { invalidArgument } from '../errors.js';
+import type { FeedBatch } from '../history/change_feed.js';
+import type { LoggedChange } from '../history/change_reader.js';
+import { type Entry, entryOf, type Revision, type Scope } from './entry.js';
+import type { Key, KeyRange } from './key_codec.js';
+
+/**
+ * A committed change. `sortKey` is the key as the stores order it. Save it with a copy of the entry if you
+ * want to apply range deletions as `sortKey >= start AND sortKey < end`.
+ */
+export type FeedChange<T> =
+  /** After a `touch()`, `entry.revision` is older than `revision`, because only the expiry has changed. */
+  | {
+      readonly type: 'set';
+      readonly key: Key;
+      readonly entry: Entry<T>;
+      readonly revision: Revision;
+      readonly sortKey: Buffer;
+    }
+  /** It is also delivered if the entry did not exist. */
+  | { readonly type: 'delete'; readonly key: Key; readonly revision: Revision; readonly sortKey: Buffer }
+  | RangeDeletion;
+
+/** One shard's part of a `deleteRange()`, limited to the range of the feed. */
+export interface RangeDeletion {
+  readonly type: 'deleteRange';
+  readonly revision: Revision;
+  /** The sort keys from `start` up to the exclusive `end` were deleted. A null end means no bound. */
+  readonly start: Buffer;
+  readonly end: Buffer | null;
+  /** Whether a key is among the deleted ones. */
+  contains(key: Key): boolean;
+}
+
+export interface ChangeBatch<T> {
+  /** It may be empty, if only the cursor has advanced. */
+  readonly changes: readonly FeedChange<T>[];
+  /** Pass it as `after` to continue behind this batch. It is URL-safe. */
+  readonly cursor: string;
+  /** True if the changes are existing entries, from the snapshot with which the feed starts. */
+  readonly initial: boolean;
+}
+
+export interface TransactionBatch<T> extends ChangeBatch<T> {
+  /** The same changes, grouped by revision in ascending order. It is empty in an initial batch. */
+  readonly transactions: readonly { readonly revision: Revision; readonly changes: readonly FeedChange<T>[] }[];
+}
+
+export interface ChangesOptions {
+  /** The cursor of an earlier batch with the same range, or a revision. Without it, the feed starts now. */
+  readonly after?: string | null | undefined;
+  /**
+   * If true and `after` is not given, the feed first delivers the existing entries, and continues without a
+   * gap.
+   */
+  readonly snapshot?: boolean | undefined;
+  /** If true, batches consist of whole transactions in revision order, and a cursor repeats no change. */
+  readonly transactions?: boolean | undefined;
+  /** How long a shard may be unavailable before the feed fails, in milliseconds. By default it waits. */
+  readonly timeoutMs?: number | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export type Feed<Batch> = AsyncIterableIterator<Batch, undefined, undefined>;
+
+const changesOptionNames: ReadonlySet<string> = new Set(['after', 'snapshot', 'transactions', 'timeoutMs', 'signal']);
+const finished = Object.freeze({ done: true, value: undefined });
+
+/** See Kv.changes. */
+export function followChanges<T>(
+  scope: Scope,
+  range: KeyRange,
+  options: ChangesOptions = noOptions,
+): Feed<ChangeBatch<T>> {
+  checkOptionNames(options, changesOptionNames);
+  const { history } = scope.raw;
+  const { signal } = options;
+  const bounds = parseBounds(scope.keys.encodeRange(range));
+  const isOrdered = validateFlag(options.transactions, 'transactions');
+  // An async generator would queue return() behind a next() that waits for changes.
+  const stop = new AbortController();
+  const feed = history.openFeed({
+    selection: { ...history.spanFor({ ...bounds, fullScan: true }), prefix: bounds.prefix },
+    after: options.after === '' ? undefined : (options.after ?? undefined),
+    withSnapshot: validateFlag(options.snapshot, 'snapshot'),
+    isOrdered,
+    timeoutMs: options.timeoutMs === undefined ? Infinity : validateTimeoutMs(options.timeoutMs),
+    signal: signal === undefined ? stop.signal : AbortSignal.any([signal, stop.signal]),
+  });
+  const batches = feed.batches();
+  const end = async (): Promise<typeof finished> => {
+    stop.abort();
+    await batches.return();
+    return finished;
+  };
+  const next = async (): Promise<IteratorResult<ChangeBatch<T>, undefined>> => {
+    try {
+      const result = await batches.next();
+      return result.done === true ? finished : { done: false, value: decodeBatch<T>(scope, result.value, isOrdered) };
+    } catch (error) {
+      if (stop.signal.aborted) return finished;
+      // `for await` does not call return() on an iterator that throws.
+      await end();
+      throw error;
+    }
+  };
+  const iterator: Feed<ChangeBatch<T>> = { next, return: end, [Symbol.asyncIterator]: () => iterator };
+  return iterator;
+}
+
+function validateFlag(value: unknown, field: string): boolean {
+  if (value === undefined || typeof value === 'boolean') return value ?? false;
+  throw invalidArgument(field, 'WRONG_TYPE', `${field} must be true or false`);
+}
+
+function decodeBatch<T>(scope: Scope, batch: FeedBatch, isGrouped: boolean): ChangeBatch<T> | TransactionBatch<T> {
+  const changes = batch.changes.flatMap((change) => decodeChange<T>(scope, change) ?? []);
+  const decoded = { changes, cursor: batch.cursor, initial: batch.isInitial };
+  if (!isGrouped) return decoded;
+  const transactions: { revision: Revision; changes: FeedChange<T>[] }[] = [];
+  for (const change of batch.isInitial ? [] : changes) {
+    const last = transactions.at(-1);
+    if (last?.revision === change.revision) last.changes.push(change);
+    else transactions.push({ revision: change.revision, changes: [change] });
+  }
+  return { ...decoded, transactions };
+}
+
+/** Returns null for the internal keys of locks. */
+function decodeChange<T>(scope: Scope, change: LoggedChange): FeedChange<T> | null {
+  const { keys, raw } = scope;
+  const partitioning = raw.isOrdered ? partitioningRange : partitioningHash;
+  const revision = revisionText(change.revision);
+  const sortKey = change.key;
+  const userKey = decodeKey(partitioning, sortKey);
+  if (!keys.has(userKey)) return null;
+  if (change.type === 'deleteRange') {
+    const { endKey } = change;
+    const contains = (key: Key): boolean => inRange(encodeKey(partitioning, keys.encode(key)), sortKey, endKey);
+    return { type: 'deleteRange', revision, start: sortKey, end: endKey.length === 0 ? null : endKey, contains };
+  }
+  const key = keys.decode(userKey);
+  if (change.type === 'delete') return { type: 'delete', key, revision, sortKey };
+  return { type: 'set', key, entry: entryOf(scope, key, decodeRow(change.row)), revision, sortKey };
+}

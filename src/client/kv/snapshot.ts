@@ -1,0 +1,124 @@
+import { decodeKey, encodeKey, partitioningHash, partitioningRange } from '../../base/encoded_key.js';
+import { viewOf } from '../../wire/rare_messages.js';
+import { type DecodedRow, decodeRow, revisionText } from '../../wire/row_codec.js';
+import * as check from '../arguments.js';
+import type { OperationOptions, ScanOptions } from '../arguments.js';
+import { forEachBounded } from '../bounded.js';
+import { invalidArgument } from '../errors.js';
+import { type CallLimits, noKey } from '../history/history_calls.js';
+import { snapshotGetsMax } from '../history/limits.js';
+import type { ReadSnapshot } from '../history/read_snapshot.js';
+import { scanPageRowsDefault } from '../limits.js';
+import { encodedRange, rangeAfterKey } from '../router/range_scan.js';
+import type { KeyEntry } from '../skerry_client.js';
+import { type MaybeEntry, maybeEntryOf, type Revision, type Scope } from './entry.js';
+import type { Key, KeyRange } from './key_codec.js';
+import { List, type ListOptions } from './list.js';
+
+export interface SnapshotOptions extends OperationOptions {
+  /** Limits the snapshot to a range, so that it involves only the shards of that range. */
+  readonly range?: KeyRange | undefined;
+}
+
+/** A snapshot is read forwards only. */
+export type SnapshotListOptions = Omit<ListOptions, 'reverse' | 'consistency'>;
+
+const snapshotOptionNames: ReadonlySet<string> = new Set([...check.writeOptionNames, 'range']);
+const listOptionNames: ReadonlySet<string> = new Set([...check.writeOptionNames, 'limit', 'after']);
+
+/** See Kv.snapshot. */
+export async function takeSnapshot<V>(scope: Scope, options: SnapshotOptions = check.noOptions): Promise<Snapshot<V>> {
+  check.checkOptionNames(options, snapshotOptionNames);
+  const { range = {}, ...call } = options;
+  const { history } = scope.raw;
+  const span = history.spanFor({ ...check.parseBounds(scope.keys.encodeRange(range)), fullScan: true });
+  return new Snapshot(scope, await history.openSnapshot(span, call));
+}
+
+/**
+ * The entries of a keyspace at one revision. It contains each atomic write completely or not at all, and
+ * later writes do not change it. Close it when you are done, because the stores keep its entries until then.
+ *
+ * Reads reject with FAILED_PRECONDITION and the reason SNAPSHOT_LOST if all stores with some of its keys have
+ * been restarted, or if it was not read for ten minutes.
+ */
+export class Snapshot<V = unknown> implements AsyncDisposable {
+  /**
+   * The snapshot has every write up to this revision. Pass it to `changes()` as `after` for the later ones.
+   */
+  readonly revision: Revision;
+  readonly #scope: Scope;
+  readonly #source: ReadSnapshot;
+  readonly #partitioning: number;
+
+  /** @internal */
+  constructor(scope: Scope, source: ReadSnapshot) {
+    this.revision = revisionText(source.revision);
+    this.#scope = scope;
+    this.#source = source;
+    this.#partitioning = scope.raw.isOrdered ? partitioningRange : partitioningHash;
+  }
+
+  /** Reads an entry. If the key did not exist, `value`, `revision` and `expiresAt` are null. */
+  async get<T extends V = V>(key: Key, options: OperationOptions = check.noOptions): Promise<MaybeEntry<T>> {
+    check.checkOptionNames(options, check.writeOptionNames);
+    const startKey = encodeKey(this.#partitioning, check.keyOf(this.#scope.keys.encode(key)));
+    const scan = { startKey, endKey: Buffer.concat([startKey, Buffer.of(0)]), prefix: noKey };
+    let found: DecodedRow | null = null;
+    for await (const [entry] of this.#source.pages(
+      { ...scan, limit: 1, pageSize: 1, keysOnly: false },
+      this.#limits(options),
+    )) {
+      if (entry !== undefined) found = decodeRow(Buffer.from(entry.row));
+    }
+    return maybeEntryOf(this.#scope, key, found);
+  }
+
+  /** Reads several entries, and returns them in the order of `wanted`. */
+  async getMany<T extends V = V>(wanted: readonly Key[], options?: OperationOptions): Promise<MaybeEntry<T>[]> {
+    const isList: boolean = Array.isArray(wanted);
+    if (!isList) throw invalidArgument('keys', 'WRONG_TYPE', 'getMany() takes an array of keys');
+    const entries = new Array<MaybeEntry<T>>(wanted.length);
+    await forEachBounded(wanted.entries(), snapshotGetsMax, async ([at, key]) => {
+      entries[at] = await this.get<T>(key, options);
+    });
+    return entries;
+  }
+
+  /** Lists the entries of a range in key order. `{}` selects all. Pages are fetched as you iterate. */
+  list<T extends V = V>(range: KeyRange, options: SnapshotListOptions = {}): List<T> {
+    check.checkOptionNames(options, listOptionNames);
+    return new List(this.#scope, range, options, (scan) => this.#scan(scan));
+  }
+
+  async *#scan(options: ScanOptions): AsyncGenerator<KeyEntry, void, undefined> {
+    const bounds = check.parseBounds(options);
+    let span = encodedRange(this.#partitioning, bounds);
+    if (span !== null && options.after !== undefined) {
+      span = rangeAfterKey(span, encodeKey(this.#partitioning, check.keyBytesOf(options.after, 'after')), false);
+    }
+    if (span === null) return;
+    const { limit = Infinity, pageSize = scanPageRowsDefault, keysOnly = false } = options;
+    const scan = { ...span, prefix: bounds.prefix, limit, pageSize, keysOnly };
+    for await (const rows of this.#source.pages(scan, this.#limits(options))) {
+      // Rows are copied, because a view would keep the whole page in memory while any row is in use.
+      for (const { key, row } of rows) {
+        yield { key: Buffer.from(decodeKey(this.#partitioning, viewOf(key))), ...decodeRow(Buffer.from(row)) };
+      }
+    }
+  }
+
+  #limits(options: OperationOptions): CallLimits {
+    const { timeoutMs, runtime } = this.#scope;
+    return { time: check.resolveTimeLimits(options, timeoutMs, runtime), signal: options.signal };
+  }
+
+  /** Releases the snapshot. The call is idempotent and never rejects. */
+  close(): Promise<void> {
+    return this.#source.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}

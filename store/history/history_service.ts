@@ -1,0 +1,382 @@
+import type { Rights } from '../../src/access/rights.js';
+import { historyVersion } from '../../src/base/cluster_version.js';
+import { inRange, type KeySpan } from '../../src/base/encoded_key.js';
+import { historyStepMs, holdTtlMsMax, retainMsMax, retainMsMin } from '../../src/base/limits.js';
+import { inMicrotask } from '../../src/base/microtask.js';
+import {
+  failedPrecondition,
+  invalidArgument,
+  keyNotInShard,
+  permissionDenied,
+  serverIsBusy,
+  shardNotFound,
+  type TypedError,
+} from '../../src/base/wire_errors.js';
+import { encodedKeyOf } from '../../src/engine/keys.js';
+import { type HistoryCommand, HistoryOp, HistoryResult, type ReadChanges } from '../../src/gen/skerry/v1/history.js';
+import type { ProposalOutcome } from '../../src/multiraft/host.js';
+import { ResultKind } from '../../src/wire/kv_codec.js';
+import { decodeRare, encodeRare, viewOf } from '../../src/wire/rare_messages.js';
+import { authorizeRoutes, authorizeScan } from '../access/key_authorization.js';
+import type { StoreAccess } from '../access/store_access.js';
+import type { RevisionBounds } from '../clock/revision_bounds.js';
+import { type DeadlineWheel, type KvCall, notInWheel } from '../kv/kv_call.js';
+import { checkSpan } from '../kv/kv_checks.js';
+import type { ReadBatcher, ShardRead } from '../kv/read_batcher.js';
+import { droppedError, epochError, leaderError } from '../kv/wrong_replica.js';
+import { busyRetryAfterMs, clockAheadMsMax, nonAdminRevisionLeadMsMax } from '../limits.js';
+import type { Replicas } from '../replicas/replicas.js';
+import type { ChangeListener } from '../shard/applied_changes.js';
+import { epochOf } from '../shard/descriptor.js';
+import { proposeAdmin, proposeWrite } from '../shard/own_proposals.js';
+import type { ShardStateMachine } from '../shard/shard_state_machine.js';
+import type { StoreParts } from '../store_parts.js';
+import type { LockConflict } from '../transactions/lock_table.js';
+import { changePageBytesMax, changeWaitMsMax, holdIdLengthMax, holdsMax } from './limits.js';
+import { positionHeadBytes } from './log_rows.js';
+import { type ChangePage, readChanges } from './read_changes.js';
+import { listStreams, resolvedRevision } from './shard_history.js';
+
+const noKey: Buffer = Buffer.alloc(0);
+const noChanges: ChangePage = { changes: [], resolved: 0, position: noKey, more: false };
+
+/** A decoded HistoryOp. */
+export interface HistoryRequest extends KeySpan {
+  readonly prefix: Buffer;
+  readonly request: NonNullable<HistoryOp['request']>;
+  /** The shard's version when the request arrived. */
+  readonly version: number;
+}
+
+export interface HistoryServiceOptions extends Pick<StoreParts, 'clusterVersion'> {
+  readonly replicas: Replicas;
+  readonly access: StoreAccess;
+  readonly batcher: ReadBatcher;
+  readonly deadlines: DeadlineWheel;
+  readonly revisionBounds: RevisionBounds;
+}
+
+/** The requests that wait for the next changes of one replica. */
+class ChangeWaiters implements ChangeListener {
+  readonly checks = new Set<() => void>();
+  #isPlanned = false;
+
+  /** The checks run after the current apply pass, so that one response covers all of its changes. */
+  changed(): void {
+    if (this.#isPlanned) return;
+    this.#isPlanned = true;
+    inMicrotask(() => {
+      this.#isPlanned = false;
+      for (const check of [...this.checks]) check();
+    });
+  }
+}
+
+/**
+ * Serves the history operations of the shards that this store leads: closing revisions, changing the
+ * retention and the holds, and reading the change log.
+ *
+ * A feed is a sequence of long polls that read from the log. The store keeps nothing for a consumer between
+ * two requests, so a slow one costs no memory. A poll does not involve Raft and lets its shard hibernate.
+ */
+export class HistoryService {
+  /** The number of changes that were sent to clients. */
+  changesSent = 0;
+  readonly #options: HistoryServiceOptions;
+  readonly #waiters = new Map<number, { readonly machine: ShardStateMachine; readonly waiters: ChangeWaiters }>();
+
+  constructor(options: HistoryServiceOptions) {
+    this.#options = options;
+  }
+
+  /** Decodes, validates and authorizes an operation. @throws WireError */
+  check(body: Buffer, machine: ShardStateMachine, rights: Rights | null): HistoryRequest | TypedError {
+    const { request, ...op } = decodeRare(HistoryOp, body);
+    if (request === undefined) return invalidArgument('op', 'MALFORMED', 'this store does not know this request');
+    const { shard } = machine;
+    const span = { startKey: viewOf(op.startKey), endKey: viewOf(op.endKey), prefix: viewOf(op.prefix) };
+    const decoded = { ...span, request, version: epochOf(shard).version };
+    return (
+      (rights === null ? null : authorize(rights, machine, decoded)) ??
+      checkHistoryVersion(this.#options) ??
+      checkSpan(span) ??
+      (inRange(span.startKey, shard.startKey, shard.endKey) ? null : keyNotInShard(shard, span.startKey)) ??
+      this.#validate(request, rights === null || rights.in(shard.keyspaceId).admin) ??
+      decoded
+    );
+  }
+
+  start(call: KvCall, op: HistoryRequest): void {
+    const { request } = op;
+    if (request.$case === 'status') this.#status(call, op, request.value);
+    else if (request.$case === 'close') this.#close(call, op, request.value);
+    else if (request.$case === 'read') this.#poll(call, op, request.value);
+    else this.#configure(call, op, request);
+  }
+
+  /** Must be called when a shard's descriptor, leader or history has changed. */
+  shardChanged(shardId: number): void {
+    this.#waiters.get(shardId)?.waiters.changed();
+  }
+
+  #validate(request: HistoryRequest['request'], isAdmin: boolean): TypedError | null {
+    switch (request.$case) {
+      case 'close':
+        // A revision far in the future would make the transactions of other users miss their deadline.
+        return this.#options.revisionBounds.allows(request.value, isAdmin ? clockAheadMsMax : nonAdminRevisionLeadMsMax)
+          ? null
+          : invalidArgument('revision', 'REVISION_TOO_LATE', 'the revision is too far ahead of the clock');
+      case 'read': {
+        const { position, after } = request.value;
+        if (after < Number.MAX_SAFE_INTEGER && (position.length === 0 || position.length >= positionHeadBytes)) {
+          return checkSpan({ startKey: viewOf(position).subarray(positionHeadBytes), endKey: noKey });
+        }
+        return invalidArgument('position', 'MALFORMED', 'the position is not that of an earlier page');
+      }
+      case 'setRetention':
+        return request.value === 0 || (request.value >= retainMsMin && request.value <= retainMsMax)
+          ? null
+          : invalidArgument('retention', 'OUT_OF_RANGE', `the retention must be ${retainMsMin} to ${retainMsMax} ms`);
+      case 'hold':
+        return request.value.ttlMs > 0 && request.value.ttlMs <= holdTtlMsMax
+          ? checkHoldId(request.value.id)
+          : invalidArgument('ttl_ms', 'OUT_OF_RANGE', `a hold must last 1 to ${holdTtlMsMax} ms`);
+      case 'release':
+        return checkHoldId(request.value);
+      case 'status':
+        return null;
+    }
+  }
+
+  /** A write lock can belong to an acknowledged transaction whose revision this shard has not seen yet. */
+  #status(call: KvCall, op: HistoryRequest, waitsForLocks: boolean): void {
+    const { machine } = call;
+    const { batcher } = this.#options;
+    let existing: readonly LockConflict[] | undefined;
+    const finish = (): void => {
+      existing ??= waitsForLocks ? writeLocksIn(machine, op) : [];
+      const lock = existing.find((one) => machine.locks.has(one));
+      if (lock === undefined) this.#respond(call, op);
+      else batcher.waitForLock(read, lock);
+    };
+    const read: ShardRead = { call, engineKeys: [], finish };
+    batcher.add(read);
+  }
+
+  /** Raises the shard's revision through its log, and then waits for the transactions that began earlier. */
+  #close(call: KvCall, op: HistoryRequest, revision: number): void {
+    const { machine, group } = call;
+    const waitForLocks = (): void => {
+      const older = writeLocksIn(machine, op).find(({ lock }) => lock.revision < revision);
+      if (older === undefined) this.#respond(call, op);
+      else call.waitForLock(older, waitForLocks);
+    };
+    if (machine.revision >= revision) {
+      waitForLocks();
+      return;
+    }
+    const applied = (): void => {
+      this.shardChanged(machine.shardId);
+      if (machine.revision >= revision) waitForLocks();
+      else call.fail(epochError(this.#options.replicas, machine));
+    };
+    proposeWrite(group, [], whenApplied(call, applied), revision - 1);
+  }
+
+  #configure(call: KvCall, op: HistoryRequest, change: NonNullable<HistoryCommand['change']>): void {
+    const { machine, group } = call;
+    const applied = (): void => {
+      const holds = machine.sessions.history?.holds ?? [];
+      if (change.$case === 'hold' && holds.length >= holdsMax && holds.every(({ id }) => id !== change.value.id)) {
+        const message = `the keyspace already has ${holdsMax} holds on its history: wait until a backup has finished`;
+        call.fail(failedPrecondition('TOO_MANY_HOLDS', message));
+      } else this.#respond(call, op);
+    };
+    const command = { nowMs: machine.nextTimeMs(), change };
+    proposeAdmin(group, { $case: 'history', value: command }, whenApplied(call, applied));
+  }
+
+  /** Waits until there is something to report, or until the request's waiting time has passed. */
+  #poll(call: KvCall, op: HistoryRequest, read: ReadChanges): void {
+    const { machine, group } = call;
+    const { batcher, deadlines } = this.#options;
+    const range = machine.shardKeys.rangeOfScan(op);
+    const isReady = (): boolean =>
+      call.settled ||
+      !group.isLeader() ||
+      (this.#checkShard(call, op) ?? checkLog(machine, read.after)) !== null ||
+      resolvedRevision(machine, range) > read.after;
+    const respond = (): void => {
+      if (group.isLeader()) batcher.run({ call, engineKeys: [], finish: () => this.#readPage(call, op, read) });
+      else call.fail(leaderError(machine, group));
+    };
+    const { endKey } = machine.shard;
+    const spansShards = endKey.length > 0 && (op.endKey.length === 0 || op.endKey.compare(endKey) > 0);
+    if (read.waitMs === 0 || spansShards || isReady()) {
+      respond();
+      return;
+    }
+    const stopWaiting = (): void => {
+      deadlines.remove(timeout);
+      unsubscribe();
+      respond();
+    };
+    const timeout = { ...notInWheel, expire: stopWaiting };
+    const unsubscribe = this.#subscribe(machine, () => {
+      if (isReady()) stopWaiting();
+    });
+    deadlines.add(timeout, Math.min(read.waitMs, changeWaitMsMax));
+    this.#refreshIdleShard(call);
+  }
+
+  /**
+   * Advances the revision of an idle shard once per retention step. A cursor would otherwise keep an old
+   * revision for it, and would expire when the shard is merged with a busy one.
+   */
+  #refreshIdleShard({ machine, group }: KvCall): void {
+    const retainMs = machine.sessions.history?.retainMs ?? 0;
+    if (retainMs === 0 || machine.nextTimeMs() - machine.timeUs / 1000 < historyStepMs(retainMs)) return;
+    // If the proposal fails, the next poll repeats it.
+    proposeWrite(group, [], () => this.shardChanged(machine.shardId));
+  }
+
+  /** Calls `check` after changes to the replica. Returns the function that ends this. */
+  #subscribe(machine: ShardStateMachine, check: () => void): () => void {
+    const { shardId, changes } = machine;
+    const known = this.#waiters.get(shardId);
+    const waiters = known?.machine === machine ? known.waiters : new ChangeWaiters();
+    if (waiters.checks.size === 0) {
+      this.#waiters.set(shardId, { machine, waiters });
+      changes.subscribe(waiters);
+    }
+    waiters.checks.add(check);
+    return () => {
+      waiters.checks.delete(check);
+      if (waiters.checks.size > 0) return;
+      changes.unsubscribe(waiters);
+      if (this.#waiters.get(shardId)?.waiters === waiters) this.#waiters.delete(shardId);
+    };
+  }
+
+  async #readPage(call: KvCall, op: HistoryRequest, read: ReadChanges): Promise<void> {
+    const { machine } = call;
+    const { replicas, access } = this.#options;
+    const { after } = read;
+    const check = (): TypedError | null => this.#checkShard(call, op) ?? checkLog(machine, after);
+    const { sessions } = machine;
+    const range = machine.shardKeys.rangeOfScan(op);
+    const upTo = Math.min(resolvedRevision(machine, range), read.upTo ?? Infinity);
+    let error = check();
+    let page = { ...noChanges, resolved: after, position: read.position };
+    if (error === null && sessions.history !== null && upTo > after) {
+      const span = { startKey: encodedKeyOf(range.start), endKey: encodedKeyOf(range.end), prefix: op.prefix };
+      const pageBytes = Math.min(read.pageBytes || changePageBytesMax, changePageBytesMax);
+      const query = { ...span, after, position: viewOf(read.position), upTo, pageBytes };
+      const isEmpty = range.start.compare(range.end) >= 0;
+      page = await readChanges(
+        replicas.engine,
+        machine.shard,
+        isEmpty ? [] : listStreams(sessions.history, machine),
+        query,
+      );
+      // The rows may have been trimmed or replaced by a Raft snapshot while they were read.
+      error = check() ?? (machine.sessions === sessions ? null : serverIsBusy('snapshot', busyRetryAfterMs));
+    }
+    // The caller's permissions may have changed while the request waited.
+    const { error: unauthenticated, rights = null } = access.admit(call.caller);
+    error = unauthenticated ?? (rights === null ? null : authorize(rights, machine, op)) ?? error;
+    if (error !== null) call.fail(error);
+    else {
+      this.changesSent += page.changes.length;
+      this.#respond(call, op, page);
+    }
+  }
+
+  /** Returns the error if the replica no longer has the keys for which the request was admitted. */
+  #checkShard({ machine }: KvCall, { version }: HistoryRequest): TypedError | null {
+    const { replicas } = this.#options;
+    if (replicas.machine(machine.shardId) !== machine || machine.phase !== 'normal')
+      return shardNotFound(machine.shardId);
+    if (machine.isMerging) return serverIsBusy('shard_merging', busyRetryAfterMs);
+    return epochOf(machine.shard).version === version ? null : epochError(replicas, machine);
+  }
+
+  #respond(call: KvCall, op: HistoryRequest, page = noChanges): void {
+    const error = this.#checkShard(call, op);
+    if (error !== null) {
+      call.fail(error);
+      return;
+    }
+    const { machine } = call;
+    const { history } = machine.sessions;
+    const result: HistoryResult = {
+      shardId: machine.shardId,
+      endKey: machine.shard.endKey,
+      revision: machine.revision,
+      timeMs: machine.nextTimeMs(),
+      logFrom: history?.logFrom,
+      retainMs: history?.retainMs ?? 0,
+      holds: history?.holds.length ?? 0,
+      ...page,
+    };
+    call.settle(ResultKind.history, encodeRare(HistoryResult, result));
+  }
+}
+
+export function checkHistoryVersion({ clusterVersion }: Pick<StoreParts, 'clusterVersion'>): TypedError | null {
+  const { active } = clusterVersion.current;
+  if (active >= historyVersion) return null;
+  const problem = `snapshots and history need cluster version ${historyVersion}, but the cluster has version ${active}`;
+  return failedPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);
+}
+
+function authorize(rights: Rights, { shard }: ShardStateMachine, op: HistoryRequest): TypedError | null {
+  const there = rights.in(shard.keyspaceId);
+  switch (op.request.$case) {
+    case 'status':
+    case 'close':
+      return authorizeRoutes(rights, shard);
+    case 'read':
+      return authorizeScan(rights, shard, op);
+    case 'hold':
+    case 'release':
+      return there.read.isAll ? null : permissionDenied(rights.user, 'read', shard.keyspaceId);
+    case 'setRetention':
+      return there.admin ? null : permissionDenied(rights.user, 'admin', shard.keyspaceId);
+  }
+}
+
+function checkHoldId(id: string): TypedError | null {
+  if (id.length > 0 && id.length <= holdIdLengthMax) return null;
+  return invalidArgument('id', 'OUT_OF_RANGE', `the id of a hold must have 1 to ${holdIdLengthMax} characters`);
+}
+
+/** Returns the error if the shard's log does not have every change above a revision. */
+function checkLog({ sessions: { history }, shardId }: ShardStateMachine, after: number): TypedError | null {
+  if (history === null) {
+    const remedy = 'turn it on with `skerry keyspace history set NAME --retain 24h`';
+    return failedPrecondition('HISTORY_OFF', `shard ${shardId} keeps no history of its changes: ${remedy}`);
+  }
+  if (after >= history.logFrom) return null;
+  const problem = `the changes after ${timeOfRevision(after)} are no longer available`;
+  const window = `the history of shard ${shardId} begins at ${timeOfRevision(history.logFrom)}`;
+  return failedPrecondition('CURSOR_EXPIRED', `${problem}; ${window}: start again from a snapshot`);
+}
+
+function timeOfRevision(revision: number): string {
+  return new Date(revision / 1000).toISOString();
+}
+
+function writeLocksIn({ locks, shardKeys }: ShardStateMachine, span: KeySpan): LockConflict[] {
+  const { start, end } = shardKeys.rangeOfScan(span);
+  return locks.within(start, end).filter(({ lock }) => lock.write !== undefined);
+}
+
+/** All history commands are idempotent, so the client retries one whose outcome is unknown. */
+function whenApplied(call: KvCall, applied: () => void): (outcome: ProposalOutcome) => void {
+  return (outcome) => {
+    if (outcome.status !== 'applied') {
+      call.fail(droppedError(call, outcome.status === 'dropped' ? outcome.reason : 'notLeader', outcome.leaderId));
+    } else if (!call.settled) applied();
+  };
+}

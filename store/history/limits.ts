@@ -1,0 +1,44 @@
+import { assert } from '../../src/base/assert.js';
+import { openViewsMax } from '../../src/engine/limits.js';
+import { checksumsInFlightMax, copiesMax } from '../limits.js';
+
+/** Holds per shard: one for each running backup or archive. */
+export const holdsMax = 16;
+/** The length of a hold's id, in characters. */
+export const holdIdLengthMax = 128;
+/** Inherited logs that a shard refers to, about 30 bytes each. Above this, the oldest changes are dropped. */
+export const inheritedStreamsMax = 4_096;
+/** Revision marks per shard. Merges can add up more, in which case every second one is left out. */
+export const revisionMarksMax = 64;
+/** How often leaders check their retention and the store deletes dropped changes, in milliseconds. */
+export const retentionCheckMs = 1_000;
+/** Retention commands that a store proposes per check, so that 10,000 shards do not wake at once. */
+export const retentionProposalsMax = 256;
+/** Logs that are trimmed in one engine batch. */
+export const trimsPerBatchMax = 128;
+/** Bytes per page of changes. The last change may exceed it. */
+export const changePageBytesMax = 1024 * 1024;
+/** Logs that one page of changes reads before it may end early. */
+export const streamsPerPageMax = 8;
+/** How long a request may wait for changes, in milliseconds. */
+export const changeWaitMsMax = 30_000;
+
+/** Open read snapshots per store. Each holds an engine view. */
+export const readSnapshotsMax = 16;
+/** Bytes of the changes that all read snapshots of a store collect while they are being opened. */
+export const snapshotOverlayBytesMax = 128 * 1024 * 1024;
+/** Bytes charged for a collected change in addition to its key and row. */
+export const overlayChangeBytes = 160;
+/** How long a store waits for its replicas to reach a snapshot's revision, in milliseconds. */
+export const sealWaitMs = 1_000;
+/** How often it checks them meanwhile, in milliseconds. */
+export const sealPollMs = 5;
+/** Bytes per page of a read snapshot. The last entry may exceed it. */
+export const snapshotReadBytesMax = 1024 * 1024;
+/** Pages of read snapshots that a store reads at a time. */
+export const snapshotPagesInFlightMax = 256;
+
+assert(
+  checksumsInFlightMax + copiesMax + readSnapshotsMax <= openViewsMax - 16,
+  'some views are left for Raft snapshots',
+);

@@ -1,0 +1,190 @@
+import type { Rights } from '../../src/access/rights.js';
+import { inRange, type KeySpan } from '../../src/base/encoded_key.js';
+import { readSnapshotIdleMs, scanRowsMax } from '../../src/base/limits.js';
+import { sleep } from '../../src/base/runtime.js';
+import { failedPrecondition, invalidArgument, permissionDenied, serverIsBusy } from '../../src/base/wire_errors.js';
+import type { TypedError } from '../../src/base/wire_errors.js';
+import { EngineError, type EngineView, isDamage } from '../../src/engine/engine.js';
+import { ReadSnapshotOp, ReadSnapshotResult } from '../../src/gen/skerry/v1/history.js';
+import { encodeErrorResult, ResultKind, type WireOp } from '../../src/wire/kv_codec.js';
+import { rareBytesMax } from '../../src/wire/limits.js';
+import { encodeRare, viewOf } from '../../src/wire/rare_messages.js';
+import { authorizeScan } from '../access/key_authorization.js';
+import { type Caller, type DeadlineWheel, type Due, notInWheel } from '../kv/kv_call.js';
+import { checkSpan } from '../kv/kv_checks.js';
+import type { StoreAdmission } from '../kv/store_admission.js';
+import { busyRetryAfterMs } from '../limits.js';
+import type { Replicas } from '../replicas/replicas.js';
+import { decoded as tryDecode } from '../shard/own_proposals.js';
+import type { StoreParts } from '../store_parts.js';
+import { checkHistoryVersion } from './history_service.js';
+import { readSnapshotsMax, sealPollMs, sealWaitMs, snapshotPagesInFlightMax } from './limits.js';
+import { type OverlayBudget, type PageRequest, SnapshotPart } from './snapshot_part.js';
+
+export interface ReadSnapshotsOptions extends Pick<StoreParts, 'runtime' | 'clusterVersion'> {
+  readonly replicas: Replicas;
+  readonly admission: StoreAdmission;
+  readonly deadlines: DeadlineWheel;
+  readonly fatal: (error: unknown) => void;
+}
+
+interface OpenSnapshot {
+  readonly view: Promise<EngineView>;
+  readonly parts: readonly SnapshotPart[];
+  /** The highest revision of the replicas when the view was opened. */
+  readonly revision: number;
+  readonly idle: Due;
+}
+
+type Outcome = Partial<ReadSnapshotResult> | TypedError;
+
+/**
+ * This store's part of the snapshots that clients read (src/client/history/read_snapshot.ts describes the
+ * protocol). A snapshot has one engine view for all of its replicas here, whether they lead or follow. Once
+ * it is sealed, it does not depend on them any more, so splits, merges and moves do not affect it.
+ */
+export class ReadSnapshots {
+  readonly #options: ReadSnapshotsOptions;
+  /** By user, keyspace and id, so that no user can reach the snapshot of another. */
+  readonly #open = new Map<string, OpenSnapshot>();
+  readonly #budget: OverlayBudget = { bytes: 0 };
+  #pagesInFlight = 0;
+
+  constructor(options: ReadSnapshotsOptions) {
+    this.#options = options;
+  }
+
+  get count(): number {
+    return this.#open.size;
+  }
+
+  /** Starts an operation, or returns the reason why it is rejected. */
+  execute(op: WireOp, caller: Caller, rights: Rights | null): TypedError | null {
+    const { admission } = this.#options;
+    const decoded = op.body.length > rareBytesMax ? undefined : tryDecode(ReadSnapshotOp, op.body);
+    if (decoded === undefined) return invalidArgument('op', 'MALFORMED', 'a malformed snapshot request');
+    const { keyspaceId, snapshotId } = decoded;
+    if (rights?.in(keyspaceId).read.isEmpty === true) return permissionDenied(rights.user, 'read', keyspaceId);
+    const span = { startKey: viewOf(decoded.startKey), endKey: viewOf(decoded.endKey), prefix: viewOf(decoded.prefix) };
+    const invalid = checkHistoryVersion(this.#options) ?? checkSpan(span);
+    if (invalid !== null) return invalid;
+    const limit = admission.admit(caller.load, op.shardId, op.body.length);
+    if (limit !== null) return serverIsBusy(limit, busyRetryAfterMs);
+    const name = `${rights?.userNumber ?? ''}/${keyspaceId}/${snapshotId}`;
+    void this.#run(name, decoded, span, caller, rights)
+      .catch((error: unknown) => this.#failed(name, error))
+      .then((outcome) => {
+        admission.release(caller.load, op.shardId, op.body.length);
+        if ('message' in outcome) caller.answer(op, ResultKind.error, encodeErrorResult(outcome));
+        else
+          caller.answer(
+            op,
+            ResultKind.readSnapshot,
+            encodeRare(ReadSnapshotResult, { ...ReadSnapshotResult.create(), ...outcome }),
+          );
+      });
+    return null;
+  }
+
+  /** Closes all snapshots, and resolves when their views are closed. */
+  async stop(): Promise<void> {
+    await Promise.all([...this.#open.keys()].map((name) => this.#close(name)));
+  }
+
+  async #run(
+    name: string,
+    { request, keyspaceId, keysOnly }: ReadSnapshotOp,
+    span: KeySpan & { readonly prefix: Buffer },
+    caller: Caller,
+    rights: Rights | null,
+  ): Promise<Outcome> {
+    if (request === undefined) return invalidArgument('op', 'MALFORMED', 'this store does not know this request');
+    if (request.$case === 'release') return this.#close(name).then(() => ({}));
+    if (request.$case === 'open' && !this.#open.has(name)) {
+      if (this.#open.size >= readSnapshotsMax) {
+        const message = `the store already has ${readSnapshotsMax} open snapshots: close those that are no longer needed`;
+        return failedPrecondition('TOO_MANY_SNAPSHOTS', message);
+      }
+      this.#begin(name, keyspaceId, span);
+    }
+    const snapshot = this.#open.get(name);
+    if (snapshot === undefined) return snapshotLost();
+    const { deadlines } = this.#options;
+    deadlines.remove(snapshot.idle);
+    deadlines.add(snapshot.idle, readSnapshotIdleMs);
+    await snapshot.view;
+    if (request.$case === 'seal') return this.#seal(snapshot, request.value);
+    if (request.$case !== 'read') return { revision: snapshot.revision };
+    const limit = Math.max(1, Math.min(request.value, scanRowsMax));
+    return this.#read(snapshot, { ...span, limit, keysOnly }, caller, rights);
+  }
+
+  #begin(name: string, keyspaceId: number, span: KeySpan): void {
+    const { replicas } = this.#options;
+    const view = replicas.engine.openView();
+    const machines = replicas.ranges
+      .overlapping(keyspaceId, span.startKey, span.endKey, Infinity)
+      .flatMap(({ shardId }) => replicas.machine(shardId) ?? [])
+      .filter(({ phase }) => phase === 'normal');
+    this.#open.set(name, {
+      view,
+      parts: machines.map((machine) => new SnapshotPart(machine, span, this.#budget)),
+      revision: machines.reduce((highest, { revision }) => Math.max(highest, revision), 0),
+      idle: { ...notInWheel, expire: () => void this.#close(name) },
+    });
+  }
+
+  /** The leaders have already resolved the revision, but a follower applies its entries a little later. */
+  async #seal({ parts, revision: viewRevision }: OpenSnapshot, revision: number): Promise<Outcome> {
+    if (revision < viewRevision) return invalidArgument('seal', 'OUT_OF_RANGE', 'the view is newer than this revision');
+    const { runtime } = this.#options;
+    const untilMs = runtime.nowMs() + sealWaitMs;
+    for (let waiting = parts; waiting.length > 0;) {
+      for (const part of waiting) part.seal(revision);
+      waiting = waiting.filter(({ state }) => state === 'collecting');
+      if (runtime.nowMs() >= untilMs) for (const part of waiting) part.close();
+      else if (waiting.length > 0) await sleep(runtime, sealPollMs);
+    }
+    return { spans: parts.filter(({ state }) => state === 'sealed').map(({ span }) => span) };
+  }
+
+  async #read(snapshot: OpenSnapshot, request: PageRequest, caller: Caller, rights: Rights | null): Promise<Outcome> {
+    const view = await snapshot.view;
+    const part = snapshot.parts.find(({ span }) => inRange(request.startKey, span.startKey, span.endKey));
+    if (part?.state !== 'sealed') return snapshotLost();
+    const denied = rights === null ? null : authorizeScan(rights, part.shard, request);
+    if (denied !== null) return denied;
+    if (this.#pagesInFlight >= snapshotPagesInFlightMax || !this.#options.admission.hasRoomFor(caller.load)) {
+      return serverIsBusy('snapshot_reads', busyRetryAfterMs);
+    }
+    this.#pagesInFlight++;
+    try {
+      return await part.read(view, request);
+    } finally {
+      this.#pagesInFlight--;
+    }
+  }
+
+  /** The client continues at another replica. */
+  #failed(name: string, error: unknown): TypedError {
+    if (error instanceof EngineError && error.code === 'busy') return serverIsBusy('engine_reads', busyRetryAfterMs);
+    if (!(error instanceof EngineError)) this.#options.fatal(error);
+    void this.#close(name);
+    return snapshotLost(isDamage(error) ? 'its rows are corrupt' : undefined);
+  }
+
+  async #close(name: string): Promise<void> {
+    const snapshot = this.#open.get(name);
+    if (snapshot === undefined) return;
+    this.#open.delete(name);
+    this.#options.deadlines.remove(snapshot.idle);
+    for (const part of snapshot.parts) part.close();
+    // A view that could not be opened was reported to the request that opened it.
+    const view = await snapshot.view.catch(() => null);
+    await view?.close();
+  }
+}
+
+function snapshotLost(why = 'the store was restarted, or the snapshot was idle for too long'): TypedError {
+  return failedPrecondition('SNAPSHOT_LOST', `the store no longer has the snapshot: ${why}`);
+}

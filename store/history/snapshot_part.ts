@@ -1,0 +1,170 @@
+import { hasPrefix, inRange, type KeySpan } from '../../src/base/encoded_key.js';
+import { firstIndex } from '../../src/base/first_index.js';
+import type { EngineView } from '../../src/engine/engine.js';
+import { encodedKeyOf, type RowRange } from '../../src/engine/keys.js';
+import { nextStart } from '../../src/engine/packed_rows.js';
+import { keyAfter } from '../../src/engine/scan_options.js';
+import type { ReadSnapshotResult, SnapshotRow } from '../../src/gen/skerry/v1/history.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import { isExpired, rowHeadOf } from '../../src/wire/row_codec.js';
+import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
+import { epochOf } from '../shard/descriptor.js';
+import type { SessionTable } from '../shard/session_table.js';
+import type { ShardKeys } from '../shard/shard_keys.js';
+import type { ShardStateMachine } from '../shard/shard_state_machine.js';
+import { overlayChangeBytes, snapshotOverlayBytesMax, snapshotReadBytesMax } from './limits.js';
+import { resolvedRevision } from './shard_history.js';
+
+/** A change that was applied after the view had been opened. A null row deletes the key. */
+type Collected = { readonly revision: number; readonly key: Buffer } & (
+  { readonly row: Buffer | null } | { readonly end: Buffer }
+);
+
+interface OverlayRow {
+  readonly key: Buffer;
+  readonly value: Buffer | null;
+}
+
+/** The bytes that all snapshots of a store have collected. */
+export interface OverlayBudget {
+  bytes: number;
+}
+
+export interface PageRequest extends KeySpan {
+  readonly prefix: Buffer;
+  readonly limit: number;
+  readonly keysOnly: boolean;
+}
+
+/**
+ * One replica's part of a read snapshot. The engine view shows the replica before the snapshot's revision
+ * has been chosen. This class collects the changes that follow, and once the replica has resolved that
+ * revision, it keeps those at or below it as an overlay on the view.
+ *
+ *     collecting ──seal()──▶ sealed
+ *          └── a split, merge or Raft snapshot, or too many changes ──▶ lost
+ */
+export class SnapshotPart implements ChangeListener {
+  state: 'collecting' | 'sealed' | 'lost' = 'collecting';
+  readonly shard: Shard;
+  readonly #machine: ShardStateMachine;
+  readonly #keys: ShardKeys;
+  /** A Raft snapshot replaces the session table, which is how it is detected. */
+  readonly #sessions: SessionTable;
+  readonly #range: RowRange;
+  readonly #budget: OverlayBudget;
+  #bytes = 0;
+  #collected: Collected[] = [];
+  /** In key order. These rows are newer than the deleted ranges. */
+  #overlay: readonly OverlayRow[] = [];
+  readonly #deletedRanges: RowRange[] = [];
+  /** The time that decides which entries have expired. */
+  #timeUs: number;
+
+  /** The view must be opened in the same turn. */
+  constructor(machine: ShardStateMachine, span: KeySpan, budget: OverlayBudget) {
+    this.#machine = machine;
+    this.shard = machine.shard;
+    this.#keys = machine.shardKeys;
+    this.#sessions = machine.sessions;
+    this.#range = machine.shardKeys.rangeOfScan(span);
+    this.#budget = budget;
+    this.#timeUs = machine.timeUs;
+    machine.changes.subscribe(this);
+  }
+
+  get span(): KeySpan {
+    return { startKey: encodedKeyOf(this.#range.start), endKey: encodedKeyOf(this.#range.end) };
+  }
+
+  changed(change: AppliedChange): void {
+    if (change.kind === 'internal' || change.kind === 'expire') return;
+    const { revision } = change;
+    const key = Buffer.from(change.kind === 'deleteRange' ? change.start : change.key);
+    const row = change.kind === 'set' ? Buffer.concat([change.head, change.value]) : null;
+    this.#collected.push(change.kind === 'deleteRange' ? { revision, key, end: change.end } : { revision, key, row });
+    this.#charge(overlayChangeBytes + key.length + (row?.length ?? 0));
+    if (this.#budget.bytes > snapshotOverlayBytesMax) this.close();
+  }
+
+  /** Fixes the state at a revision if the replica has resolved it. Otherwise it keeps collecting. */
+  seal(revision: number): void {
+    if (this.state !== 'collecting') return;
+    const machine = this.#machine;
+    const hasSameKeys = epochOf(machine.shard).version === epochOf(this.shard).version;
+    if (!hasSameKeys || machine.phase !== 'normal' || machine.sessions !== this.#sessions) this.close();
+    else if (resolvedRevision(machine, this.#range) >= revision) {
+      machine.changes.unsubscribe(this);
+      this.#buildOverlay(revision);
+      this.#timeUs = Math.max(this.#timeUs, machine.nextTimeMs() * 1000);
+      this.state = 'sealed';
+    }
+  }
+
+  close(): void {
+    this.state = 'lost';
+    this.#machine.changes.unsubscribe(this);
+    this.#collected = [];
+    this.#overlay = [];
+    this.#charge(-this.#bytes);
+  }
+
+  /** Reads a page from the start of a span, which must lie in this part. The page may be empty. */
+  async read(view: EngineView, request: PageRequest): Promise<Pick<ReadSnapshotResult, 'rows' | 'nextKey'>> {
+    const { prefix, limit, keysOnly } = request;
+    const wanted = this.#keys.rangeOfScan({ startKey: request.startKey, endKey: request.endKey });
+    const { start } = wanted;
+    const end = wanted.end.compare(this.#range.end) < 0 ? wanted.end : this.#range.end;
+    const overlay = this.#overlay;
+    const page = await view.scan({ start, end, limit, maxBytes: snapshotReadBytesMax });
+    let next = nextStart(page) ?? end;
+    const indexOf = (key: Buffer): number =>
+      firstIndex(overlay.length, (at) => (overlay[at]?.key ?? key).compare(key) >= 0);
+    const newer = overlay.slice(indexOf(start), indexOf(next));
+    const rows: SnapshotRow[] = [];
+    let bytes = 0;
+    for (const { key, value } of this.#merge(page.rows, newer)) {
+      if (value === null || isExpired(value, this.#timeUs)) continue;
+      if (prefix.length > 0 && !hasPrefix(key.subarray(this.#keys.userKeyAt), prefix)) continue;
+      rows.push({ key: encodedKeyOf(key), row: keysOnly ? rowHeadOf(value) : value });
+      bytes += key.length + value.length;
+      if (rows.length < limit && bytes < 2 * snapshotReadBytesMax) continue;
+      if (page.more || newer.length > 0) next = keyAfter(key);
+      break;
+    }
+    return { rows, nextKey: encodedKeyOf(next) };
+  }
+
+  #merge(stored: readonly OverlayRow[], newer: readonly OverlayRow[]): readonly OverlayRow[] {
+    if (newer.length + this.#deletedRanges.length === 0) return stored;
+    const replaced = new Set(newer.map(({ key }) => key.toString('latin1')));
+    const kept = stored.filter(
+      ({ key }) =>
+        !replaced.has(key.toString('latin1')) &&
+        !this.#deletedRanges.some(({ start, end }) => inRange(key, start, end)),
+    );
+    return [...kept, ...newer].sort((a, b) => a.key.compare(b.key));
+  }
+
+  /** The changes of one key are applied in the order of their revisions, so the last one wins. */
+  #buildOverlay(revision: number): void {
+    const rows = new Map<string, OverlayRow>();
+    for (const change of this.#collected) {
+      if (change.revision > revision) continue;
+      if ('row' in change) rows.set(change.key.toString('latin1'), { key: change.key, value: change.row });
+      else {
+        for (const [name, { key }] of rows) if (inRange(key, change.key, change.end)) rows.delete(name);
+        this.#deletedRanges.push({ start: change.key, end: change.end });
+      }
+    }
+    this.#collected = [];
+    this.#overlay = [...rows.values()].sort((a, b) => a.key.compare(b.key));
+    this.#charge(-this.#bytes);
+    for (const { key, value } of this.#overlay) this.#charge(overlayChangeBytes + key.length + (value?.length ?? 0));
+  }
+
+  #charge(bytes: number): void {
+    this.#bytes += bytes;
+    this.#budget.bytes += bytes;
+  }
+}
