@@ -7,6 +7,7 @@ import { type Keyspace, KeyspaceState, Partitioning } from '../../gen/skerry/v1/
 import { adminCommand, noun, wholeNumber, withAdmin } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { type Column, message, nameOfValue, print, printRows } from '../output.js';
+import { historyCommand } from './history_command.js';
 
 export function keyspaceView({ replicaCount, ...keyspace }: Keyspace) {
   return {
@@ -89,8 +90,8 @@ export function keyspaceCommand(): Command {
         await printRows([keyspaceView(keyspace)], columns);
       });
     });
-  const verbs = [create, drop, list, policyCommand()];
-  return noun('keyspace', 'create, list and drop keyspaces, and set their policies', verbs);
+  const verbs = [create, drop, list, policyCommand(), historyCommand()];
+  return noun('keyspace', 'create, list and drop keyspaces, and set their policies and history', verbs);
 }
 
 function policyCommand(): Command {

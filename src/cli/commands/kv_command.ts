@@ -11,6 +11,7 @@ import { KeyCodec } from '../../client/kv/key_codec.js';
 import { bytesOfText, jsonOfBytes, jsonOfEntry } from '../byte_text.js';
 import { type ClientCommand, keysCommand, noun, wholeNumber, withClient } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
+import { changesCommand } from './kv_changes.js';
 import { type ConditionFlags, withConditions, writeIf } from './kv_conditions.js';
 import { exportCommand, importCommand } from './kv_transfer.js';
 import { message, print, printable, printJson, wantsJson, write, writeValue } from '../output.js';
@@ -240,6 +241,18 @@ export function kvCommand(): Command {
       if ((key === undefined) === (flags.prefix === undefined)) throw noKeyNamed();
       return withClient(command, (client) => watch(client, key, flags));
     });
-  const verbs = [set, get_, increment, touch, remove, exists, scan_, watch_, importCommand(), exportCommand()];
+  const verbs = [
+    set,
+    get_,
+    increment,
+    touch,
+    remove,
+    exists,
+    scan_,
+    watch_,
+    changesCommand(),
+    importCommand(),
+    exportCommand(),
+  ];
   return noun('kv', 'read and write keys and values', verbs);
 }

@@ -102,7 +102,7 @@ await world.test(
     await kv.set('g', 1);
     await split(world, 'f');
     await kv.set('g', 2);
-  await world.pass(500);
+    await world.pass(500);
     const shardId = must(world.shardIds()[1], 'a shard');
     const follower = must(
       world.cluster.stores.find((one) => one !== world.leaderOf(shardId)),
