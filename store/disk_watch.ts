@@ -5,8 +5,8 @@ import type { StoreParts } from './store_parts.js';
 
 /**
  * Monitors free disk space. A store with a full disk transfers its leaderships and rejects writes and
- * snapshots. If space becomes critical, it also rejects log entries from other leaders. It continues all
- * other work.
+ * snapshots. If space becomes critical, it also rejects the log entries of shards that have a quorum without
+ * it. It continues all other work.
  */
 export class DiskWatch {
   totalBytes = 0;
@@ -71,8 +71,8 @@ export class DiskWatch {
     const log = raftLog.stats();
     this.usedBytes = (await engine.diskBytes()) + log.diskBytes;
     const reserveLeft = freeBytes / Math.max(1, diskReserveBytes);
-    const scarce = diskReserveBytes > 0 && reserveLeft < this.limit(1, 'full');
-    const critical = diskReserveBytes > 0 && reserveLeft < this.limit(0.5, 'critical');
+    const scarce = diskReserveBytes > 0 && reserveLeft < this.threshold(1, 'full');
+    const critical = diskReserveBytes > 0 && reserveLeft < this.threshold(0.5, 'critical');
     const level = critical ? 'critical' : scarce || log.underPressure ? 'full' : 'enough';
     if (level === this.level) return;
     this.level = level;
@@ -86,7 +86,7 @@ export class DiskWatch {
   }
 
   /** Adds hysteresis, so that a disk near a threshold does not change state at every check. */
-  private limit(share: number, level: DiskSpaceLevel): number {
+  private threshold(share: number, level: DiskSpaceLevel): number {
     const within = this.level === level || this.level === 'critical';
     return within ? share * 1.1 : share;
   }

@@ -13,6 +13,7 @@ import { ClusterClock, withClusterTime } from './clock/cluster_clock.js';
 import { clockCheckMs, shardClockScanMs } from './clock/limits.js';
 import { RepairPreparation } from './clock/repair_preparation.js';
 import { TimeRepair } from './clock/time_repair.js';
+import { entryAddsData } from './shard/adds_data.js';
 import { Checksums } from './shard/checksums.js';
 import { CommandExecutor } from './placement/command_executor.js';
 import { DiskWatch } from './disk_watch.js';
@@ -224,6 +225,7 @@ export class Store {
       ...(parts.raft === undefined ? {} : { options: parts.raft }),
       callbacks: {
         clock: this.clock,
+        addsData: entryAddsData,
         unknownGroup: (fromHost, groupId, message) => this.replicas.unknownGroup(fromHost, groupId, message),
         acceptSnapshot: (groupId, head, stagedBytes) =>
           this.diskWatch.hasRoomFor(stagedBytes) && this.replicas.acceptSnapshot(groupId, head),

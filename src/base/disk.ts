@@ -25,8 +25,8 @@ export interface Disk {
  *
  *   full       Client writes and snapshots are rejected, and leaderships move to stores with free space.
  *              Deletes, reads, membership changes and entries from other leaders are still accepted.
- *   critical   Entries from other leaders are rejected too. The remaining space is for votes, deletes,
- *              compaction and the next start.
+ *   critical   Entries from other leaders are rejected too, unless their shard has no quorum without this
+ *              store. The remaining space is for votes, deletes, compaction and the next start.
  */
 export type DiskSpaceLevel = 'enough' | 'full' | 'critical';
 

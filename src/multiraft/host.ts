@@ -1,6 +1,6 @@
 import type { EngineBatch } from '../engine/engine.js';
 import type { ConfChange } from '../raft/confchange/conf_change.js';
-import type { ConfState, Message, SnapshotMeta } from '../raft/message.js';
+import type { ConfState, Entry, Message, SnapshotMeta } from '../raft/message.js';
 import type { PeerStatus, RaftStatus } from '../raft/status.js';
 import type { SnapshotHeadInfo } from '../transport/transport.js';
 import type { Command, EntryStamp } from '../wire/entry_codec.js';
@@ -60,6 +60,8 @@ export interface Group {
    * unless one is in flight.
    */
   membershipSettled(): boolean;
+  /** Returns true if the group has no quorum without a voter whose disk is full. */
+  needsFullDisk(): boolean;
   campaign(): void;
   /** Reports that state machine data is corrupt. Stops the replica, as for log corruption (see dataLost). */
   damaged(): void;
@@ -240,6 +242,8 @@ export interface HostCallbacks {
    * was removed. Return null to send nothing.
    */
   stranger?(groupId: number, message: Message): { readonly confVer: number; readonly version: number } | null;
+  /** Whether applying an entry can increase the data on disk. By default, every entry can. */
+  addsData?(entry: Entry): boolean;
   /** Called when another host reports that a local replica is no longer a member. */
   gone(groupId: number, replicaId: number, confVer: number, version: number): void;
   /**

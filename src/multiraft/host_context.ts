@@ -64,6 +64,8 @@ export interface HostContext extends MultiRaftConfig {
   /** True while the disk is stalled and no local replica should lead (unfit_disk.ts). */
   diskStalled: boolean;
   diskSpaceLevel: DiskSpaceLevel;
+  /** The bytes of writes that were accepted from other hosts since the disk became critically full. */
+  criticalBacklogBytes: number;
   /** True after a disk, engine or assertion failure. Nothing is stepped, sent or reported then (INV-24). */
   failed: boolean;
   closed: boolean;

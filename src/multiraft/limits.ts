@@ -36,6 +36,11 @@ export const hostLimits = Object.freeze({
   applyBatchesInFlight: 2,
   /** Unsynced bytes in the log. Above it, appends from other hosts are dropped, which slows their leaders. */
   unsyncedBytes: 256 * 1024 * 1024,
+  /**
+   * Bytes of earlier writes that a critically full disk accepts in order to reach the deletes behind them.
+   * Further ones are dropped. It is a quarter of what such a disk has left of the default reserve.
+   */
+  criticalBacklogBytes: 32 * 1024 * 1024,
   /** Concurrent outgoing snapshots, each of which holds an engine view and uses I/O. Others are queued. */
   snapshotsSending: 4,
   /** Queued outgoing snapshots. Further ones are reported as failed, and the core retries later. */

@@ -174,11 +174,12 @@ export class MultiRaft {
 
   /**
    * While the disk is full, the host transfers its leaderships to hosts with space and keeps its log short.
-   * At the critical level, it also drops entries from leaders on other hosts, which resend them later. Votes,
-   * heartbeats and locally led groups continue to work.
+   * At the critical level, it also drops entries from leaders on other hosts, which resend them later, unless
+   * their group has no quorum without it. Votes, heartbeats and locally led groups continue to work.
    */
-  setDiskSpaceLevel(room: DiskSpaceLevel): void {
-    this.#host.diskSpaceLevel = room;
+  setDiskSpaceLevel(level: DiskSpaceLevel): void {
+    this.#host.diskSpaceLevel = level;
+    if (level !== 'critical') this.#host.criticalBacklogBytes = 0;
   }
 
   /** The number of local leaders. Computing it scans every group. */
@@ -261,6 +262,7 @@ export class MultiRaft {
       syncAgeMs: 0,
       diskStalled: false,
       diskSpaceLevel: 'enough',
+      criticalBacklogBytes: 0,
       failed: false,
       closed: false,
       quarantine: (groupId) => this.#quarantine(groupId),

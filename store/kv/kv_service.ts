@@ -75,6 +75,7 @@ import { droppedError, epochError, leaderError, needsLeader, routedByEpoch } fro
 import type { ClusterClock } from '../clock/cluster_clock.js';
 import { RevisionBounds } from '../clock/revision_bounds.js';
 import { checkTime } from './time_checks.js';
+import { addsData } from '../shard/adds_data.js';
 
 const noCommands: readonly Command[] = [];
 const linearizableGet = { kind: OpKind.get, consistency: Consistency.LINEARIZABLE };
@@ -457,16 +458,19 @@ export class KvService {
     return (
       checkWrite(machine.shard, machine.shardKeys, write, this.revisionBounds) ??
       checkTime(this.options.clock, machine, write) ??
-      this.checkSpace(write)
+      this.checkSpace(machine, write)
     );
   }
 
-  private checkSpace(write: ShardWrite): TypedError | null {
+  private checkSpace({ shardId }: ShardStateMachine, write: ShardWrite): TypedError | null {
     if (this.replicas.engine.writeBacklogBytes > engineBacklogBytesMax) {
       return serverIsBusy('engine_write_backlog', busyRetryAfterMs);
     }
-    if (!this.diskFull || write.mutations.every((m) => m.kind === 'delete' || m.kind === 'deleteRange')) return null;
-    return diskFull(this.storeId);
+    const isFull = this.diskFull || this.replicas.group(shardId)?.needsFullDisk() === true;
+    if (!isFull || !addsData(write.mutations)) return null;
+    if (this.diskFull) return diskFull(this.storeId);
+    const message = `the disks of other stores of shard ${shardId} are nearly full: delete data, or add a store`;
+    return { ...diskFull(this.storeId), message };
   }
 }
 

@@ -136,3 +136,41 @@ t.test('a snapshot is aborted if its rows and staged file together would use the
   t.same(world.store(4).fatals, []);
   await world.close();
 });
+
+t.test('deletes and reads work when most disks have under half of their reserve, also after an election', async (t) => {
+  const world = await oneShard();
+  await world.write(await world.leaderOf(1), [set('b', '1')]);
+  await leave(world, all, diskReserveBytes * 0.3);
+  const leader = await world.leaderOf(1);
+  t.match(await world.write(leader, [del('a')]), { applied: true });
+  await world.crashStore(leader);
+  await world.clock.advance(5_000);
+  const successor = await world.leaderOf(1);
+  t.same(await world.get(successor, 'a'), { value: null });
+  t.match(await world.write(successor, [del('b')]), { applied: true });
+  await world.close();
+});
+
+t.test('a leader with free space rejects writes that only full disks could commit, but not deletes', async (t) => {
+  const world = await oneShard();
+  const leader = await world.leaderOf(1);
+  const followers = all.filter((id) => id !== leader);
+  await leave(world, followers, diskReserveBytes * 0.3);
+  t.same(await world.write(leader, [set('b', '1')]), { error: 'diskFull' });
+  t.match(await world.write(leader, [del('a')]), { applied: true });
+  await leave(world, followers.slice(1), plenty);
+  t.match(await world.write(leader, [set('b', '1')]), { applied: true });
+  await world.close();
+});
+
+t.test('a full follower that has fallen behind catches up when a delete needs it', async (t) => {
+  const world = await oneShard();
+  const leader = await world.leaderOf(1);
+  const [full = 0, other = 0] = all.filter((id) => id !== leader);
+  await leave(world, full, diskReserveBytes * 0.3);
+  for (let i = 0; i < 5; i++) await world.write(leader, [set('c', String(i))]);
+  await world.crashStore(other);
+  await world.clock.advance(5_000);
+  t.match(await world.write(await world.leaderOf(1), [del('c')]), { applied: true });
+  await world.close();
+});

@@ -1,5 +1,7 @@
+import { majoritySize } from '../../raft/quorum/majority.js';
 import type { Beat } from '../../wire/beat_codec.js';
 import type { HostContext } from '../host_context.js';
+import type { Replica } from '../replica/replica.js';
 
 /** How many election timeouts a suspect host's leaders are ignored for. It allows for a few split votes. */
 const suspicionElections = 6;
@@ -93,6 +95,19 @@ export class HostLiveness {
     this.#suspectTick.set(hostId, tick);
     logger.warn({ hostId, syncAgeMs }, 'another host has a stalled disk; its leaders are ignored');
     return true;
+  }
+
+  /** See Group.needsFullDisk(). */
+  needsFullDisk(peer: Pick<Replica, 'confState' | 'hostOf'>): boolean {
+    const isOwnFull = this.#host.diskSpaceLevel !== 'enough';
+    if (this.full.size === 0 && !isOwnFull) return false;
+    const isOwn = (hostId: number): boolean => hostId === this.#host.hostId;
+    const isFull = (hostId: number): boolean => (isOwn(hostId) ? isOwnFull : this.full.has(hostId));
+    const hasSpace = (hostId: number): boolean => !isFull(hostId) && (isOwn(hostId) || this.isAlive(hostId));
+    return [peer.confState.voters, peer.confState.votersOutgoing].some((voters) => {
+      const hostIds = voters.map((replicaId) => peer.hostOf(replicaId));
+      return hostIds.some(isFull) && hostIds.filter(hasSpace).length < majoritySize(voters.length);
+    });
   }
 
   isAlive(hostId: number): boolean {

@@ -113,6 +113,10 @@ export class Peer implements Group, Replica {
     return this.core.role === 'leader';
   }
 
+  needsFullDisk(): boolean {
+    return this.#parts.liveness.needsFullDisk(this);
+  }
+
   leaderId(): number {
     return this.core.leaderId;
   }

@@ -1,4 +1,4 @@
-import { isVoteRequest, MsgType, newMessage, type Message } from '../../raft/message.js';
+import { entriesBytes, isVoteRequest, MsgType, newMessage, type Message } from '../../raft/message.js';
 import { BeatSleep, type GroupHeartbeat } from '../../wire/beat_codec.js';
 import type { GroupMessage } from '../../wire/raft_message_codec.js';
 import type { Beat, GoneNotice, SnapshotHeadInfo, SnapshotSink, TransportHandlers } from '../../transport/transport.js';
@@ -58,7 +58,8 @@ export class Inbound implements TransportHandlers {
       this.#host.leaseClock.stampNow();
       const hasRoom = this.#hasRoom();
       for (const { groupId, message } of messages) {
-        if (message.entries.length > 0 && !hasRoom) this.#host.counters.messagesDropped++;
+        if (message.entries.length > 0 && !(hasRoom && this.#fitsOnDisk(groupId, message)))
+          this.#host.counters.messagesDropped++;
         else if (travelling.has(message.type)) this.#take(fromHost, groupId, message);
       }
     } catch (error) {
@@ -133,11 +134,26 @@ export class Inbound implements TransportHandlers {
   }
 
   /**
-   * Returns false while the disk or log is full, or the disk is far behind. Leaders resend dropped entries.
+   * Returns false while the log is full, or the disk is far behind. Leaders resend dropped entries.
    */
   #hasRoom(): boolean {
-    if (this.#host.diskSpaceLevel === 'critical' || this.#host.log.nearlyFull) return false;
+    if (this.#host.log.nearlyFull) return false;
     return this.#parts.writer.unsyncedBytes < this.#host.options.limits.unsyncedBytes;
+  }
+
+  /**
+   * A critically full disk takes entries only for a group that has no quorum without it, so that elections
+   * and deletes can commit. The leader of such a group accepts no more writes, but those that are already in
+   * its log come before the deletes. A limited amount of them is therefore taken too.
+   */
+  #fitsOnDisk(groupId: number, { entries }: Message): boolean {
+    const host = this.#host;
+    if (host.diskSpaceLevel !== 'critical') return true;
+    if (this.#parts.peers.get(groupId)?.needsFullDisk() !== true) return false;
+    const bytes = entriesBytes(entries.filter((entry) => host.callbacks.addsData?.(entry) ?? true));
+    if (host.criticalBacklogBytes + bytes > host.options.limits.criticalBacklogBytes) return false;
+    host.criticalBacklogBytes += bytes;
+    return true;
   }
 
   /** Ignores appends from suspect hosts, and leadership transfers while the local disk is stalled. */
