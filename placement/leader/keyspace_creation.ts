@@ -2,12 +2,7 @@ import { must } from '../../src/base/assert.js';
 import { hashSplitKeys } from '../../src/base/encoded_key.js';
 import { hashShardsDefault, hashShardsMax, keyBytesMax, keyspaceNameBytesMax } from '../../src/base/limits.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
-import {
-  failedPrecondition,
-  keyspaceNotFound,
-  placementUnavailable,
-  serverIsBusy,
-} from '../../src/base/wire_errors.js';
+import { failedPrecondition, keyspaceNotFound, placementUnavailable } from '../../src/base/wire_errors.js';
 import { CreateKeyspaceRequest } from '../../src/gen/skerry/v1/admin.js';
 import { Partitioning, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { placeInitially } from '../planning/initial_placement.js';
@@ -27,7 +22,7 @@ import type { ShardPlan } from '../state/commands.js';
 import { defaultKeyspaceName, type KeyspaceRecord, type StoreRecord } from '../state/state_records.js';
 import type { LeaderContext } from '../services/unary.js';
 import { storeLoads } from '../view/store_loads.js';
-import { refuseArgument, TypedFailure } from '../typed_failure.js';
+import { refuseArgument, refuseState, TypedFailure } from '../typed_failure.js';
 
 /** A validated request to create a keyspace, with defaults filled in. */
 export interface KeyspaceSpec {
@@ -117,7 +112,7 @@ function rangeStartKeys(splitKeys: readonly Uint8Array[]): Buffer[] {
 export async function createKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Promise<number> {
   const { member } = ctx;
   if (member.state.keyspaces.size >= keyspacesMax) {
-    throw new TypedFailure(serverIsBusy('placement.keyspaces', 60_000));
+    refuseState('TOO_MANY_KEYSPACES', `a cluster can have at most ${keyspacesMax} keyspaces: drop one first`);
   }
   const plans = await planKeyspace(ctx, spec);
   const { name, partitioning, rules, startKeys } = spec;

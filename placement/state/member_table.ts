@@ -1,4 +1,4 @@
-import { alreadyExists, failedPrecondition, serverIsBusy, type TypedError } from '../../src/base/wire_errors.js';
+import { alreadyExists, failedPrecondition, type TypedError } from '../../src/base/wire_errors.js';
 import { membersMax } from '../limits.js';
 import { refuseState, TypedFailure } from '../typed_failure.js';
 import type { PlacementCommand } from './commands.js';
@@ -111,7 +111,8 @@ export class MemberTable {
       const message = `placement member ${memberId} was removed permanently`;
       refuseState('MEMBER_REMOVED', message);
     }
-    if (this.byId.size >= membersMax) throw new TypedFailure(serverIsBusy('placement.members', 60_000));
+    if (this.byId.size >= membersMax)
+      refuseState('TOO_MANY_MEMBERS', `a cluster can have at most ${membersMax} placement members: remove one first`);
     return memberId === 0 ? nextMemberId : memberId;
   }
 }

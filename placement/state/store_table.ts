@@ -1,4 +1,4 @@
-import { failedPrecondition, serverIsBusy, storeNotFound, type TypedError } from '../../src/base/wire_errors.js';
+import { failedPrecondition, storeNotFound, type TypedError } from '../../src/base/wire_errors.js';
 import { storesMax } from '../limits.js';
 import { refuseState, TypedFailure } from '../typed_failure.js';
 import { RecordTable } from './record_table.js';
@@ -28,7 +28,8 @@ export class StoreTable extends RecordTable<StoreRecord> {
   registrant(storeId: number, directoryId: string): StoreRecord | undefined {
     const store = storeId === 0 ? this.byId.get(this.idByDirectory.get(directoryId) ?? 0) : this.find(storeId);
     if (store === undefined) {
-      if (this.byId.size >= storesMax) throw new TypedFailure(serverIsBusy('placement.stores', 60_000));
+      if (this.byId.size >= storesMax)
+        refuseState('TOO_MANY_STORES', `a cluster can have at most ${storesMax} stores: remove one first`);
       return undefined;
     }
     if (store.state === 'tombstone') throw new TypedFailure(storeRemoved(store.storeId));

@@ -90,7 +90,7 @@ t.test('a store is identified by its directory, and an address can be reassigned
 t.test('rejects new stores above the limit', async (t) => {
   const state = new ClusterState();
   for (let i = 0; i < storesMax; i++) ok(state.apply(registration(`d${i}`)));
-  t.equal(refusal(state.apply(registration('one-more'))), 'serverIsBusy');
+  t.equal(refusal(state.apply(registration('one-more'))), 'TOO_MANY_STORES');
   t.equal(ok(state.apply(registration('d7'))), 8, 'known ones come back');
 });
 

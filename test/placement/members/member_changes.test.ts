@@ -189,6 +189,6 @@ t.test('remembers the most recently removed members', (t) => {
 t.test('rejects new members above the limit', (t) => {
   const state = new ClusterState();
   for (let i = 1; i <= membersMax; i++) state.apply({ kind: 'putMember', memberId: i, address: `m:${i}` });
-  t.equal(idOf(state.apply({ kind: 'putMember', memberId: 0, address: 'm:99' })), 'serverIsBusy');
+  t.equal(idOf(state.apply({ kind: 'putMember', memberId: 0, address: 'm:99' })), 'TOO_MANY_MEMBERS');
   t.end();
 });
