@@ -12,7 +12,7 @@ import {
   getManyKeysMax,
   openLoadersMax,
   openViewsMax,
-  packedRowBytesMax,
+  engineValueBytesMax,
   writeBacklogBytesMax,
 } from '../src/engine/limits.js';
 
@@ -271,7 +271,7 @@ export const mergeBlindMs = 2_000;
 export const splitSamplesMax = 4_096;
 
 assert(commandBytesMax + opOverheadBytes <= shardBytesMax, 'the largest command fits the bounds of a shard');
-assert(Math.max(writeBytesMax, shardLockedBytesMax) * 1.25 <= packedRowBytesMax, 'locks fit a snapshot');
+assert(Math.max(writeBytesMax, shardLockedBytesMax) * 1.25 <= engineValueBytesMax, 'the locks of a key fit a row');
 assert(writeBytesMax * 1.5 <= frameBytesMax, 'the largest write fits a frame between stores, with room');
 assert(shardBytesMax <= storeBytesMax, 'one shard fits the bounds of the store');
 assert(streamBytesMax >= commandBytesMax, 'the largest command fits the bounds of a stream');

@@ -13,10 +13,8 @@ export const getManyBytesMax = 128 * 1024 * 1024;
 export const openViewsMax = 64;
 /** The maximum number of open loaders. Each buffers at most one row. Snapshots need far fewer. */
 export const openLoadersMax = 64;
-/**
- * The maximum size of a packed row, which may hold all locks and records of a key. A larger row is corrupt.
- */
-export const packedRowBytesMax = 48 * 1024 * 1024;
+/** The maximum size of a packed row: any row of an engine, with its header. A larger one is corrupt. */
+export const packedRowBytesMax = engineKeyBytesMax + engineValueBytesMax + 9;
 
 /** Messages in flight to the storage thread. Further requests queue on the sender, where they are batched. */
 export const messagesInFlightMax = 2;

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { EngineError } from '../../src/engine/engine.js';
-import { packedRowBytesMax } from '../../src/engine/limits.js';
+import { engineKeyBytesMax, engineValueBytesMax, packedRowBytesMax } from '../../src/engine/limits.js';
 import { cutChunks, packedBytes, packedEnd, packRows, rowLoader, RowUnpacker } from '../../src/engine/packed_rows.js';
 
 interface Row {
@@ -71,6 +71,15 @@ void t.test('a row above packedRowBytesMax is rejected as soon as its header arr
   for (const chunks of [[head], [head.subarray(0, 4), head.subarray(4)]]) {
     t.throws(() => unpacked(chunks), /a packed row of \d+ bytes/);
   }
+  t.end();
+});
+
+void t.test('the header of the largest row that an engine can hold is accepted', (t) => {
+  const head = Buffer.alloc(9);
+  head[0] = tag;
+  head.writeUInt32BE(engineKeyBytesMax, 1);
+  head.writeUInt32BE(engineValueBytesMax, 5);
+  t.doesNotThrow(() => new RowUnpacker(() => undefined).push(head));
   t.end();
 });
 

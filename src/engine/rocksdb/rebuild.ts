@@ -76,6 +76,8 @@ export async function rebuildIfDamaged(
   if (lost.length > 0) {
     writeFileSync(`${fresh}/${lostName}`, textOf(lost));
     syncPath(`${fresh}/${lostName}`);
+    // If the file's name were lost, replicas would keep running without their lost rows.
+    syncPath(fresh);
   }
   renameSync(directory, old);
   renameSync(fresh, directory);
