@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { readdirSync, statSync } from 'node:fs';
+import { cpus } from 'node:os';
 import { join } from 'node:path';
 import { Prng } from '../src/base/prng.js';
 import type { ServerProcess } from '../src/local_cluster/server_process.js';
@@ -31,7 +32,7 @@ const mib = 2 ** 20;
  * `npm run bench -- soak --minutes 15` runs half puts and half gets at a fraction of the sustainable rate. It
  * reports latency and memory per window, and the growth per minute of resident memory, heap and disk usage.
  * Growth excludes the first third of the run, during which caches and logs fill. `--changes 20` also splits,
- * moves and merges shards and kills stores during the run.
+ * moves and merges shards and kills stores during the run. Every failed operation is reported with its error.
  */
 export const run = workload('soak', specs, async (options, report) => {
   await using cluster = await BenchCluster.start();
@@ -55,18 +56,33 @@ export const run = workload('soak', specs, async (options, report) => {
   const watch = growth.watch(options.sample * 1_000, end.signal);
   const changes = options.changes > 0 ? changeRepeatedly(cluster, options.changes * 1_000, end.signal) : null;
   for (let i = 0; i < windows; i++) {
+    const before = machineCpuMs();
     const driven = await keepRate(rate, options.window, operate);
-    if (driven.firstError !== null) console.log(`an operation failed: ${driven.firstError}`);
+    const after = machineCpuMs();
+    const idlePercent = (100 * (after.idle - before.idle)) / (after.total - before.total);
     const figures = loadFigures(driven, 'operations');
     report.add(`windows of ${options.window} s`, { ...figures, ...growth.latest });
     const shown = ['p50 ms', 'p99 ms', 'p99.9 ms'].map((name) => `${name} ${figures[name]?.toFixed(1)}`);
     report.note(`window ${i + 1}: ${shown.join(', ')}, failed operations ${figures['failed operations']}`);
+    if (driven.failures.size === 0 && driven.skipped === 0) continue;
+    // The rate is fixed, so a machine that other programs keep busy makes the client shed load.
+    report.note(
+      `window ${i + 1}: the CPUs were ${idlePercent.toFixed(0)}% idle; ${driven.skipped} operations were not started`,
+    );
+    for (const [failure, count] of driven.failures) report.note(`window ${i + 1}: ${count} times ${failure}`);
   }
   end.abort();
   await watch;
   growth.addToReport(report);
   if (changes !== null) report.note(`cluster changes: ${JSON.stringify(await changes)}`);
 });
+
+/** The time that all CPUs of the machine have spent so far, and how much of it they were idle. */
+function machineCpuMs(): { readonly idle: number; readonly total: number } {
+  const times = cpus().map((cpu) => cpu.times);
+  const total = times.reduce((sum, { user, nice, sys, idle, irq }) => sum + user + nice + sys + idle + irq, 0);
+  return { idle: times.reduce((sum, { idle }) => sum + idle, 0), total };
+}
 
 /** The metrics sampled from each server, with their names in the report. */
 const watched: readonly (readonly [metric: string, what: string])[] = [

@@ -1,5 +1,6 @@
 import { openLoopOutstandingMax } from './limits.js';
 import { createHistogram, type Histogram } from 'node:perf_hooks';
+import { SkerryError } from '../../src/client/index.js';
 
 /** The result of running a load. */
 export interface LoadOutcome {
@@ -9,6 +10,8 @@ export interface LoadOutcome {
   readonly latency: Histogram;
   /** The number of failed operations by error code. */
   readonly errors: ReadonlyMap<string, number>;
+  /** The number of failed operations by their code, limit or reason, cause, and message without numbers. */
+  readonly failures: ReadonlyMap<string, number>;
   /** The message of the first error. */
   readonly firstError: string | null;
   /** The number of operations that an open loop skipped because too many were in flight. */
@@ -24,6 +27,7 @@ class Tally {
   firstError: string | null = null;
   readonly latency = createHistogram();
   readonly errors = new Map<string, number>();
+  readonly failures = new Map<string, number>();
   private readonly startMs = performance.now();
 
   async run(operation: Operation, worker: number, dueMs: number): Promise<void> {
@@ -37,15 +41,28 @@ class Tally {
   }
 
   finish(): LoadOutcome {
-    const { done, latency, errors, firstError, skipped } = this;
-    return { done, latency, errors, firstError, skipped, seconds: (performance.now() - this.startMs) / 1000 };
+    const { done, latency, errors, failures, firstError, skipped } = this;
+    return { done, latency, errors, failures, firstError, skipped, seconds: (performance.now() - this.startMs) / 1000 };
   }
 
   private failed(error: unknown): void {
     const code = error instanceof Error && 'code' in error ? String(error.code) : String(error);
     this.errors.set(code, (this.errors.get(code) ?? 0) + 1);
+    const failure = describeFailure(error);
+    this.failures.set(failure, (this.failures.get(failure) ?? 0) + 1);
     this.firstError ??= error instanceof Error ? error.message : String(error);
   }
+}
+
+/**
+ * Describes an error with its causes. Numbers are left out, so that errors of one kind are counted together.
+ */
+function describeFailure(error: unknown): string {
+  if (!(error instanceof Error)) return String(error);
+  const details = error instanceof SkerryError ? [error.code, error.details['limit'], error.details['reason']] : [];
+  const kind = details.filter((part) => typeof part === 'string').join(' ') || error.name;
+  const cause = error.cause === undefined ? '' : `, caused by ${describeFailure(error.cause)}`;
+  return `${kind} (${error.message.replace(/\d+/g, 'N')})${cause}`;
 }
 
 /** Returns the elapsed microseconds as an integer of at least 1, as histograms require. */
