@@ -7,6 +7,7 @@ import {
   keyBytesMax,
   scanBytesMax,
   valueBytesMax,
+  recentRetryMsMax,
 } from '../src/base/limits.js';
 import {
   getManyKeysMax,
@@ -20,6 +21,15 @@ import {
 
 /** Client sessions per shard, about 200 bytes each. Above this, the least recently used one is evicted. */
 export const shardSessionsMax = 4_096;
+/**
+ * A session expires after one to two times this many milliseconds without a write to the shard. The margin
+ * above recentRetryMsMax is for delays of a retry in the network.
+ */
+export const sessionIdleMs = 10 * 60_000;
+/** The interval at which a store looks for idle sessions, in milliseconds. */
+export const sessionSweepMs = 10_000;
+/** The shards whose sessions one sweep expires. Each may have to wake up, so the rest waits. */
+export const sessionExpiriesPerSweepMax = 256;
 /**
  * Applied sequences kept per session, far more than a client has in flight. Above this, the session's low
  * watermark rises.
@@ -292,3 +302,4 @@ assert(snapshotChunkBytesMax * 4 <= snapshotLoadBytesMax, 'the engine works on s
 assert(valueBytesMax <= fetchBytesMax && fetchBytesMax <= frameBytesMax / 2, 'the values of one fetch fit a response');
 assert(watchedBytesMax <= watchedBytesTotalMax, 'the changes of one watch fit the bound of all');
 assert(scanBytesMax < streamReplyBytesMax, 'one scan page does not stop a stream by itself');
+assert(sessionIdleMs >= 3 * recentRetryMsMax, 'the record of a recent write has not expired');

@@ -15,6 +15,7 @@ import { RepairPreparation } from './clock/repair_preparation.js';
 import { TimeRepair } from './clock/time_repair.js';
 import { entryAddsData } from './shard/adds_data.js';
 import { Checksums } from './shard/checksums.js';
+import { SessionSweeper } from './shard/session_sweeper.js';
 import { CommandExecutor } from './placement/command_executor.js';
 import { DiskWatch } from './disk_watch.js';
 import { ExpirySweeper } from './expiry/expiry_sweeper.js';
@@ -27,6 +28,7 @@ import {
   mergeCheckMs,
   partialSizeMin,
   pollMs,
+  sessionSweepMs,
   sizeRefreshMs,
   sizeRefreshShardsMax,
   staleReplicaMs,
@@ -173,12 +175,14 @@ export class Store {
     this.logRetention.start();
     const { runtime } = this.parts;
     this.scanRevisions();
+    const sessionSweeper = new SessionSweeper({ ...this.parts, replicas: this.replicas });
     this.timers = [
       runtime.every(clockCheckMs, () => this.clock.tick()),
       runtime.every(shardClockScanMs, () => this.scanRevisions()),
       runtime.every(staleReplicaMs / 4, () => this.unwanted.look()),
       runtime.every(staleReplicaMs / 2, () => this.unwanted.checkDroppedKeyspaces()),
       runtime.every(mergeCheckMs, () => this.merges.look()),
+      runtime.every(sessionSweepMs, () => sessionSweeper.sweep()),
       runtime.every(sizeRefreshMs, () => this.refreshSizes()),
     ];
   }

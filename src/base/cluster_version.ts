@@ -33,6 +33,9 @@ export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 3 })
 /** The first version in which a shard's expiry time is separate from its revisions. */
 export const shardTimeVersion = 2;
 
+/** The first version in which the sessions of idle clients expire. */
+export const sessionExpiryVersion = 3;
+
 /** The first version with range locks, exclusive locks and large transactions. */
 export const interactiveTransactionVersion = 3;
 

@@ -68,3 +68,6 @@ export const wheelSlots = 1_024;
 assert(commandBytesMax * 2 <= frameBytesMax, 'a command of the largest size fits a frame with its framing');
 assert(scanBytesMax + valueBytesMax + keyBytesMax <= frameBytesMax, 'a scan page fits a frame');
 assert((wheelSlots & (wheelSlots - 1)) === 0, 'the wheel has a power of two of slots');
+
+/** A client marks a retry as recent for at most this long after the first attempt, in milliseconds. */
+export const recentRetryMsMax = 3 * 60_000;

@@ -86,6 +86,7 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.#placement = placement;
     this.#ownStore = options.ownStore;
     this.#router = new Router(keyspace, options.runtime, this, options.limits);
+    this.#router.session.trackAges(options.runtime);
     this.#pool = new StorePool(placement.clusterId, options.runtime, options.dialStore, this.#router, options.token);
     placement.watchRoutes(keyspace.keyspaceId, {
       changed: (routes, stores, initialDone) => {

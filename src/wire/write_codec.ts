@@ -71,6 +71,8 @@ export interface WriteCommand {
   readonly sequence: number;
   readonly ackedBelow: number;
   readonly retry: boolean;
+  /** With `retry`: the first attempt was sent at most recentRetryMsMax ago. */
+  readonly isRecent?: boolean;
   readonly mutations: readonly Mutation[];
   /** Sequences of larger writes of which this one is a part, ascending. */
   readonly partOf: readonly number[];
@@ -131,6 +133,7 @@ const reportTag = (8 << 3) | 0;
 const transactionTag = (9 << 3) | 2;
 const rangeEndTag = (10 << 3) | 2;
 const afterTag = (11 << 3) | 0;
+const isRecentTag = (15 << 3) | 0;
 
 /** Encodes a WriteCommand as it is stored in a Raft entry. */
 export function encodeWriteCommand(command: WriteCommand): Buffer {
@@ -140,6 +143,7 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
     numberFieldSize(command.sequence) +
     numberFieldSize(command.ackedBelow) +
     (command.retry ? 2 : 0) +
+    (command.isRecent === true ? 2 : 0) +
     numbersFieldSize(command.partOf) +
     (report ? 2 : 0) +
     optionalBytesFieldSize(transaction) +
@@ -152,6 +156,7 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
   writer.numberField(sequenceTag, command.sequence);
   writer.numberField(ackedBelowTag, command.ackedBelow);
   writer.boolField(retryTag, command.retry);
+  writer.boolField(isRecentTag, command.isRecent === true);
   for (const mutation of command.mutations) {
     writer.messageHead(mutationsTag, mutationSize(mutation));
     writeMutation(writer, mutation);
@@ -177,6 +182,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
   let sequence = 0;
   let ackedBelow = 0;
   let retry = false;
+  let isRecent = false;
   let partOf: number[] | null = null;
   let checks: Check[] | null = null;
   let report = false;
@@ -189,6 +195,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
     else if (tag === sequenceTag) sequence = reader.varint();
     else if (tag === ackedBelowTag) ackedBelow = reader.varint();
     else if (tag === retryTag) retry = reader.bool();
+    else if (tag === isRecentTag) isRecent = reader.bool();
     else if (tag === mutationsTag) mutations = added(mutations, reader.nested(readMutation));
     else if (tag === partOfUnpackedTag || tag === partOfTag) reader.numbers(tag, (partOf ??= []));
     else if (tag === checksTag) checks = added(checks ?? [], reader.nested(readCheck));
@@ -209,6 +216,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
     checks: checks ?? noChecks,
     report,
   };
+  if (isRecent) command.isRecent = true;
   if (transaction !== undefined) command.transaction = transaction;
   if (rangeEnd !== undefined) command.rangeEnd = rangeEnd;
   if (after !== 0) command.after = after;

@@ -81,6 +81,8 @@ export function encodeSessionRecord(record: SessionRecord): Buffer {
       numberFieldSize(clock) +
       numberFieldSize(mayExpire ? 1 : 0) +
       numbersFieldSize(droppedUpTo) +
+      numbersFieldSize(record.expiredUpTo) +
+      numberFieldSize(record.expiredBefore === true ? 1 : 0) +
       numberFieldSize(record.timeMs) +
       numberFieldSize(record.timeEpoch),
   );
@@ -89,10 +91,12 @@ export function encodeSessionRecord(record: SessionRecord): Buffer {
   writer.numberField((3 << 3) | 0, lastIndex);
   writer.numbersField((4 << 3) | 2, refused);
   writer.boolField((5 << 3) | 0, droppedBefore);
+  writer.boolField((14 << 3) | 0, record.expiredBefore === true);
   writer.numbersField((6 << 3) | 2, revisions);
   writer.numberField((8 << 3) | 0, clock);
   writer.boolField((9 << 3) | 0, mayExpire);
   writer.numbersField((10 << 3) | 2, droppedUpTo);
+  writer.numbersField((13 << 3) | 2, record.expiredUpTo);
   writer.numberField((11 << 3) | 0, record.timeMs);
   writer.numberField((12 << 3) | 0, record.timeEpoch);
   return writer.finish();

@@ -21,6 +21,7 @@ export function mergeSessions(target: Rows, source: Rows, index: number): Map<nu
   const theirs = new Map(source);
   const [own, theirOwn] = [takeTableRecord(ours), takeTableRecord(theirs)];
   const [dropped, theirDropped] = [new SessionOwners(own.droppedUpTo), new SessionOwners(theirOwn.droppedUpTo)];
+  const [expired, theirExpired] = [new SessionOwners(own.expiredUpTo), new SessionOwners(theirOwn.expiredUpTo)];
   const merged = new Map<number, SessionRecord>();
   const lost = [...own.droppedUpTo, ...theirOwn.droppedUpTo];
   for (const sessionId of new Set([...ours.keys(), ...theirs.keys()])) {
@@ -29,14 +30,22 @@ export function mergeSessions(target: Rows, source: Rows, index: number): Map<nu
     const isLost =
       (mine === undefined && dropped.mayHaveDropped(sessionId)) ||
       (other === undefined && theirDropped.mayHaveDropped(sessionId));
+    const expiredBefore =
+      mayHaveExpired(sessionId, mine, expired) || mayHaveExpired(sessionId, other, theirExpired) || undefined;
     if (isLost) lost.push(sessionId);
     // The source's log indexes mean nothing in this log.
-    else if (other !== undefined) merged.set(sessionId, { ...mergeSession(mine ?? other, other), lastIndex: index });
-    else if (mine !== undefined) merged.set(sessionId, mine);
+    else if (other !== undefined)
+      merged.set(sessionId, { ...mergeSession(mine ?? other, other), lastIndex: index, expiredBefore });
+    else if (mine !== undefined) merged.set(sessionId, { ...mine, expiredBefore });
   }
   const clock = mergeClocks(own, theirOwn);
   const mayExpire = own.mayExpire || theirOwn.mayExpire;
-  return merged.set(tableRecordId, tableRecord(new SessionOwners(lost).droppedIds(), clock, mayExpire));
+  const expiredUpTo = new SessionOwners([...own.expiredUpTo, ...theirOwn.expiredUpTo]).droppedIds();
+  return merged.set(tableRecordId, tableRecord(new SessionOwners(lost).droppedIds(), clock, mayExpire, expiredUpTo));
+}
+
+function mayHaveExpired(sessionId: number, record: SessionRecord | undefined, expired: SessionOwners): boolean {
+  return record === undefined ? expired.mayHaveDropped(sessionId) : record.expiredBefore === true;
 }
 
 /**

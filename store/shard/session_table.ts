@@ -40,14 +40,19 @@ import type { ShardHistory } from '../../src/gen/skerry/v1/history.js';
  * Placement assigns increasing ids, so a new session is never mistaken for an evicted one. A client that
  * invents ids affects only the sessions of its own user.
  *
+ * The sessions of idle clients expire through the log (session_sweeper.ts). Their highest ids are remembered
+ * in the same way (`expiredBefore`), but separately, because they affect only late retries: the first attempt
+ * of a retry with `isRecent` is too young to have been in an expired session. A client that writes rarely
+ * thus keeps its safe retries.
+ *
  * A retry gets the response of the first attempt. The table therefore keeps the revision of each applied
  * write, and its mutation results if the client requested them. The table's own row also stores the shard's
  * clock (shard_clock.ts), so the clock follows the table into snapshots, splits and merges. So does
  * the shard's history, which has a row of its own because it changes rarely.
  *
  * The table assumes that an attempt without `retry` is the first to arrive. To violate this, the network
- * would have to delay a first attempt until its retry has been applied and the session has been evicted. The
- * write would then be applied twice.
+ * would have to delay a first attempt until its retry has been applied and the session has been evicted or
+ * has expired. The write would then be applied twice.
  */
 type WriteVerdict = 'apply' | 'duplicate' | 'refused' | 'expired';
 
@@ -57,7 +62,10 @@ export const tableRecordId = 0;
 export const historyRecordId = 2 ** 63;
 
 /** A session's row without the fields of the table's own record, to save memory across many sessions. */
-interface Session extends Omit<SessionRecord, keyof ClockRecord | 'mayExpire' | 'droppedUpTo' | 'history'> {
+interface Session extends Omit<
+  SessionRecord,
+  keyof ClockRecord | 'mayExpire' | 'expiredUpTo' | 'droppedUpTo' | 'history'
+> {
   reports: { readonly sequence: number; readonly findings: Finding[] }[];
 }
 
@@ -91,6 +99,8 @@ export class SessionTable {
   private readonly limits: Readonly<typeof defaultLimits>;
   /** Null until the table has had a session. */
   private owners: SessionOwners | null = null;
+  /** The highest expired id of each user. Null until a session has expired. */
+  private expired: SessionOwners | null = null;
   private shardClock = new ShardClock();
   private hasExpiry = false;
   private shardHistory: ShardHistory | null = null;
@@ -109,6 +119,7 @@ export class SessionTable {
     for (const [sessionId, record] of sorted) {
       if (sessionId === tableRecordId) {
         if (record.droppedUpTo.length > 0) table.owners = new SessionOwners(record.droppedUpTo);
+        if (record.expiredUpTo.length > 0) table.expired = new SessionOwners(record.expiredUpTo);
         table.shardClock = new ShardClock(record);
         table.hasExpiry = record.mayExpire;
       } else if (sessionId === historyRecordId) table.shardHistory = record.history ?? null;
@@ -155,15 +166,19 @@ export class SessionTable {
   }
 
   /** Decides whether to apply a write. Session id 0 means no session, and such writes are always applied. */
-  deduplicate({ sessionId, sequence, retry, partOf }: SessionWrite): WriteVerdict {
+  deduplicate({ sessionId, sequence, retry, isRecent = false, partOf }: SessionWrite): WriteVerdict {
     if (sessionId === 0) return 'apply';
     const session = this.sessions.get(sessionId);
-    if (session === undefined) return retry && this.mayHaveDropped(sessionId) ? 'expired' : 'apply';
+    if (session === undefined) {
+      const mayBeForgotten = retry && (this.mayHaveDropped(sessionId) || (!isRecent && this.mayHaveExpired(sessionId)));
+      return mayBeForgotten ? 'expired' : 'apply';
+    }
+    const mayHaveForgotten = session.droppedBefore || (!isRecent && session.expiredBefore === true);
     for (const whole of partOf) {
-      const verdict = deduplicateIn(session, whole, true);
+      const verdict = deduplicateIn(session, whole, mayHaveForgotten);
       if (verdict === 'duplicate' || verdict === 'expired') return verdict;
     }
-    return deduplicateIn(session, sequence, retry);
+    return deduplicateIn(session, sequence, retry && mayHaveForgotten);
   }
 
   /** Returns the result of the first attempt of a write that deduplicate() found to be a duplicate. */
@@ -185,7 +200,8 @@ export class SessionTable {
     let session = this.sessions.get(sessionId);
     if (session === undefined) {
       const droppedBefore = this.mayHaveDropped(sessionId);
-      session = this.begin(sessionId, { ...blank, lastIndex: index, droppedBefore });
+      const expiredBefore = this.mayHaveExpired(sessionId) || undefined;
+      session = this.begin(sessionId, { ...blank, lastIndex: index, droppedBefore, expiredBefore });
     } else {
       assert(index >= session.lastIndex, 'log indexes of one shard do not go back');
       if (sessionId !== this.newest) {
@@ -200,6 +216,30 @@ export class SessionTable {
     else this.noteApplied(session, write.sequence, outcome);
     this.changed(sessionId);
     if (this.sessions.size > this.limits.sessions) this.evict();
+  }
+
+  /** The log index at which the least recently used session was last used, or null if there is none. */
+  get oldestUse(): number | null {
+    const [oldest] = this.sessions.values();
+    return oldest?.lastIndex ?? null;
+  }
+
+  /** Drops the sessions that have not been used after a log index. */
+  expire(lastIndex: number): void {
+    for (const [sessionId, session] of this.sessions) {
+      if (session.lastIndex > lastIndex) return;
+      this.sessions.delete(sessionId);
+      if (sessionId === this.newest) this.newest = 0;
+      this.owners?.remove(sessionId);
+      (this.expired ??= new SessionOwners()).noteDropped(sessionId);
+      this.changed(sessionId);
+      this.changed(tableRecordId);
+    }
+    this.sessions = noSessions;
+  }
+
+  private mayHaveExpired(sessionId: number): boolean {
+    return this.expired?.mayHaveDropped(sessionId) ?? false;
   }
 
   private noteApplied(session: Session, sequence: number, { revision, findings }: AppliedWrite): void {
@@ -229,6 +269,7 @@ export class SessionTable {
       reports: reports.length === 0 ? blank.reports : reports.map((r) => ({ ...r, findings: copiesOf(r.findings) })),
       lastIndex,
       droppedBefore,
+      expiredBefore: record.expiredBefore,
     };
     if (this.sessions === noSessions) this.sessions = new Map();
     (this.owners ??= new SessionOwners()).add(sessionId);
@@ -261,7 +302,7 @@ export class SessionTable {
 
   *rows(): IterableIterator<[sessionId: number, record: SessionRecord]> {
     const own = this.ownRecord();
-    if (own.clock > 0 || own.droppedUpTo.length > 0) yield [tableRecordId, own];
+    if (own.clock > 0 || own.droppedUpTo.length > 0 || this.expired !== null) yield [tableRecordId, own];
     for (const [sessionId, session] of this.sessions) yield [sessionId, toRecord(session)];
     const history = this.historyRecord();
     if (history !== null) yield [historyRecordId, history];
@@ -272,7 +313,8 @@ export class SessionTable {
   }
 
   private ownRecord(): SessionRecord {
-    return tableRecord(this.owners?.droppedIds() ?? [], this.shardClock.toRecord(), this.hasExpiry);
+    const expiredUpTo = this.expired?.droppedIds();
+    return tableRecord(this.owners?.droppedIds() ?? [], this.shardClock.toRecord(), this.hasExpiry, expiredUpTo);
   }
 
   private mayHaveDropped(sessionId: number): boolean {
@@ -293,7 +335,8 @@ export class SessionTable {
     }
     this.sessions.delete(oldest);
     if (oldest === this.newest) this.newest = 0;
-    owners.drop(oldest);
+    owners.remove(oldest);
+    owners.noteDropped(oldest);
     this.changed(oldest);
     this.changed(tableRecordId);
   }
@@ -318,15 +361,14 @@ export class SessionOwners {
     this.sessions.set(owner, (this.sessions.get(owner) ?? 0) + 1);
   }
 
-  drop(sessionId: number): void {
+  remove(sessionId: number): void {
     const owner = ownerOf(sessionId);
     const left = (this.sessions.get(owner) ?? 0) - 1;
     if (left > 0) this.sessions.set(owner, left);
     else this.sessions.delete(owner);
-    this.noteDropped(sessionId);
   }
 
-  private noteDropped(sessionId: number): void {
+  noteDropped(sessionId: number): void {
     if (!this.mayHaveDropped(sessionId)) this.droppedUpTo.set(ownerOf(sessionId), sessionId);
   }
 
@@ -359,6 +401,8 @@ function toRecord(session: Session): SessionRecord {
     reports,
     lastIndex,
     droppedBefore,
+    expiredBefore: session.expiredBefore,
+    expiredUpTo: blank.expiredUpTo,
     clock,
     timeMs,
     timeEpoch,
@@ -376,20 +420,21 @@ function copiesOf(findings: readonly StoredFinding[]): Finding[] {
   });
 }
 
-/** Builds the table's own row, with the evicted session ids, the clock and whether entries may expire. */
+/** Builds the table's own row, with the dropped session ids, the clock and whether entries may expire. */
 export function tableRecord(
   droppedUpTo: number[],
   { clock, timeMs, timeEpoch }: ClockRecord,
   mayExpire: boolean,
+  expiredUpTo = blank.expiredUpTo,
 ): SessionRecord {
-  return { ...blank, droppedUpTo, clock, timeMs, timeEpoch, mayExpire };
+  return { ...blank, droppedUpTo, expiredUpTo, clock, timeMs, timeEpoch, mayExpire };
 }
 
-function deduplicateIn(session: Session, sequence: number, retry: boolean): WriteVerdict {
+function deduplicateIn(session: Session, sequence: number, mayBeForgotten: boolean): WriteVerdict {
   if (sequence < session.ackedBelow) return 'expired';
   if (has(session.applied, sequence)) return 'duplicate';
   if (has(session.refused, sequence)) return 'refused';
-  return retry && session.droppedBefore ? 'expired' : 'apply';
+  return mayBeForgotten ? 'expired' : 'apply';
 }
 
 function raiseFloor(session: Session, floor: number): void {

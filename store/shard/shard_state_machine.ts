@@ -372,6 +372,11 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
         return this.changeTo(forbidMerge(this.current, command.value.epoch));
       case 'rollbackMerge':
         return this.changeTo(rollbackMerge(this.current, command.value.epoch));
+      case 'expireSessions':
+        // The sessions of a merging shard must not change, because stores absorb it at different positions.
+        if (this.isMerging) return { kind: 'refused', reason: 'merging' };
+        this.sessions.expire(command.value.lastIndex);
+        return { kind: 'changed', shard: this.current };
       case 'repairTime':
         return { kind: 'repairTime' };
       case 'history':

@@ -63,6 +63,8 @@ function commandText(command: InspectedCommand): string {
     }
     case 'split':
       return `split at ${preview(command.splitKey)}, new shard ${command.newShardId}`;
+    case 'other':
+      return `administrative command ${command.name}`;
     case 'checksum':
       return `checksum of the shard, check ${command.checkId}`;
     case 'merge': {

@@ -239,6 +239,7 @@ export class WriteOperation extends Operation implements SequencedWrite, QueuedW
       sequence: this.sequence,
       ackedBelow,
       retry: this.maybeApplied,
+      isRecent: this.maybeApplied && session.isRecent(this),
       mutations: this.mutations,
       partOf: this.partOf,
       ...this.conditions,

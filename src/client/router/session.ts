@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.js';
+import { WriteAges, type WriteClock } from './write_ages.js';
 
 /**
  * The client side of request deduplication. A session assigns sequence numbers to writes, and tells each
@@ -87,6 +88,7 @@ export class Session {
   /** The session id, or 0 until the cluster has assigned one. */
   #id = 0;
   #nextSequence = 1;
+  #ages: WriteAges | null = null;
   readonly #shards = new Map<number, OutstandingList>();
   /** The number of abandoned writes that may still be applied. */
   #abandoned = 0;
@@ -110,6 +112,17 @@ export class Session {
   number(write: SequencedWrite): void {
     assert(write.sequence === 0, 'a write is numbered once');
     write.sequence = this.#nextSequence++;
+    this.#ages?.numbered(write.sequence);
+  }
+
+  /** Starts to track the ages of writes. Without a clock, no write counts as recent. */
+  trackAges(clock: WriteClock): void {
+    this.#ages = new WriteAges(clock);
+  }
+
+  /** Whether a write, and every write that it was split from, is recent (write_ages.ts). */
+  isRecent({ sequence, partOf }: SequencedWrite): boolean {
+    return this.#ages?.isRecent(partOf[0] ?? sequence) ?? false;
   }
 
   /** Assigns a numbered write to the shard that contains all its keys, replacing any earlier assignment. */

@@ -223,5 +223,7 @@ function describeAdminCommand(bytes: Buffer) {
   if (command.$case === 'commitMerge') {
     return { kind: 'merge', step: 'commit', otherShardId: command.value.source?.shardId ?? 0 } as const;
   }
+  if (command.$case !== 'forbidMerge' && command.$case !== 'rollbackMerge')
+    return { kind: 'other', name: command.$case } as const;
   return { kind: 'merge', step: command.$case === 'forbidMerge' ? 'forbid' : 'rollback', otherShardId: 0 } as const;
 }

@@ -32,6 +32,8 @@ t.test('the session encoder writes every field exactly as the generated code doe
     timeMs: number,
     timeEpoch: fc.nat(),
     mayExpire: fc.boolean(),
+    expiredBefore: fc.constantFrom(true, undefined),
+    expiredUpTo: fc.array(number, { maxLength: 5 }),
     droppedUpTo: fc.array(number, { maxLength: 5 }),
     history: fc.constant(undefined),
   });

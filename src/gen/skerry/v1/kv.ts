@@ -287,6 +287,11 @@ export interface WriteCommand {
   ackedBelow: number;
   /** True if an earlier attempt with this sequence may have been proposed. */
   retry: boolean;
+  /**
+   * With `retry`: the first attempt, and that of every write in part_of, was sent at most 3 minutes ago. The
+   * shard then knows that its record has not expired.
+   */
+  isRecent?: boolean | undefined;
   mutations: Mutation[];
   /**
    * The sequences of the larger writes from which this one was split, in ascending order. If one of them was
@@ -460,8 +465,15 @@ export interface AdminCommand {
     | { $case: 'rollbackMerge'; value: RollbackMergeCommand }
     | { $case: 'repairTime'; value: RepairTimeCommand } //
     /** Cluster version 3. */
+    | { $case: 'expireSessions'; value: ExpireSessionsCommand }
     | { $case: 'history'; value: HistoryCommand }
     | undefined;
+}
+
+/** ExpireSessionsCommand drops the sessions of idle clients. It needs cluster version 3. */
+export interface ExpireSessionsCommand {
+  /** The sessions that have not been used after this log index are dropped. */
+  lastIndex: number;
 }
 
 /**
@@ -565,6 +577,8 @@ export interface SessionRecord {
   refused: number[];
   /** True if the shard may have evicted this session before, so an unrecorded retry may already be applied. */
   droppedBefore: boolean;
+  /** True if this session may have expired before, so an unrecorded retry of an old write may be applied. */
+  expiredBefore?: boolean | undefined;
   /** The revision of each applied write, in the same order. */
   revisions: number[];
   /** The mutation results of the applied writes that requested a report. */
@@ -575,6 +589,8 @@ export interface SessionRecord {
   mayExpire: boolean;
   /** Session 0: the highest evicted session id of each user, in ascending order. */
   droppedUpTo: number[];
+  /** Session 0: the highest expired session id of each user, in ascending order. */
+  expiredUpTo: number[];
   /**
    * Session 0: the time that decides expiry, in milliseconds since the Unix epoch; 0: `clock` decides, as in
    * cluster version 1.
@@ -2580,6 +2596,7 @@ function createBaseWriteCommand(): WriteCommand {
     sequence: 0,
     ackedBelow: 0,
     retry: false,
+    isRecent: undefined,
     mutations: [],
     partOf: [],
     checks: [],
@@ -2603,6 +2620,9 @@ export const WriteCommand: MessageFns<WriteCommand> = {
     }
     if (message.retry !== false) {
       writer.uint32(32).bool(message.retry);
+    }
+    if (message.isRecent !== undefined) {
+      writer.uint32(120).bool(message.isRecent);
     }
     for (const v of message.mutations) {
       Mutation.encode(v!, writer.uint32(42).fork()).join();
@@ -2675,6 +2695,14 @@ export const WriteCommand: MessageFns<WriteCommand> = {
             }
 
             message.retry = reader.bool();
+            continue;
+          }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.isRecent = reader.bool();
             continue;
           }
           case 5: {
@@ -2764,6 +2792,7 @@ export const WriteCommand: MessageFns<WriteCommand> = {
     message.sequence = object.sequence ?? 0;
     message.ackedBelow = object.ackedBelow ?? 0;
     message.retry = object.retry ?? false;
+    message.isRecent = object.isRecent ?? undefined;
     message.mutations = object.mutations?.map((e) => Mutation.fromPartial(e)) || [];
     message.partOf = object.partOf?.map((e) => e) || [];
     message.checks = object.checks?.map((e) => Check.fromPartial(e)) || [];
@@ -3863,6 +3892,9 @@ export const AdminCommand: MessageFns<AdminCommand> = {
       case 'repairTime':
         RepairTimeCommand.encode(message.command.value, writer.uint32(58).fork()).join();
         break;
+      case 'expireSessions':
+        ExpireSessionsCommand.encode(message.command.value, writer.uint32(66).fork()).join();
+        break;
       case 'history':
         HistoryCommand.encode(message.command.value, writer.uint32(82).fork()).join();
         break;
@@ -3939,6 +3971,14 @@ export const AdminCommand: MessageFns<AdminCommand> = {
             message.command = { $case: 'repairTime', value: RepairTimeCommand.decode(reader, reader.uint32()) };
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.command = { $case: 'expireSessions', value: ExpireSessionsCommand.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 10: {
             if (tag !== 82) {
               break;
@@ -4007,6 +4047,12 @@ export const AdminCommand: MessageFns<AdminCommand> = {
         }
         break;
       }
+      case 'expireSessions': {
+        if (object.command?.value !== undefined && object.command?.value !== null) {
+          message.command = { $case: 'expireSessions', value: ExpireSessionsCommand.fromPartial(object.command.value) };
+        }
+        break;
+      }
       case 'history': {
         if (object.command?.value !== undefined && object.command?.value !== null) {
           message.command = { $case: 'history', value: HistoryCommand.fromPartial(object.command.value) };
@@ -4014,6 +4060,61 @@ export const AdminCommand: MessageFns<AdminCommand> = {
         break;
       }
     }
+    return message;
+  },
+};
+
+function createBaseExpireSessionsCommand(): ExpireSessionsCommand {
+  return { lastIndex: 0 };
+}
+
+export const ExpireSessionsCommand: MessageFns<ExpireSessionsCommand> = {
+  encode(message: ExpireSessionsCommand, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.lastIndex !== 0) {
+      writer.uint32(8).uint64(message.lastIndex);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ExpireSessionsCommand {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseExpireSessionsCommand();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.lastIndex = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ExpireSessionsCommand>): ExpireSessionsCommand {
+    return ExpireSessionsCommand.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ExpireSessionsCommand>): ExpireSessionsCommand {
+    const message = createBaseExpireSessionsCommand();
+    message.lastIndex = object.lastIndex ?? 0;
     return message;
   },
 };
@@ -4675,11 +4776,13 @@ function createBaseSessionRecord(): SessionRecord {
     lastIndex: 0,
     refused: [],
     droppedBefore: false,
+    expiredBefore: undefined,
     revisions: [],
     reports: [],
     clock: 0,
     mayExpire: false,
     droppedUpTo: [],
+    expiredUpTo: [],
     timeMs: 0,
     timeEpoch: 0,
     history: undefined,
@@ -4711,6 +4814,9 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     if (message.droppedBefore !== false) {
       writer.uint32(40).bool(message.droppedBefore);
     }
+    if (message.expiredBefore !== undefined) {
+      writer.uint32(112).bool(message.expiredBefore);
+    }
     if (message.revisions.length !== 0) {
       writer.uint32(50).fork();
       for (const v of message.revisions) {
@@ -4730,6 +4836,13 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     if (message.droppedUpTo.length !== 0) {
       writer.uint32(82).fork();
       for (const v of message.droppedUpTo) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    if (message.expiredUpTo.length !== 0) {
+      writer.uint32(106).fork();
+      for (const v of message.expiredUpTo) {
         writer.uint64(v);
       }
       writer.join();
@@ -4819,6 +4932,14 @@ export const SessionRecord: MessageFns<SessionRecord> = {
             message.droppedBefore = reader.bool();
             continue;
           }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.expiredBefore = reader.bool();
+            continue;
+          }
           case 6: {
             if (tag === 48) {
               message.revisions.push(longToNumber(reader.uint64()));
@@ -4879,6 +5000,24 @@ export const SessionRecord: MessageFns<SessionRecord> = {
 
             break;
           }
+          case 13: {
+            if (tag === 104) {
+              message.expiredUpTo.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 106) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.expiredUpTo.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
           case 11: {
             if (tag !== 88) {
               break;
@@ -4925,11 +5064,13 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     message.lastIndex = object.lastIndex ?? 0;
     message.refused = object.refused?.map((e) => e) || [];
     message.droppedBefore = object.droppedBefore ?? false;
+    message.expiredBefore = object.expiredBefore ?? undefined;
     message.revisions = object.revisions?.map((e) => e) || [];
     message.reports = object.reports?.map((e) => KeptReport.fromPartial(e)) || [];
     message.clock = object.clock ?? 0;
     message.mayExpire = object.mayExpire ?? false;
     message.droppedUpTo = object.droppedUpTo?.map((e) => e) || [];
+    message.expiredUpTo = object.expiredUpTo?.map((e) => e) || [];
     message.timeMs = object.timeMs ?? 0;
     message.timeEpoch = object.timeEpoch ?? 0;
     message.history =

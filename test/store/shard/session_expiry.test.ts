@@ -1,0 +1,148 @@
+import t from 'tap';
+import { recentRetryMsMax } from '../../../src/base/limits.js';
+import { WriteAges } from '../../../src/client/router/write_ages.js';
+import { SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
+import { sessionIdleMs, sessionSweepMs } from '../../../store/limits.js';
+import { encodeSessionRecord } from '../../../store/shard/replica_records.js';
+import { mergeSessions } from '../../../store/shard/session_merge.js';
+import { SessionTable } from '../../../store/shard/session_table.js';
+import { set } from '../support/machine_driver.js';
+import { first, retry, sessionsIn, took } from '../support/session_writes.js';
+import { StoreWorld } from '../support/store_world.js';
+import { SkerryClient } from '../../../src/client/index.js';
+import { startCluster } from '../../../src/testing/index.js';
+
+t.setTimeout(120_000);
+
+const recent = (sessionId: number, sequence: number) => ({ ...retry(sessionId, sequence), isRecent: true });
+
+/** A table in which session 5 has expired and session 3 has not. */
+function afterExpiry(): SessionTable {
+  const table = new SessionTable();
+  table.record(first(5, 1), 10, took);
+  table.record(first(3, 1), 11, took);
+  table.expire(10);
+  return table;
+}
+
+function reloaded(table: SessionTable): SessionTable {
+  return SessionTable.load([...table.rows()].map(([id, row]) => [id, SessionRecord.decode(encodeSessionRecord(row))]));
+}
+
+/** Lets time pass on suspended stores, which is much cheaper than their ticks. Then lets them sweep. */
+async function idle(world: StoreWorld, ms: number): Promise<void> {
+  const runtimes = [1, 2, 3].map((id) => world.store(id).runtime);
+  for (const runtime of runtimes) runtime.pause();
+  await world.clock.advance(ms);
+  for (const runtime of runtimes) runtime.resume();
+  await world.clock.advance(2 * sessionSweepMs + 1_000);
+}
+
+function countSessions(world: StoreWorld): number[] {
+  return [1, 2, 3].map((id) => sessionsIn(world.store(id).store.replicas.machine(1)?.sessions ?? new SessionTable()));
+}
+
+t.test('a late retry in an expired session is never applied, even after the session is used again', async (t) => {
+  const expired = afterExpiry();
+  for (const table of [reloaded(expired), expired.copyFor(5), expired]) {
+    t.equal(sessionsIn(table), 1);
+    t.same([table.deduplicate(retry(5, 1)), table.deduplicate(retry(3, 1))], ['expired', 'duplicate']);
+    t.same(
+      [table.deduplicate(retry(3, 2)), table.deduplicate(retry(6, 1))],
+      ['apply', 'apply'],
+      'other sessions are unaffected',
+    );
+    table.record(first(5, 2), 12, took);
+    t.same([reloaded(table).deduplicate(retry(5, 1)), table.deduplicate(retry(5, 2))], ['expired', 'duplicate']);
+    t.equal(table.deduplicate({ ...retry(5, 3), partOf: [1] }), 'expired');
+  }
+});
+
+t.test('a recent retry is applied once, although its session has expired', async (t) => {
+  const table = afterExpiry();
+  t.equal(table.deduplicate(recent(5, 2)), 'apply');
+  table.record(recent(5, 2), 12, took);
+  t.same([table.deduplicate(recent(5, 2)), table.deduplicate(recent(5, 3))], ['duplicate', 'apply']);
+});
+
+t.test('a merge keeps what either shard has expired', async (t) => {
+  const other = new SessionTable();
+  other.record(first(5, 2), 7, took);
+  for (const [target, source] of [
+    [other, afterExpiry()],
+    [afterExpiry(), other],
+  ] as const) {
+    const merged = SessionTable.load(mergeSessions(target.rows(), source.rows(), 20));
+    t.same(
+      [retry(5, 1), retry(5, 2), retry(4, 1)].map((write) => merged.deduplicate(write)),
+      ['expired', 'duplicate', 'expired'],
+    );
+  }
+});
+
+t.test('a client calls a write recent only while both of its clocks agree', async (t) => {
+  const time = { nowMs: 0, wallMs: 0 };
+  const ages = new WriteAges({ nowMs: () => time.nowMs, wallMs: () => time.wallMs });
+  ages.numbered(1);
+  time.nowMs = recentRetryMsMax;
+  ages.numbered(2);
+  t.same([ages.isRecent(1), ages.isRecent(2)], [true, true]);
+  time.nowMs++;
+  t.same([ages.isRecent(1), ages.isRecent(2)], [false, true]);
+  time.wallMs = recentRetryMsMax + 1;
+  t.equal(ages.isRecent(2), false, 'the machine was suspended');
+});
+
+t.test('all replicas of an idle shard drop the same sessions, and then log nothing more', async (t) => {
+  const world = await StoreWorld.withShard();
+  const write = async (value: string, session: object) =>
+    world.write(await world.leaderOf(1), [set('a', value)], session);
+  for (let id = 1; id <= 20; id++) await write('first', first(id, 1));
+  await idle(world, sessionIdleMs / 2);
+  await idle(world, sessionIdleMs / 2);
+  await write('second', first(1, 2));
+  t.same(countSessions(world), [20, 20, 20], 'none expires early');
+  await idle(world, sessionIdleMs / 2);
+  t.same(countSessions(world), [1, 1, 1]);
+  t.same(await write('first', retry(2, 1)), { error: 'sessionExpired' });
+  t.same(await world.get(await world.leaderOf(1), 'a'), { value: 'second' });
+  await idle(world, sessionIdleMs);
+  t.same(countSessions(world), [0, 0, 0]);
+  const lastIndex = (): number | undefined => world.store(1).store.multi.group(1)?.status().lastIndex;
+  const before = lastIndex();
+  await world.clock.advance(3 * sessionSweepMs);
+  t.equal(lastIndex(), before);
+  await world.stopStore(1);
+  await world.startStore(1);
+  t.same(countSessions(world), [0, 0, 0], 'their rows are deleted');
+  t.match(await write('third', recent(2, 2)), { applied: true });
+  await world.close();
+});
+
+t.test('sessions do not expire before cluster version 3', async (t) => {
+  const world = await StoreWorld.withShard(3, 1, { clusterVersion: 2 });
+  await world.write(await world.leaderOf(1), [set('a', '1')], first(1, 1));
+  for (let round = 0; round < 2; round++) await idle(world, sessionIdleMs);
+  t.same(countSessions(world), [1, 1, 1]);
+  await world.close();
+});
+
+t.test('a client whose session has expired still retries a write through a failover', async (t) => {
+  const cluster = await startCluster({ seed: 1 });
+  t.teardown(() => cluster.stop());
+  const client = await SkerryClient.connect(cluster.connection);
+  t.teardown(() => client.close());
+  await client.set('a', '1');
+  for (let round = 0; round < 3; round++) {
+    await cluster.advance(sessionIdleMs);
+    for (let step = 0; step < 12; step++) await cluster.advance(1_000);
+  }
+  await client.get('a');
+  const leader = cluster.stores.find(({ id }) => id === client.leaderOf('a'));
+  await leader?.stall();
+  const written = client.set('a', '2');
+  await cluster.advance(200);
+  await leader?.kill();
+  await cluster.advance(5_000);
+  await t.resolves(written);
+});
