@@ -1,9 +1,14 @@
 import { plainRules } from '../../placement/planning/rules/placement_rules.js';
-import type { ClusterState } from '../../placement/state/cluster_state.js';
+import { ClusterState } from '../../placement/state/cluster_state.js';
 import type { KeyspaceRecord } from '../../placement/state/state_records.js';
+import { restoreRow } from '../../placement/state/rows.js';
+import { StoredCatalog } from '../../store/placement/stored_catalog.js';
 import { confStateOf } from '../../store/shard/descriptor.js';
+import { messageOf } from '../base/thrown.js';
 import type { PlacementPolicy } from '../gen/skerry/v1/admin.js';
 import type { Partitioning, Shard } from '../gen/skerry/v1/meta.js';
+import { generationOf, type PlacementCopy } from './stopped_placement.js';
+import type { StoppedStore } from './stopped_store.js';
 
 export interface CatalogKeyspace {
   readonly keyspaceId: number;
@@ -12,6 +17,32 @@ export interface CatalogKeyspace {
   readonly policy: PlacementPolicy;
   /** False if it was still being created, so that a range without replicas has never had entries. */
   readonly isReady: boolean;
+}
+
+/**
+ * Returns the latest state of the keyspaces and stores: that of the placement members, or the catalog that
+ * stores keep from cluster version 3. Returns null if there is neither.
+ */
+export async function findLatestCatalog(
+  placement: PlacementCopy | null,
+  stores: readonly StoppedStore[],
+  warn: (text: string) => void,
+): Promise<ClusterState | null> {
+  let latest = placement;
+  for (const { engine, source } of stores) {
+    try {
+      const catalog = await new StoredCatalog(engine).read();
+      if (catalog === null) continue;
+      const { generation, index, rows } = catalog;
+      if (latest !== null && (generation - generationOf(latest.state) || index - latest.index) <= 0) continue;
+      const state = new ClusterState();
+      for (const { key, value = [] } of rows) restoreRow(state, Buffer.from(key), Buffer.from(value));
+      latest = { state, index };
+    } catch (error) {
+      warn(`${source.path}: its list of keyspaces cannot be read: ${messageOf(error)}`);
+    }
+  }
+  return latest?.state ?? null;
 }
 
 /**

@@ -22,7 +22,7 @@ import { type LocationOptions, openLocation } from '../backup/open_target.js';
 import type { Runtime } from '../base/runtime.js';
 import { messageOf } from '../base/thrown.js';
 import { EngineError } from '../engine/engine.js';
-import { listKeyspaces } from './catalog.js';
+import { findLatestCatalog, listKeyspaces } from './catalog.js';
 import { byProgress, type ReplayedReplica, replayShards } from './replay_shards.js';
 import type { TransactionCounts } from './resolve_transactions.js';
 import { SalvageError } from './salvage_error.js';
@@ -112,10 +112,13 @@ class SalvageRun {
     const clusterId = await this.#openStores();
     const members = this.#sources.filter(({ kind }) => kind === 'placement');
     const placement = await readPlacementState(members, this.#workPath, this.#warn);
-    if (placement !== null && placement.clusterId !== clusterId) throw differentClusters('the stores', 'placement');
-    const replicas = inOrderOfPreference(await this.#replay(), placement);
+    if (placement !== null && placement.state.clusterId !== clusterId)
+      throw differentClusters('the stores', 'placement');
+    const replayed = await this.#replay();
+    const latest = await findLatestCatalog(placement, this.#stores, this.#warn);
+    const replicas = inOrderOfPreference(replayed, latest);
     const shards = replicas.map(({ machine }) => machine.shard);
-    const catalog = listKeyspaces(placement, shards, this.#warn);
+    const catalog = listKeyspaces(latest, shards, this.#warn);
     const keyspaces: SavedKeyspace[] = [];
     let ranges: SalvagedRange[] = [];
     const transactions = { committed: 0, rolledBack: 0, undetermined: 0 };
@@ -127,7 +130,7 @@ class SalvageRun {
       for (const outcome of ['committed', 'rolledBack', 'undetermined'] as const)
         transactions[outcome] += result.transactions[outcome];
     }
-    const settings = await saveSettings(target, placement, this.#stores, catalog, this.#warn);
+    const settings = await saveSettings(target, placement?.state ?? null, this.#stores, catalog, this.#warn);
     this.#sources.forEach(checkUnchanged);
     await writeManifest(target, backup, { clusterId, startedAt, endedAt: now(), keyspaces, ...settings });
     return { backup, ranges, transactions, warnings: this.#warnings };

@@ -14,6 +14,12 @@ import { type LogPosition, type ReplicaLog, StoppedLog } from './stopped_log.js'
 
 const placementGroupId = 1;
 
+/** A copy of the placement state, as of an index in the log of its generation. */
+export interface PlacementCopy {
+  readonly state: ClusterState;
+  readonly index: number;
+}
+
 interface StoppedMember {
   readonly source: SourceDirectory;
   readonly state: ClusterState;
@@ -32,7 +38,7 @@ export async function readPlacementState(
   sources: readonly SourceDirectory[],
   workPath: string,
   warn: (text: string) => void,
-): Promise<ClusterState | null> {
+): Promise<PlacementCopy | null> {
   const logs: StoppedLog[] = [];
   try {
     const members: StoppedMember[] = [];
@@ -70,11 +76,14 @@ async function loadMember(source: SourceDirectory, log: StoppedLog, workPath: st
   }
 }
 
-async function replayMembers(members: readonly StoppedMember[], warn: (text: string) => void): Promise<ClusterState> {
-  const clusterIds = new Set(members.map(({ state }) => state.clusterId).filter((id) => id !== 0));
+async function replayMembers(all: readonly StoppedMember[], warn: (text: string) => void): Promise<PlacementCopy> {
+  const clusterIds = new Set(all.map(({ state }) => state.clusterId).filter((id) => id !== 0));
   if (clusterIds.size > 1) {
     throw new SalvageError('INVALID', 'the placement members belong to different clusters: pass those of one cluster');
   }
+  // A recovery of the placement service starts a new log, which supersedes those of earlier generations.
+  const newest = Math.max(...all.map(({ state }) => generationOf(state)));
+  const members = all.filter(({ state }) => generationOf(state) === newest);
   const latest = members.reduce((a, b) => (a.applied.index >= b.applied.index ? a : b));
   const unknown = { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
   const point = findCommitPoint(new Map(members.map(({ source, log }) => [source.id, log])), latest.conf ?? unknown);
@@ -90,9 +99,13 @@ async function replayMembers(members: readonly StoppedMember[], warn: (text: str
     else for (const command of decode(data)) state.apply(command);
   }
   if (point.mayBeBehind) {
-    warn('a majority of the placement members was not read, so the keyspaces, users and metadata may be behind');
+    warn('a majority of the placement members was not read, so their state may be behind');
   }
-  return state;
+  return { state, index: lastIndex };
+}
+
+export function generationOf(state: ClusterState): number {
+  return state.metaRecord.generation ?? 0;
 }
 
 function decodePlacementEntry(data: Buffer): PlacementCommand[] {

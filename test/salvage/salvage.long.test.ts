@@ -80,7 +80,7 @@ t.test('one store gives what it has, and the command reports the rest', async (t
   const { complete, ranges } = JSON.parse(stdout.toString()) as SalvageView;
   t.same([code, complete], [1, false]);
   t.match(ranges.slice(0, 2), [
-    { startKey: '', status: 'behind', storeId: 2, reason: /majority of its stores \(1, 2, 3\)/ },
+    { keyspace: 'orders', startKey: '', status: 'behind', storeId: 2, reason: /majority of its stores \(1, 2, 3\)/ },
     { endKey: '', status: 'behind', entries: 100 },
   ]);
   t.ok(ranges.some(({ status, partitioning }) => status === 'missing' && partitioning === 'hash'));
