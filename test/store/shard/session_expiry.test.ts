@@ -9,8 +9,7 @@ import { SessionTable } from '../../../store/shard/session_table.js';
 import { set } from '../support/machine_driver.js';
 import { first, retry, sessionsIn, took } from '../support/session_writes.js';
 import { StoreWorld } from '../support/store_world.js';
-import { SkerryClient } from '../../../src/client/index.js';
-import { startCluster } from '../../../src/testing/index.js';
+import { CrashableCluster } from '../../salvage/support/crashed_cluster.js';
 
 t.setTimeout(120_000);
 
@@ -68,14 +67,16 @@ t.test('a recent retry is applied once, although its session has expired', async
 t.test('a merge keeps what either shard has expired', async (t) => {
   const other = new SessionTable();
   other.record(first(5, 2), 7, took);
+  const alone = SessionTable.load(mergeSessions(new SessionTable().rows(), afterExpiry().rows(), 20));
+  t.equal(alone.deduplicate(retry(5, 1)), 'expired');
   for (const [target, source] of [
     [other, afterExpiry()],
     [afterExpiry(), other],
   ] as const) {
     const merged = SessionTable.load(mergeSessions(target.rows(), source.rows(), 20));
     t.same(
-      [retry(5, 1), retry(5, 2), retry(4, 1)].map((write) => merged.deduplicate(write)),
-      ['expired', 'duplicate', 'expired'],
+      [retry(5, 1), retry(5, 2)].map((write) => merged.deduplicate(write)),
+      ['expired', 'duplicate'],
     );
   }
 });
@@ -128,21 +129,27 @@ t.test('sessions do not expire before cluster version 3', async (t) => {
 });
 
 t.test('a client whose session has expired still retries a write through a failover', async (t) => {
-  const cluster = await startCluster({ seed: 1 });
-  t.teardown(() => cluster.stop());
-  const client = await SkerryClient.connect(cluster.connection);
-  t.teardown(() => client.close());
-  await client.set('a', '1');
-  for (let round = 0; round < 3; round++) {
-    await cluster.advance(sessionIdleMs);
-    for (let step = 0; step < 12; step++) await cluster.advance(1_000);
-  }
-  await client.get('a');
-  const leader = cluster.stores.find(({ id }) => id === client.leaderOf('a'));
-  await leader?.stall();
+  const cluster = await CrashableCluster.start(1);
+  await cluster.createKeyspace('orders', { replicas: 3 });
+  const { clock } = cluster;
+  const client = await cluster.client('orders');
+  await clock.resolve(client.set('a', '1'));
+  await clock.advance(sessionSweepMs);
+  const runtimes = [cluster.net, ...cluster.stores, ...cluster.placements].flatMap(({ runtime }) => runtime ?? []);
+  for (const runtime of runtimes) runtime.pause();
+  await clock.advance(sessionIdleMs);
+  for (const runtime of runtimes) runtime.resume();
+  await clock.advance(2 * sessionSweepMs);
+  await clock.resolve(client.get('a'));
+  const leader = cluster.running().find(({ machine }) => machine.storeId === client.leaderOf('a'));
+  t.same(
+    [...(leader?.store.replicas.machines() ?? [])].map(({ sessions }) => sessionsIn(sessions)),
+    [0],
+  );
+  leader?.machine.pause();
   const written = client.set('a', '2');
-  await cluster.advance(200);
-  await leader?.kill();
-  await cluster.advance(5_000);
-  await t.resolves(written);
+  await clock.advance(200);
+  leader?.machine.kill();
+  await t.resolves(clock.resolve(written));
+  client.close();
 });
