@@ -22,8 +22,9 @@ export interface BackupTarget {
  *     RUNNING     another backup is in progress at the same location
  *     CLOCK       the cluster's clock is behind the backup
  *     KEY         the encryption key is missing, invalid or wrong
+ *     NO_HISTORY  a continuous backup has no change log to archive
  */
-type BackupErrorCode = 'PLACE' | 'NOT_FOUND' | 'DAMAGED' | 'RUNNING' | 'CLOCK' | 'KEY';
+type BackupErrorCode = 'PLACE' | 'NOT_FOUND' | 'DAMAGED' | 'RUNNING' | 'CLOCK' | 'KEY' | 'NO_HISTORY';
 
 export class BackupError extends Error {
   override readonly name = 'BackupError';

@@ -12,8 +12,16 @@ const compression = {
   chunkSize: 1024 * 1024,
 };
 
-export async function writeChunk(target: BackupTarget, sha256: string, content: Buffer): Promise<void> {
-  await target.put(chunkName(sha256), await promisify(brotliCompress)(content, compression));
+/** Stores the content of a chunk. */
+export type KeepChunk = (sha256: string, content: Buffer) => Promise<void>;
+
+export async function writeChunk(
+  target: BackupTarget,
+  sha256: string,
+  content: Buffer,
+  nameChunk = chunkName,
+): Promise<void> {
+  await target.put(nameChunk(sha256), await promisify(brotliCompress)(content, compression));
 }
 
 /** An entry as it is stored in a chunk. */
@@ -32,9 +40,26 @@ export function packEntries(entries: readonly SavedEntry[]): Buffer {
   return content;
 }
 
+/** Returns the content of a chunk with its description for a manifest. `start` is an encoded key. */
+export function packChunk(
+  entries: readonly SavedEntry[],
+  start: Buffer = Buffer.alloc(0),
+): { chunk: Chunk; content: Buffer } {
+  const content = packEntries(entries);
+  const sha256 = createHash('sha256').update(content).digest('hex');
+  return {
+    chunk: { start: start.toString('base64'), sha256, entries: entries.length, bytes: content.length },
+    content,
+  };
+}
+
 /** Reads a chunk, and verifies its checksum and entry count. @throws BackupError DAMAGED */
-export async function readChunk(target: BackupTarget, { sha256, entries }: Chunk): Promise<SavedEntry[]> {
-  const name = chunkName(sha256);
+export async function readChunk(
+  target: BackupTarget,
+  { sha256, entries }: Chunk,
+  nameChunk = chunkName,
+): Promise<SavedEntry[]> {
+  const name = nameChunk(sha256);
   const file = await target.get(name);
   if (file === null) throw new BackupError('DAMAGED', `${name} is missing`);
   const found: SavedEntry[] = [];

@@ -1,12 +1,11 @@
 import { firstIndex } from '../base/first_index.js';
-import { type SkerryClient, SkerryError } from '../client/index.js';
+import { hasReason } from '../client/history/history_calls.js';
+import type { SkerryClient } from '../client/index.js';
 import type { CopyPage } from '../wire/copy_codec.js';
+import type { KeepChunk } from './chunk.js';
+import { copyAttemptsMax, requestTimeoutMs } from './limits.js';
 import type { Chunk, SavedKeyspace, SavedShard } from './manifest.js';
 
-/** How many times the copy of a shard is attempted if its store fails or restarts. */
-const attemptsMax = 10;
-/** The timeout of one page in milliseconds. It allows for an election and a move of the shard. */
-const pageTimeoutMs = 60_000;
 const noBytes: Buffer = Buffer.alloc(0);
 
 export interface CopyOptions {
@@ -15,9 +14,11 @@ export interface CopyOptions {
   /** Whether the backup location already has this chunk, so that its content need not be transferred. */
   readonly has: (sha256: string) => boolean;
   /** Saves a chunk whose content was transferred. */
-  readonly keep: (sha256: string, content: Buffer) => Promise<void>;
-  /** Applies the rate limit, waiting as long as this many bytes require. */
-  readonly pace: (bytes: number) => Promise<void>;
+  readonly keep: KeepChunk;
+  /** Reports what was read and applies the rate limit, waiting as long as this many bytes require. */
+  readonly pace: (read: Pick<Chunk, 'bytes' | 'entries'>) => Promise<void>;
+  /** Whether the backup also saves the concurrent changes. The pages then need not come from one view. */
+  readonly isLogged: boolean;
 }
 
 /**
@@ -35,38 +36,40 @@ export async function copyShards(options: CopyOptions, start: Buffer, end: Buffe
 }
 
 async function copyShard(options: CopyOptions, start: Buffer, end: Buffer): Promise<SavedShard> {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      return await copyOnce(options, start, end);
-    } catch (error) {
-      const isGone = error instanceof SkerryError && error.details['reason'] === 'VIEW_GONE';
-      if (!isGone || attempt === attemptsMax) throw error;
-    }
-  }
-}
-
-async function copyOnce(options: CopyOptions, start: Buffer, end: Buffer): Promise<SavedShard> {
-  const chunks: Chunk[] = [];
+  let chunks: Chunk[] = [];
   let from = start;
   let view = 0;
+  let revision = 0;
+  let attempts = 1;
   // The next page is read while the previous one is being written.
   let writing = Promise.resolve();
   for (;;) {
-    const page = await readPage(options, from, end, view);
+    let page: CopyPage;
+    try {
+      page = await readPage(options, from, end, view);
+    } catch (error) {
+      // The store has failed, or the rate limit has left the view idle for too long.
+      if (!hasReason(error, 'VIEW_GONE') || attempts++ === copyAttemptsMax) throw error;
+      view = 0;
+      if (!options.isLogged) [chunks, from] = [[], start];
+      continue;
+    }
+    if (options.isLogged) attempts = 1;
     await writing;
     if (page.entries > 0) {
-      const chunk = chunkOf(options, from, page);
+      const chunk = describeChunk(options, from, page);
       chunks.push(chunk);
       if (page.content !== null) writing = options.keep(chunk.sha256, page.content);
       // Avoid an unhandled rejection. A later await reports the failure.
       writing.catch(() => undefined);
-      await options.pace(chunk.bytes);
+      await options.pace(chunk);
     }
     view = page.view;
     from = page.nextKey;
+    revision = Math.max(revision, page.revision);
     if (view === 0 || (end.length > 0 && from.compare(end) >= 0)) {
       await writing;
-      return { start: start.toString('base64'), end: from.toString('base64'), revision: page.revision, chunks };
+      return { start: start.toString('base64'), end: from.toString('base64'), revision, chunks };
     }
   }
 }
@@ -78,10 +81,13 @@ function readPage({ client, known, has }: CopyOptions, from: Buffer, end: Buffer
   const { chunk, next } = known.at(from);
   const isBefore = next.length > 0 && (end.length === 0 || next.compare(end) < 0);
   const sha256 = chunk !== null && has(chunk.sha256) ? Buffer.from(chunk.sha256, 'hex') : noBytes;
-  return client.copyPage({ startKey: from, endKey: isBefore ? next : end, view, sha256 }, { timeoutMs: pageTimeoutMs });
+  return client.copyPage(
+    { startKey: from, endKey: isBefore ? next : end, view, sha256 },
+    { timeoutMs: requestTimeoutMs },
+  );
 }
 
-function chunkOf({ known }: CopyOptions, from: Buffer, { content, entries, sha256 }: CopyPage): Chunk {
+function describeChunk({ known }: CopyOptions, from: Buffer, { content, entries, sha256 }: CopyPage): Chunk {
   const bytes = content?.length ?? known.at(from).chunk?.bytes ?? 0;
   return { start: from.toString('base64'), sha256: sha256.toString('hex'), entries, bytes };
 }
@@ -96,7 +102,7 @@ interface KnownChunk {
  * unchanged ranges produce identical chunks.
  */
 export class KnownChunks {
-  private readonly sorted: readonly KnownChunk[];
+  readonly #sorted: readonly KnownChunk[];
 
   /** If two chunks start at the same key, the one from the later backup is used. */
   constructor(saved: readonly SavedKeyspace[]) {
@@ -104,7 +110,7 @@ export class KnownChunks {
     for (const chunk of saved.flatMap(({ shards }) => shards.flatMap(({ chunks }) => chunks))) {
       byStart.set(chunk.start, { start: Buffer.from(chunk.start, 'base64'), chunk });
     }
-    this.sorted = [...byStart.values()].sort((a, b) => a.start.compare(b.start));
+    this.#sorted = [...byStart.values()].sort((a, b) => a.start.compare(b.start));
   }
 
   /**
@@ -112,9 +118,9 @@ export class KnownChunks {
    * none.
    */
   at(key: Buffer): { readonly chunk: Chunk | null; readonly next: Buffer } {
-    const at = firstIndex(this.sorted.length, (i) => (this.sorted[i]?.start ?? key).compare(key) >= 0);
-    const here = this.sorted[at];
+    const at = firstIndex(this.#sorted.length, (i) => (this.#sorted[i]?.start ?? key).compare(key) >= 0);
+    const here = this.#sorted[at];
     if (here?.start.equals(key) !== true) return { chunk: null, next: here?.start ?? noBytes };
-    return { chunk: here.chunk, next: this.sorted[at + 1]?.start ?? noBytes };
+    return { chunk: here.chunk, next: this.#sorted[at + 1]?.start ?? noBytes };
   }
 }

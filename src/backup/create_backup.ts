@@ -1,26 +1,29 @@
-import { forEachBounded } from '../client/bounded.js';
 import { type Runtime, sleep } from '../base/runtime.js';
-import { SkerryError, type AdminClient, type MetaClient, type SkerryClient } from '../client/index.js';
+import { SkerryError, type AdminClient } from '../client/index.js';
 import { PlacementPolicy } from '../gen/skerry/v1/admin.js';
 import { Partitioning, type Keyspace } from '../gen/skerry/v1/meta.js';
 import { RateLimiter } from '../transport/snapshots/rate_limiter.js';
+import { pruneArchive } from './archive.js';
+import type { BackupCluster } from './backup_cluster.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
-import { writeChunk } from './chunk.js';
-import { type CopyOptions, copyShards, KnownChunks } from './copy_shards.js';
+import { type KeepChunk, writeChunk } from './chunk.js';
+import { copyKeyspace } from './copy_keyspace.js';
+import { type CopyOptions, KnownChunks } from './copy_shards.js';
 import {
+  allChunks,
   backupNames,
   chunkFolder,
   chunkName,
-  chunksOf,
   keepNewest,
   newBackupName,
   readManifest,
+  readManifests,
   removeManifest,
   writeManifest,
   type Manifest,
   type SavedKeyspace,
-  type SavedShard,
 } from './manifest.js';
+import { pause } from './pause.js';
 import { saveAccess, saveMetadata } from './saved_settings.js';
 
 /**
@@ -33,14 +36,6 @@ const draftSettleMs = 1_000;
 /** A backup whose draft has not been updated for this long counts as interrupted. */
 const draftSilentMs = 6 * draftIntervalMs;
 
-/** The cluster that is backed up or restored. */
-export interface BackupCluster {
-  readonly admin: AdminClient;
-  readonly meta: Pick<MetaClient, 'list' | 'set'>;
-  readonly runtime: Runtime;
-  connect(keyspace: string): Promise<SkerryClient>;
-}
-
 export interface CreateOptions {
   /** The keyspaces to back up. An empty list selects all. */
   readonly keyspaces: readonly string[];
@@ -52,18 +47,24 @@ export interface CreateOptions {
   readonly bytesPerSecond: number;
   /** The number of backups to keep once this one is complete. By default, all are kept. */
   readonly keep?: number | undefined;
-  /** Reports progress. `share` is the estimated fraction of the backup that is done, from 0 to 1. */
-  readonly progress: (bytes: number, share: number) => void;
+  /**
+   * Reports the bytes read, and the estimated fraction of the backup that is done if there is an estimate.
+   */
+  readonly progress: (bytes: number, share: number | undefined) => void;
+  /** Reports a problem that does not fail the backup. */
+  readonly warn: (text: string) => void;
+  /** How many milliseconds to wait for the draft of a concurrently started backup. Default: one second. */
+  readonly draftSettleMs?: number | undefined;
+  /** Interrupts the backup after the pages that are being read. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** The parts of a backup other than its entries. */
 type Settings = Pick<Manifest, 'access' | 'metadata'>;
-type Keep = (sha256: string, content: Buffer) => Promise<void>;
 
 /**
- * Creates an online backup. It contains every write that was acknowledged before it began. Each shard is a
- * consistent snapshot, but the shards are taken at different times, so a concurrent cross-shard write may be
- * only partly included.
+ * Creates an online backup. It contains every write that was acknowledged before it began, and each keyspace
+ * is one consistent cut. A cluster without a change log gives only a separate snapshot of each shard.
  *
  * The next backup reuses the chunks of an interrupted one.
  * @throws BackupError, SkerryError
@@ -78,7 +79,12 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
   ];
   const present = new Set(known.length === 0 ? [] : await target.list(chunkFolder));
   const now = (): string => new Date(runtime.wallMs()).toISOString();
-  const wanted = await wantedKeyspaces(admin, options.keyspaces);
+  const wanted = await Promise.all(
+    (await selectKeyspaces(admin, options.keyspaces)).map(async (one) => ({
+      keyspaceId: one.keyspaceId,
+      keyspace: await readDefinition(admin, one),
+    })),
+  );
   let saved = wanted.map((one) => one.keyspace);
   const settings: Settings = {};
   const begun = { clusterId: admin.clusterId, startedAt: now() };
@@ -86,17 +92,17 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
   const name = newBackupName(runtime.wallMs(), runtime.random(), (await backupNames(target)).at(-1));
   const writeDraft = (): Promise<void> => writeManifest(target, name, manifest(), true);
   await writeDraft();
-  await sleep(runtime, draftSettleMs);
+  await sleep(runtime, options.draftSettleMs ?? draftSettleMs);
   const other = (await backupNames(target, true)).find((one) => one < name && !drafts.includes(one));
   if (other !== undefined) {
     await removeManifest(target, name, true);
-    throw isRunning(other);
+    throw backupInProgress(other);
   }
   const draft = new DraftWriter(runtime, writeDraft);
   // The uncompressed size of the chunks that were written.
   let writtenBytes = 0;
   const limiter = new RateLimiter(runtime, options.bytesPerSecond);
-  const keep: Keep = async (sha256, content) => {
+  const keep: KeepChunk = async (sha256, content) => {
     if (present.has(chunkName(sha256))) return;
     writtenBytes += content.length;
     await writeChunk(target, sha256, content);
@@ -104,20 +110,28 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
   };
   try {
     const leftOut = await saveSettings(cluster, settings, keep);
-    for (const [at, { keyspace, keyspaceId }] of wanted.entries()) {
-      const pace = async (bytes: number): Promise<void> => {
-        options.progress(bytes, (at + keyspace.shards.length / (keyspace.shards.length + 1)) / wanted.length);
-        const waitMs = limiter.take(bytes);
-        if (waitMs > 0) await sleep(runtime, waitMs);
-      };
-      const of = known.flatMap(({ keyspaces: all }) => all.filter((one) => one.name === keyspace.name));
-      const copying = {
-        known: new KnownChunks(of),
-        has: (sha256: string) => present.has(chunkName(sha256)),
+    const expectedEntries = await estimateEntries(admin, saved);
+    let readEntries = 0;
+    const pace: CopyOptions['pace'] = async ({ bytes, entries }) => {
+      readEntries += entries;
+      // The stores' counts are estimates, and lag behind recent writes.
+      options.progress(bytes, expectedEntries > 0 ? Math.min(0.99, readEntries / expectedEntries) : undefined);
+      const waitMs = limiter.take(bytes);
+      if (waitMs > 0) await pause(runtime, waitMs, options.signal);
+      options.signal?.throwIfAborted();
+    };
+    for (const { keyspace, keyspaceId } of wanted) {
+      const earlierCopies = known.flatMap(({ keyspaces }) => keyspaces.filter((one) => one.name === keyspace.name));
+      const isThere = await copyKeyspace(cluster, keyspace, {
+        keyspaceId,
+        holdId: `backup-${name}`,
+        parallel: options.parallel,
+        known: new KnownChunks(earlierCopies),
+        has: (sha256) => present.has(chunkName(sha256)),
         keep,
         pace,
-      };
-      const isThere = await copyKeyspace(cluster, keyspace, keyspaceId, copying, options.parallel);
+        warn: options.warn,
+      });
       if (isThere) continue;
       if (options.keyspaces.length > 0) throw new BackupError('NOT_FOUND', `keyspace ${keyspace.name} was dropped`);
       saved = saved.filter((one) => one !== keyspace);
@@ -131,6 +145,11 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
     // Prune old backups before removing the draft. While the draft exists, no other backup can start and come
     // to depend on a chunk that is about to be deleted.
     const removed = isAlone ? await keepNewest(target, options.keep ?? Infinity) : [];
+    if (removed.length > 0)
+      await pruneArchive(
+        target,
+        (await readManifests(target)).map((one) => one.manifest),
+      );
     await draft.stop();
     for (const old of [...drafts, name]) await removeManifest(target, old, true);
     return { name, manifest: whole, writtenBytes, leftOut, removed };
@@ -148,7 +167,7 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
  */
 async function checkChunks(target: BackupTarget, manifest: Manifest): Promise<void> {
   const there = new Set(await target.list(chunkFolder));
-  for (const { sha256 } of chunksOf(manifest)) {
+  for (const { sha256 } of allChunks(manifest)) {
     if (there.has(chunkName(sha256))) continue;
     throw new BackupError(
       'DAMAGED',
@@ -157,46 +176,20 @@ async function checkChunks(target: BackupTarget, manifest: Manifest): Promise<vo
   }
 }
 
-/**
- * Copies all shards of a keyspace. Returns false if the keyspace was dropped during the backup, even if it
- * has since been recreated.
- */
-async function copyKeyspace(
-  cluster: BackupCluster,
-  keyspace: SavedKeyspace,
-  keyspaceId: number,
-  options: Omit<CopyOptions, 'client'>,
-  parallel: number,
-): Promise<boolean> {
-  let client: SkerryClient | null = null;
-  try {
-    client = await cluster.connect(keyspace.name);
-    if (client.keyspaceId !== keyspaceId) return false;
-    const copying = { ...options, client };
-    const starts = [
-      Buffer.alloc(0),
-      ...client.shards().flatMap(({ startKey }) => (startKey.length > 0 ? [startKey] : [])),
-    ];
-    const ranges = starts.map((start, at) => ({ start, end: starts[at + 1] ?? Buffer.alloc(0) }));
-    await forEachBounded(ranges, parallel, async ({ start, end }) => {
-      keyspace.shards.push(...(await copyShards(copying, start, end)));
-    });
-    const keyOf = ({ start }: SavedShard): Buffer => Buffer.from(start, 'base64');
-    keyspace.shards.sort((a, b) => keyOf(a).compare(keyOf(b)));
-    return true;
-  } catch (error) {
-    if (error instanceof SkerryError && error.code === 'KEYSPACE_NOT_FOUND') return false;
-    throw error;
-  } finally {
-    client?.close();
+async function estimateEntries(admin: AdminClient, keyspaces: readonly SavedKeyspace[]): Promise<number> {
+  const names = new Set(keyspaces.map(({ name }) => name));
+  let entries = 0;
+  for await (const { keyspace, approximateKeys } of admin.listShards()) {
+    if (names.has(keyspace)) entries += approximateKeys;
   }
+  return entries;
 }
 
 /**
  * Saves the access rules and the metadata table. A part that the caller has no permission to read is skipped,
  * because a backup of only the entries is better than none. Returns descriptions of the skipped parts.
  */
-async function saveSettings({ admin, meta }: BackupCluster, settings: Settings, keep: Keep): Promise<string[]> {
+async function saveSettings({ admin, meta }: BackupCluster, settings: Settings, keep: KeepChunk): Promise<string[]> {
   const parts = {
     'users, roles and tokens': async () => {
       settings.access = await saveAccess(admin);
@@ -219,21 +212,16 @@ async function saveSettings({ admin, meta }: BackupCluster, settings: Settings, 
   return leftOut;
 }
 
-/** Returns the definitions of the keyspaces to back up, without their entries. */
-async function wantedKeyspaces(
-  admin: AdminClient,
-  names: readonly string[],
-): Promise<{ readonly keyspaceId: number; readonly keyspace: SavedKeyspace }[]> {
+/** Returns the named keyspaces, or all if there are no names. @throws BackupError NOT_FOUND */
+export async function selectKeyspaces(admin: AdminClient, names: readonly string[]): Promise<Keyspace[]> {
   const all = await admin.listKeyspaces();
   const unknown = names.find((name) => !all.some((one) => one.name === name));
   if (unknown !== undefined) throw new BackupError('NOT_FOUND', `there is no keyspace ${unknown}`);
-  const wanted = names.length === 0 ? all : all.filter(({ name }) => names.includes(name));
-  return Promise.all(
-    wanted.map(async (one) => ({ keyspaceId: one.keyspaceId, keyspace: await definitionOf(admin, one) })),
-  );
+  return names.length === 0 ? all : all.filter(({ name }) => names.includes(name));
 }
 
-async function definitionOf(
+/** Returns the definition of a keyspace, without its entries. */
+async function readDefinition(
   admin: AdminClient,
   { name, partitioning, replicaCount }: Keyspace,
 ): Promise<SavedKeyspace> {
@@ -257,37 +245,35 @@ async function interruptedBackups(target: BackupTarget, runtime: Runtime): Promi
     const { endedAt } = await readManifest(target, name, true);
     const silentMs = runtime.wallMs() - Date.parse(endedAt);
     if (silentMs > draftSilentMs) continue;
-    if (silentMs > -draftSilentMs) throw isRunning(name);
+    if (silentMs > -draftSilentMs) throw backupInProgress(name);
     // The draft's timestamp is in the future, so a clock is or was wrong. Wait and check whether the draft is
     // still being updated.
     await sleep(runtime, draftSilentMs);
-    if ((await readManifest(target, name, true)).endedAt !== endedAt) throw isRunning(name);
+    if ((await readManifest(target, name, true)).endedAt !== endedAt) throw backupInProgress(name);
   }
   return names;
 }
 
-function isRunning(name: string): BackupError {
-  const cure = 'wait until it has finished or has been inactive for a minute';
-  return new BackupError('RUNNING', `backup ${name} is in progress at this location: ${cure}`);
+function backupInProgress(name: string): BackupError {
+  const remedy = 'wait until it has finished or has been inactive for a minute';
+  return new BackupError('RUNNING', `backup ${name} is in progress at this location: ${remedy}`);
 }
 
 /** Periodically saves the draft of a running backup. */
 class DraftWriter {
-  private readonly write: () => Promise<void>;
-  private readonly timer: { cancel(): void };
-  private writing = Promise.resolve();
+  readonly #timer: { cancel(): void };
+  #writing = Promise.resolve();
 
   constructor(runtime: Runtime, write: () => Promise<void>) {
-    this.write = write;
-    this.timer = runtime.every(draftIntervalMs, () => {
-      this.writing = this.writing.then(this.write);
+    this.#timer = runtime.every(draftIntervalMs, () => {
+      this.#writing = this.#writing.then(write);
       // Avoid an unhandled rejection. stop() reports the failure.
-      this.writing.catch(() => undefined);
+      this.#writing.catch(() => undefined);
     });
   }
 
   async stop(): Promise<void> {
-    this.timer.cancel();
-    await this.writing;
+    this.#timer.cancel();
+    await this.#writing;
   }
 }

@@ -22,7 +22,7 @@ const saltAt = magic.length + keyIdBytes;
 const headerBytes = saltAt + saltBytes;
 
 /** Matches the SHA-256 at the end of a chunk's name, with the folder that repeats its first two digits. */
-const hashInName = /(?<=\/)([0-9a-f]{2}\/)?([0-9a-f]{64})$/;
+const hashInName = /(?<=[/.])([0-9a-f]{2}\/)?([0-9a-f]{64})$/;
 
 export function isEncrypted(file: Buffer): boolean {
   return file.subarray(0, magic.length).equals(magic);

@@ -1,6 +1,8 @@
-import { createHash } from 'node:crypto';
 import { z } from 'zod';
+import { forEachBounded } from '../client/bounded.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
+import { readCheckedJson, writeCheckedJson } from './checked_json.js';
+import { smallFilesInFlightMax } from './limits.js';
 
 /**
  * The backup format. A backup is a manifest plus chunks of entries. A chunk file is named by the SHA-256 of
@@ -9,8 +11,17 @@ import { BackupError, type BackupTarget } from './backup_target.js';
  *     backups/20261224T030000Z-7c1e.json       a manifest: the keyspaces and their chunks, with a checksum
  *     backups/20261224T030000Z-7c1e.part.json  the draft manifest of a running or interrupted backup
  *     chunks/3f/3fa9…                          entries in key order, compressed with Brotli
+ *     archive/…                                the changes between backups (archive.ts)
  *
- * Each shard is a separate snapshot, and `revision` is its last revision at that time.
+ * The shards of a keyspace are copied at different times. The backup therefore also holds the changes that
+ * were made meanwhile (change_set.ts), and a restore applies them to reach one revision, the cut.
+ *
+ *     format 3   entries only; the shards are separate snapshots
+ *     format 4   adds the cut, its changes and the archive
+ *
+ * A manifest without any cut is written in format 3, so that a cluster that has not raised its version can
+ * still go back to the earlier release with its backups. Writing a backup needs no client, only chunk.ts and
+ * this file.
  */
 const base64 = z.base64();
 
@@ -27,9 +38,20 @@ const shardSchema = z.object({
   /** The encoded bounds. An empty end means the end of the keyspace. */
   start: base64,
   end: base64,
+  /** No entry of this shard has a higher revision. */
   revision: z.int().min(0),
   chunks: z.array(chunkSchema),
 });
+
+/** A consistent state of a keyspace: all writes up to a revision, and no others. */
+export const cutSchema = z.object({
+  revision: z.int().min(0),
+  /** The time of that state in milliseconds since the Unix epoch. */
+  timeMs: z.int().min(0),
+});
+
+/** The chunks with the changes of single keys, and those with range deletions. */
+export const changeSetSchema = z.object({ keys: z.array(chunkSchema), ranges: z.array(chunkSchema) });
 
 const keyspaceSchema = z.object({
   name: z.string(),
@@ -39,6 +61,10 @@ const keyspaceSchema = z.object({
   policy: base64,
   /** The shards in key order. */
   shards: z.array(shardSchema),
+  /**
+   * Absent if the shards are not one cut. `keyspaceId` identifies the archive that continues from the cut.
+   */
+  consistent: z.object({ keyspaceId: z.int(), cut: cutSchema, changes: changeSetSchema }).optional(),
 });
 
 const accessSchema = z.object({
@@ -62,19 +88,18 @@ const manifestSchema = z.object({
   metadata: chunkSchema.optional(),
 });
 
-/** The content of a manifest file. */
-const fileSchema = z.object({
-  format: z.literal(3),
-  /** The checksum of the manifest's JSON. */
-  sha256: z.string(),
-  manifest: z.unknown(),
-});
-
+export type Cut = z.output<typeof cutSchema>;
+export type ChangeSet = z.output<typeof changeSetSchema>;
 export type Chunk = z.output<typeof chunkSchema>;
 export type SavedAccess = z.output<typeof accessSchema>;
 export type SavedShard = z.output<typeof shardSchema>;
 export type SavedKeyspace = z.output<typeof keyspaceSchema>;
 export type Manifest = z.output<typeof manifestSchema>;
+
+export interface NamedManifest {
+  readonly name: string;
+  readonly manifest: Manifest;
+}
 
 export const manifestFolder = 'backups';
 const draftEnd = '.part.json';
@@ -110,50 +135,48 @@ export async function backupNames(target: BackupTarget, drafts = false): Promise
   return wanted.map((name) => name.slice(0, -end.length));
 }
 
+function manifestName(name: string, draft: boolean): string {
+  return `${manifestFolder}/${name}${draft ? draftEnd : wholeEnd}`;
+}
+
 /** @throws BackupError NOT_FOUND, DAMAGED */
 export async function readManifest(target: BackupTarget, name: string, draft = false): Promise<Manifest> {
-  const file = `${manifestFolder}/${name}${draft ? draftEnd : wholeEnd}`;
-  const bytes = await target.get(file);
-  if (bytes === null)
-    throw new BackupError(
-      'NOT_FOUND',
-      `there is no backup ${name}; \`skerry backup list\` shows the available backups`,
-    );
-  try {
-    const { sha256, manifest } = fileSchema.parse(JSON.parse(bytes.toString('utf8')));
-    if (hashOf(JSON.stringify(manifest)) !== sha256) throw new Error('checksum mismatch');
-    return manifestSchema.parse(manifest);
-  } catch (error) {
-    throw new BackupError(
-      'DAMAGED',
-      `${file} is corrupt or was written by another version of Skerry: use another location for new backups`,
-      error,
-    );
-  }
+  const manifest = await readCheckedJson(target, manifestName(name, draft), manifestSchema);
+  if (manifest !== null) return manifest;
+  throw new BackupError('NOT_FOUND', `there is no backup ${name}; \`skerry backup list\` shows the available backups`);
 }
 
-export async function writeManifest(
-  target: BackupTarget,
-  name: string,
-  manifest: Manifest,
-  draft = false,
-): Promise<void> {
-  const file: z.output<typeof fileSchema> = { format: 3, sha256: hashOf(JSON.stringify(manifest)), manifest };
-  await target.put(`${manifestFolder}/${name}${draft ? draftEnd : wholeEnd}`, Buffer.from(JSON.stringify(file)));
+/** Reads all complete backups, oldest first. It omits those that are pruned meanwhile. */
+export async function readManifests(target: BackupTarget): Promise<NamedManifest[]> {
+  const backups: NamedManifest[] = [];
+  await forEachBounded(await backupNames(target), smallFilesInFlightMax, async (name) => {
+    const manifest = await readCheckedJson(target, manifestName(name, false), manifestSchema);
+    if (manifest !== null) backups.push({ name, manifest });
+  });
+  return backups.sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-function hashOf(text: string): string {
-  return createHash('sha256').update(text).digest('hex');
+export function writeManifest(target: BackupTarget, name: string, manifest: Manifest, draft = false): Promise<void> {
+  const format = manifest.keyspaces.some(({ consistent }) => consistent !== undefined) ? 4 : 3;
+  return writeCheckedJson(target, manifestName(name, draft), format, manifest);
 }
 
-export async function removeManifest(target: BackupTarget, name: string, draft = false): Promise<void> {
-  await target.remove(`${manifestFolder}/${name}${draft ? draftEnd : wholeEnd}`);
+export function removeManifest(target: BackupTarget, name: string, draft = false): Promise<void> {
+  return target.remove(manifestName(name, draft));
+}
+
+/** Yields the chunks with the entries of a backup, including the metadata table. */
+export function* entryChunks(manifest: Manifest): Generator<Chunk, void, undefined> {
+  if (manifest.metadata !== undefined) yield manifest.metadata;
+  for (const { shards } of manifest.keyspaces) for (const { chunks } of shards) yield* chunks;
 }
 
 /** Yields all chunks that a backup refers to. */
-export function* chunksOf(manifest: Manifest): Generator<Chunk, void, undefined> {
-  if (manifest.metadata !== undefined) yield manifest.metadata;
-  for (const { shards } of manifest.keyspaces) for (const { chunks } of shards) yield* chunks;
+export function* allChunks(manifest: Manifest): Generator<Chunk, void, undefined> {
+  yield* entryChunks(manifest);
+  for (const { consistent } of manifest.keyspaces) {
+    if (consistent !== undefined) yield* [...consistent.changes.keys, ...consistent.changes.ranges];
+  }
 }
 
 /**
@@ -167,7 +190,7 @@ export async function keepNewest(target: BackupTarget, count: number): Promise<s
   if (old.length === 0) return [];
   const needed = new Set<string>();
   for (const name of names.slice(old.length)) {
-    for (const { sha256 } of chunksOf(await readManifest(target, name))) needed.add(chunkName(sha256));
+    for (const { sha256 } of allChunks(await readManifest(target, name))) needed.add(chunkName(sha256));
   }
   // Remove the manifests before the chunks, so that every listed backup is complete.
   for (const name of old) await removeManifest(target, name);

@@ -1,11 +1,10 @@
-import { createHash } from 'node:crypto';
-import { backupReportPrefix } from '../base/backup_report.js';
+import { archiveReportPrefix, backupReportPrefix } from '../base/backup_report.js';
 import { versionHoldKey } from '../base/cluster_version.js';
 import { forEachBounded } from '../client/bounded.js';
 import { type AdminClient, type MetaClient, SkerryError } from '../client/index.js';
 import { AccessRules, type Grant } from '../gen/skerry/v1/access.js';
-import { packEntries, type SavedEntry } from './chunk.js';
-import type { Chunk, SavedAccess } from './manifest.js';
+import { packChunk, type SavedEntry } from './chunk.js';
+import type { SavedAccess } from './manifest.js';
 
 /**
  * Saves users, roles and tokens. Only token hashes are saved, which can verify a token but cannot be used as
@@ -71,13 +70,10 @@ const writesAtOnce = 16;
 export async function saveMetadata(meta: Pick<MetaClient, 'list'>) {
   const entries: SavedEntry[] = [];
   for await (const { key, value } of meta.list()) {
-    if (!key.startsWith(backupReportPrefix) && key !== versionHoldKey)
-      entries.push({ key: Buffer.from(key), row: value });
+    const isReport = key.startsWith(backupReportPrefix) || key.startsWith(archiveReportPrefix);
+    if (!isReport && key !== versionHoldKey) entries.push({ key: Buffer.from(key), row: value });
   }
-  const content = packEntries(entries);
-  const sha256 = createHash('sha256').update(content).digest('hex');
-  const chunk: Chunk = { start: '', sha256, entries: entries.length, bytes: content.length };
-  return { chunk, content };
+  return packChunk(entries);
 }
 
 /** Restores the missing entries. Returns their number, and the existing keys that were left unchanged. */

@@ -1,35 +1,69 @@
 import { forEachBounded } from '../client/bounded.js';
+import { listSegments, readSegment, segmentChunkNames, segmentName } from './archive.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 import { readChunk } from './chunk.js';
-import { chunksOf, type Chunk, type Manifest } from './manifest.js';
-
-/** The number of chunks that are in memory at a time. */
-const chunksAtOnce = 4;
+import { chunksInFlightMax } from './limits.js';
+import { allChunks, entryChunks, type Manifest, type NamedManifest, readManifest, backupNames } from './manifest.js';
+import { findWindows } from './restore_plan.js';
 
 /** Reads a whole backup and verifies its entry counts and checksums. */
 export async function verifyBackup(target: BackupTarget, manifest: Manifest, progress: (bytes: number) => void) {
-  const distinct = new Map<string, Chunk>();
-  let entries = 0;
-  for (const chunk of chunksOf(manifest)) {
-    distinct.set(chunk.sha256, chunk);
-    entries += chunk.entries;
-  }
+  const distinct = new Map([...allChunks(manifest)].map((chunk) => [chunk.sha256, chunk]));
+  const entries = [...entryChunks(manifest)].reduce((sum, chunk) => sum + chunk.entries, 0);
   // The list stays empty if the backup is intact.
-  const problems: string[] = [...gapsIn(manifest)];
-  await forEachBounded(distinct.values(), chunksAtOnce, async (chunk) => {
-    try {
-      await readChunk(target, chunk);
-    } catch (error) {
-      if (!(error instanceof BackupError) || error.code !== 'DAMAGED') throw error;
-      problems.push(error.message);
-    }
+  const problems: string[] = [...findGaps(manifest)];
+  await forEachBounded(distinct.values(), chunksInFlightMax, async (chunk) => {
+    await collectDamage(problems, readChunk(target, chunk));
     progress(chunk.bytes);
   });
   return { chunks: distinct.size, entries, problems };
 }
 
+/** Verifies the archive segments that continue from a backup, and detects missing ones. */
+export async function verifyArchive(target: BackupTarget, backup: NamedManifest) {
+  const problems: string[] = [];
+  let verified = 0;
+  for (const { id, segments, last, keyspace } of await findWindows(target, [backup])) {
+    await forEachBounded(segments, chunksInFlightMax, async (bounds) => {
+      // A segment that has been replaced or pruned since the listing is not a problem.
+      const segment = await collectDamage(problems, readSegment(target, id, bounds));
+      if (segment === null) return;
+      for (const chunk of [...segment.changes.keys, ...segment.changes.ranges]) {
+        await collectDamage(problems, readChunk(target, chunk, segmentChunkNames(id, bounds.cut)));
+      }
+      verified++;
+    });
+    const next = (await listSegments(target, id)).find(({ cut }) => cut.revision > last.revision);
+    if (next === undefined || next.after <= last.revision) continue;
+    // After a gap in the change log, the archiver continues from a later backup.
+    if (await hasCutAt(target, backup.name, next.after)) continue;
+    problems.push(`the archive of keyspace ${keyspace.name} is missing the segment before ${segmentName(id, next)}`);
+  }
+  return { segments: verified, problems };
+}
+
+/** Whether a backup that is newer than `name` has a cut at this revision. */
+async function hasCutAt(target: BackupTarget, name: string, revision: number): Promise<boolean> {
+  for (const later of (await backupNames(target)).filter((one) => one > name)) {
+    const { keyspaces } = await readManifest(target, later);
+    if (keyspaces.some(({ consistent }) => consistent?.cut.revision === revision)) return true;
+  }
+  return false;
+}
+
+/** Resolves with null if the read finds damage, and adds that to `problems`. */
+async function collectDamage<T>(problems: string[], read: Promise<T>): Promise<T | null> {
+  try {
+    return await read;
+  } catch (error) {
+    if (!(error instanceof BackupError) || error.code !== 'DAMAGED') throw error;
+    problems.push(error.message);
+    return null;
+  }
+}
+
 /** Reports the key ranges that no shard of the backup covers. */
-function* gapsIn({ keyspaces }: Manifest): Generator<string, void, undefined> {
+function* findGaps({ keyspaces }: Manifest): Generator<string, void, undefined> {
   for (const { name, shards } of keyspaces) {
     let end = '';
     for (const [at, shard] of shards.entries()) {

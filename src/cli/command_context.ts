@@ -1,5 +1,5 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
-import type { BackupCluster } from '../backup/create_backup.js';
+import type { BackupCluster } from '../backup/backup_cluster.js';
 import { nodeRuntime } from '../base/node_runtime.js';
 import {
   AdminClient,

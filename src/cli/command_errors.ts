@@ -47,7 +47,7 @@ export class CommandError extends Error {
 export function chooseExitCode(error: unknown): number {
   if (error instanceof CommandError) return error.exitCode;
   if (error instanceof BackupError && error.code === 'NOT_FOUND') return exitCodes.notFound;
-  if (error instanceof BackupError && error.code === 'RUNNING') return exitCodes.conflict;
+  if (error instanceof BackupError && ['RUNNING', 'NO_HISTORY'].includes(error.code)) return exitCodes.conflict;
   return error instanceof SkerryError ? byCode[error.code] : exitCodes.failure;
 }
 

@@ -1,41 +1,14 @@
 import { Readable } from 'node:stream';
-import t, { type Test } from 'tap';
+import t from 'tap';
 import type { BackupTarget } from '../../src/backup/backup_target.js';
-import { type BackupCluster, createBackup } from '../../src/backup/create_backup.js';
+import { createBackup } from '../../src/backup/create_backup.js';
 import { backupNames, chunkFolder, writeManifest } from '../../src/backup/manifest.js';
-import { restoreBackup } from '../../src/backup/restore_backup.js';
+import { restoreKeyspace } from '../../src/backup/restore_backup.js';
+import { planBackup } from '../../src/backup/restore_plan.js';
 import { keyBytesMax, valueBytesMax } from '../../src/base/limits.js';
-import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { readLines, parseRecord } from '../../src/cli/commands/kv_transfer.js';
-import { AdminClient, type KeyEntry, MetaClient, SkerryClient } from '../../src/client/index.js';
-import { startCluster, type TestCluster } from '../../src/testing/index.js';
-
-/** An in-memory backup target. */
-function memoryTarget(): BackupTarget {
-  const files = new Map<string, Buffer>();
-  return {
-    put: async (name, content) => void files.set(name, content),
-    get: async (name) => files.get(name) ?? null,
-    list: async (folder) => [...files.keys()].filter((name) => name.startsWith(`${folder}/`)).sort(),
-    remove: async (name) => void files.delete(name),
-  };
-}
-
-async function clusterFor(t: Test): Promise<{ readonly cluster: TestCluster; readonly saved: BackupCluster }> {
-  const cluster = await startCluster({ stores: 1 });
-  const { connection } = cluster;
-  const admin = await AdminClient.connect(connection);
-  const meta = await MetaClient.connect(connection);
-  t.teardown(async () => {
-    admin.close();
-    meta.close();
-    await cluster.stop();
-  });
-  const connect = (keyspace: string): Promise<SkerryClient> => SkerryClient.connect({ ...connection, keyspace });
-  return { cluster, saved: { admin, meta, runtime: connection.runtime ?? nodeRuntime(), connect } };
-}
-
-const whole = { keyspaces: [], incremental: false, parallel: 1, bytesPerSecond: Infinity, progress: () => undefined };
+import type { KeyEntry, SkerryClient } from '../../src/client/index.js';
+import { clusterFor, fullBackup, memoryTarget } from './support/backup_rig.js';
 
 async function entriesOf(client: SkerryClient): Promise<KeyEntry[]> {
   const entries: KeyEntry[] = [];
@@ -60,9 +33,8 @@ t.test('all keys are restored except locks and their wait queues', async (t) => 
   const waiting = t.rejects(kv.lock('job', { ttl: 600_000 }), { code: 'CLIENT_CLOSED' });
   while ((await entriesOf(kv.raw)).length < before.length + 3);
   const target = memoryTarget();
-  const { manifest } = await createBackup(saved, target, whole);
-  const options = { names: new Map([['default', 'copy']]), policies: false, progress: () => undefined };
-  t.same(await restoreBackup(saved, target, manifest, options), { entries: 9 });
+  const plan = planBackup(await createBackup(saved, target, fullBackup), 'default');
+  t.equal(await restoreKeyspace(saved, target, plan, { name: 'copy', policies: false, progress: () => undefined }), 9);
   const copy = await saved.connect('copy');
   const plain = ({ key, value, tag, expiresAtMs }: KeyEntry): object => ({ key, value, tag, expiresAtMs });
   t.same((await entriesOf(copy)).map(plain), before.map(plain));
@@ -93,7 +65,10 @@ t.test('only one of two simultaneous backups runs', async (t) => {
   const kv = await cluster.connect();
   await kv.set('a', '1');
   const target = memoryTarget();
-  const both = await Promise.allSettled([createBackup(saved, target, whole), createBackup(saved, target, whole)]);
+  const both = await Promise.allSettled([
+    createBackup(saved, target, fullBackup),
+    createBackup(saved, target, fullBackup),
+  ]);
   const made = both.flatMap((one) => (one.status === 'fulfilled' ? [one.value.name] : []));
   t.equal(made.length, 1);
   t.match(
@@ -108,7 +83,7 @@ t.test('no backup begins while another one removes chunks', async (t) => {
   const kv = await cluster.connect();
   const target = memoryTarget();
   await kv.set('a', 'old');
-  const first = await createBackup(saved, target, whole);
+  const first = await createBackup(saved, target, fullBackup);
   await kv.set('a', 'new');
   let chunks = 0;
   const remove = async (name: string): Promise<void> => {
@@ -116,11 +91,11 @@ t.test('no backup begins while another one removes chunks', async (t) => {
       chunks++;
       // Wait for longer than the timeout after which a backup counts as interrupted.
       await cluster.advance(120_000);
-      await t.rejects(createBackup(saved, target, { ...whole, incremental: true }), { code: 'RUNNING' });
+      await t.rejects(createBackup(saved, target, { ...fullBackup, incremental: true }), { code: 'RUNNING' });
     }
     await target.remove(name);
   };
-  const { removed } = await createBackup(saved, { ...target, remove }, { ...whole, keep: 1 });
+  const { removed } = await createBackup(saved, { ...target, remove }, { ...fullBackup, keep: 1 });
   t.same(removed, [first.name]);
   t.equal(chunks, 1);
   t.same(await backupNames(target, true), []);
@@ -129,7 +104,7 @@ t.test('no backup begins while another one removes chunks', async (t) => {
 t.test('a new backup sorts last, even if earlier ones had a wrong clock', async (t) => {
   const { cluster, saved } = await clusterFor(t);
   const target = memoryTarget();
-  const { name, manifest } = await createBackup(saved, target, whole);
+  const { name, manifest } = await createBackup(saved, target, fullBackup);
   const future = `2099${name.slice(4)}`;
   await writeManifest(target, future, manifest);
   await writeManifest(target, future, { ...manifest, endedAt: '2099-01-01T00:00:00.000Z' }, true);
@@ -139,7 +114,7 @@ t.test('a new backup sorts last, even if earlier ones had a wrong clock', async 
     if (file.endsWith('.part.json') && looks++ === 0) setImmediate(() => void cluster.advance(60_000));
     return target.get(file);
   };
-  const next = await createBackup(saved, { ...target, get }, { ...whole, keep: 1 });
+  const next = await createBackup(saved, { ...target, get }, { ...fullBackup, keep: 1 });
   t.same(next.removed, [name, future]);
   t.same([await backupNames(target), await backupNames(target, true)], [[next.name], []]);
 });
@@ -147,12 +122,12 @@ t.test('a new backup sorts last, even if earlier ones had a wrong clock', async 
 t.test('a backup prunes nothing if another one started while it was paused', async (t) => {
   const { saved } = await clusterFor(t);
   const target = memoryTarget();
-  const first = await createBackup(saved, target, whole);
+  const first = await createBackup(saved, target, fullBackup);
   const connect = async (keyspace: string): Promise<SkerryClient> => {
     await writeManifest(target, `${first.name}-other`, first.manifest, true);
     return saved.connect(keyspace);
   };
-  const second = await createBackup({ ...saved, connect }, target, { ...whole, keep: 1 });
+  const second = await createBackup({ ...saved, connect }, target, { ...fullBackup, keep: 1 });
   t.same(second.removed, []);
   t.same(await backupNames(target), [first.name, second.name]);
 });
@@ -167,11 +142,11 @@ t.test('a keyspace that is dropped during a backup is skipped, even if it is rec
     }
     return saved.connect(keyspace);
   };
-  const { manifest } = await createBackup({ ...saved, connect }, memoryTarget(), whole);
+  const { manifest } = await createBackup({ ...saved, connect }, memoryTarget(), fullBackup);
   t.same(
     manifest.keyspaces.map(({ name }) => name),
     ['default'],
   );
-  const wanted = { ...whole, keyspaces: ['other'] };
+  const wanted = { ...fullBackup, keyspaces: ['other'] };
   await t.rejects(createBackup({ ...saved, connect }, memoryTarget(), wanted), { code: 'NOT_FOUND' });
 });

@@ -1,0 +1,10 @@
+import type { Runtime } from '../base/runtime.js';
+import type { AdminClient, MetaClient, SkerryClient } from '../client/index.js';
+
+/** The cluster that is backed up or restored. */
+export interface BackupCluster {
+  readonly admin: AdminClient;
+  readonly meta: Pick<MetaClient, 'get' | 'list' | 'set'>;
+  readonly runtime: Runtime;
+  connect(keyspace: string): Promise<SkerryClient>;
+}

@@ -1,0 +1,127 @@
+import { BTree } from '../base/btree.js';
+import type { KeySpan } from '../base/encoded_key.js';
+import { type KeepChunk, packChunk, type SavedEntry } from './chunk.js';
+import { changeChunkBytesMax } from './limits.js';
+import type { ChangeSet, Chunk } from './manifest.js';
+
+/**
+ * Changes are stored in chunks, like entries. Each record begins with the revision of its write, because a
+ * touch does not change the revision in the row.
+ *
+ *     change           key: the encoded key    row: revision u64 ‖ the new row, or nothing for a deletion
+ *     range deletion   key: the start key      row: revision u64 ‖ the end key
+ *
+ * The changes of one key are in the order of their revisions. There is no order between keys.
+ */
+const revisionBytes = 8;
+/** The memory that a buffered change takes in addition to its key and row. */
+export const changeOverheadBytes = 200;
+
+export interface SavedChange {
+  /** The encoded key. */
+  readonly key: Buffer;
+  readonly revision: number;
+  /** Null if the key was deleted. */
+  readonly row: Buffer | null;
+}
+
+export interface RangeDeletion extends KeySpan {
+  readonly revision: number;
+}
+
+export function decodeChange({ key, row }: SavedEntry): SavedChange {
+  const revision = Number(row.readBigUInt64BE(0));
+  return { key, revision, row: row.length === revisionBytes ? null : row.subarray(revisionBytes) };
+}
+
+export function decodeRangeDeletion(entry: SavedEntry): RangeDeletion {
+  const { key, revision, row } = decodeChange(entry);
+  // The keys are copied, so that they do not keep the whole chunk in memory.
+  return { startKey: Buffer.from(key), endKey: Buffer.from(row ?? []), revision };
+}
+
+/** Writes a stream of changes as chunks, in bounded memory. Await each call before the next one. */
+export class ChangeSetWriter {
+  readonly #keys: RecordWriter;
+  readonly #ranges: RecordWriter;
+
+  constructor(keep: KeepChunk) {
+    this.#keys = new RecordWriter(keep);
+    this.#ranges = new RecordWriter(keep);
+  }
+
+  async add(changes: readonly (SavedChange | RangeDeletion)[]): Promise<void> {
+    for (const change of changes) {
+      const writer = 'key' in change ? this.#keys : this.#ranges;
+      if ('key' in change) writer.add(change.key, change.revision, change.row);
+      else writer.add(change.startKey, change.revision, change.endKey);
+      if (writer.isFull) await writer.flush();
+    }
+  }
+
+  async finish(): Promise<ChangeSet> {
+    await this.#keys.flush();
+    await this.#ranges.flush();
+    return { keys: this.#keys.chunks, ranges: this.#ranges.chunks };
+  }
+}
+
+class RecordWriter {
+  readonly chunks: Chunk[] = [];
+  readonly #keep: KeepChunk;
+  #records: SavedEntry[] = [];
+  #bytes = 0;
+
+  constructor(keep: KeepChunk) {
+    this.#keep = keep;
+  }
+
+  get isFull(): boolean {
+    return this.#bytes >= changeChunkBytesMax;
+  }
+
+  add(key: Buffer, revision: number, payload: Buffer | null): void {
+    const row = Buffer.allocUnsafe(revisionBytes + (payload?.length ?? 0));
+    row.writeBigUInt64BE(BigInt(revision));
+    payload?.copy(row, revisionBytes);
+    this.#records.push({ key: Buffer.from(key), row });
+    this.#bytes += key.length + row.length;
+  }
+
+  async flush(): Promise<void> {
+    if (this.#records.length === 0) return;
+    const { chunk, content } = packChunk(this.#records);
+    this.#records = [];
+    this.#bytes = 0;
+    await this.#keep(chunk.sha256, content);
+    this.chunks.push(chunk);
+  }
+}
+
+/** Finds the newest range deletion that covers a key. */
+export class DeletedRanges {
+  /** Maps each boundary to the revision of the newest deletion of the keys up to the next one, or to 0. */
+  readonly #boundaries = new BTree<Buffer, number>(undefined, (a, b) => a.compare(b));
+
+  constructor(deletions: readonly RangeDeletion[]) {
+    const boundaries = this.#boundaries;
+    for (const { startKey, endKey, revision } of deletions.toSorted((a, b) => a.revision - b.revision)) {
+      if (endKey.length > 0) {
+        boundaries.set(endKey, this.#revisionAt(endKey));
+        boundaries.deleteRange(startKey, endKey, false);
+      } else {
+        boundaries.deleteRange(startKey, boundaries.maxKey() ?? startKey, true);
+      }
+      boundaries.set(startKey, revision);
+    }
+  }
+
+  /** Whether a range deletion has removed what was written to `key` at `revision`. */
+  covers(key: Buffer, revision: number): boolean {
+    return this.#boundaries.size > 0 && this.#revisionAt(key) > revision;
+  }
+
+  #revisionAt(key: Buffer): number {
+    return this.#boundaries.getPairOrNextLower(key)?.[1] ?? 0;
+  }
+}
