@@ -1,10 +1,12 @@
 import { writeSync } from 'node:fs';
+import { parseArgs } from 'node:util';
+import { messageOf } from '../../src/base/thrown.js';
 import type { Mutant } from './mutant.js';
 import { mutants } from './table.js';
 import { coreTests, Workspace } from './workspace.js';
 
 /*
- * `npm run mutants [-- --only NAME]` runs the mutation tests. It injects one fault at a time into the Raft
+ * `npm run mutants [-- OPTIONS]` runs the mutation tests. It injects one fault at a time into the Raft
  * core and runs the tests, starting with those expected to detect it. It prints one line per mutant and then
  * `N killed, N survived`. The exit code is:
  *
@@ -13,8 +15,10 @@ import { coreTests, Workspace } from './workspace.js';
  * - 2 for a usage error, a mutant that no longer matches the sources, or tests that fail without a mutant.
  */
 
-/** The number of mutants that run concurrently. */
-const jobs = 2;
+const usage = `usage: mutants [--only NAME]... [--part K/N] [--jobs N]
+  --only NAME   run only this mutant
+  --part K/N    run the K-th of N equal parts of the mutants
+  --jobs N      the number of mutants that run concurrently (default 2)`;
 
 type MutantResult =
   | { readonly kind: 'killed'; readonly by: string }
@@ -78,17 +82,17 @@ async function checkUnmutated(workspaces: readonly Workspace[], chosen: readonly
   return failures.length === 0;
 }
 
-function report(mutant: Mutant, fate: MutantResult): void {
-  switch (fate.kind) {
+function report(mutant: Mutant, result: MutantResult): void {
+  switch (result.kind) {
     case 'killed':
-      print(`killed    ${mutant.name} [${mutant.breaks}] by ${fate.by}`);
+      print(`killed    ${mutant.name} [${mutant.breaks}] by ${result.by}`);
       break;
     case 'survived':
       print(`SURVIVED  ${mutant.name} [${mutant.breaks}]`);
       if (mutant.equivalent !== undefined) print(`          equivalent: ${mutant.equivalent}`);
       break;
     case 'error':
-      print(`ERROR     ${mutant.name}: ${fate.problem}`);
+      print(`ERROR     ${mutant.name}: ${result.problem}`);
       break;
   }
 }
@@ -98,10 +102,10 @@ async function runMutants(workspaces: readonly Workspace[], chosen: readonly Mut
   const counts = { killed: 0, survived: 0, error: 0 };
   let unexplained = 0;
   await onEach(workspaces, chosen, async (workspace, mutant) => {
-    const fate = await runMutant(workspace, mutant);
-    counts[fate.kind]++;
-    if (fate.kind === 'survived' && mutant.equivalent === undefined) unexplained++;
-    report(mutant, fate);
+    const result = await runMutant(workspace, mutant);
+    counts[result.kind]++;
+    if (result.kind === 'survived' && mutant.equivalent === undefined) unexplained++;
+    report(mutant, result);
   });
   if (counts.error > 0) print(`${String(counts.error)} mutants could not be made: the table does not fit the sources`);
   print(`${String(counts.killed)} killed, ${String(counts.survived)} survived`);
@@ -113,12 +117,29 @@ function abandon(workspaces: readonly Workspace[]): void {
   process.exit(130);
 }
 
-async function main(args: readonly string[]): Promise<number> {
-  const [option, name] = args;
-  const usage = args.length !== 0 && !(args.length === 2 && option === '--only');
-  const chosen = usage ? [] : mutants.filter((m) => name === undefined || m.name === name);
-  if (chosen.length === 0) {
-    print(usage ? 'usage: mutants [--only NAME]' : `no mutant is called ${String(name)}`);
+/** @throws Error if an argument is invalid */
+function parseOptions(args: string[]): { chosen: readonly Mutant[]; jobs: number } {
+  const options = {
+    only: { type: 'string', multiple: true },
+    part: { type: 'string', default: '1/1' },
+    jobs: { type: 'string', default: '2' },
+  } as const;
+  const { only, part, jobs } = parseArgs({ args, options }).values;
+  const unknown = only?.find((name) => !mutants.some((m) => m.name === name));
+  if (unknown !== undefined) throw new Error(`no mutant is called ${unknown}`);
+  if (!/^[1-9]\d*$/.test(jobs)) throw new Error('--jobs must be a positive integer');
+  const [k = 0, n = 0] = /^\d+\/\d+$/.test(part) ? part.split('/').map(Number) : [];
+  if (k < 1 || k > n) throw new Error('--part must be K/N, with K from 1 to N');
+  const named = mutants.filter((m) => only?.includes(m.name) ?? true);
+  return { chosen: named.filter((_, at) => at % n === k - 1), jobs: Number(jobs) };
+}
+
+async function main(args: string[]): Promise<number> {
+  let chosen, jobs;
+  try {
+    ({ chosen, jobs } = parseOptions(args));
+  } catch (error) {
+    print(`${messageOf(error)}\n${usage}`);
     return 2;
   }
   const first = Workspace.fresh();
