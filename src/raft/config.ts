@@ -92,6 +92,18 @@ export interface RaftSettings {
   readonly eager: boolean;
 }
 
+/** The modes in which every store and placement member runs the core. Its unit tests default to them. */
+export const productionModes = {
+  preVote: true,
+  checkQuorum: true,
+  asyncStorageWrites: true,
+  stepDownOnRemoval: true,
+  disableConfChangeValidation: false,
+  // A proposal's outcome is delivered only where it was proposed, so whole requests are forwarded instead.
+  disableProposalForwarding: true,
+  eager: false,
+} as const satisfies Partial<RaftSettings>;
+
 /** Throws AssertionError when the settings contradict each other. */
 export function checkConfig(c: RaftSettings, start: ReplicaStart): void {
   assert(Number.isSafeInteger(start.id) && start.id > 0, 'raft: id is a positive integer');

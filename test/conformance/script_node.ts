@@ -43,7 +43,10 @@ export class ScriptNode {
       heartbeatTick: 1,
       maxInflightMsgs: o.inflight,
       applied: o.bootstrap?.index ?? 0,
+      // The scripts expect the behaviour of etcd's library, which differs from a store's in these settings.
       earlyVoteRequests: true,
+      disableProposalForwarding: false,
+      eager: true,
     });
     this.core = new LetteredNode(config, this.storage);
   }

@@ -248,7 +248,7 @@ void t.test('committed entries are delivered as they are synced, within the byte
 
 void t.test('a new leader counts only its durable entries toward the quorum', (t) => {
   // Only earlyVoteRequests lets a candidate win before its log is durable.
-  const peer = follower({ earlyVoteRequests: true });
+  const peer = follower({ preVote: false, earlyVoteRequests: true });
   peer.node.step(append(1, [0, 0], [1]));
   peer.handleReadys();
   peer.node.campaign();

@@ -17,7 +17,7 @@ function followerAtTerm5(overrides: Partial<RaftConfig> = {}): Peer {
 }
 
 function answerTo(peer: Peer, from: number): { granted: boolean; term: number } | null {
-  peer.handleReadys();
+  peer.work();
   const m = peer.outgoing.find(
     (o) => o.to === from && (o.type === MsgType.MsgVoteResp || o.type === MsgType.MsgPreVoteResp),
   );
@@ -44,7 +44,7 @@ void t.test('a follower campaigns after a random timeout between one and two ele
 });
 
 void t.test('the candidate with a majority of durable votes becomes leader', (t) => {
-  const group = new Group(3, { asyncStorageWrites: true });
+  const group = new Group(3, { preVote: false, asyncStorageWrites: true });
   const candidate = group.peer(1);
   candidate.node.campaign();
   candidate.handleReady();
@@ -84,7 +84,7 @@ void t.test('a replica gives one vote per term (Raft §5.2)', (t) => {
 });
 
 void t.test('a Ready says whether term, vote or entries have to be synced', (t) => {
-  const peer = followerAtTerm5();
+  const peer = followerAtTerm5({ asyncStorageWrites: false });
   const mustSync = (): boolean => {
     const ready = peer.node.ready();
     peer.node.advance();
@@ -113,7 +113,7 @@ void t.test('a vote is sent only after it is durable', (t) => {
 });
 
 void t.test('a candidate requests votes only after its term is durable, so a crash cannot reuse the term', (t) => {
-  const group = new Group(3, { asyncStorageWrites: true });
+  const group = new Group(3, { preVote: false, asyncStorageWrites: true });
   group.elect(2);
   const candidate = group.peer(1);
   // An entry that is committed elsewhere, and not on this disk yet.
@@ -154,7 +154,7 @@ void t.test('a candidate that hears a leader of its term follows it', (t) => {
   for (const type of [MsgType.MsgApp, MsgType.MsgHeartbeat, MsgType.MsgSnap]) {
     const peer = followerAtTerm5();
     peer.node.campaign();
-    peer.handleReadys();
+    peer.work();
     const snapshot = { index: 9, term: 6, confState: voters(1, 2, 3) };
     peer.node.step(message(type, 2, 1, { term: 6, snapshot: type === MsgType.MsgSnap ? snapshot : null }));
     t.equal(peer.node.role, 'follower');
@@ -164,9 +164,9 @@ void t.test('a candidate that hears a leader of its term follows it', (t) => {
 });
 
 void t.test('a candidate that a majority rejects becomes a follower without a leader', (t) => {
-  const peer = followerAtTerm5();
+  const peer = followerAtTerm5({ preVote: false });
   peer.node.campaign();
-  peer.handleReadys();
+  peer.work();
   peer.node.step(message(MsgType.MsgVoteResp, 2, 1, { term: 6, reject: true }));
   t.equal(peer.node.role, 'candidate');
   peer.node.step(message(MsgType.MsgVoteResp, 2, 1, { term: 6, reject: true }));
@@ -188,7 +188,7 @@ void t.test('a message with a higher term makes a leader step down (Raft §5.1)'
 });
 
 void t.test('a failed pre-vote does not change any term (thesis §9.6)', (t) => {
-  const group = new Group(3, { preVote: true });
+  const group = new Group(3, { checkQuorum: false, preVote: true });
   group.elect(1);
   group.propose(1, 'a', [1, 2]);
   const behind = group.peer(3);
@@ -206,7 +206,7 @@ void t.test('a failed pre-vote does not change any term (thesis §9.6)', (t) => 
 });
 
 void t.test('winning a pre-vote starts a real election', (t) => {
-  const group = new Group(3, { preVote: true });
+  const group = new Group(3);
   group.elect(2);
   t.equal(group.peer(2).node.role, 'leader');
   t.equal(group.peer(2).node.term, 1);
@@ -214,10 +214,10 @@ void t.test('winning a pre-vote starts a real election', (t) => {
 });
 
 void t.test('a pre-vote granted for an earlier candidacy does not count', (t) => {
-  const peer = followerAtTerm5({ preVote: true });
+  const peer = followerAtTerm5();
   peer.node.step(message(MsgType.MsgAppResp, 2, 1, { term: 6 }));
   peer.node.campaign();
-  peer.handleReadys();
+  peer.work();
   peer.node.step(message(MsgType.MsgPreVoteResp, 2, 1, { term: 6 }));
   t.equal(peer.node.role, 'preCandidate', 'that was granted when the term was 5');
   peer.node.step(message(MsgType.MsgPreVoteResp, 2, 1, { term: 7 }));
@@ -226,9 +226,9 @@ void t.test('a pre-vote granted for an earlier candidacy does not count', (t) =>
 });
 
 void t.test('a rejected pre-vote of a higher term lets the pre-candidate catch up', (t) => {
-  const peer = followerAtTerm5({ preVote: true });
+  const peer = followerAtTerm5();
   peer.node.campaign();
-  peer.handleReadys();
+  peer.work();
   peer.node.step(message(MsgType.MsgPreVoteResp, 2, 1, { term: 8, reject: true }));
   t.equal(peer.node.term, 8);
   t.equal(peer.node.role, 'follower');
@@ -236,7 +236,7 @@ void t.test('a rejected pre-vote of a higher term lets the pre-candidate catch u
 });
 
 void t.test('under CheckQuorum voters that hear a leader ignore candidates (thesis §4.2.3)', (t) => {
-  const group = new Group(3, { checkQuorum: true });
+  const group = new Group(3);
   group.elect(1);
   group.peer(3).node.campaign();
   group.settle();
@@ -252,7 +252,7 @@ void t.test('under CheckQuorum voters that hear a leader ignore candidates (thes
 });
 
 void t.test('a leader without an active quorum steps down (thesis §6.2)', (t) => {
-  const group = new Group(3, { checkQuorum: true });
+  const group = new Group(3);
   const leader = group.elect(1);
   leader.tick(electionTick);
   t.equal(leader.node.role, 'leader', 'both were heard in the first interval');
@@ -267,7 +267,7 @@ void t.test('a leader without an active quorum steps down (thesis §6.2)', (t) =
 });
 
 void t.test('a candidate stuck at a higher term rejoins under CheckQuorum', (t) => {
-  const group = new Group(3, { checkQuorum: true });
+  const group = new Group(3, { preVote: false, checkQuorum: true });
   const leader = group.elect(1);
   const stuck = group.peer(3);
   stuck.node.campaign();
@@ -295,7 +295,7 @@ void t.test('learners vote but never campaign', (t) => {
 });
 
 void t.test('a replica with an unapplied committed membership change does not campaign (thesis §4.1)', (t) => {
-  const group = new Group(3, { asyncStorageWrites: true });
+  const group = new Group(3, { preVote: false, asyncStorageWrites: true });
   group.elect(1);
   group.peer(1).node.proposeConfChange(changeOf([['remove', 3]]));
   const follower = group.peer(2);
@@ -318,7 +318,7 @@ void t.test('a replica with an unapplied committed membership change does not ca
 });
 
 void t.test('a replica does not campaign while its unapplied entries are not in memory', (t) => {
-  const peer = followerAtTerm5();
+  const peer = followerAtTerm5({ preVote: false });
   peer.storage.hardState = { term: 5, vote: 0, commit: 2 };
   peer.storage.pendingBelow = 3;
   peer.restart();
@@ -331,7 +331,7 @@ void t.test('a replica does not campaign while its unapplied entries are not in 
 });
 
 void t.test('a replica does not campaign while it is storing a snapshot', (t) => {
-  const peer = followerAtTerm5({ asyncStorageWrites: true });
+  const peer = followerAtTerm5({ preVote: false, asyncStorageWrites: true });
   const snapshot = { index: 9, term: 5, confState: voters(1, 2, 3) };
   peer.node.step(message(MsgType.MsgSnap, 2, 1, { term: 5, snapshot }));
   peer.handleReadys();
@@ -344,7 +344,7 @@ void t.test('a replica does not campaign while it is storing a snapshot', (t) =>
 });
 
 void t.test('forgetting the leader lets a follower vote immediately', (t) => {
-  const group = new Group(3, { checkQuorum: true, preVote: true });
+  const group = new Group(3);
   group.elect(1);
   group.peer(2).node.forgetLeader();
   t.equal(group.peer(2).node.leaderId, 0);
@@ -378,7 +378,7 @@ void t.test('a replica of lower priority campaigns later', (t) => {
 });
 
 void t.test('a transfer vote is granted even while the leader is active (thesis §3.10, §4.2.3)', (t) => {
-  const group = new Group(3, { checkQuorum: true });
+  const group = new Group(3);
   group.elect(1);
   const voter = group.peer(2);
   voter.node.step(message(MsgType.MsgVote, 3, 2, { term: 2, index: 9, logTerm: 9, context: campaignTransfer }));

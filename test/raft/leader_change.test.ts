@@ -5,10 +5,10 @@ import type { Peer } from './support/group.js';
 
 /* Reads and transfers while leadership changes (thesis §3.10, §6.4). */
 
-const lease = { checkQuorum: true, preVote: true, readOnlyOption: 'leaseBased' } as const;
+const lease = { readOnlyOption: 'leaseBased' } as const;
 
 function answers(peer: Peer): [number, number][] {
-  peer.handleReadys();
+  peer.work();
   return peer.readStates.splice(0).map(({ context, index }) => [context, index]);
 }
 
@@ -18,7 +18,7 @@ function served(peer: Peer, context: number): boolean {
 }
 
 void t.test('a partitioned leader serves no read after a new leader is elected, even with leases', (t) => {
-  for (const options of [{ checkQuorum: true, preVote: true }, lease]) {
+  for (const options of [{}, lease]) {
     const group = new Group(3, options);
     const old = group.elect(1);
     old.tick(heartbeatTick);
@@ -27,7 +27,7 @@ void t.test('a partitioned leader serves no read after a new leader is elected, 
     // All clocks advance at the same rate, and no message reaches the old leader.
     for (let i = 0; next.node.role !== 'leader' && i < 10 * electionTick; i++) {
       old.tick();
-      old.handleReadys();
+      old.work();
       for (const id of [2, 3]) group.peer(id).tick();
       if (i >= electionTick) next.node.campaign();
       group.settle(undefined, [2, 3]);
@@ -64,7 +64,7 @@ void t.test('a lease expires before a new election, even if a voter changed term
       elected = group.peer(3).node.role === 'leader';
       if (elected) t.notOk(served(leader, 100 + i), `${String(i)} ticks after the last heartbeat`);
       for (const peer of group.peers) peer.tick();
-      leader.handleReadys();
+      leader.work();
     }
     t.ok(elected);
   }
@@ -88,7 +88,7 @@ void t.test('the old leader has no lease when a leadership transfer forces an el
 });
 
 void t.test('a read forwarded to a deposed leader fails, and the retry reaches the new leader', (t) => {
-  const group = new Group(3);
+  const group = new Group(3, { checkQuorum: false });
   const old = group.elect(1);
   const asker = group.peer(3);
   asker.node.readIndex(1);
@@ -105,7 +105,7 @@ void t.test('a read forwarded to a deposed leader fails, and the retry reaches t
 });
 
 void t.test('a late response to an earlier read with the same context is ignored', (t) => {
-  const group = new Group(3);
+  const group = new Group(3, { checkQuorum: false });
   group.elect(1);
   const asker = group.peer(3);
   asker.node.readIndex(5);
@@ -130,7 +130,7 @@ void t.test('a late response to an earlier read with the same context is ignored
 });
 
 void t.test('a leader that lost its quorum fails its reads when it steps down (thesis §6.2)', (t) => {
-  const group = new Group(3, { checkQuorum: true });
+  const group = new Group(3);
   const leader = group.elect(1);
   leader.node.readIndex(1);
   leader.tick(2 * electionTick);
@@ -140,10 +140,10 @@ void t.test('a leader that lost its quorum fails its reads when it steps down (t
 });
 
 void t.test('a target that campaigns after the transfer was aborted takes over without data loss', (t) => {
-  const group = new Group(3, { checkQuorum: true, preVote: true });
+  const group = new Group(3, { eager: true, checkQuorum: true, preVote: true });
   const leader = group.elect(1);
   leader.node.transferLeader(2);
-  leader.handleReadys();
+  leader.work();
   const wish = leader.outgoing.splice(0).find((m) => m.type === MsgType.MsgTimeoutNow);
   t.ok(wish);
   for (let i = 0; i < electionTick; i++) {
@@ -160,7 +160,7 @@ void t.test('a target that campaigns after the transfer was aborted takes over w
 });
 
 void t.test('a MsgTimeoutNow from an earlier term is ignored', (t) => {
-  const group = new Group(3);
+  const group = new Group(3, { checkQuorum: false });
   group.elect(1);
   group.elect(3);
   const { term } = group.peer(3).node;

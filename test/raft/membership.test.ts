@@ -14,11 +14,11 @@ function offerSnapshot(leader: Peer): void {
 }
 
 void t.test('a voter is added, gets a snapshot and then entries', (t) => {
-  const group = new Group(1);
+  const group = new Group(1, { eager: true });
   const leader = group.elect(1);
   group.propose(1, 'before');
   leader.storage.compact(leader.node.status().applied);
-  const added = group.addBlank();
+  const added = group.addBlank({ eager: true });
   leader.node.proposeConfChange(changeOf([['add', 2]]));
   group.settle();
   t.strictSame(leader.node.confState, voters(1, 2));
@@ -32,7 +32,7 @@ void t.test('a voter is added, gets a snapshot and then entries', (t) => {
 });
 
 void t.test('a change takes effect when it is applied, not before', (t) => {
-  const group = new Group(3, { asyncStorageWrites: true });
+  const group = new Group(3);
   const leader = group.elect(1);
   leader.node.proposeConfChange(changeOf([['remove', 3]]));
   leader.handleReadys();
@@ -58,7 +58,7 @@ void t.test('one change at a time: a second one becomes an empty entry (thesis �
 });
 
 void t.test('a new leader rejects membership changes until it has applied earlier entries', (t) => {
-  const group = new Group(3);
+  const group = new Group(3, { checkQuorum: false });
   group.elect(1);
   group.peer(1).node.propose(Buffer.from('may be a change for all it knows'));
   group.settle((m) => m.type !== MsgType.MsgAppResp);
@@ -127,7 +127,7 @@ void t.test('an explicit joint configuration stays until it is left', (t) => {
 });
 
 void t.test('while joint, an election needs both halves', (t) => {
-  const group = new Group(5, {}, voters(1, 2, 3));
+  const group = new Group(5, { preVote: false, checkQuorum: false }, voters(1, 2, 3));
   const leader = group.elect(1);
   const change = changeOf(
     [
@@ -153,7 +153,7 @@ void t.test('while joint, an election needs both halves', (t) => {
 });
 
 void t.test('a learner receives all entries but does not count toward the quorum', (t) => {
-  const group = new Group(3, {}, { ...voters(1, 2), learners: [3] });
+  const group = new Group(3, { eager: true }, { ...voters(1, 2), learners: [3] });
   group.elect(1);
   group.propose(1, 'x');
   t.strictSame(group.peer(3).values, ['x']);
@@ -178,7 +178,7 @@ void t.test('a learner is promoted, a voter demoted', (t) => {
 });
 
 void t.test('a removed leader stays leader but does not count itself (thesis §4.2.2)', (t) => {
-  const group = new Group(3);
+  const group = new Group(3, { stepDownOnRemoval: false });
   const leader = group.elect(1);
   leader.node.proposeConfChange(changeOf([['remove', 1]]));
   group.settle();
@@ -190,7 +190,7 @@ void t.test('a removed leader stays leader but does not count itself (thesis §4
 
 void t.test('with stepDownOnRemoval a removed or demoted leader becomes a follower', (t) => {
   for (const what of ['remove', 'learner'] as const) {
-    const group = new Group(3, { stepDownOnRemoval: true });
+    const group = new Group(3, { checkQuorum: false, stepDownOnRemoval: true });
     const leader = group.elect(1);
     leader.node.proposeConfChange(changeOf([[what, 1]]));
     group.settle();
@@ -222,12 +222,12 @@ void t.test('removing a voter can commit entries that were waiting for its ackno
   const leader = group.elect(1);
   leader.node.proposeConfChange(changeOf([['remove', 2]]));
   leader.node.propose(Buffer.from('x'));
-  leader.handleReadys();
+  leader.work();
   const appends = leader.outgoing.splice(0).filter((m) => m.entries.length > 0);
   for (const m of appends.slice(0, 1)) group.peer(2).node.step(m);
   group.work(group.peer(2));
   for (const m of group.network.splice(0)) leader.node.step(m);
-  leader.handleReadys();
+  leader.work();
   t.strictSame(leader.values, ['x']);
   t.end();
 });
@@ -243,9 +243,9 @@ void t.test('late acknowledgements from a replica that was removed and re-added 
   const late = message(MsgType.MsgAppResp, 3, 1, { term: 1, index: leader.node.lastIndex });
   leader.node.step(late);
   t.equal(leader.node.status().progress.get(3)?.match, 0, 'that was another disk');
-  leader.handleReadys();
+  leader.work();
   leader.node.step(message(MsgType.MsgHeartbeatResp, 3, 1, { term: 1 }));
-  leader.handleReadys();
+  leader.work();
   const append = leader.outgoing.find((m) => m.to === 3 && m.type === MsgType.MsgApp);
   t.equal(append?.context, 1, 'its appends carry the new session');
   leader.node.step({ ...late, context: 1 });
@@ -269,7 +269,7 @@ void t.test('an invalid committed change has no effect', (t) => {
 });
 
 void t.test('a change that is applied while a later snapshot is being stored is not applied to the snapshot', (t) => {
-  const group = new Group(3, { asyncStorageWrites: true });
+  const group = new Group(3);
   const peer = group.peer(2);
   const confState = { ...voters(1, 2, 3), learners: [4, 5] };
   const snapshot = { index: 9, term: 1, confState };
@@ -287,7 +287,7 @@ void t.test('a change that is applied while a later snapshot is being stored is 
 });
 
 void t.test('a joint configuration is left after an aborted leadership transfer', (t) => {
-  const group = new Group(3, { asyncStorageWrites: true });
+  const group = new Group(3);
   const leader = group.elect(1);
   leader.node.proposeConfChange(changeOf([['remove', 3]], ConfChangeTransition.JointImplicit));
   leader.node.transferLeader(2);
@@ -331,7 +331,7 @@ void t.test('while joint, a leader needs both halves to be active (thesis §4.3,
   const roleAfterHearing = (...ids: number[]): string => {
     for (const id of ids) leader.node.step(message(MsgType.MsgHeartbeatResp, id, 1, { term: 1 }));
     leader.tick(electionTick);
-    leader.handleReadys();
+    leader.work();
     return leader.node.role;
   };
   roleAfterHearing(2, 4);
@@ -370,7 +370,7 @@ void t.test('a snapshot message carries the replication session, as appends do',
   leader.node.step(
     message(MsgType.MsgAppResp, 3, 1, { term: 1, context: 1, index: leader.node.lastIndex, reject: true }),
   );
-  leader.handleReadys();
+  leader.work();
   const snapshot = leader.outgoing.find((m) => m.type === MsgType.MsgSnap);
   t.equal(snapshot?.context, 1);
   t.end();

@@ -21,7 +21,7 @@ import { MemoryRaftStorage } from './support/memory_storage.js';
  * term. Replica 5 has an entry of a term in between.
  */
 function figure8(): Group {
-  const group = new Group(5, { maxSizePerMsg: 1 });
+  const group = new Group(5, { checkQuorum: false, maxSizePerMsg: 1 });
   group.elect(1);
   // (a) replica 2 alone gets the entry.
   group.peer(1).node.propose(Buffer.from('old'));
@@ -37,7 +37,7 @@ function figure8(): Group {
   const wouldBeTaken = (m: Message): boolean => {
     const peer = group.peer(m.to);
     // Persist what the peer just received, so that storage is up to date.
-    peer.handleReadys();
+    peer.work();
     return peer.storage.term(m.index) === m.logTerm;
   };
   const ofOwnTerm = (m: Message): boolean => m.type === MsgType.MsgApp && m.entries.some((e) => e.term === m.term);
@@ -75,10 +75,10 @@ void t.test('an entry of the leader’s term on a majority commits the earlier e
 void t.test('a replica that knows its term’s leader rejects other candidates in that term (Raft §5.2)', (t) => {
   const peer = new Peer(testConfig(1), new MemoryRaftStorage(voters(1, 2, 3)));
   peer.node.step(message(MsgType.MsgHeartbeat, 2, 1, { term: 6 }));
-  peer.handleReadys();
+  peer.work();
   peer.outgoing.length = 0;
   peer.node.step(message(MsgType.MsgVote, 3, 1, { term: 6, index: 9, logTerm: 6 }));
-  peer.handleReadys();
+  peer.work();
   t.match(peer.outgoing, [{ type: MsgType.MsgVoteResp, to: 3, reject: true }]);
   t.end();
 });
@@ -87,7 +87,7 @@ void t.test('granting a pre-vote does not change the vote of the current term (t
   const peer = new Peer(testConfig(1), new MemoryRaftStorage(voters(1, 2, 3)));
   const ask = (type: MsgType, from: number, term: number): Message | undefined => {
     peer.node.step(message(type, from, 1, { term, index: 9, logTerm: 5 }));
-    peer.handleReadys();
+    peer.work();
     return peer.outgoing.splice(0).at(-1);
   };
   t.match(ask(MsgType.MsgVote, 2, 6), { reject: false });
@@ -104,7 +104,7 @@ void t.test('a heartbeat’s commit index is capped at the receiver’s match in
   group.propose(1, 'x', [1, 2]);
   t.ok(leader.node.commit > known);
   leader.tick(heartbeatTick);
-  leader.handleReadys();
+  leader.work();
   const commits = leader.outgoing.filter((m) => m.type === MsgType.MsgHeartbeat).map((m) => [m.to, m.commit]);
   t.strictSame(commits, [
     [2, leader.node.commit],

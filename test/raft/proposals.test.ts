@@ -27,13 +27,13 @@ void t.test('a payload is never copied', (t) => {
 });
 
 void t.test('a follower forwards a proposal unless forwarding is disabled or it has no leader', (t) => {
-  const group = new Group(3);
+  const group = new Group(3, { disableProposalForwarding: false, eager: true });
   t.strictSame(group.peer(2).node.propose(Buffer.from('x')), { ok: false, reason: 'notLeader' });
   group.elect(1);
   t.strictSame(group.peer(2).node.propose(Buffer.from('x')), { ok: true, index: 0, term: 0 });
   group.settle();
   t.strictSame(group.peer(3).values, ['x']);
-  const strict = new Group(3, { disableProposalForwarding: true });
+  const strict = new Group(3, { eager: true, disableProposalForwarding: true });
   strict.elect(1);
   t.strictSame(strict.peer(2).node.propose(Buffer.from('x')), { ok: false, reason: 'notLeader' });
   t.end();
@@ -63,7 +63,7 @@ void t.test('uncommitted bytes are limited, but a single large proposal is accep
 });
 
 void t.test('entries of earlier leaders do not count against the limit, nor are they deducted from it', (t) => {
-  const group = new Group(3, { maxUncommittedEntriesSize: 100 });
+  const group = new Group(3, { checkQuorum: false, maxUncommittedEntriesSize: 100 });
   group.elect(1);
   group.peer(1).node.propose(Buffer.alloc(90));
   group.settle((m) => m.type !== MsgType.MsgAppResp);
@@ -120,7 +120,7 @@ void t.test('eager mode acknowledges every append, and batching only the last on
     }
     const peer = group.peer(2);
     for (const m of group.peer(1).outgoing) if (m.to === 2) peer.node.step(m);
-    peer.handleReadys();
+    peer.work();
     return peer.outgoing.filter((m) => m.type === MsgType.MsgAppResp).map((m) => m.index);
   };
   t.strictSame(acksOf(true), [2, 3, 4, 5]);
@@ -157,7 +157,7 @@ void t.test('local message types and responses from non-members are rejected', (
 });
 
 void t.test('ready() delivers work only once, and hasReady() is exact', (t) => {
-  const group = new Group(1);
+  const group = new Group(1, { asyncStorageWrites: false });
   const { node } = group.peer(1);
   t.notOk(node.hasReady());
   node.campaign();
@@ -182,7 +182,10 @@ void t.test('contradictory settings are rejected', (t) => {
     { readOnlyOption: 'leaseBased' as const },
   ];
   for (const overrides of bad) {
-    t.throws(() => new LetteredNode({ ...testConfig(1), ...overrides }, storage), JSON.stringify(overrides));
+    t.throws(
+      () => new LetteredNode({ ...testConfig(1, { checkQuorum: false }), ...overrides }, storage),
+      JSON.stringify(overrides),
+    );
   }
   t.end();
 });

@@ -8,7 +8,7 @@ import type { Peer } from './support/group.js';
 
 /* Raft §8, thesis §6.4: linearizable reads, by rounds of heartbeats or by lease. */
 
-const lease = { checkQuorum: true, preVote: true, readOnlyOption: 'leaseBased' } as const;
+const lease = { readOnlyOption: 'leaseBased' } as const;
 
 /** Returns and clears the read results so far, as [context, index]. */
 function answers(peer: Peer): [number, number][] {
@@ -19,7 +19,7 @@ void t.test('a leader serves a read once a quorum has answered a round that bega
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.readIndex(7);
-  leader.handleReadys();
+  leader.work();
   t.strictSame(answers(leader), [], 'not before the round is answered');
   group.settle(without(3));
   t.strictSame(answers(leader), [[7, leader.node.commit]]);
@@ -30,7 +30,7 @@ void t.test('reads between two Readys share a round', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   for (const context of [1, 2, 3]) leader.node.readIndex(context);
-  leader.handleReadys();
+  leader.work();
   t.equal(leader.outgoing.filter((m) => m.type === MsgType.MsgHeartbeat).length, 2);
   group.settle();
   const { commit } = leader.node;
@@ -45,16 +45,16 @@ void t.test('responses to an earlier round do not confirm a later read', (t) => 
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.readIndex(1);
-  leader.handleReadys();
+  leader.work();
   const early = leader.outgoing.splice(0);
   group.propose(1, 'x');
   leader.node.readIndex(2);
-  leader.handleReadys();
+  leader.work();
   leader.outgoing.length = 0;
   for (const m of early) group.peer(m.to).node.step(m);
   for (const id of [2, 3]) group.work(group.peer(id));
   for (const m of group.network.splice(0)) leader.node.step(m);
-  leader.handleReadys();
+  leader.work();
   t.strictSame(
     answers(leader).map(([context]) => context),
     [1],
@@ -93,7 +93,7 @@ void t.test('no read is served before an entry of the leader’s own term is com
     leader.tick(heartbeatTick);
     group.settle((m) => m.type !== MsgType.MsgApp, [2, 3]);
     leader.node.readIndex(10);
-    leader.handleReadys();
+    leader.work();
     t.strictSame(answers(leader), [], 'its commit index may be behind, lease or not');
     leader.tick(heartbeatTick);
     group.settle(undefined, [2, 3]);
@@ -144,11 +144,11 @@ void t.test('a read without a known leader fails immediately', (t) => {
   const group = new Group(3);
   const peer = group.peer(1);
   peer.node.readIndex(1);
-  peer.handleReadys();
+  peer.work();
   t.strictSame(answers(peer), [[1, -1]], 'no leader is known');
   peer.node.campaign();
   peer.node.readIndex(2);
-  peer.handleReadys();
+  peer.work();
   t.strictSame(answers(peer), [[2, -1]], 'it is a candidate');
   t.end();
 });
@@ -179,15 +179,15 @@ void t.test('a follower fails its reads when its leader changes or is forgotten'
     (peer: Peer) => peer.node.campaign(),
   ];
   for (const f of lose) {
-    const group = new Group(3);
+    const group = new Group(3, { checkQuorum: false });
     group.elect(1);
     const follower = group.peer(2);
     follower.node.readIndex(8);
     f(follower);
-    follower.handleReadys();
+    follower.work();
     t.strictSame(answers(follower), [[8, -1]]);
     follower.node.step(message(MsgType.MsgReadIndexResp, 1, 2, { term: follower.node.term, context: 8, index: 1 }));
-    follower.handleReadys();
+    follower.work();
     t.strictSame(answers(follower), [], 'a late answer is not a second one');
   }
   t.end();
@@ -200,12 +200,12 @@ void t.test('a forwarded read whose response is lost fails after an election tim
   follower.node.readIndex(8);
   group.settle((m) => m.type !== MsgType.MsgReadIndexResp);
   for (let i = 0; i < electionTick; i++) {
-    follower.handleReadys();
+    follower.work();
     t.strictSame(answers(follower), []);
     follower.node.step(message(MsgType.MsgHeartbeat, 1, 2, { term: 1 }));
     follower.tick();
   }
-  follower.handleReadys();
+  follower.work();
   t.strictSame(answers(follower), [[8, -1]]);
   t.end();
 });
@@ -215,7 +215,7 @@ void t.test('a replica that is not the leader rejects a forwarded read', (t) => 
   group.elect(1);
   const follower = group.peer(2);
   follower.node.step(message(MsgType.MsgReadIndex, 3, 2, { context: 6 }));
-  follower.handleReadys();
+  follower.work();
   t.match(follower.outgoing.pop(), { type: MsgType.MsgReadIndexResp, to: 3, context: 6, reject: true });
   t.end();
 });
@@ -237,8 +237,8 @@ void t.test('reads beyond pendingReadsMax fail immediately', (t) => {
     leader.node.readIndex(i);
     follower.node.readIndex(i);
   }
-  leader.handleReadys();
-  follower.handleReadys();
+  leader.work();
+  follower.work();
   t.strictSame(answers(leader), [[pendingReadsMax + 1, -1]]);
   t.strictSame(answers(follower), [[pendingReadsMax + 1, -1]]);
   t.end();
@@ -248,22 +248,22 @@ void t.test('a lease runs from the moment a round is sent', (t) => {
   const group = new Group(3, lease);
   const leader = group.elect(1);
   leader.tick(heartbeatTick);
-  leader.handleReadys();
+  leader.work();
   const round = leader.outgoing.splice(0);
   // The responses arrive late. The voters may vote electionTick ticks after they received the round.
   const late = electionTick - leaseMarginTicks;
   leader.tick(late);
-  leader.handleReadys();
+  leader.work();
   leader.outgoing.length = 0;
   for (const m of round) group.peer(m.to).node.step(m);
   for (const id of [2, 3]) group.work(group.peer(id));
   for (const m of group.network.splice(0)) leader.node.step(m);
   leader.node.readIndex(1);
-  leader.handleReadys();
+  leader.work();
   t.strictSame(answers(leader), [[1, leader.node.commit]], 'on its last tick');
   leader.tick();
   leader.node.readIndex(2);
-  leader.handleReadys();
+  leader.work();
   t.strictSame(answers(leader), [], 'after it a round is needed');
   t.end();
 });
@@ -275,12 +275,12 @@ void t.test('an invalidated lease is not used until another round is confirmed',
   group.settle();
   leader.node.voidLease();
   leader.node.readIndex(1);
-  leader.handleReadys();
+  leader.work();
   t.strictSame(answers(leader), []);
   group.settle();
   t.strictSame(answers(leader), [[1, leader.node.commit]]);
   leader.node.readIndex(2);
-  leader.handleReadys();
+  leader.work();
   t.strictSame(answers(leader), [[2, leader.node.commit]]);
   t.end();
 });
@@ -298,7 +298,7 @@ void t.test('a voter keeps its promise to a leader across terms and restarts, an
   const ask = (): string => {
     voter.node.step(message(MsgType.MsgVote, 3, 2, { term: 7, index: 9, logTerm: 9 }));
     voter.node.step(message(MsgType.MsgVote, 3, 2, { term: 8, index: 9, logTerm: 9 }));
-    voter.handleReadys();
+    voter.work();
     return voter.outgoing.splice(0).some((m) => m.type === MsgType.MsgVoteResp && !m.reject) ? 'voted' : 'silent';
   };
   t.equal(ask(), 'silent', 'the leader of term 1 may still have its lease');
@@ -310,7 +310,7 @@ void t.test('a voter keeps its promise to a leader across terms and restarts, an
 });
 
 void t.test('without lease-based reads, a restarted voter votes immediately', (t) => {
-  const group = new Group(3, { checkQuorum: true });
+  const group = new Group(3);
   group.elect(1);
   const voter = group.peer(2);
   voter.restart();
@@ -323,10 +323,10 @@ void t.test('a response to a round that was never sent is ignored', (t) => {
   const group = new Group(3, {}, voters(1, 2, 3));
   const leader = group.elect(1);
   leader.node.readIndex(1);
-  leader.handleReadys();
+  leader.work();
   leader.outgoing.length = 0;
   leader.node.step(message(MsgType.MsgHeartbeatResp, 2, 1, { term: 1, context: Number.MAX_SAFE_INTEGER }));
-  leader.handleReadys();
+  leader.work();
   t.strictSame(answers(leader), [], 'a round that was never sent');
   t.end();
 });
@@ -335,7 +335,7 @@ void t.test('a response from an earlier replica with the same id does not confir
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.readIndex(1);
-  leader.handleReadys();
+  leader.work();
   const sent = leader.outgoing.splice(0).find((m) => m.to === 3 && m.type === MsgType.MsgHeartbeat);
   const noHeartbeats = (m: Message): boolean => m.type !== MsgType.MsgHeartbeat;
   leader.node.proposeConfChange(changeOf([['remove', 3]]));
@@ -344,7 +344,7 @@ void t.test('a response from an earlier replica with the same id does not confir
   group.settle(noHeartbeats);
   t.strictSame(leader.node.confState.voters, [1, 2, 3]);
   leader.node.step(message(MsgType.MsgHeartbeatResp, 3, 1, { term: 1, context: sent?.context ?? 0 }));
-  leader.handleReadys();
+  leader.work();
   t.strictSame(answers(leader), []);
   leader.outgoing.length = 0;
   leader.tick(heartbeatTick);

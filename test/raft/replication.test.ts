@@ -15,13 +15,13 @@ function followerWith(terms: readonly number[], commit: number, overrides: Parti
 }
 
 function lastAnswer(peer: Peer): Message | undefined {
-  peer.handleReadys();
+  peer.work();
   return peer.outgoing.splice(0).at(-1);
 }
 
 void t.test('proposed entries are applied on every replica, in order', (t) => {
   for (const asyncStorageWrites of [false, true]) {
-    const group = new Group(5, { asyncStorageWrites });
+    const group = new Group(5, { eager: true, asyncStorageWrites });
     group.elect(1);
     for (const value of ['a', 'b', 'c']) group.propose(1, value);
     for (const peer of group.peers) t.strictSame(peer.values, ['a', 'b', 'c']);
@@ -30,7 +30,7 @@ void t.test('proposed entries are applied on every replica, in order', (t) => {
 });
 
 void t.test('a leader commits only entries of its own term, and others with them (Raft §5.4.2, figure 8)', (t) => {
-  const group = new Group(3);
+  const group = new Group(3, { checkQuorum: false });
   group.elect(1);
   group.peer(1).node.propose(Buffer.from('old'));
   group.settle(without(2, 3));
@@ -46,7 +46,7 @@ void t.test('a leader commits only entries of its own term, and others with them
   const old = group.peer(1).storage.entry(commit + 1);
   const append = message(MsgType.MsgApp, 1, 2, { term, index: commit, logTerm: 1, entries: [old], commit });
   group.peer(2).node.step(append);
-  group.peer(2).handleReadys();
+  group.peer(2).work();
   const ack = group.peer(2).outgoing.splice(0).at(-1);
   t.match(ack, { type: MsgType.MsgAppResp, index: commit + 1, reject: false });
   if (ack !== undefined) group.peer(1).node.step(ack);
@@ -95,7 +95,7 @@ void t.test('conflicting entries are replaced and matching entries are kept', (t
 });
 
 void t.test('an old append does not truncate what came after it', (t) => {
-  const peer = followerWith([1], 1);
+  const peer = followerWith([1], 1, { eager: true });
   const all = [normal(1, 2), normal(1, 3), normal(1, 4)];
   peer.node.step(message(MsgType.MsgApp, 2, 1, { term: 1, index: 1, logTerm: 1, entries: all, commit: 1 }));
   peer.node.step(message(MsgType.MsgApp, 2, 1, { term: 1, index: 1, logTerm: 1, entries: all.slice(0, 1), commit: 1 }));
@@ -140,7 +140,7 @@ void t.test('followers that are behind, ahead or on another branch catch up (Raf
     [1, 1, 1, 4, 4, 4, 4],
     [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3],
   ];
-  const group = new Group(7);
+  const group = new Group(7, { eager: true });
   logs.forEach((terms, i) => {
     const peer = group.peer(i + 1);
     peer.storage.append(terms.map((term, j) => normal(term, j + 1)));
@@ -163,10 +163,10 @@ void t.test('followers that are behind, ahead or on another branch catch up (Raf
 
 void t.test('the in-flight window limits both messages and bytes', (t) => {
   const onTheWay = (overrides: Partial<RaftConfig>): number => {
-    const group = new Group(2, overrides);
+    const group = new Group(2, { eager: true, ...overrides });
     group.elect(1);
     for (let i = 0; i < 10; i++) group.peer(1).node.propose(Buffer.alloc(84));
-    group.peer(1).handleReadys();
+    group.peer(1).work();
     return group.peer(1).outgoing.reduce((sum, m) => sum + m.entries.length, 0);
   };
   t.equal(onTheWay({}), 10);
@@ -176,7 +176,7 @@ void t.test('the in-flight window limits both messages and bytes', (t) => {
 });
 
 void t.test('acknowledgements reopen the window for the remaining entries', (t) => {
-  const group = new Group(2, { maxInflightMsgs: 2, maxSizePerMsg: 100 });
+  const group = new Group(2, { eager: true, maxInflightMsgs: 2, maxSizePerMsg: 100 });
   group.elect(1);
   const leader = group.peer(1);
   for (let i = 0; i < 10; i++) leader.node.propose(Buffer.from(`v${String(i)}`));
@@ -188,12 +188,12 @@ void t.test('acknowledgements reopen the window for the remaining entries', (t) 
 });
 
 void t.test('an append holds as many entries as fit, at least one', (t) => {
-  const group = new Group(2, { maxSizePerMsg: 40 });
+  const group = new Group(2, { eager: true, maxSizePerMsg: 40 });
   group.elect(1);
   const leader = group.peer(1);
   leader.node.reportUnreachable(2);
   for (let i = 0; i < 6; i++) leader.node.propose(Buffer.from(i === 3 ? 'x'.repeat(100) : 'v'));
-  leader.handleReadys();
+  leader.work();
   leader.outgoing.length = 0;
   const sizes: number[] = [];
   leader.node.step(message(MsgType.MsgHeartbeatResp, 2, 1, { term: 1 }));
@@ -207,7 +207,7 @@ void t.test('an append holds as many entries as fit, at least one', (t) => {
 });
 
 void t.test('a heartbeat response triggers the resend of a lost append', (t) => {
-  const group = new Group(2);
+  const group = new Group(2, { eager: true });
   group.elect(1);
   group.peer(1).node.propose(Buffer.from('lost'));
   group.settle((m) => m.type !== MsgType.MsgApp);
@@ -224,14 +224,14 @@ void t.test('an unreachable follower is probed, not flooded', (t) => {
   const leader = group.peer(1);
   leader.node.reportUnreachable(2);
   for (let i = 0; i < 5; i++) leader.node.propose(Buffer.from('v'));
-  leader.handleReadys();
+  leader.work();
   t.equal(leader.outgoing.filter((m) => m.type === MsgType.MsgApp).length, 1);
   t.end();
 });
 
 void t.test('a follower that needs compacted entries gets a snapshot', (t) => {
   for (const asyncStorageWrites of [false, true]) {
-    const group = new Group(3, { asyncStorageWrites });
+    const group = new Group(3, { eager: true, asyncStorageWrites });
     group.elect(1);
     for (let i = 0; i < 5; i++) group.propose(1, 'v', [1, 2]);
     const leader = group.peer(1);
@@ -289,7 +289,7 @@ void t.test('a follower is probed after the snapshot on success, and from its ma
 
 void t.test('a stale snapshot is ignored, and one that matches the log only advances the commit index', (t) => {
   const peer = followerWith([1, 1, 1], 1);
-  peer.handleReadys();
+  peer.work();
   const snap = (index: number): void => {
     const snapshot = { index, term: 1, confState: voters(1, 2, 3) };
     peer.node.step(message(MsgType.MsgSnap, 2, 1, { term: 1, snapshot }));
@@ -313,17 +313,17 @@ void t.test('a replica rejects a snapshot whose configuration does not include i
 });
 
 void t.test('replication to a follower pauses until its entries are loaded from disk', (t) => {
-  const group = new Group(2);
+  const group = new Group(2, { eager: true });
   group.elect(1);
   const leader = group.peer(1);
   leader.node.reportUnreachable(2);
   for (let i = 0; i < 3; i++) leader.node.propose(Buffer.from(`v${String(i)}`));
-  leader.handleReadys();
+  leader.work();
   leader.outgoing.length = 0;
   leader.storage.pendingBelow = 4;
   for (let i = 0; i < 3; i++) {
     leader.node.step(message(MsgType.MsgHeartbeatResp, 2, 1, { term: 1 }));
-    leader.handleReadys();
+    leader.work();
   }
   t.equal(leader.outgoing.length, 0);
   leader.storage.pendingBelow = 0;
@@ -361,10 +361,10 @@ void t.test('a follower that rejects what it acknowledged is retried only once p
   leader.node.reportUnreachable(2);
   const denial = message(MsgType.MsgAppResp, 2, 1, { term: 1, index: match, reject: true, rejectHint: 0 });
   for (let i = 0; i < 3; i++) leader.node.step({ ...denial });
-  leader.handleReadys();
+  leader.work();
   t.equal(leader.outgoing.length, 0);
   leader.node.step(message(MsgType.MsgHeartbeatResp, 2, 1, { term: 1 }));
-  leader.handleReadys();
+  leader.work();
   t.equal(leader.outgoing.length, 1);
   t.end();
 });
@@ -378,7 +378,7 @@ void t.test('two leaders in one term fail an assertion', (t) => {
 });
 
 void t.test('an inactive follower gets no snapshot until it responds', (t) => {
-  const group = new Group(3, { checkQuorum: true });
+  const group = new Group(3);
   const leader = group.elect(1);
   for (let i = 0; i < 5; i++) group.propose(1, 'v', [1, 2]);
   leader.storage.snapshotMeta = { index: 6, term: 1, confState: voters(1, 2, 3) };
@@ -386,7 +386,7 @@ void t.test('an inactive follower gets no snapshot until it responds', (t) => {
   leader.tick(10);
   leader.node.reportUnreachable(3);
   leader.node.propose(Buffer.from('x'));
-  leader.handleReadys();
+  leader.work();
   t.equal(leader.node.status().progress.get(3)?.state, 'probe');
   leader.node.step(message(MsgType.MsgHeartbeatResp, 3, 1, { term: 1 }));
   t.equal(leader.node.status().progress.get(3)?.state, 'snapshot');

@@ -53,14 +53,14 @@ void t.test('term, vote and commit survive; role and leader do not', (t) => {
 });
 
 void t.test('committed entries that were not applied are delivered again', (t) => {
-  const group = new Group(3);
+  const group = new Group(3, { eager: true });
   group.elect(1);
   group.propose(1, 'x');
   group.propose(1, 'y');
   const peer = group.peer(2);
   peer.applied.length = 0;
   peer.restart({ applied: 1 });
-  peer.handleReadys();
+  peer.work();
   t.strictSame(peer.values, ['x', 'y']);
   t.end();
 });
@@ -71,7 +71,7 @@ void t.test('an applied index ahead of the hard state raises the commit index', 
   storage.hardState = { term: 1, vote: 0, commit: 1 };
   const peer = new Peer(testConfig(1, { applied: 2 }), storage);
   t.match(peer.node.status(), { commit: 2, applied: 2 });
-  peer.handleReadys();
+  peer.work();
   t.equal(peer.applied.length, 0);
   t.end();
 });
@@ -87,7 +87,7 @@ void t.test('a storage that lost committed entries is rejected', (t) => {
 });
 
 void t.test('a replica restarts from a compacted log', (t) => {
-  const group = new Group(3);
+  const group = new Group(3, { eager: true });
   group.elect(1);
   for (const value of ['a', 'b', 'c']) group.propose(1, value);
   const peer = group.peer(3);
@@ -100,7 +100,7 @@ void t.test('a replica restarts from a compacted log', (t) => {
 });
 
 void t.test('an unsynced tail is lost on restart and replicated again', (t) => {
-  const group = new Group(3, { asyncStorageWrites: true });
+  const group = new Group(3, { eager: true, asyncStorageWrites: true });
   const leader = group.elect(1);
   leader.node.propose(Buffer.from('x'));
   leader.handleReadys();
@@ -118,7 +118,7 @@ void t.test('an unsynced tail is lost on restart and replicated again', (t) => {
 });
 
 void t.test('the group elects a leader in a new term after its leader restarts', (t) => {
-  const group = new Group(3, { preVote: true, checkQuorum: true });
+  const group = new Group(3);
   group.elect(1);
   group.propose(1, 'x');
   const peer = group.peer(1);
@@ -145,19 +145,19 @@ void t.test('a replica restarts with the configuration at its applied index', (t
 });
 
 void t.test('a candidate that restarts with its vote does not vote for another in the term', (t) => {
-  const group = new Group(3);
+  const group = new Group(3, { preVote: false });
   const peer = group.peer(1);
   peer.node.campaign();
-  peer.handleReadys();
+  peer.work();
   peer.restart();
   peer.node.step(message(MsgType.MsgVote, 2, 1, { term: 1, index: 9, logTerm: 9 }));
-  peer.handleReadys();
+  peer.work();
   t.match(peer.outgoing.pop(), { type: MsgType.MsgVoteResp, reject: true });
   t.end();
 });
 
 void t.test('a candidate that crashes before its vote is durable may vote again in that term', (t) => {
-  const group = new Group(3, { asyncStorageWrites: true });
+  const group = new Group(3);
   const peer = group.peer(1);
   peer.node.campaign();
   peer.handleReadys();
@@ -172,7 +172,7 @@ void t.test('a candidate that crashes before its vote is durable may vote again 
 void t.test(
   'a replica that restarts in a joint configuration needs both majorities, and can leave it (thesis §4.3)',
   (t) => {
-    const group = new Group(4, {}, voters(1, 2, 3));
+    const group = new Group(4, { preVote: false }, voters(1, 2, 3));
     const change = changeOf(
       [
         ['add', 4],
@@ -217,7 +217,7 @@ void t.test('an auto-leave joint configuration is left after all replicas restar
 });
 
 void t.test('neither a learner nor a removed replica campaigns after a restart', (t) => {
-  const group = new Group(4, {}, { ...voters(1, 2, 4), learners: [3] });
+  const group = new Group(4, { eager: true }, { ...voters(1, 2, 4), learners: [3] });
   group.elect(1).node.proposeConfChange(changeOf([['remove', 4]]));
   group.settle();
   for (const id of [3, 4]) {
@@ -233,7 +233,7 @@ void t.test('neither a learner nor a removed replica campaigns after a restart',
 });
 
 void t.test('after a restart, a committed membership change is applied before the replica campaigns', (t) => {
-  const group = new Group(3, { asyncStorageWrites: true });
+  const group = new Group(3, { preVote: false, asyncStorageWrites: true });
   group.elect(1).node.proposeConfChange(changeOf([['remove', 3]]));
   group.settle();
   const peer = group.peer(2);
@@ -255,7 +255,7 @@ void t.test('after a restart, a committed membership change is applied before th
 });
 
 void t.test('a snapshot that was not stored before a crash is sent again', (t) => {
-  const group = new Group(3, { asyncStorageWrites: true });
+  const group = new Group(3, { eager: true, asyncStorageWrites: true });
   group.elect(1);
   for (let i = 0; i < 5; i++) group.propose(1, 'v', [1, 2]);
   const leader = group.peer(1);
@@ -285,12 +285,12 @@ void t.test('a snapshot that was not stored before a crash is sent again', (t) =
 });
 
 void t.test('a pre-candidate that restarts has changed nothing (thesis §9.6)', (t) => {
-  const group = new Group(3, { preVote: true });
+  const group = new Group(3);
   group.elect(1);
   const peer = group.peer(2);
   const { term, vote } = peer.node.status();
   peer.node.campaign();
-  peer.handleReadys();
+  peer.work();
   t.equal(peer.node.role, 'preCandidate');
   peer.restart();
   t.match(peer.node.status(), { role: 'follower', term, vote });
@@ -302,11 +302,11 @@ void t.test('a response to a read from before a restart is ignored', (t) => {
   group.elect(1);
   const peer = group.peer(2);
   peer.node.readIndex(3);
-  peer.handleReadys();
+  peer.work();
   peer.restart();
   peer.node.step(message(MsgType.MsgHeartbeat, 1, 2, { term: 1 }));
   peer.node.step(message(MsgType.MsgReadIndexResp, 1, 2, { term: 1, context: 3, index: 1 }));
-  peer.handleReadys();
+  peer.work();
   t.strictSame(peer.readStates, []);
   t.end();
 });

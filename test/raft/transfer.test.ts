@@ -5,7 +5,7 @@ import { electionTick, Group, heartbeatTick, message, voters, without } from './
 /* Thesis §3.10. */
 
 void t.test('leadership goes to a follower that is up to date', (t) => {
-  for (const options of [{}, { preVote: true, checkQuorum: true }]) {
+  for (const options of [{}, { preVote: false, checkQuorum: false }]) {
     const group = new Group(3, options);
     group.elect(1);
     group.peer(1).node.transferLeader(3);
@@ -21,7 +21,7 @@ void t.test('a follower that is behind is brought up to date first', (t) => {
   const leader = group.elect(1);
   group.propose(1, 'x', [1, 2]);
   leader.node.transferLeader(3);
-  leader.handleReadys();
+  leader.work();
   t.notOk(leader.outgoing.some((m) => m.type === MsgType.MsgTimeoutNow));
   group.settle();
   leader.tick(heartbeatTick);
@@ -41,11 +41,11 @@ void t.test('a follower forwards a transfer request to its leader', (t) => {
 });
 
 void t.test('the target marks its vote requests as part of a transfer', (t) => {
-  const group = new Group(3, { preVote: true });
+  const group = new Group(3);
   group.elect(1);
   const target = group.peer(2);
   target.node.step(message(MsgType.MsgTimeoutNow, 1, 2, { term: 1 }));
-  target.handleReadys();
+  target.work();
   const asks = target.outgoing.filter((m) => m.type === MsgType.MsgVote);
   t.equal(asks.length, 2, 'without pre-votes');
   t.ok(asks.every((m) => m.context === campaignTransfer));
@@ -126,7 +126,7 @@ void t.test('a transfer voids the lease, for the rest of the term once the targe
   const servedAtOnce = (): boolean => {
     leader.readStates.length = 0;
     leader.node.readIndex(1);
-    leader.handleReadys();
+    leader.work();
     return leader.readStates.length > 0;
   };
   leader.tick(heartbeatTick);
@@ -134,7 +134,7 @@ void t.test('a transfer voids the lease, for the rest of the term once the targe
   t.ok(servedAtOnce());
   leader.node.propose(Buffer.from('x'));
   leader.node.transferLeader(2);
-  leader.handleReadys();
+  leader.work();
   t.notOk(
     leader.outgoing.some((m) => m.type === MsgType.MsgTimeoutNow),
     'the target is behind',
@@ -154,7 +154,7 @@ void t.test('a transfer voids the lease, for the rest of the term once the targe
 });
 
 void t.test('a transfer is aborted when its target is removed', (t) => {
-  const group = new Group(3, { asyncStorageWrites: true });
+  const group = new Group(3);
   const leader = group.elect(1);
   leader.node.proposeConfChange({ transition: 0, changes: [{ type: 1, replicaId: 3 }], context: Buffer.alloc(0) });
   leader.node.transferLeader(3);

@@ -1,4 +1,4 @@
-import type { RaftSettings } from '../../raft/config.js';
+import { productionModes, type RaftSettings } from '../../raft/config.js';
 import type { HostContext } from '../host_context.js';
 import { applyingBytesMax, inflightBytesMax } from '../limits.js';
 import type { HostLiveness } from '../liveness/host_liveness.js';
@@ -39,16 +39,9 @@ export function coreSettings(host: Pick<HostContext, 'options' | 'leaseClock'>, 
     maxInflightBytes: inflightBytesMax,
     // The host's limit should be reached first. It counts commands, which are smaller than their entries.
     maxUncommittedEntriesSize: options.limits.groupProposalBytes * 2,
-    preVote: true,
-    checkQuorum: true,
-    asyncStorageWrites: true,
-    stepDownOnRemoval: true,
-    disableConfChangeValidation: false,
-    // A proposal's outcome is delivered only where it was proposed, so whole requests are forwarded instead.
-    disableProposalForwarding: true,
+    ...productionModes,
     readOnlyOption: options.leases ? 'leaseBased' : 'safe',
     leaseClock,
     random,
-    eager: false,
   };
 }

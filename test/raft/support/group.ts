@@ -1,5 +1,6 @@
 import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
+import { productionModes } from '../../../src/raft/config.js';
 import { ConfChangeTransition, ConfChangeType, decodeConfChange } from '../../../src/raft/confchange/conf_change.js';
 import type { ConfChange } from '../../../src/raft/confchange/conf_change.js';
 import { emptyConfState } from '../../../src/raft/confchange/conf_state.js';
@@ -14,6 +15,7 @@ import { appendThread, applyThread, type Letter, LetteredNode, type RaftConfig }
 export const electionTick = 10;
 export const heartbeatTick = 2;
 
+/** Returns the settings of a store, without its size limits and leases. A test overrides what it is about. */
 export function testConfig(id: number, overrides: Partial<RaftConfig> = {}): RaftConfig {
   const prng = new Prng(id);
   return {
@@ -26,15 +28,9 @@ export function testConfig(id: number, overrides: Partial<RaftConfig> = {}): Raf
     maxInflightBytes: Infinity,
     maxUncommittedEntriesSize: Infinity,
     applied: 0,
-    preVote: false,
-    checkQuorum: false,
-    asyncStorageWrites: false,
-    stepDownOnRemoval: false,
-    disableConfChangeValidation: false,
-    disableProposalForwarding: false,
+    ...productionModes,
     readOnlyOption: 'safe',
     random: () => prng.random(),
-    eager: true,
     ...overrides,
   };
 }
@@ -91,6 +87,16 @@ export class Peer {
 
   handleReadys(): void {
     while (this.node.hasReady()) this.handleReady();
+  }
+
+  /** Runs all Readys and all storage work. */
+  work(): void {
+    for (;;) {
+      if (this.node.hasReady()) this.handleReady();
+      else if (this.appendQueue.length > 0) this.sync();
+      else if (this.applyQueue.length > 0) this.applyOne();
+      else return;
+    }
   }
 
   /** Completes one queued append, and steps or sends its responses. */
@@ -165,12 +171,7 @@ export class Group {
 
   /** Runs all Readys and storage work of one peer, and moves its messages to the network. */
   work(peer: Peer): void {
-    for (;;) {
-      if (peer.node.hasReady()) peer.handleReady();
-      else if (peer.appendQueue.length > 0) peer.sync();
-      else if (peer.applyQueue.length > 0) peer.applyOne();
-      else break;
-    }
+    peer.work();
     this.collect(peer);
   }
 

@@ -135,7 +135,7 @@ export class SimulatedGroup {
       checkQuorum: this.leaseBased || this.options.seed % 5 !== 0,
       asyncStorageWrites: this.asyncWrites,
       readOnlyOption: this.leaseBased ? 'leaseBased' : 'safe',
-      stepDownOnRemoval: true,
+      disableProposalForwarding: false,
       maxSizePerMsg: 64,
       maxInflightMsgs: 4,
       maxInflightBytes: 256,
