@@ -1,4 +1,4 @@
-import { type TypedError, permissionDenied } from '../base/wire_errors.js';
+import { type TypedError, permissionDenied, requirements } from '../base/wire_errors.js';
 import { Permission } from '../gen/skerry/v1/access.js';
 import type { Admission } from './authenticator.js';
 
@@ -109,10 +109,10 @@ export function authorizeCall(
     case 'keyspaceAdmin':
       return there.admin ? null : permissionDenied(user, 'admin', keyspaceId);
     case 'admin':
-      return rights.isAdmin ? null : permissionDenied(user, 'of the role admin', 0);
+      return rights.isAdmin ? null : permissionDenied(user, requirements.adminRole, 0);
     case 'server':
     case undefined:
-      return permissionDenied(user, 'of a server', 0);
+      return permissionDenied(user, requirements.server, 0);
     default:
       return rights.has(permissions[need]) ? null : permissionDenied(user, need, 0);
   }

@@ -122,9 +122,23 @@ export function permissionDenied(
 ): TypedError {
   const where = keyspaceId === 0 ? '' : ` for the requested keys in ${keyspace}`;
   const who = user === '' ? 'the caller' : `user ${user}`;
-  const message = `${who} lacks the grant ${grant}${where}; add the grant to a role with skerry role set`;
-  return typed('permissionDenied', { user, grant, keyspaceId }, message);
+  const denial =
+    denialsWithoutGrant.get(grant) ?? `lacks the grant ${grant}${where}; add the grant to a role with skerry role set`;
+  return typed('permissionDenied', { user, grant, keyspaceId }, `${who} ${denial}`);
 }
+
+/** Values of `grant` for requirements that cannot be added to a role. */
+export const requirements = {
+  adminRole: 'of the role admin',
+  server: 'of a server',
+  ownSession: "to write in another user's session (reconnect to start a new session)",
+} as const;
+
+const denialsWithoutGrant = new Map<string, string>([
+  [requirements.adminRole, 'does not have the role admin; an administrator can add it with skerry user set'],
+  [requirements.server, 'cannot make this call: only stores and placement members can, with their server certificates'],
+  [requirements.ownSession, "cannot write in another user's session; reconnect to start a new session"],
+]);
 
 const unauthenticatedTexts = Object.freeze({
   MISSING: 'this cluster requires authentication: provide a token (SKERRY_TOKEN) or a client certificate',

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { type Command, Option } from 'commander';
-import { parse } from 'yaml';
+import { LineCounter, parseDocument, type YAMLError } from 'yaml';
 import type { z } from 'zod';
 import type { ConfigObject, ConfigSource } from '../base/config_schema.js';
 import {
@@ -11,6 +11,7 @@ import {
   parseConfigString,
   resolveConfig,
 } from '../base/config_schema.js';
+import { messageOf } from '../base/thrown.js';
 
 /**
  * Loads a server's configuration (src/base/config_schema.ts says how keys are spelled) from flags, the
@@ -62,12 +63,30 @@ export function loadConfig<S extends ConfigObject>(options: LoadConfigOptions<S>
   return resolveConfig(options.schema, sources);
 }
 
+/** The parser's own messages quote the file, which may contain a passphrase, so they are never passed on. */
 function readYaml(fileName: string): unknown {
+  const unreadable = (why: string): ConfigError =>
+    new ConfigError([`cannot read the configuration file ${fileName}: ${why}`]);
+  let text;
   try {
-    return parse(readFileSync(fileName, 'utf8')) as unknown;
+    text = readFileSync(fileName, 'utf8');
   } catch (error) {
-    // The remaining lines only show an excerpt of the file.
-    const [what = ''] = (error as Error).message.split('\n');
-    throw new ConfigError([`cannot read the configuration file ${fileName}: ${what.replace(/:$/, '')}`]);
+    throw unreadable(messageOf(error));
+  }
+  const lineCounter = new LineCounter();
+  const document = parseDocument(text, { lineCounter, logLevel: 'error' });
+  const remedy = 'quote values that contain punctuation';
+  const describe = ({ code, pos }: YAMLError): string => {
+    const { line, col } = lineCounter.linePos(pos[0]);
+    return `${code.toLowerCase().replaceAll('_', ' ')} at line ${line}, column ${col}; ${remedy}`;
+  };
+  const [problem] = document.errors;
+  if (problem !== undefined) throw unreadable(`invalid YAML: ${describe(problem)}`);
+  for (const warning of document.warnings) process.emitWarning(`${fileName}: ${describe(warning)}`, 'YAMLWarning');
+  try {
+    return document.toJS() as unknown;
+  } catch (error) {
+    if (!(error instanceof ReferenceError)) throw error;
+    throw unreadable(`a value that starts with * is an alias that cannot be resolved; ${remedy}`);
   }
 }

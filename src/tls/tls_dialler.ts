@@ -52,18 +52,19 @@ export class TlsDialler {
       return new Error(`its certificate does not have the expected role (skerry://${this.#expected})`);
     }
     if (checkServerIdentity(host, certificate) === undefined) return undefined;
-    const names = certificate.subjectaltname ?? 'nobody';
+    const names = certificate.subjectaltname ?? 'no host';
     const remedy = this.#servername === '' ? 'dial one of these' : 'set `servername` to one of these';
     return new Error(`its certificate does not name ${host}, but ${names}: ${remedy}, or renew it`);
   }
 }
 
+const versionOptions = 'see `tls.minVersion` of a client, or `tls.min_version` of a server';
 const untrustedCa = 'its certificate was issued by a CA that is not in `ca`';
 
 /** Readable explanations of TLS errors, by error code. */
 const causes: Readonly<Record<string, string>> = {
-  ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION: 'it requires a different TLS version: see `min_version`',
-  ERR_SSL_UNSUPPORTED_PROTOCOL: 'it offers only older versions of TLS: see `min_version`',
+  ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION: `it requires a different TLS version: ${versionOptions}`,
+  ERR_SSL_UNSUPPORTED_PROTOCOL: `it offers only older versions of TLS: ${versionOptions}`,
   DEPTH_ZERO_SELF_SIGNED_CERT: untrustedCa,
   SELF_SIGNED_CERT_IN_CHAIN: untrustedCa,
   UNABLE_TO_GET_ISSUER_CERT: untrustedCa,

@@ -1,6 +1,12 @@
 import type { handleUnaryCall, MethodDefinition } from '@grpc/grpc-js';
 import { toError } from '../../src/base/thrown.js';
-import { clusterMismatch, failedPrecondition, permissionDenied, type TypedError } from '../../src/base/wire_errors.js';
+import {
+  clusterMismatch,
+  failedPrecondition,
+  permissionDenied,
+  requirements,
+  type TypedError,
+} from '../../src/base/wire_errors.js';
 import { EngineError } from '../../src/engine/engine.js';
 import type { CatalogUpdate } from '../../src/gen/skerry/v1/placement.js';
 import {
@@ -52,7 +58,7 @@ function serve<Request extends object, Reply extends { error: TypedError | undef
     const wantedId = 'clusterId' in call.request ? Number(call.request.clusterId) : clusterId;
     if (serversAreKnown && (caller.kind !== 'server' || caller.role !== 'placement')) {
       const message = 'only a placement member may do this: use its certificate (skerry://placement)';
-      reject({ ...permissionDenied(caller.kind === 'user' ? caller.name : '', 'of a server', 0), message });
+      reject({ ...permissionDenied(caller.kind === 'user' ? caller.name : '', requirements.server, 0), message });
     } else if (wantedId !== clusterId) {
       reject(clusterMismatch(wantedId, clusterId));
     } else {

@@ -144,6 +144,17 @@ t.test('the error for a missing key lists the ways to set it', async (t) => {
   );
 });
 
+t.test('errors and warnings about YAML never quote a value, which may be a passphrase', async (t) => {
+  const file = join(t.testdir(), 'store.yaml');
+  const warnings = t.capture(process, 'emitWarning');
+  for (const value of ['*hunter2', '|hunter2', '>hunter2', '!hunter2', '!x!hunter2 a', '"\\xhunter2"', '{[hunter2]}']) {
+    writeFileSync(file, `data_dir: ${value}\n`);
+    const problems = problemsOf(() => load(['--config', file, '--placement', 'p']));
+    t.ok(problems.length > 0, value);
+    t.notMatch(JSON.stringify([problems, warnings().map(({ args }) => args.map(String))]), /hu/, value);
+  }
+});
+
 t.test('a section that is not a mapping, invalid YAML and a missing file are rejected', async (t) => {
   const dir = t.testdir({ 'a.yaml': 'raft: 7\n', 'b.yaml': 'a: [\n' });
   t.match(problemsOf(() => load(['--config', join(dir, 'a.yaml')]))[0], /raft must be a mapping/);

@@ -114,7 +114,12 @@ async function movingTo(admin: AdminClient, target: number): Promise<{ before: S
 
 function whatNext(cluster: LocalCluster): string {
   // Suggest killing the second store, because Redis clients of the playground connect to the first.
-  const victim = cluster.stores[1];
+  // With fewer than three stores, the shards would lose their quorum.
+  const victim = cluster.stores.length >= 3 ? cluster.stores[1] : undefined;
+  const crash =
+    victim === undefined
+      ? ''
+      : `  kill -9 ${victim.pid}        # ${victim.name}; then keep reading and writing, and run: skerry cluster health\n`;
   const exports = Object.entries(cluster.environment)
     .filter(([, value]) => value !== '')
     .map(([name, value]) => `  export ${name}=${value}`);
@@ -127,8 +132,7 @@ ${exports.join('\n')}
   npm exec -- skerry kv scan --prefix city/IS/ --limit 5
   npm exec -- skerry shard list
   npm exec -- skerry store list
-  kill -9 ${victim?.pid ?? ''}        # ${victim?.name ?? ''}; then keep reading and writing, and run: skerry cluster health
-
+${crash}
 The data is in ${cluster.dataDir}. Ctrl-C stops everything.
 `;
 }

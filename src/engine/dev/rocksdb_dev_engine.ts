@@ -109,11 +109,11 @@ export async function openRocksdbDevEngine(options: RocksdbEngineOptions): Promi
 }
 
 /** The package has no error codes, but RocksDB's messages begin with the kind of failure. */
-function classifyFailure(error: unknown): { code: EngineErrorCode; message: string } {
+export function classifyFailure(error: unknown): { code: EngineErrorCode; message: string } {
   if (error instanceof EngineError) return error;
   const message = messageOf(error);
   if (/corruption/i.test(message)) return { code: 'corruption', message };
-  if (/lock/i.test(message)) return { code: 'locked', message };
+  if (/^IO error: (while )?lock\b|failed to create lock file/i.test(message)) return { code: 'locked', message };
   return { code: 'io', message };
 }
 
