@@ -23,6 +23,7 @@ import { defaultKeyspaceName, type KeyspaceRecord, type StoreRecord } from '../s
 import type { LeaderContext } from '../services/unary.js';
 import { storeLoads } from '../view/store_loads.js';
 import { refuseArgument, refuseState, TypedFailure } from '../typed_failure.js';
+import { plural } from '../../src/base/plural.js';
 
 /** A validated request to create a keyspace, with defaults filled in. */
 export interface KeyspaceSpec {
@@ -53,7 +54,7 @@ export function checkKeyspaceRequest(request: CreateKeyspaceRequest, policy: Pla
     refuseArgument('replica_count', 'REPLICA_COUNT_OUT_OF_RANGE', `replica_count must not exceed ${replicaCountMax}`);
   }
   if (policy !== null && replicaCount !== 0 && replicaCount !== policy.voters) {
-    const message = `the policy already specifies ${policy.voters} voters: omit replica_count`;
+    const message = `the policy already specifies ${plural(policy.voters, 'voter')}: omit replica_count`;
     refuseArgument('replica_count', 'REPLICA_COUNT_NOT_VOTERS', message);
   }
   const { partitioning, startKeys } = checkPartitioning(request);
@@ -183,7 +184,8 @@ export function describePlan(plans: readonly ShardPlan[]): string[] {
   return [...shares]
     .sort(([a], [b]) => a - b)
     .map(
-      ([storeId, { replicas, leaders }]) => `store ${storeId} gets ${replicas} replicas and leads ${leaders} shards`,
+      ([storeId, { replicas, leaders }]) =>
+        `store ${storeId} gets ${plural(replicas, 'replica')} and leads ${plural(leaders, 'shard')}`,
     );
 }
 
@@ -242,7 +244,10 @@ function checkPlacementRules(
 
 function tooFewStores(stores: readonly StoreRecord[], { voters: replicaCount, votersOn }: PlacementRules): TypedError {
   const hosts = distinctHosts(stores);
-  const have = hosts === stores.length ? `${stores.length} stores` : `${stores.length} stores on ${hosts} hosts`;
+  const have =
+    hosts === stores.length
+      ? `${plural(stores.length, 'store')}`
+      : `${plural(stores.length, 'store')} on ${plural(hosts, 'host')}`;
   const labels = votersOn.length === 0 ? '' : ` with ${labelsText(votersOn)}`;
   return failedPrecondition(
     'TOO_FEW_STORES',

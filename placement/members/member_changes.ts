@@ -1,6 +1,7 @@
 import type { GroupStatus } from '../../src/multiraft/host.js';
 import { memberLagMax } from '../limits.js';
 import type { MemberRecord } from '../state/member_table.js';
+import { plural } from '../../src/base/plural.js';
 
 /** The next change that brings the Raft configuration closer to the desired members. */
 export type MemberChange =
@@ -91,5 +92,5 @@ export function describeLag(
   if (progress === undefined || !progress.recentActive) return 'it does not respond';
   if (progress.state === 'snapshot') return 'it is receiving a snapshot';
   const lag = status.lastIndex - progress.match;
-  return lag > memberLagMax ? `it is ${lag} entries behind` : null;
+  return lag > memberLagMax ? `it is ${plural(lag, 'entry', 'entries')} behind` : null;
 }

@@ -1,5 +1,6 @@
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import { directCommandsMax } from '../limits.js';
+import { plural } from '../../src/base/plural.js';
 
 type DirectCommand = NonNullable<StoreCommand['command']>;
 
@@ -40,7 +41,7 @@ function describe(command: DirectCommand): string {
   switch (command.$case) {
     case 'createShards': {
       const ids = command.value.shards.map((shard) => shard.shardId);
-      return `create ${ids.length} shards, ${ids[0] ?? 0} to ${ids.at(-1) ?? 0}`;
+      return `create ${plural(ids.length, 'shard')}, ${ids[0] ?? 0} to ${ids.at(-1) ?? 0}`;
     }
     case 'destroyReplica':
       return `destroy replica ${command.value.replicaId} of shard ${command.value.shardId}`;

@@ -19,6 +19,7 @@ import { evictionReason } from './schedulers/evict_leaders.js';
 import { fairShare } from './schedulers/scheduler.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
 import type { StoreLoad } from '../view/store_loads.js';
+import { plural } from '../../src/base/plural.js';
 
 /** The change that one checker or scheduler would make, and what blocks it. */
 export interface Decision {
@@ -116,12 +117,20 @@ export function explainStore(context: ExplainContext, store: StoreRecord): Decis
   const eviction = evictionReason(view, store);
   const leaders = view.leaders.countOn(store.storeId);
   if (eviction !== null) {
-    decisions.push({ by: 'evict-leaders', wants: `${leaders} leaders left to transfer; ${eviction}`, blocker: null });
+    decisions.push({
+      by: 'evict-leaders',
+      wants: `${plural(leaders, 'leader')} left to transfer; ${eviction}`,
+      blocker: null,
+    });
   }
   const waiting = blockedOnStore(context, store);
   if (store.state === 'draining') {
     const left = view.state.shards.idsOn(store.storeId).size;
-    decisions.push({ by: 'replicas', wants: `${left} replicas left to move`, blocker: waiting[0]?.blocker ?? null });
+    decisions.push({
+      by: 'replicas',
+      wants: `${plural(left, 'replica')} left to move`,
+      blocker: waiting[0]?.blocker ?? null,
+    });
   }
   decisions.push(...waiting);
   const load = loads.get(store.storeId);
@@ -137,7 +146,7 @@ export function explainStore(context: ExplainContext, store: StoreRecord): Decis
   const fair = fairShare(leading, leadersOf);
   decisions.push({
     by: 'balance-leaders',
-    wants: `${load.leaders} leaders, target ${(fair * load.weight).toFixed(1)}`,
+    wants: `${plural(load.leaders, 'leader')}, target ${(fair * load.weight).toFixed(1)}`,
     blocker: balance ?? against(load, leading, leaderScore, (a, b) => leaderPairBlocker(planning, a, b, fair)),
   });
   return decisions;
@@ -168,7 +177,7 @@ function blockedOnStore({ planning, blocked }: ExplainContext, { storeId }: Stor
   }
   return [...byKind.values()].map(({ first, count, wants, obstacle }) => ({
     by: 'checkers',
-    wants: `${count} shards are blocked, including shard ${first}: ${wants.reason}`,
+    wants: `${plural(count, 'shard is', 'shards are')} blocked, including shard ${first}: ${wants.reason}`,
     blocker: obstacle,
   }));
 }

@@ -102,7 +102,7 @@ t.test('a stopped store is shown as a table and as JSON, without being modified'
   t.match(shown, /\n1 +6 +8 +6 +6 +11 +6 /);
   t.match(shown, /\n2 +6 +5 +5 +9 +22 +5 /);
   t.match(shown, /no damage found/);
-  t.match(shown, /engine: 1 files, 4 B; its rows are not read/);
+  t.match(shown, /engine: 1 file, 4 B; its rows are not read/);
   const json = await runSkerry(['store', 'inspect', path, '--shard', '2', '--output', 'json']);
   t.equal(json.code, exitCodes.ok, json.stderr);
   t.match(JSON.parse(json.stdout.toString()), {

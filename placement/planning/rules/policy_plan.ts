@@ -4,6 +4,7 @@ import { describeBlockingReason } from '../blocking_reason.js';
 import { computePlanEffect } from '../../operators/operator.js';
 import { addInFlight } from '../../view/store_loads.js';
 import type { PlacementRules } from './placement_rules.js';
+import { plural } from '../../../src/base/plural.js';
 
 /**
  * Previews a policy by running the checkers on each shard of the keyspace as if the policy were set. Only the
@@ -28,9 +29,9 @@ export function planPolicy(context: PlanningContext, keyspaceId: number, rules: 
     }
   });
   return [
-    ...[...kinds].map(([kind, n]) => `${n} shards: ${kind}`),
-    ...[...arrivals].map(([storeId, n]) => `store ${storeId} gets ${n} replicas`),
-    ...[...blocked].map(([reason, n]) => `${n} shards are blocked: ${reason}`),
+    ...[...kinds].map(([kind, n]) => `${plural(n, 'shard')}: ${kind}`),
+    ...[...arrivals].map(([storeId, n]) => `store ${storeId} gets ${plural(n, 'replica')}`),
+    ...[...blocked].map(([reason, n]) => `${plural(n, 'shard is', 'shards are')} blocked: ${reason}`),
   ];
 }
 

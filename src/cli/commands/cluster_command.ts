@@ -7,6 +7,7 @@ import { type Column, message, print, table } from '../output.js';
 import { storeColumns, storeView } from './store_command.js';
 import { versionCommand, versionSummary, versionView } from './version_command.js';
 import { repairTimeCommand } from './repair_time_command.js';
+import { plural } from '../../base/plural.js';
 
 export type ClusterReport = ReturnType<typeof clusterView>;
 
@@ -74,7 +75,9 @@ export function clusterText(view: ClusterReport): string {
   const members = view.placementMembers.map(
     (m) => `${m.memberId} (${m.address}${m.memberId === view.placementLeader ? ', leads' : ''})`,
   );
-  const keyspaces = view.keyspaces.map((k) => `${k.name} (${k.partitioning}, ${k.replicas} replicas, ${k.state})`);
+  const keyspaces = view.keyspaces.map(
+    (k) => `${k.name} (${k.partitioning}, ${plural(k.replicas, 'replica')}, ${k.state})`,
+  );
   const lines = [
     `cluster    ${view.clusterId}`,
     `version    ${versionSummary(view.clusterVersion)}`,

@@ -5,6 +5,7 @@ import { adminCommand, noun } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { message, printJson, printRows, wantsJson, type Column } from '../output.js';
 import { recoverPlacementCommand } from './recover_placement_command.js';
+import { plural } from '../../base/plural.js';
 
 /** `skerry recover` recovers shards that have permanently lost their quorum. Recovery is never automatic. */
 
@@ -21,7 +22,11 @@ const recoveryColumns: readonly Column<ShardRecovery>[] = [
   { title: 'VOTERS LEFT', value: (r) => `${r.votersLeft}/${r.voters}` },
   { title: 'KEEPS', value: (r) => `replica ${r.replicaId} on store ${r.storeId}` },
   { title: 'LOG ENDS AT', value: (r) => `term ${r.lastTerm} index ${r.lastIndex}` },
-  { title: 'LOSES', value: (r) => (r.missingEntriesMin === 0 ? 'unknown' : `${r.missingEntriesMin} entries or more`) },
+  {
+    title: 'LOSES',
+    value: (r) =>
+      r.missingEntriesMin === 0 ? 'unknown' : `${plural(r.missingEntriesMin, 'entry', 'entries')} or more`,
+  },
 ];
 
 const unrecoverableColumns: readonly Column<UnrecoverableShard>[] = [
@@ -58,7 +63,7 @@ export function recoverCommand(): Command {
       await printRows(found.shards, [...columns, ...recoveryColumns]);
       if (found.unrecoverable.length > 0) await printRows(found.unrecoverable, [...columns, ...unrecoverableColumns]);
       message(
-        `plan ${found.planId}: recovers ${found.shards.length} shards, cannot recover ${found.unrecoverable.length}`,
+        `plan ${found.planId}: recovers ${plural(found.shards.length, 'shard')}, cannot recover ${found.unrecoverable.length}`,
       );
       message(
         'writes that only the dead stores have will be lost, and these stores can never rejoin; to apply the plan:',
@@ -75,8 +80,9 @@ export function recoverCommand(): Command {
       const { deadStores, plan: planId, confirm, wait = false } = flags;
       const { shards, underWay } = await admin.applyRecovery(deadStores, planId, confirm, wait);
       if (wantsJson()) await printJson({ shards, underWay });
-      message(`recovering ${shards} shards, ${underWay} of them not finished: see skerry recover status`);
-      if (wait && underWay > 0) throw new CommandError(exitCodes.unavailable, `${underWay} shards have no leader yet`);
+      message(`recovering ${plural(shards, 'shard')}, ${underWay} of them not finished: see skerry recover status`);
+      if (wait && underWay > 0)
+        throw new CommandError(exitCodes.unavailable, `${plural(underWay, 'shard has', 'shards have')} no leader yet`);
     });
   const status = adminCommand('status')
     .description('list the shards that are being recovered')

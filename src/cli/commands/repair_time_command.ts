@@ -4,6 +4,7 @@ import { adminCommand } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { timeRepairAttemptsMax, timeRepairPauseMs } from '../limits.js';
 import { message, print } from '../output.js';
+import { plural } from '../../base/plural.js';
 
 /** `skerry cluster repair-time`. */
 export function repairTimeCommand(): Command {
@@ -23,7 +24,7 @@ export function repairTimeCommand(): Command {
       }
       const { shardsAhead, unfinishedStoreIds, unverifiedStoreIds } = result;
       const problems = [
-        shardsAhead > 0 && `${shardsAhead} shards are still ahead`,
+        shardsAhead > 0 && `${plural(shardsAhead, 'shard is', 'shards are')} still ahead`,
         unfinishedStoreIds.length > 0 && `these stores are down or did not finish: ${unfinishedStoreIds.join(', ')}`,
         unverifiedStoreIds.length > 0 && `these stores cannot verify the time: ${unverifiedStoreIds.join(', ')}`,
       ].filter((problem) => problem !== false);

@@ -14,6 +14,7 @@ import { wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { keyPreviewBytesMax, losingShardsShownMax } from '../limits.js';
 import { bytesForPeople, printable, printJson, table, wantsJson, write, type Column } from '../output.js';
+import { plural } from '../../base/plural.js';
 
 /** `skerry store inspect DIR` shows a stopped store's data directory without modifying it. */
 
@@ -156,7 +157,7 @@ async function printInspected({ directory, identity, raftLog, engine }: Inspecte
       : `cluster ${identity.clusterId}, store ${identity.storeId}, incarnation ${identity.incarnation}, format ${identity.formatVersion}, directory id ${identity.directoryId}`;
   await write(`${directory}\n${who}\n\n${table(raftLog.segments, segmentColumns)}\n`);
   await write(`${table(raftLog.groups, shardColumns)}\n${damageLines(raftLog).join('\n')}\n`);
-  await write(`engine: ${engine.files} files, ${bytesForPeople(engine.bytes)}; its rows are not read\n`);
+  await write(`engine: ${plural(engine.files, 'file')}, ${bytesForPeople(engine.bytes)}; its rows are not read\n`);
 }
 
 async function printEntries(inspection: LogInspection, shardId: number, json: boolean): Promise<void> {

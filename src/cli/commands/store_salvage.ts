@@ -9,6 +9,7 @@ import { SalvageError, type SalvageErrorCode } from '../../salvage/salvage_error
 import { CommandError, exitCodes } from '../command_errors.js';
 import { type Column, message, nameOfValue, print, ProgressBar, table } from '../output.js';
 import { rangeText } from './shard_view.js';
+import { plural } from '../../base/plural.js';
 
 /** `skerry store salvage DIR... --to LOCATION` writes a backup from the directories of stopped servers. */
 
@@ -58,13 +59,15 @@ async function printReport(view: SalvageView): Promise<void> {
   const { committed, rolledBack, undetermined } = view.transactions;
   if (committed + rolledBack > 0) message(`unfinished transactions: ${committed} committed, ${rolledBack} rolled back`);
   if (undetermined > 0) {
-    message(`warning: ${undetermined} transactions were rolled back because the shard that decides them is incomplete`);
+    message(
+      `warning: ${plural(undetermined, 'transaction was', 'transactions were')} rolled back because the shard that decides them is incomplete`,
+    );
   }
   const count = (status: string): number => view.ranges.filter((range) => range.status === status).length;
   const outcome = view.complete
     ? 'all ranges are complete'
     : `ranges: ${count('missing')} missing, ${count('corrupt')} corrupt, ${count('behind')} possibly behind`;
-  message(`backup ${view.backup} has ${view.entries} entries; ${outcome}`);
+  message(`backup ${view.backup} has ${plural(view.entries, 'entry', 'entries')}; ${outcome}`);
   if (count('missing') + count('corrupt') > 0) process.exitCode = exitCodes.failure;
 }
 

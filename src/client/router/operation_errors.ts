@@ -3,6 +3,7 @@ import { detailsOf, SkerryError, type SkerryErrorCode } from '../errors.js';
 import { type LastFailure, type Operation, WriteOperation } from './operation.js';
 import type { OverloadRefusal } from '../load/overload_budget.js';
 import { retryTable } from './retry_table.js';
+import { plural } from '../../base/plural.js';
 
 /** Builds the errors that callers receive for failed operations. */
 
@@ -66,7 +67,10 @@ export function noSessionError(operation: Operation): SkerryError {
 export function deadlineError(operation: Operation): SkerryError {
   const failure = operation.lastFailure;
   const last = failure === null ? '' : ` (last, store ${failure.storeId}: ${failure.kind}, ${failure.message})`;
-  return outOfTime(operation, `timed out after ${operation.attempts} attempts: ${waitedFor[operation.state]}${last}`);
+  return outOfTime(
+    operation,
+    `timed out after ${plural(operation.attempts, 'attempt')}: ${waitedFor[operation.state]}${last}`,
+  );
 }
 
 /** The error for an operation that is not sent or retried, because a response would arrive too late. */
