@@ -3,20 +3,18 @@ import { MetaClient } from '../../../src/client/meta_client.js';
 import { AdminClient } from '../../../src/client/admin_client.js';
 import type { LeaderWorkSettings } from '../../../placement/leader/leader_work.js';
 import type { PlacementMember } from '../../../placement/group/placement_member.js';
-import type { MachineEnvironment } from '../../../src/testing/machines/machine.js';
-import { SimNet } from '../../../src/testing/machines/net.js';
+import { MachineCluster } from '../../../src/testing/machines/machine_cluster.js';
+import type { SimNet } from '../../../src/testing/machines/net.js';
 import { PlacementMachine } from '../../../src/testing/machines/placement_machine.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 
 /**
- * Placement members on a virtual clock, network and disk, without stores. The test fails if a process exits
+ * The simulated cluster with placement members only. The test fails if a process exits
  * on a fatal error.
  */
 export class PlacementGroup {
   readonly clock = new VirtualClock();
-  readonly net: SimNet;
-  readonly machines: PlacementMachine[];
-  private readonly around: MachineEnvironment;
+  private readonly cluster: MachineCluster;
   private readonly callers = new VirtualRuntime(this.clock, 99);
 
   /** Called when a process exits on a fatal error. */
@@ -25,19 +23,9 @@ export class PlacementGroup {
   };
 
   constructor(members: number, settings: Partial<LeaderWorkSettings> = {}) {
-    this.net = new SimNet(this.clock, 7);
-    const placementAddresses = Array.from({ length: members }, (_, i) => `placement-${i + 1}:1`);
-    this.around = {
-      clock: this.clock,
-      net: this.net,
-      placementAddresses,
-      placementToAsk: () => placementAddresses,
-      clockDrift: 0,
-      syncMs: 1,
-      note: () => undefined,
-      unexpected: (error) => this.onUnexpected(error),
-    };
-    this.machines = placementAddresses.map((name, i) => new PlacementMachine(name, this.around, i + 1));
+    const shape = { stores: 0, placements: members, clockDrift: 0, syncMs: 1 };
+    const hooks = { note: () => undefined, unexpected: (error: Error) => this.onUnexpected(error) };
+    this.cluster = new MachineCluster(this.clock, shape, 7, hooks);
     for (const machine of this.machines) machine.settings = { ...machine.settings, ...settings };
   }
 
@@ -47,6 +35,14 @@ export class PlacementGroup {
     for (const machine of group.machines) machine.boot();
     await group.untilLed();
     return group;
+  }
+
+  get net(): SimNet {
+    return this.cluster.net;
+  }
+
+  get machines(): PlacementMachine[] {
+    return this.cluster.placements;
   }
 
   async untilLed(): Promise<PlacementMachine> {
@@ -69,7 +65,7 @@ export class PlacementGroup {
   /** Creates a machine for a joining member, without starting it. */
   newMachine(): PlacementMachine {
     const number = this.machines.length + 1;
-    const machine = new PlacementMachine(`placement-${number}:1`, this.around, number);
+    const machine = new PlacementMachine(`placement-${number}:1`, this.cluster.around, number);
     machine.joinAddresses = () => this.machines.filter((m) => m !== machine).map((m) => m.name);
     this.machines.push(machine);
     return machine;
@@ -100,7 +96,7 @@ export class PlacementGroup {
   }
 
   clientOptions(machine?: PlacementMachine) {
-    const placement = machine === undefined ? this.around.placementAddresses : [machine.name];
+    const placement = machine === undefined ? this.cluster.around.placementAddresses : [machine.name];
     return { placement, timeoutMs: 5_000, runtime: this.callers, dial: this.net.rpc.dial('caller', this.callers) };
   }
 
