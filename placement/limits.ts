@@ -276,15 +276,15 @@ export const engineWriteBufferBytes = 32 * 1024 * 1024;
 
 assert(catalogCounterStep * 1_000 < recoverySkips.ids, 'a recovery skips the ids that were not announced');
 assert(filledShareMax < relievedShareMin, 'balancing does not fill a store until it must be relieved');
-assert(shardsPerCreateMax <= shardsCreatingMax, 'a whole command of shards may be created at a time');
-assert(findingsPerCommandMax <= inconsistenciesMax, 'what the group remembers fits into a few commands');
-assert(drainSampleMs < drainMeasureMs && drainMeasureMs < drainWindowMs, 'a rate comes of several looks');
-assert(recordsPerCommandMax <= journalBacklogMax, 'what waits fits into a few commands');
+assert(shardsPerCreateMax <= shardsCreatingMax, 'all shards of one command can be created concurrently');
+assert(findingsPerCommandMax <= inconsistenciesMax, 'the recorded operators fit in a few commands');
+assert(drainSampleMs < drainMeasureMs && drainMeasureMs < drainWindowMs, 'a rate is computed from several samples');
+assert(recordsPerCommandMax <= journalBacklogMax, 'the pending changes fit in a few commands');
 assert(shardsPerCommandMax <= hashShardsMax, 'a keyspace is made of several commands');
 assert(healthyAfterMs > slowAfterMs, 'a store is slow for longer than it takes to become slow');
 assert(idPoolLowWater < idPoolSize && idPoolSize <= idsPerCallMax, 'the id pool is filled by one call');
 assert(routesPerPageDefault <= routesPerPageMax && shardsPerPageDefault <= shardsPerPageMax, 'pages fit');
-assert(accessWaitMs < placementCallTimeoutMs, 'the answer arrives in time');
+assert(accessWaitMs < placementCallTimeoutMs, 'the response arrives before the timeout');
 assert(metadataPageDefault <= metadataPageMax && metadataEntriesMax > metadataPageMax, 'pages of metadata fit');
 assert(metadataValueBytesMax <= metadataPageBytesMax && metadataPageBytesMax <= metadataBytesMax, 'values fit');
 assert(

@@ -11,12 +11,12 @@ groups:
         expr: max(skerry_placement_is_leader) == 0
         for: 30s
         labels: { severity: critical }
-        annotations: { summary: 'no placement member leads: nothing is repaired or balanced' }
+        annotations: { summary: 'placement has no leader, so repairs and balancing have stopped' }
       - alert: SkerryStoreWithoutPlacement
         expr: skerry_placement_session_up == 0
         for: 2m
         labels: { severity: warning }
-        annotations: { summary: '{{ $labels.instance }} has no session with placement' }
+        annotations: { summary: '{{ $labels.instance }} is not connected to the placement leader' }
       - alert: SkerryDiskFilling
         expr: skerry_disk_free_bytes / skerry_disk_total_bytes < 0.15
         for: 10m
@@ -26,12 +26,14 @@ groups:
         expr: skerry_disk_full == 1
         labels: { severity: critical }
         annotations:
-          { summary: '{{ $labels.instance }} gives its leaders away: its disk or its Raft log is nearly full' }
+          {
+            summary: '{{ $labels.instance }} is transferring its leaders because its disk or its Raft log is nearly full',
+          }
       - alert: SkerryDiskStalled
         expr: skerry_disk_stalled == 1
         for: 10s
         labels: { severity: critical }
-        annotations: { summary: '{{ $labels.instance }} does not sync and leads nothing' }
+        annotations: { summary: '{{ $labels.instance }} has a stalled disk and leads no shards' }
       - alert: SkerryClockJumped
         expr: increase(skerry_clock_jumps_total[10m]) > 0
         labels: { severity: warning }
@@ -60,7 +62,7 @@ groups:
       - alert: SkerryShardsInconsistent
         expr: max(skerry_placement_inconsistent_shards) > 0
         labels: { severity: critical }
-        annotations: { summary: 'replicas of a shard differ; see skerry shard verify' }
+        annotations: { summary: 'replicas of a shard differ; run `skerry shard verify`' }
       - alert: SkerryRepairBlocked
         expr: max(skerry_placement_shards_blocked) > 0
         for: 15m
@@ -69,7 +71,7 @@ groups:
       - alert: SkerryBackupFailed
         expr: max(skerry_placement_backups_failed) > 0
         labels: { severity: warning }
-        annotations: { summary: 'the last backup failed; skerry cluster health says why' }
+        annotations: { summary: 'the last backup failed; run `skerry cluster health` for the cause' }
       # This threshold assumes a daily backup.
       - alert: SkerryBackupOverdue
         expr: min by (destination) (skerry_placement_backup_age_seconds) > 26 * 3600
@@ -88,9 +90,9 @@ groups:
         expr: rate(skerry_busy_rejections_total[5m]) > 0
         for: 10m
         labels: { severity: warning }
-        annotations: { summary: '{{ $labels.instance }} refuses operations as busy' }
+        annotations: { summary: '{{ $labels.instance }} is overloaded and rejects operations' }
       - alert: SkerryEventLoopStalls
         expr: skerry_event_loop_lag_seconds{quantile="0.99"} > 0.5
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: '{{ $labels.instance }} is too slow for its elections' }
+        annotations: { summary: '{{ $labels.instance }} has event loop delays that can cause elections' }

@@ -74,7 +74,7 @@ export class PlacementStateMachine implements StateMachine {
 
   /** Sets the initial position and configuration of a new member, before its first batch. */
   begin(index: number, term: number, confState: ConfState): void {
-    assert(this.appliedRecord === null, 'a member begins once');
+    assert(this.appliedRecord === null, 'a member is initialized once');
     this.appliedRecord = { index, term, confState };
   }
 

@@ -62,7 +62,7 @@ export class OperatorRecords {
 
   /** Records a running operator. Returns false if it has already finished or the table is full. */
   update(record: OperatorRecord): boolean {
-    assert(record.endedAtWallMs === 0, 'an operator that ended goes into the history');
+    assert(record.endedAtWallMs === 0, 'a finished operator is added to the history');
     if (this.endedById.has(record.operatorId)) return false;
     if (!this.runningById.has(record.operatorId) && this.isFull) return false;
     this.runningById.set(record.operatorId, record);

@@ -39,7 +39,7 @@ export const overview: View<'overview'> = {
 const texts = {
   sound: 'Healthy: every shard has a leader and all its replicas.',
   unsound: 'Unhealthy: the cluster has problems.',
-  'not known yet': 'Not known yet: the new placement leader is waiting for heartbeats from the stores.',
+  'not known yet': 'Unknown: the new placement leader is waiting for heartbeats from the stores.',
 } as const;
 
 function Health({ health, problems, problemsLeftOut, drains, insecure }: Overview): VNode {

@@ -68,7 +68,7 @@ export class CachedEngine implements Engine {
   }
 
   write(batch: EngineBatch): Promise<void> {
-    assert(batch instanceof OpBatch, 'the batch is of this engine');
+    assert(batch instanceof OpBatch, 'the batch belongs to this engine');
     if (this.#held?.batch !== batch) this.writeHeld();
     this.#held = null;
     batch.visitNew(this.#applyToCache);
@@ -76,7 +76,7 @@ export class CachedEngine implements Engine {
   }
 
   hold(batch: EngineBatch, flush: () => void): boolean {
-    assert(batch instanceof OpBatch, 'the batch is of this engine');
+    assert(batch instanceof OpBatch, 'the batch belongs to this engine');
     assert(this.#held === null || this.#held.batch === batch, 'one batch is held at a time');
     const since = this.#held?.since ?? this.#cache.stamp;
     batch.visitNew(this.#applyToCache);
@@ -115,7 +115,7 @@ export class CachedEngine implements Engine {
   }
 
   getMany(keys: readonly Buffer[], bytesMax = getManyBytesMax): Promise<(Buffer | null)[]> {
-    assert(keys.length <= getManyKeysMax, 'a getMany is bounded');
+    assert(keys.length <= getManyKeysMax, 'a getMany has at most getManyKeysMax keys');
     if (!this.#inner.usable) return this.#inner.getMany(keys, bytesMax);
     const values = keys.map((key) => {
       const value = this.#cache.get(key);

@@ -127,7 +127,7 @@ export const unsyncedBatchesMax = 10_000;
 
 assert(keyBytesMax + 64 <= engineKeyBytesMax, 'a user key with its prefix fits an engine key');
 assert(valueBytesMax + 1024 <= engineValueBytesMax, 'a user value with its framing fits an engine value');
-assert(scanBytesMax + valueBytesMax <= getManyBytesMax, 'what one scan returns may be asked for by key, too');
+assert(scanBytesMax + valueBytesMax <= getManyBytesMax, 'a scan page is within the limits of getMany');
 assert(frameBytesMax <= writeBacklogBytesMax / 8, 'several of the largest frames fit the write backlog');
 assert(cacheBytesMin <= cacheBytesDefault, 'the default cache is large enough');
-assert(2 * heldBytesMax <= freeSlabsMax * rowSlabBytes, 'batches that follow each other need no new slabs');
+assert(2 * heldBytesMax <= freeSlabsMax * rowSlabBytes, 'consecutive batches reuse the free slabs');

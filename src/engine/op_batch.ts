@@ -86,7 +86,7 @@ export class OpBatch implements EngineBatch {
   }
 
   #add(kind: number, key: Buffer, value: Buffer, head: Buffer = none): void {
-    assert(!this.#sealed, 'a batch is not touched after write()');
+    assert(!this.#sealed, 'a batch is not modified after write()');
     const bytes = key.length + head.length + value.length;
     const { slab, end } = this.#reserve(headBytes + bytes);
     let at = end - headBytes - bytes;
@@ -195,7 +195,7 @@ export function visitOps(packed: Buffer, from: number, to: number, visit: VisitO
     const valueLength = packed.readUInt32LE(at + 5);
     at += headBytes;
     const valueAt = at + keyLength;
-    assert(valueAt + valueLength <= packed.length, 'an operation lies in its batch');
+    assert(valueAt + valueLength <= packed.length, 'an operation is within the bounds of its batch');
     const key = Buffer.from(buffer, byteOffset + at, keyLength);
     at = valueAt + valueLength;
     const isLeftOut = keptOnly && kind === (putOp | unkept);

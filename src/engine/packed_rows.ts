@@ -35,7 +35,7 @@ export function packedBytes(rows: readonly Row[], skip: number): number {
 
 /** Writes the rows to `out` at offset `at` and returns the end offset. */
 export function packRows(out: Buffer, at: number, rows: readonly Row[], tag: number, skip: number): number {
-  assert(tag !== endTag, 'a tag that rows may have');
+  assert(tag !== endTag, 'the row tag is valid');
   for (const { key, value } of rows) {
     const keyLength = key.length - skip;
     out[at] = tag;
@@ -150,7 +150,7 @@ function rowBytes(bytes: Buffer, at: number): number {
 export function rowLoader(targets: readonly LoadTarget[], put: (key: Buffer, value: Buffer) => void): RowUnpacker {
   const byTag = new Map(targets.map((target) => [target.tag, target]));
   for (const { prefix, tag } of targets) {
-    assert(prefix.length <= headBytes && tag !== endTag, 'a target that rows can have');
+    assert(prefix.length <= headBytes && tag !== endTag, 'the load target is valid');
   }
   return new RowUnpacker((tag, bytes, at, keyLength, valueLength) => {
     const target = byTag.get(tag);

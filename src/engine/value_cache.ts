@@ -232,7 +232,7 @@ export class ValueCache {
   #entryAt(slot: number): { slab: Slab; at: number } {
     const position = ((this.#offsets[slot] ?? 0) - 1) * 8;
     const index = Math.floor(position / this.#slabBytes);
-    return { slab: must(this.#slabs[index] ?? null, 'an entry lies in a slab'), at: position % this.#slabBytes };
+    return { slab: must(this.#slabs[index] ?? null, 'an entry is within a slab'), at: position % this.#slabBytes };
   }
 
   #findSlot(slab: number, at: number): number {

@@ -119,5 +119,5 @@ export function checkConfig(c: RaftSettings, start: ReplicaStart): void {
   const isPriority = Number.isInteger(priority) && priority >= 0 && priority <= electionPriorityMax;
   assert(isPriority, 'raft: the election priority is an integer from 0 to electionPriorityMax');
   assert(start.applied >= 0, 'raft: applied is not negative');
-  assert(c.readOnlyOption === 'safe' || c.checkQuorum, 'raft: lease-based reads rest on CheckQuorum');
+  assert(c.readOnlyOption === 'safe' || c.checkQuorum, 'raft: lease-based reads require CheckQuorum');
 }

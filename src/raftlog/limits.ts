@@ -70,9 +70,12 @@ export const syncSecondsBounds: readonly number[] = [
 export const batchBytesBounds: readonly number[] = [1, 4, 16, 64, 256, 1_024, 4_096, 16_384].map((kib) => kib * KiB);
 
 assert(commandBytesMax * 2 <= segmentBytesDefault, 'the largest command fits a segment twice');
-assert(spareSegmentsMax + 4 <= reserveSegments, 'the reserve holds the spares, the segment made ahead, and three more');
-assert(logBytesMaxDefault < logBytesHardMaxDefault * pressureShare, 'garbage is collected before any refusal');
+assert(
+  spareSegmentsMax + 4 <= reserveSegments,
+  'the reserve holds the spare segments, the preallocated one, and three more',
+);
+assert(logBytesMaxDefault < logBytesHardMaxDefault * pressureShare, 'garbage is collected before writes are rejected');
 assert(pressureShare < nearlyFullShare, 'compaction is forced before entries are rejected');
 assert(arenaBytesMax * 4 <= cacheBytesMaxDefault, 'the cache can evict in small steps');
-assert(arenaBytesMax < (batchBytesBounds.at(-1) ?? 0), 'batches lie between bounds');
+assert(arenaBytesMax < (batchBytesBounds.at(-1) ?? 0), 'the batch size limits are ordered');
 assert(commandBytesMax <= loadedBytesMax, 'the largest entry can be loaded');

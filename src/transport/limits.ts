@@ -170,4 +170,4 @@ assert(
   serverSilentIntervalsMax * serverKeepaliveTimeMs > serverKeepaliveTimeMs + serverKeepaliveTimeoutMs,
   'a client has the whole keepalive timeout to acknowledge a ping',
 );
-assert(reconnectDelays.maxMs * 2 <= refusedRetryMs, 'waits grow');
+assert(reconnectDelays.maxMs * 2 <= refusedRetryMs, 'the backoff increases');

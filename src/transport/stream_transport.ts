@@ -186,7 +186,7 @@ export class StreamTransport {
     const { hello } = envelope;
     const refusal = checkDialler(this.#context.self, hello);
     if (refusal !== null) return this.#refuse(stream, refusal.reason, refusal.message);
-    assert(hello !== null, 'an accepted hello is there');
+    assert(hello !== null, 'an accepted handshake has a hello');
     if (!this.#peers.has(hello.fromId) && this.#peers.size >= peersMax) {
       return this.#refuse(stream, 'tooManyPeers', `more than ${peersMax} hosts`);
     }

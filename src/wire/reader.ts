@@ -112,7 +112,7 @@ export class Reader {
     const outerEnd = this.end;
     this.end = this.pos + length;
     const value = read(this);
-    assert(this.pos === this.end && this.end <= outerEnd, 'a nested message is left at its end');
+    assert(this.pos === this.end && this.end <= outerEnd, 'a nested message is read to its end');
     this.end = outerEnd;
     return value;
   }

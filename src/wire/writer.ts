@@ -58,7 +58,7 @@ export class Writer {
   }
 
   varint(value: number): void {
-    assert(Number.isSafeInteger(value) && value >= 0, 'numbers on the wire lie in [0, 2^53)');
+    assert(Number.isSafeInteger(value) && value >= 0, 'numbers on the wire are in [0, 2^53)');
     const buffer = this.#buffer;
     let pos = this.#pos;
     let rest = value;

@@ -25,7 +25,7 @@ function fuzzWith(
   const plant = `import { register } from 'node:module'; register(${JSON.stringify(hook)}, { data: ${data} });`;
   const main = fileURLToPath(import.meta.resolve('./main.js'));
   const flags = ['--import', `data:text/javascript,${encodeURIComponent(plant)}`];
-  const args = [...flags, main, '--only', only, '--inputs', '100000', '--patience', '3'];
+  const args = [...flags, main, '--only', only, '--inputs', '100000', '--hang-after', '3'];
   const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' });
   return { status, said: stderr };
 }

@@ -25,4 +25,4 @@ function work(): Outcome {
   }
 }
 
-must(parentPort, 'the thread that has started this one').postMessage(work());
+must(parentPort, 'the parent thread').postMessage(work());

@@ -315,7 +315,7 @@ const leaseFaults: readonly Mutant[] = [
     'INV-15: nobody would keep a promise',
     'proposals',
     'config',
-    "  assert(c.readOnlyOption === 'safe' || c.checkQuorum, 'raft: lease-based reads rest on CheckQuorum');\n",
+    "  assert(c.readOnlyOption === 'safe' || c.checkQuorum, 'raft: lease-based reads require CheckQuorum');\n",
     '',
   ),
 ];

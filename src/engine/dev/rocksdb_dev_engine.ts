@@ -133,7 +133,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
   }
 
   write(batch: EngineBatch): Promise<void> {
-    assert(batch instanceof OpBatch, 'the batch is of this engine');
+    assert(batch instanceof OpBatch, 'the batch belongs to this engine');
     batch.seal();
     const { bytes } = batch;
     if (this.writeBacklogBytes + bytes > (this.#options.writeBacklogBytesMax ?? writeBacklogBytesMax)) {
@@ -154,7 +154,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
   }
 
   getMany(keys: readonly Buffer[], bytesMax = getManyBytesMax): Promise<(Buffer | null)[]> {
-    assert(keys.length <= getManyKeysMax, 'a getMany is bounded');
+    assert(keys.length <= getManyKeysMax, 'a getMany has at most getManyKeysMax keys');
     const own = keys.map((key) => Buffer.from(key));
     return this.read(async () => {
       const values = await called<(Buffer | undefined)[]>((done) => this.#db.getMany(own, { asBuffer: true }, done));

@@ -87,7 +87,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   }
 
   write(batch: EngineBatch): Promise<void> {
-    assert(batch instanceof OpBatch, 'the batch is of this engine');
+    assert(batch instanceof OpBatch, 'the batch belongs to this engine');
     batch.seal();
     const error = this.refusal() ?? this.#brokenDisk();
     if (error !== null) return this.#reject(error);
@@ -113,7 +113,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   }
 
   getMany(keys: readonly Buffer[], bytesMax = getManyBytesMax): Promise<(Buffer | null)[]> {
-    assert(keys.length <= getManyKeysMax, 'a getMany is bounded');
+    assert(keys.length <= getManyKeysMax, 'a getMany has at most getManyKeysMax keys');
     return this.read(() => {
       this.#checkDamage((damaged) => keys.some((key) => key.equals(damaged)));
       const values = keys.map((key) => this.contents.get(key));

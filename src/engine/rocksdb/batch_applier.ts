@@ -76,7 +76,7 @@ export class BatchApplier {
 
   /** Writes one batch that has range deletes. Any merged operations must be flushed first. */
   writeWithRanges(parts: readonly Buffer[]): void {
-    assert(!this.dirty, 'a batch with ranges goes alone');
+    assert(!this.dirty, 'a batch with range deletes is applied alone');
     if (this.#addAsPoints(parts)) {
       this.flush(false);
     } else {

@@ -129,7 +129,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   }
 
   write(batch: EngineBatch): Promise<void> {
-    assert(batch instanceof OpBatch, 'the batch is of this engine');
+    assert(batch instanceof OpBatch, 'the batch belongs to this engine');
     batch.seal();
     if (this.writeBacklogBytes + batch.bytes > (this.#options.writeBacklogBytesMax ?? writeBacklogBytesMax)) {
       const message = `${this.writeBacklogBytes} bytes of writes are queued for the storage thread`;
@@ -145,7 +145,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   }
 
   getMany(keys: readonly Buffer[], bytesMax = getManyBytesMax): Promise<(Buffer | null)[]> {
-    assert(keys.length <= getManyKeysMax, 'a getMany is bounded');
+    assert(keys.length <= getManyKeysMax, 'a getMany has at most getManyKeysMax keys');
     return this.#ask({ kind: 'getMany', bytesMax }, keys, ({ packed }) => unpackBuffers(packed));
   }
 
@@ -245,7 +245,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   #register(ask: Ask, buffers: readonly Buffer[] | null, pending: Pending): void {
     // 0 is never used as an id, because view 0 means a scan without a view.
     const id = this.#lastId === 0xffffffff ? 1 : this.#lastId + 1;
-    assert(!this.#pending.has(id), 'ids are not used again while a request waits');
+    assert(!this.#pending.has(id), 'the id of a pending request is not reused');
     this.#lastId = id;
     this.#pending.set(id, pending);
     this.writeBacklogBytes += pending.writeBytes;
@@ -285,7 +285,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
 
   #handleReply(reply: StorageReply): void {
     const pending = this.#pending.get(reply.id);
-    assert(pending !== undefined, 'a reply answers a request');
+    assert(pending !== undefined, 'a reply matches a pending request');
     this.#pending.delete(reply.id);
     this.writeBacklogBytes -= pending.writeBytes;
     if (pending.isRead) this.#readBacklog--;

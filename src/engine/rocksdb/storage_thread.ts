@@ -328,7 +328,7 @@ class Storage {
    * Runs one step of one slow scan. Messages that arrive in the meantime are handled before the next step.
    */
   #resumeScans(): void {
-    const scan = must(this.#slowScans.shift(), 'a scan that waits');
+    const scan = must(this.#slowScans.shift(), 'a paused scan');
     if (this.#slowScans.length > 0) setImmediate(() => this.#resumeScans());
     this.#emptySpans.passages.delete(scan.passage);
     this.#read(scan.id, () => this.#scanOn(scan));

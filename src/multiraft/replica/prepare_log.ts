@@ -72,5 +72,5 @@ function reset(raftLog: RaftLog, groupId: number, applied: GroupSpec['applied'],
   };
   const { index, term } = applied;
   const synced = raftLog.write([{ kind: 'reset', groupId, index, term, hardState }]);
-  return { log: must(raftLog.group(groupId), 'the group that was just made'), synced };
+  return { log: must(raftLog.group(groupId), 'the newly created group'), synced };
 }

@@ -167,7 +167,7 @@ export class ApplyLoop {
       if (count === blocked) continue;
       const ends = count < job.entries.length || job.isAlone;
       if (count < job.entries.length) this.#splitJob(job, taken.length, count);
-      if (count > 0) taken.push(must(this.#queue[taken.length], 'the job, or its part before the cut'));
+      if (count > 0) taken.push(must(this.#queue[taken.length], 'the job, or its first part after a split'));
       if (ends) break;
       entries += job.entries.length;
       for (const entry of job.entries) bytes += entry.data.length;

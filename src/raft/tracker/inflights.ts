@@ -33,7 +33,7 @@ export class Inflights {
 
   /** Records an append whose last entry has this index (INV-13). Indexes must increase. */
   add(index: number, bytes: number): void {
-    assert(!this.full(), 'raft: no append goes into a full window');
+    assert(!this.full(), 'raft: no append is sent while the in-flight window is full');
     if (this.#used === this.#indexes.length) this.#grow();
     const at = (this.#head + this.#used) & (this.#indexes.length - 1);
     this.#indexes[at] = index;

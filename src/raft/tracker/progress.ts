@@ -83,7 +83,7 @@ export class Progress {
 
   /** Records a sent append with `count` entries starting at `next` (INV-13). */
   sentEntries(count: number, bytes: number): void {
-    assert(this.state !== 'snapshot', 'raft: nothing is appended while a snapshot is on its way');
+    assert(this.state !== 'snapshot', 'raft: no append is sent while a snapshot is in flight');
     if (this.state === 'replicate') {
       if (count > 0) {
         this.next += count;
