@@ -5,10 +5,12 @@ import { ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { isExpired } from '../../src/wire/row_codec.js';
 import { decodeReplicaRecord } from '../../store/shard/replica_records.js';
-import { tableRecordId } from '../../store/shard/session_table.js';
+import { historyRecordId, tableRecordId } from '../../store/shard/session_table.js';
 import type { Store } from '../../store/store.js';
 import { SafetyError } from './verdict.js';
 import { ShardClock } from '../../store/shard/shard_clock.js';
+import { affectsSpan, streamRange } from '../../store/history/log_rows.js';
+import { listStreams } from '../../store/history/shard_history.js';
 
 /** The number of checksums kept per shard. Older log positions are no longer compared. */
 const positionsMax = 4_096;
@@ -71,9 +73,13 @@ export class ShardOracle {
     const { state, shard, appliedIndex } = decodeReplicaRecord(bytes);
     if (state !== ReplicaState.NORMAL || shard === undefined) return;
     const hash = createHash('md5');
-    const add = (range: { start: Buffer; end: Buffer }, counts: (row: Buffer) => boolean = () => true): void => {
+    const add = (
+      range: { start: Buffer; end: Buffer },
+      counts: (row: Buffer, key: Buffer) => boolean = () => true,
+    ): void => {
       const page = contents.page({ ...range, limit: 1_000_000, maxBytes: 2 ** 30, reverse: false });
-      for (const { key, value } of page.rows) if (counts(value)) hash.update(key).update('=').update(value).update(';');
+      for (const { key, value } of page.rows)
+        if (counts(value, key)) hash.update(key).update('=').update(value).update(';');
     };
     const table = contents.get(sessionKey(shardId, tableRecordId));
     const timeUs = table === null ? 0 : new ShardClock(SessionRecord.decode(table)).timeUs;
@@ -82,6 +88,13 @@ export class ShardOracle {
     add(values, (row) => !isExpired(row, timeUs));
     add(locks);
     add(sessionRange(shardId));
+    const historyRow = contents.get(sessionKey(shardId, historyRecordId));
+    const history = historyRow === null ? undefined : SessionRecord.decode(historyRow).history;
+    const revision = table === null ? 0 : SessionRecord.decode(table).clock;
+    for (const stream of history === undefined ? [] : listStreams(history, { shardId, revision })) {
+      if (stream.after >= stream.upTo) continue;
+      add(streamRange(shard.keyspaceId, stream), (value, key) => affectsSpan({ key, value }, shard));
+    }
     const { confVer = 0, version = 0 } = shard.epoch ?? {};
     hash.update(`${confVer}/${version}`);
     this.note(shardId, appliedIndex, hash.digest('hex'), name);

@@ -1,7 +1,7 @@
 import { backoffMs } from '../../base/backoff.js';
 import { inRange, type KeySpan, rangesOverlap } from '../../base/encoded_key.js';
 import { readSnapshotIdleMs } from '../../base/limits.js';
-import { sleep, type TimerHandle } from '../../base/runtime.js';
+import { sleep, type TimerHandle, within } from '../../base/runtime.js';
 import type { ReadSnapshotOp, ReadSnapshotResult, SnapshotRow } from '../../gen/skerry/v1/history.js';
 import { viewOf } from '../../wire/rare_messages.js';
 import { computeDeadlineMs } from '../arguments.js';
@@ -9,7 +9,7 @@ import type { ClientCore } from '../client_core.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 import { type CallLimits, callShards, callStore, hasReason, highest, isTransient, noKey } from './history_calls.js';
 import { type Selection, spanFrom } from './history_calls.js';
-import { snapshotRetryDelays, snapshotStoreTimeoutMs, snapshotUnusedMsMax } from './limits.js';
+import { snapshotRetryDelays, snapshotStoreTimeoutMs, snapshotUnusedMsMax, stragglerWaitMs } from './limits.js';
 
 export interface SnapshotScan extends Selection {
   readonly limit: number;
@@ -76,7 +76,7 @@ export class ReadSnapshot {
     for (let attempt = 0; ; attempt++) {
       const snapshot = new ReadSnapshot(core, span, registry);
       try {
-        await snapshot.#establish(acknowledged, bounded);
+        await snapshot.#establish(acknowledged, bounded, stragglerWaitMs * 2 ** attempt);
         return snapshot;
       } catch (error) {
         void snapshot.close();
@@ -87,33 +87,44 @@ export class ReadSnapshot {
     }
   }
 
-  async #establish(atLeast: number, limits: CallLimits): Promise<void> {
+  /** `waitMs` is how long the slowest stores may delay the snapshot, once the first has opened its view. */
+  async #establish(atLeast: number, limits: CallLimits, waitMs: number): Promise<void> {
     const core = this.#core;
     const failures: unknown[] = [];
     const storeCall = { ...limits, time: { ...limits.time, timeoutMs: snapshotStoreTimeoutMs } };
     const ask = (source: Source, request: StoreRequest): Promise<ReadSnapshotResult | null> =>
       this.#call(source, request, storeCall).catch((error: unknown) => (failures.push(error), null));
     this.#sources = storesIn(core, this.#span).map((storeId) => ({ storeId, spans: [] }));
-    const opened = await Promise.all(this.#sources.map((source) => ask(source, { $case: 'open', value: true })));
-    const sources = this.#sources.filter((_, at) => opened[at] !== null);
-    if (sources.length === 0) throw cannotOpen(failures);
-    this.revision = highest([atLeast, ...opened.map((result) => result?.revision ?? 0)]);
-    await callShards(core, this.#span, { $case: 'close', value: this.revision }, limits);
-    // The remaining replicas are sealed in the background.
-    await new Promise<void>((resolve) => {
-      const sealing = sources.map(async (source) => {
-        const spans = (await ask(source, { $case: 'seal', value: this.revision }))?.spans ?? [];
-        source.spans = spans.map(({ startKey, endKey }) => ({
-          startKey: Buffer.from(startKey),
-          endKey: Buffer.from(endKey),
-        }));
-        if (this.#isCovered()) resolve();
-      });
-      void Promise.all(sealing).then(() => resolve());
+    const opened = new Map<Source, number>();
+    const opening = this.#sources.map(async (source) => {
+      const result = await ask(source, { $case: 'open', value: true });
+      if (result !== null) opened.set(source, result.revision);
     });
+    await untilTrueOrAllDone(opening, () => opened.size > 0);
+    await within(core.runtime, Math.min(waitMs, snapshotStoreTimeoutMs), Promise.all(opening));
+    for (const source of this.#sources) if (!opened.has(source)) this.#drop(source);
+    if (opened.size === 0) throw cannotOpen(failures);
+    this.revision = highest([atLeast, ...opened.values()]);
+    await callShards(core, this.#span, { $case: 'close', value: this.revision }, limits);
+    const sealing = this.#sources.map(async (source) => {
+      const spans = (await ask(source, { $case: 'seal', value: this.revision }))?.spans ?? [];
+      source.spans = spans.map(({ startKey, endKey }) => ({
+        startKey: Buffer.from(startKey),
+        endKey: Buffer.from(endKey),
+      }));
+      if (spans.length === 0) this.#drop(source);
+    });
+    // The remaining replicas are sealed in the background.
+    await untilTrueOrAllDone(sealing, () => this.#isCovered());
     if (!this.#isCovered()) throw cannotOpen(failures);
     this.#registry.add(this);
     this.#renewal = core.runtime.every(readSnapshotIdleMs / 4, () => this.#renew());
+  }
+
+  /** Releases a store that has no part in the snapshot. If that fails, its idle timeout does it. */
+  #drop(source: Source): void {
+    this.#sources = this.#sources.filter((other) => other !== source);
+    void Promise.allSettled([this.#call(source, { $case: 'release', value: true }, storeLimits)]);
   }
 
   #isCovered(): boolean {
@@ -184,7 +195,7 @@ export class ReadSnapshot {
     this.#endedBy = reason;
     this.#renewal?.cancel();
     this.#registry.delete(this);
-    await this.#tellAll({ $case: 'release', value: true });
+    await within(this.#core.runtime, stragglerWaitMs, this.#tellAll({ $case: 'release', value: true }));
   }
 
   #renew(): void {
@@ -222,6 +233,17 @@ function storesIn(core: ClientCore, { startKey, endKey }: KeySpan): number[] {
   const storeIds = [...new Set(overlapping.flatMap((shard) => shard.storeIds))];
   const first = Math.floor(core.runtime.random() * storeIds.length);
   return [...storeIds.slice(first), ...storeIds.slice(0, first)];
+}
+
+/** Checks the condition whenever one of the promises resolves. None of them may reject. */
+function untilTrueOrAllDone(work: readonly Promise<void>[], condition: () => boolean): Promise<void> {
+  return new Promise((resolve) => {
+    const checked = work.map(async (one) => {
+      await one;
+      if (condition()) resolve();
+    });
+    void Promise.all(checked).then(() => resolve());
+  });
 }
 
 /** Returns the most telling reason why some keys have no replica in the snapshot. */

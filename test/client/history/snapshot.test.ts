@@ -105,6 +105,18 @@ await world.test(t, 'a snapshot is read in pages through splits, merges and the 
   t.match(await errorOf(all(snapshot.list({}))), { code: 'FAILED_PRECONDITION', details: { reason: 'SNAPSHOT_LOST' } });
 });
 
+await world.test(t, 'a stalled store delays a snapshot only briefly', async (t, kv) => {
+  const stalled = must(world.cluster.stores[0], 'a store');
+  stalled.pause();
+  await Promise.all([kv.set('account/1', 1), kv.set('z', 1)]);
+  const startMs = world.clock.nowMs;
+  const snapshot = await kv.snapshot();
+  t.equal((await snapshot.get('z')).value, 1);
+  await snapshot.close();
+  t.ok(world.clock.nowMs - startMs < 1_000, 'in virtual time');
+  stalled.resume();
+});
+
 await world.test(t, '200 concurrent callers each get a snapshot', async (t, kv) => {
   await kv.set('shared', 1);
   const read = async (): Promise<unknown> => {
