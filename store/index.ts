@@ -21,6 +21,7 @@
  * - shard/: the replicated state of one shard, including splits, merges and checksums
  * - transactions/: locks and commit records of two-phase commit (lock_table.ts, apply_step.ts)
  * - watches/: change notifications for clients (watches.ts)
+ * - history/: closed revisions, the change log and read snapshots (shard_history.ts)
  * - replicas/: the lifecycle of the store's replicas
  * - expiry/: the TTL index and the removal of expired entries
  * - clock/: the cluster time, and the repair of shards whose time is ahead of it
