@@ -120,7 +120,7 @@ export function supersededError(path: string): MemberDirectoryError {
 /** Each recovery writes a new engine and log, so that the old ones stay intact until it has finished. */
 export function storagePaths(
   path: string,
-  { recoveredGeneration }: MemberIdentity,
+  { recoveredGeneration }: Pick<MemberIdentity, 'recoveredGeneration'>,
 ): Pick<MemberDirectory, 'enginePath' | 'logPath'> {
   const suffix = recoveredGeneration === undefined ? '' : `-${recoveredGeneration}`;
   return { enginePath: join(path, `engine${suffix}`), logPath: join(path, `raft${suffix}`) };

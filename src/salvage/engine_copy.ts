@@ -27,8 +27,8 @@ export interface EngineCopy {
  */
 export async function openEngineCopy(source: SourceDirectory, workPath: string): Promise<EngineCopy> {
   // During a rebuild the database is briefly under another name (src/engine/rocksdb/rebuild.ts).
-  const original = ['engine', 'engine.new']
-    .map((name) => resolve(source.path, name))
+  const original = [source.enginePath, `${source.enginePath}.new`]
+    .map((path) => resolve(path))
     .find((path) => existsSync(join(path, 'CURRENT')));
   if (original === undefined) throw new EngineError('corruption', 'the file engine/CURRENT is missing');
   const path = await mkdtemp(join(workPath, `${source.kind}-${source.id}-`));

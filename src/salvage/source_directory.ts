@@ -1,6 +1,7 @@
 import { existsSync, readdirSync, readFileSync, readlinkSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join, resolve, sep } from 'node:path';
 import { z } from 'zod';
+import { storagePaths } from '../../placement/group/member_directory.js';
 import { findDirectoryHolder } from '../../store/store_directory.js';
 import { supportedVersions } from '../base/cluster_version.js';
 import { hasCode } from '../base/thrown.js';
@@ -18,6 +19,7 @@ export interface SourceDirectory {
   /** True for directory format 1, which the release 45cd09f wrote. */
   readonly isFormat1: boolean;
   readonly binding: BindingName | undefined;
+  readonly enginePath: string;
   readonly logPath: string;
   /** The names, sizes and modification times of its files when it was identified. */
   readonly fingerprint: string;
@@ -32,19 +34,25 @@ const storeIdentity = z.object({
   engineBinding,
   clusterVersion: z.object({ required: z.int() }).optional(),
 });
-const memberIdentity = z.object({ memberId: z.int(), directoryId: z.string().optional(), engineBinding });
+const memberIdentity = z.object({
+  memberId: z.int(),
+  directoryId: z.string().optional(),
+  recoveredGeneration: z.int().optional(),
+  engineBinding,
+});
 
 /** Identifies a directory by its identity file. @throws SalvageError */
 export function identifyDirectory(path: string): SourceDirectory {
-  const source = { ...readIdentity(path), path, fingerprint: fingerprintOf(path) };
-  const pid = (source.kind === 'store' ? findDirectoryHolder(path) : null) ?? findEngineHolder(path);
+  const identity = readIdentity(path);
+  const source = { ...identity, path, fingerprint: fingerprintOf(identity) };
+  const pid = (source.kind === 'store' ? findDirectoryHolder(path) : null) ?? findEngineHolder(source.enginePath);
   if (pid !== null) throw new SalvageError('IN_USE', `${path} is in use by process ${pid}: stop it first`);
   return source;
 }
 
 /** Detects a server that this machine cannot see, such as one in another container. @throws SalvageError */
-export function checkUnchanged({ path, fingerprint }: SourceDirectory): void {
-  if (fingerprintOf(path) === fingerprint) return;
+export function checkUnchanged({ path, fingerprint, ...paths }: SourceDirectory): void {
+  if (fingerprintOf(paths) === fingerprint) return;
   throw new SalvageError('IN_USE', `${path} changed while it was read: stop its server, and run the command again`);
 }
 
@@ -57,9 +65,10 @@ export function checkOutside(output: string, sources: readonly SourceDirectory[]
 
 function readIdentity(path: string): Omit<SourceDirectory, 'path' | 'fingerprint'> {
   if (existsSync(join(path, 'identity.json'))) {
-    const { memberId, directoryId, engineBinding: binding } = parseFile(join(path, 'identity.json'), memberIdentity);
+    const member = parseFile(join(path, 'identity.json'), memberIdentity);
+    const { memberId, directoryId, engineBinding: binding } = member;
     const isFormat1 = directoryId === undefined;
-    return { kind: 'placement', id: memberId, clusterId: 0, isFormat1, binding, logPath: join(path, 'raft') };
+    return { kind: 'placement', id: memberId, clusterId: 0, isFormat1, binding, ...storagePaths(path, member) };
   }
   if (!existsSync(join(path, 'identity'))) {
     const message = `${path} is not the data directory of a store or placement member: it has no identity file`;
@@ -71,7 +80,15 @@ function readIdentity(path: string): Omit<SourceDirectory, 'path' | 'fingerprint
     throw new SalvageError('UNREADABLE', `${path} has cluster version ${version}: use the release that wrote it`);
   }
   const { storeId: id, clusterId, formatVersion, engineBinding: binding } = identity;
-  return { kind: 'store', id, clusterId, isFormat1: formatVersion === 1, binding, logPath: join(path, 'raftlog') };
+  return {
+    kind: 'store',
+    id,
+    clusterId,
+    isFormat1: formatVersion === 1,
+    binding,
+    enginePath: join(path, 'engine'),
+    logPath: join(path, 'raftlog'),
+  };
 }
 
 function parseFile<T>(path: string, schema: z.ZodType<T>): T {
@@ -86,8 +103,8 @@ function parseFile<T>(path: string, schema: z.ZodType<T>): T {
   }
 }
 
-function fingerprintOf(path: string): string {
-  const folders = ['engine', 'raft', 'raftlog'].map((name) => join(path, name)).filter((one) => existsSync(one));
+function fingerprintOf({ enginePath, logPath }: Pick<SourceDirectory, 'enginePath' | 'logPath'>): string {
+  const folders = [enginePath, logPath].filter((one) => existsSync(one));
   const files = folders.flatMap((folder) => readdirSync(folder).map((name) => join(folder, name)));
   return files
     .sort()
@@ -99,8 +116,8 @@ function fingerprintOf(path: string): string {
 }
 
 /** Returns a process that has the engine's lock file open. Placement members have no other lock. */
-function findEngineHolder(path: string): number | null {
-  const lock = realPathOf(join(path, 'engine', 'LOCK'));
+function findEngineHolder(enginePath: string): number | null {
+  const lock = realPathOf(join(enginePath, 'LOCK'));
   for (const pid of ifVisible(() => readdirSync('/proc')) ?? []) {
     if (!/^\d+$/.test(pid)) continue;
     const descriptors = ifVisible(() => readdirSync(`/proc/${pid}/fd`)) ?? [];

@@ -6,6 +6,7 @@ import { must } from '../../src/base/assert.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { SkerryClient } from '../../src/client/index.js';
+import { MemberRole } from '../../src/gen/skerry/v1/members.js';
 import { PlacementRecoveryService } from '../../src/gen/skerry/v1/placement_recovery.js';
 import { filesOf } from '../../src/local_cluster/certificates.js';
 import { ServerProcess } from '../../src/local_cluster/server_process.js';
@@ -77,7 +78,12 @@ async function addMembers(machines: readonly number[], joinAt: string): Promise<
     await documented('placement member add HOST:PORT', { 'HOST:PORT': must(addresses[n - 1], 'an address') });
     await member(n).start();
   }
-  await eventually('the cluster is healthy', async () => (await run('cluster', 'health')).code === 0 || null, 180_000);
+  await cluster.withAdmin(async (admin) => {
+    const isHealthy = async (): Promise<boolean> =>
+      (await admin.listMembers()).every(({ role }) => role === MemberRole.VOTER) &&
+      (await admin.clusterStatus()).findings.length === 0;
+    await eventually('all members vote and the cluster is healthy', async () => (await isHealthy()) || null, 180_000);
+  });
 }
 
 /** Splits a shard and moves a replica of the new one. Returns the new shard's id. */
@@ -208,4 +214,12 @@ t.test('the stores serve a recovery only to a placement certificate', async (t) 
     ]);
     for (const { error } of replies) t.equal(error?.detail?.$case, 'permissionDenied', name);
   }
+});
+
+t.test('salvage reads the recovered state of a member, not the one that the recovery replaced', async (t) => {
+  await Promise.all([...members, ...cluster.stores].map((server) => server.kill()));
+  const stores = cluster.stores.map(({ name }) => join(dataDir, name));
+  const output = await skerry('store', 'salvage', directory(1), ...stores, '--to', join(dataDir, 'salvaged'));
+  t.match(output, /orders/);
+  t.notMatch(output, /keyspace-\d/);
 });

@@ -127,6 +127,7 @@ t.test('a range delete that a crash interrupted is completed', async (t) => {
     id: 1,
     clusterId: 1,
     binding: undefined,
+    enginePath: join(path, 'engine'),
     logPath: '',
     fingerprint: '',
   } as const;
