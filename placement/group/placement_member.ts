@@ -144,8 +144,10 @@ export class PlacementMember {
       members: () => this.others(),
       isDoubtful: () => this.leaderId() === 0 || !this.isInGroup(),
       learned: (list) => this.learnMembers(list),
-      otherGroup: ({ generation = 0 }) => {
-        if (machine.applied !== null && generation > this.state.generation) this.supersede();
+      otherGroup: ({ generation = 0, nextMemberId }) => {
+        // A member without a state does not know its generation, but only a later one has passed its id.
+        const isLater = machine.applied === null ? nextMemberId > memberId : generation > this.state.generation;
+        if (isLater) this.supersede();
       },
     });
     machine.onChange = (changes) => this.stateChanged(changes);

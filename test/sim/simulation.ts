@@ -38,7 +38,7 @@ import { keyspaceOf, Workload } from './workload.js';
  *   harm_guard.ts         allows a disk failure only if every shard keeps a majority
  *   placement_changes.ts  adds and removes placement members, and kills the leader during an operator;
  *                         the members also get the same faults as other machines
- *   placement_loss.ts     loses the placement majority on request, recovers it, and checks that ids are unique
+ *   placement_loss.ts     loses and recovers placement on request, and checks that ids are unique
  *   workload.ts           the key-value clients and their history
  *   watchers.ts           clients that watch for changes
  *   transactors.ts        clients that run cross-shard transactions
