@@ -6,5 +6,6 @@ export interface BackupCluster {
   readonly admin: AdminClient;
   readonly meta: Pick<MetaClient, 'get' | 'list' | 'set'>;
   readonly runtime: Runtime;
+  /** Connects with `pinKeyspace`, so that the client never continues in a recreated keyspace. */
   connect(keyspace: string): Promise<SkerryClient>;
 }
