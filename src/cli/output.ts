@@ -107,6 +107,8 @@ export function formatDuration(ms: number): string {
 
 const redrawMs = 100;
 const barWidth = 20;
+/** Below this share of the work, the startup time would dominate the estimate. */
+const estimateShareMin = 0.01;
 
 /**
  * Shows progress on standard error: a live bar with the estimated time left on a terminal, and otherwise only
@@ -145,7 +147,8 @@ export class ProgressBar {
     if (fraction === null) return counts;
     const share = Math.min(1, fraction);
     const bar = '#'.repeat(Math.round(share * barWidth)).padEnd(barWidth);
-    const left = share > 0 && share < 1 ? ` ${formatDuration((elapsedMs * (1 - share)) / share)} left,` : '';
+    const left =
+      share >= estimateShareMin && share < 1 ? ` ${formatDuration((elapsedMs * (1 - share)) / share)} left,` : '';
     return `[${bar}] ${Math.floor(share * 100)}%,${left} ${counts}`;
   }
 
