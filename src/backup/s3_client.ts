@@ -1,5 +1,7 @@
 import { Readable } from 'node:stream';
-import type { S3Client } from '@aws-sdk/client-s3';
+import type * as S3 from '@aws-sdk/client-s3';
+import { nodeRuntime } from '../base/node_runtime.js';
+import type { Runtime } from '../base/runtime.js';
 import { s3AttemptsDefault, s3ConnectTimeoutMs, s3IdleTimeoutMs } from './limits.js';
 
 /** The settings that environment variables give explicitly. The AWS SDK looks up all others. */
@@ -12,8 +14,8 @@ export interface S3Settings {
 }
 
 export interface LoadedS3 {
-  readonly sdk: typeof import('@aws-sdk/client-s3');
-  readonly client: S3Client;
+  readonly sdk: typeof S3;
+  readonly client: S3.S3Client;
 }
 
 /** Loads the AWS SDK and creates a client. The SDK is large, so only commands that use S3 load it. */
@@ -46,13 +48,14 @@ export async function loadS3(settings: S3Settings): Promise<LoadedS3> {
     maxAttempts: attempts >= 1 ? attempts : s3AttemptsDefault,
     requestHandler: { connectionTimeout: s3ConnectTimeoutMs, socketTimeout: s3IdleTimeoutMs },
   });
+  const runtime = nodeRuntime();
   // The SDK does not retry a download that fails after its headers. Reading the body within the attempt
   // makes such a failure subject to the same retries as any other.
   client.middlewareStack.add(
     (next) => async (args) => {
       const result = await next(args);
       const response = result.response as { body: Readable };
-      response.body = Readable.from([await readBody(response.body)], { objectMode: false });
+      response.body = Readable.from([await readBody(response.body, runtime)], { objectMode: false });
       return result;
     },
     { step: 'deserialize', priority: 'low', name: 'readBodyWithinAttempt' },
@@ -60,17 +63,20 @@ export async function loadS3(settings: S3Settings): Promise<LoadedS3> {
   return { sdk, client };
 }
 
-async function readBody(body: Readable): Promise<Buffer> {
-  const stalled = Object.assign(new Error('the response has stalled'), { code: 'ETIMEDOUT' });
-  const timer = setTimeout(() => body.destroy(stalled), s3IdleTimeoutMs);
+async function readBody(body: Readable, runtime: Runtime): Promise<Buffer> {
+  let isIdle = false;
+  const timer = runtime.every(s3IdleTimeoutMs / 2, () => {
+    if (isIdle) body.destroy(Object.assign(new Error('the response has stalled'), { code: 'ETIMEDOUT' }));
+    isIdle = true;
+  });
   try {
     const parts: Buffer[] = [];
     for await (const part of body as AsyncIterable<Buffer>) {
       parts.push(part);
-      timer.refresh();
+      isIdle = false;
     }
     return Buffer.concat(parts);
   } finally {
-    clearTimeout(timer);
+    timer.cancel();
   }
 }

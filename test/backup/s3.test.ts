@@ -25,7 +25,7 @@ const server = createServer((request, response) => {
   });
 }).listen(0, '127.0.0.1');
 await once(server, 'listening');
-t.teardown(() => void server.close().closeAllConnections());
+t.teardown(() => server.close().closeAllConnections());
 
 const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
 const endpoint = { AWS_ENDPOINT_URL: `http://${address}` };

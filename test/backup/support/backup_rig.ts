@@ -27,7 +27,8 @@ export async function connectBackupCluster(t: Test, connection: ConnectOptions):
     admin.close();
     meta.close();
   });
-  const connect = (keyspace: string): Promise<SkerryClient> => SkerryClient.connect({ ...connection, keyspace, pinKeyspace: true });
+  const connect = (keyspace: string): Promise<SkerryClient> =>
+    SkerryClient.connect({ ...connection, keyspace, pinKeyspace: true });
   return { admin, meta, runtime: connection.runtime ?? nodeRuntime(), connect };
 }
 
