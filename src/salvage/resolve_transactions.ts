@@ -43,14 +43,15 @@ export class TransactionResolver {
     return counts;
   }
 
-  /** Commits or rolls back all locks of a replica, with the steps that a lock resolver would propose. */
+  /** Commits or rolls back the write locks of a replica, with the steps that a lock resolver would propose. */
   async resolve(replica: ReplayedReplica): Promise<void> {
     const { store, machine } = replica;
     if (this.#resolved.has(replica) || machine.locks.isEmpty) return;
     this.#resolved.add(replica);
     const settlements: Settlement[] = [];
     for (const { key, lock } of machine.locks.all()) {
-      if (isCommitRecord(lock)) continue;
+      // Commit records and locks that only protect reads leave no trace in a backup.
+      if (lock.write === undefined) continue;
       const revision = this.#revisions.get(nameOf(lock.id)) ?? 0;
       const uncommitted = this.#hasCurrentPrimary(lock) ? 'rolledBack' : 'undetermined';
       this.#outcomes.set(nameOf(lock.id), revision > 0 ? 'committed' : uncommitted);
