@@ -45,3 +45,12 @@ export async function openEngineCopy(source: SourceDirectory, workPath: string):
   const settings = { binding, path, cacheBytes: engineCacheBytes, onFatal: () => undefined };
   return { engine: await openEngine(settings, silentLogger), lostRows: readLostRows(path) };
 }
+
+/** Closing flushes the copy, which a corrupt table file can prevent. Nothing is lost, as it is discarded. */
+export async function closeEngineCopy(engine: Engine): Promise<void> {
+  try {
+    await engine.close();
+  } catch (error) {
+    if (!(error instanceof EngineError) || error.code !== 'corruption') throw error;
+  }
+}

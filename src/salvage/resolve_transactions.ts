@@ -43,7 +43,7 @@ export class TransactionResolver {
     return counts;
   }
 
-  /** Commits or rolls back the write locks of a replica, with the steps that a lock resolver would propose. */
+  /** Commits or rolls back the write locks of a replica, with the steps of a lock resolver. */
   async resolve(replica: ReplayedReplica): Promise<void> {
     const { store, machine } = replica;
     if (this.#resolved.has(replica) || machine.locks.isEmpty) return;

@@ -6,7 +6,7 @@ import { messageOf } from '../base/thrown.js';
 import { type ConfState, EntryType } from '../raft/message.js';
 import { decodeEntryPayload } from '../wire/entry_codec.js';
 import { findCommitPoint } from './commit_point.js';
-import { openEngineCopy } from './engine_copy.js';
+import { closeEngineCopy, openEngineCopy } from './engine_copy.js';
 import { decodeFormat1PlacementEntry } from './format1/placement_commands.js';
 import { SalvageError } from './salvage_error.js';
 import type { SourceDirectory } from './source_directory.js';
@@ -72,7 +72,7 @@ async function loadMember(source: SourceDirectory, log: StoppedLog, workPath: st
       log: log.replicaLog(placementGroupId, applied, false),
     };
   } finally {
-    await engine.close();
+    await closeEngineCopy(engine);
   }
 }
 

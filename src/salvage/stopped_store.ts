@@ -18,7 +18,7 @@ import { confStateAfter } from '../raft/confchange/apply_conf_change.js';
 import { decodeConfChange } from '../raft/confchange/conf_change.js';
 import { type Entry, EntryType } from '../raft/message.js';
 import type { Command } from '../wire/entry_codec.js';
-import { type EngineCopy, openEngineCopy } from './engine_copy.js';
+import { closeEngineCopy, type EngineCopy, openEngineCopy } from './engine_copy.js';
 import { Format1Store } from './format1/store_format.js';
 import { replayBacklogBytes } from './limits.js';
 import { ReplayHost } from './replay_host.js';
@@ -129,7 +129,7 @@ export class StoppedStore {
 
   async close(): Promise<void> {
     await this.log.close();
-    await this.engine.close();
+    await closeEngineCopy(this.engine);
   }
 
   #isHosted({ machine }: StoppedReplica): boolean {
