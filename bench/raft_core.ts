@@ -107,15 +107,15 @@ function plainEntriesPerSecond(payloads: readonly Buffer[], batch: number, secon
 
 /** Idle groups whose heartbeats all fall on the same tick. */
 class IdleGroups {
-  private readonly groups: readonly RaftGroup[];
-  private readonly every: readonly RawNode[];
+  readonly #groups: readonly RaftGroup[];
+  readonly #every: readonly RawNode[];
 
   constructor(count: number) {
-    this.groups = Array.from({ length: count }, (_, i) => new RaftGroup(i));
-    this.every = this.groups.flatMap((group) => group.nodes);
+    this.#groups = Array.from({ length: count }, (_, i) => new RaftGroup(i));
+    this.#every = this.#groups.flatMap((group) => group.nodes);
     // Spread the leaders' quorum checks over different ticks, as on a store, but keep all heartbeats on the
     // same tick.
-    this.groups.forEach((group, i) => {
+    this.#groups.forEach((group, i) => {
       for (let n = i % (electionTicks / heartbeatTicks); n > 0; n--) {
         for (let t = 0; t < heartbeatTicks; t++) for (const node of group.nodes) node.tick();
         group.settle();
@@ -125,7 +125,7 @@ class IdleGroups {
 
   /** Returns one replica of each group. */
   replicas(population: Population): RawNode[] {
-    return this.groups.map((group, i) => {
+    return this.#groups.map((group, i) => {
       const leads = population === 'leaders' || (population === 'a third leaders' && i % 3 === 0);
       return must(group.nodes[leads ? 0 : 1 + (i % 2)], 'replica');
     });
@@ -136,7 +136,7 @@ class IdleGroups {
    */
   run(timed: readonly RawNode[], ticks: number): Figures {
     const chosen = new Set(timed);
-    const rest = this.every.filter((node) => !chosen.has(node));
+    const rest = this.#every.filter((node) => !chosen.has(node));
     let idleMs = 0;
     let dueMs = 0;
     for (let t = 1; t <= ticks; t++) {
@@ -146,7 +146,7 @@ class IdleGroups {
       if (t % heartbeatTicks === 0) dueMs += ms;
       else idleMs += ms;
       tickAsHost(rest);
-      for (const group of this.groups) group.settle();
+      for (const group of this.#groups) group.settle();
     }
     const each = ticks / heartbeatTicks;
     return { 'no heartbeat due, CPU ms': idleMs / each, 'heartbeats due, CPU ms': dueMs / each };

@@ -54,21 +54,21 @@ export const run = workload('raftlog', specs, async (options, report) => {
 
 /** Generates log records and tracks the last index of each group. */
 class Load {
-  private readonly last = new Map<number, number>();
-  private readonly data: Buffer;
-  private next = 0;
-  private readonly groups: number;
+  readonly #last = new Map<number, number>();
+  readonly #data: Buffer;
+  #next = 0;
+  readonly #groups: number;
 
   constructor({ value, groups }: Pick<Options, 'value' | 'groups'>) {
-    this.groups = groups;
-    this.data = Buffer.alloc(value, 0x61);
+    this.#groups = groups;
+    this.#data = Buffer.alloc(value, 0x61);
   }
 
   create(): LogRecord[] {
     const records: LogRecord[] = [];
-    for (let groupId = 1; groupId <= this.groups; groupId++) {
+    for (let groupId = 1; groupId <= this.#groups; groupId++) {
       records.push({ kind: 'reset', groupId, index: 5, term: 5, hardState: { term: 5, vote: 0, commit: 5 } });
-      this.last.set(groupId, 5);
+      this.#last.set(groupId, 5);
     }
     return records;
   }
@@ -76,15 +76,15 @@ class Load {
   /** Returns the records of one turn: `count` entries spread over the groups, as on a busy store. */
   turn(count: number): LogRecord[] {
     const records: LogRecord[] = [];
-    const perGroup = Math.ceil(count / this.groups);
+    const perGroup = Math.ceil(count / this.#groups);
     for (let left = count; left > 0;) {
-      const groupId = (this.next++ % this.groups) + 1;
-      let index = must(this.last.get(groupId), 'position');
+      const groupId = (this.#next++ % this.#groups) + 1;
+      let index = must(this.#last.get(groupId), 'position');
       const entries: Entry[] = [];
       for (let n = Math.min(perGroup, left); n > 0; n--, left--) {
-        entries.push({ term: 5, index: ++index, type: 0, data: this.data });
+        entries.push({ term: 5, index: ++index, type: 0, data: this.#data });
       }
-      this.last.set(groupId, index);
+      this.#last.set(groupId, index);
       records.push({ kind: 'append', groupId, hardState: { term: 5, vote: 2, commit: index - 1 }, entries });
     }
     return records;
@@ -93,7 +93,7 @@ class Load {
   /** Returns compaction records that keep about `keep` entries of each group. */
   compactions(keep: number): LogRecord[] {
     const records: LogRecord[] = [];
-    for (const [groupId, index] of this.last) {
+    for (const [groupId, index] of this.#last) {
       if (index - keep > 5) records.push({ kind: 'compact', groupId, index: index - keep, term: 5 });
     }
     return records;

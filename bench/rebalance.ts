@@ -96,13 +96,13 @@ const changesPerMove = 3;
 
 /** A snapshot of the locations of the keyspace's replicas and leaders. */
 class ReplicaMap {
-  private readonly shards: ReadonlyMap<number, ShardLocation>;
+  readonly #shards: ReadonlyMap<number, ShardLocation>;
   /** The stores that should hold a share of the replicas. */
-  private readonly stores: readonly number[];
+  readonly #stores: readonly number[];
 
   private constructor(shards: ReadonlyMap<number, ShardLocation>, stores: readonly number[]) {
-    this.shards = shards;
-    this.stores = stores;
+    this.#shards = shards;
+    this.#stores = stores;
   }
 
   /** @throws Error if a shard is being moved, because the counts are valid only in a stable cluster */
@@ -126,15 +126,15 @@ class ReplicaMap {
     let moves = 0;
     let twice = 0;
     let leaderChanges = 0;
-    for (const [shardId, now] of this.shards) {
-      const then = before.shards.get(shardId);
+    for (const [shardId, now] of this.#shards) {
+      const then = before.#shards.get(shardId);
       const moved = ((now.confVer - (then?.confVer ?? 0)) / changesPerMove) | 0;
       moves += moved;
       if (moved > 1) twice++;
       if (then?.leader !== now.leader) leaderChanges++;
     }
-    const replicaCounts = this.count((shard) => shard.stores);
-    const countsBefore = before.count((shard) => shard.stores);
+    const replicaCounts = this.#count((shard) => shard.stores);
+    const countsBefore = before.#count((shard) => shard.stores);
     let least = 0;
     for (const [storeId, count] of replicaCounts) least += Math.max(0, count - (countsBefore.get(storeId) ?? 0));
     return {
@@ -143,21 +143,21 @@ class ReplicaMap {
       'excess moves %': (moves / least - 1) * 100,
       'shards moved twice': twice,
       'shards with a new leader': leaderChanges,
-      'max replica imbalance %': this.maxImbalancePercent(replicaCounts),
-      'max leader imbalance %': this.maxImbalancePercent(this.count((shard) => [shard.leader])),
+      'max replica imbalance %': this.#maxImbalancePercent(replicaCounts),
+      'max leader imbalance %': this.#maxImbalancePercent(this.#count((shard) => [shard.leader])),
     };
   }
 
-  private count(storesOf: (shard: ShardLocation) => readonly number[]): Map<number, number> {
+  #count(storesOf: (shard: ShardLocation) => readonly number[]): Map<number, number> {
     const counts = new Map<number, number>();
-    for (const shard of this.shards.values())
+    for (const shard of this.#shards.values())
       for (const storeId of storesOf(shard)) counts.set(storeId, (counts.get(storeId) ?? 0) + 1);
     return counts;
   }
 
-  private maxImbalancePercent(counts: ReadonlyMap<number, number>): number {
+  #maxImbalancePercent(counts: ReadonlyMap<number, number>): number {
     const total = [...counts.values()].reduce((a, b) => a + b, 0);
-    const even = total / this.stores.length;
-    return Math.max(...this.stores.map((id) => Math.abs((counts.get(id) ?? 0) - even) / even)) * 100;
+    const even = total / this.#stores.length;
+    return Math.max(...this.#stores.map((id) => Math.abs((counts.get(id) ?? 0) - even) / even)) * 100;
   }
 }

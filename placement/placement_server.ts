@@ -68,57 +68,57 @@ const callsOfServers = [...callNeeds].filter(([, need]) => need === 'server').ma
 
 /** Runs a PlacementMember with its data directory, engine, Raft log, transport, gRPC server and metrics. */
 export class PlacementServer {
-  private readonly options: PlacementServerOptions;
-  private member: PlacementMember | null = null;
-  private engine: Engine | null = null;
-  private grpc: GrpcServer | null = null;
-  private metrics: SocketServer | null = null;
-  private dashboard: SocketServer | null = null;
-  private readonly runtime = nodeRuntime();
-  private readonly tls: TlsOfServer | null;
-  private readonly dial: Dial;
-  private readonly lines: MemberConnections;
-  private identity: MemberIdentity | null = null;
-  private boundAddress = '';
+  readonly #options: PlacementServerOptions;
+  #member: PlacementMember | null = null;
+  #engine: Engine | null = null;
+  #grpc: GrpcServer | null = null;
+  #metrics: SocketServer | null = null;
+  #dashboard: SocketServer | null = null;
+  readonly #runtime = nodeRuntime();
+  readonly #tls: TlsOfServer | null;
+  readonly #dial: Dial;
+  readonly #lines: MemberConnections;
+  #identity: MemberIdentity | null = null;
+  #boundAddress = '';
 
   /** @throws ConfigError */
   constructor(options: PlacementServerOptions) {
     const problems = placementConfigProblems(options.config);
     if (problems.length > 0) throw new ConfigError(problems);
-    this.options = options;
-    this.tls = tlsOfServer(options.config, 'placement', this.runtime, options.logger);
-    requireName(this.tls, ownAddress(options.config));
-    this.dial = dialGrpc(this.runtime, this.tls?.dialling('placement'));
-    this.lines = new MemberConnections(options.config.members, this.dial);
+    this.#options = options;
+    this.#tls = tlsOfServer(options.config, 'placement', this.#runtime, options.logger);
+    requireName(this.#tls, ownAddress(options.config));
+    this.#dial = dialGrpc(this.#runtime, this.#tls?.dialling('placement'));
+    this.#lines = new MemberConnections(options.config.members, this.#dial);
   }
 
   get memberId(): number {
-    return this.identity?.memberId ?? this.options.config.memberId;
+    return this.#identity?.memberId ?? this.#options.config.memberId;
   }
 
   /** The host:port at which other servers and clients reach this member. */
   get address(): string {
-    return this.boundAddress;
+    return this.#boundAddress;
   }
 
   /** The address of the metrics endpoint, or an empty string if it is disabled. */
   get metricsAddress(): string {
-    return this.metrics?.address ?? '';
+    return this.#metrics?.address ?? '';
   }
 
   /** The URL of the dashboard, or an empty string if it is disabled. */
   get dashboardUrl(): string {
-    if (this.dashboard === null) return '';
-    return `${this.tls === null ? 'http' : 'https'}://${this.dashboard.address}/`;
+    if (this.#dashboard === null) return '';
+    return `${this.#tls === null ? 'http' : 'https'}://${this.#dashboard.address}/`;
   }
 
   /** The cluster id, or 0 if the cluster is not bootstrapped or this member does not know the id yet. */
   get clusterId(): number {
-    return this.member?.state.clusterId ?? 0;
+    return this.#member?.state.clusterId ?? 0;
   }
 
   get isLeading(): boolean {
-    return this.member?.leading !== null && this.member !== null;
+    return this.#member?.leading !== null && this.#member !== null;
   }
 
   /**
@@ -128,9 +128,9 @@ export class PlacementServer {
    * @throws MemberDirectoryError, EngineError, RaftLogError, BindError
    */
   async start(): Promise<void> {
-    const { config, logger, fatal } = this.options;
-    const { runtime } = this;
-    const { directory, members } = await this.findPlace(config);
+    const { config, logger, fatal } = this.#options;
+    const runtime = this.#runtime;
+    const { directory, members } = await this.#findPlace(config);
     let { identity } = directory;
     const binding = await selectBinding(config.engine, {
       enginePath: directory.enginePath,
@@ -141,46 +141,46 @@ export class PlacementServer {
     const directories = new MemberDirectories(identity, (changed) => saveIdentity(config.dataDir, changed));
     const transportId = identity.transportId ?? transportClusterId(members);
     const sizes = { cacheBytes: engineCacheBytes, writeBufferBytes: engineWriteBufferBytes };
-    this.engine = await openEngine({ binding, ...sizes, path: directory.enginePath, onFatal: fatal }, logger);
+    this.#engine = await openEngine({ binding, ...sizes, path: directory.enginePath, onFatal: fatal }, logger);
     const disk = new NodeDisk();
     const log = await openRaftLog({ disk, directory: directory.logPath, runtime, logger, onFatal: fatal });
     // The incarnation only has to increase with each start, so the wall clock is sufficient.
     const self = { hostId: memberId, clusterId: transportId, incarnation: runtime.wallMs() };
     const about = { ...self, raftTiming: raftTimingOf(config.raft), runtime, logger };
-    const transport = new TcpTransport(about, this.tls?.dialling('placement'));
+    const transport = new TcpTransport(about, this.#tls?.dialling('placement'));
     const member = await PlacementMember.open({
       runtime,
       logger,
       memberId,
       members,
       transportId,
-      serversAreKnown: this.tls !== null,
-      insecure: this.tls === null && config.insecure,
-      certificateExpiresAtMs: () => this.tls?.accepting.files.overdueMs() ?? 0,
+      serversAreKnown: this.#tls !== null,
+      insecure: this.#tls === null && config.insecure,
+      certificateExpiresAtMs: () => this.#tls?.accepting.files.overdueMs() ?? 0,
       directories,
       joined: identity.joinedClusterId === undefined ? null : { clusterId: identity.joinedClusterId },
       settings: settingsOf(config, runtime),
-      lines: this.lines,
+      lines: this.#lines,
       log,
-      engine: this.engine,
-      dialStore: dialGrpc(runtime, this.tls?.dialling('store')),
+      engine: this.#engine,
+      dialStore: dialGrpc(runtime, this.#tls?.dialling('store')),
       transport,
       disk,
       stagingDirectory: directory.stagingPath,
       raft: config.raft,
       fatal,
-      removed: this.options.removed,
+      removed: this.#options.removed,
       ...(config.auditLog === '' ? {} : { audit: auditTo(config.auditLog, logger) }),
     });
-    this.member = member;
+    this.#member = member;
     if (await storesKnowLaterGeneration(member.options.dialStore, member.state)) {
       await directories.markSuperseded();
       throw supersededError(config.dataDir);
     }
-    const handlers = dashboardService(member, this.dial);
-    this.grpc = await startGrpcServer({
+    const handlers = dashboardService(member, this.#dial);
+    this.#grpc = await startGrpcServer({
       address: listenAddress(config),
-      tls: this.tls?.accepting,
+      tls: this.#tls?.accepting,
       services: [
         { definition: PlacementService, implementation: placementService(member) },
         { definition: AccessService, implementation: accessService(member) },
@@ -195,23 +195,23 @@ export class PlacementServer {
       runtime,
       logger,
     });
-    this.boundAddress = withPort(ownAddress(config), this.grpc.port);
-    member.ownAddress = this.boundAddress;
+    this.#boundAddress = withPort(ownAddress(config), this.#grpc.port);
+    member.ownAddress = this.#boundAddress;
     if (config.metricsAddress !== '') {
       const registry = placementRegistry(member);
-      this.metrics = await startMetricsServer(config.metricsAddress, registry, logger, this.tls?.accepting);
+      this.#metrics = await startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
     }
-    this.dashboard = await this.startDashboard(member, handlers);
-    await this.introduceToGroup(member);
+    this.#dashboard = await this.#startDashboard(member, handlers);
+    await this.#introduceToGroup(member);
   }
 
   /** Registers this member's data directory with the other members, and starts voting once enough know it. */
-  private async introduceToGroup(member: PlacementMember): Promise<void> {
-    const { logger, fatal } = this.options;
+  async #introduceToGroup(member: PlacementMember): Promise<void> {
+    const { logger, fatal } = this.#options;
     const { memberId, members, transportId, directories } = member.options;
     const others = othersOf(members, memberId);
     const ask: Introduction['ask'] = (id, request) =>
-      this.lines.unary(id, MembersService.meet, request, introductionMs);
+      this.#lines.unary(id, MembersService.meet, request, introductionMs);
     const { lastIndex } = member.groupStatus();
     const strangers = new Set<number>();
     const stranger = (id: number): void => {
@@ -229,15 +229,15 @@ export class PlacementServer {
         { others },
         'waiting for other members: a new data directory must be registered with them before this member starts',
       );
-      this.takePartLater(member, introduction).catch((error: unknown) => fatal(toError(error)));
+      this.#takePartLater(member, introduction).catch((error: unknown) => fatal(toError(error)));
       return;
     }
-    await this.takePart(member);
+    await this.#takePart(member);
   }
 
   /** Returns null if the dashboard is disabled or its files are missing. The member then runs without it. */
-  private async startDashboard(member: PlacementMember, handlers: DashboardHandlers): Promise<SocketServer | null> {
-    const { config, logger } = this.options;
+  async #startDashboard(member: PlacementMember, handlers: DashboardHandlers): Promise<SocketServer | null> {
+    const { config, logger } = this.#options;
     const address = config.dashboardAddress;
     if (address === '') return null;
     let assets: Assets;
@@ -247,51 +247,51 @@ export class PlacementServer {
       logger.warn({ err }, 'the dashboard is unavailable because its files are missing from the package');
       return null;
     }
-    const tls = this.tls?.accepting ?? null;
-    return startDashboardServer({ address, tls, member, memberAddress: this.boundAddress, assets, handlers });
+    const tls = this.#tls?.accepting ?? null;
+    return startDashboardServer({ address, tls, member, memberAddress: this.#boundAddress, assets, handlers });
   }
 
   /** Starts to participate in Raft. From now on, this member votes. */
-  private async takePart(member: PlacementMember): Promise<void> {
+  async #takePart(member: PlacementMember): Promise<void> {
     const { memberId } = member.options;
     member.start();
     const { voters } = member.groupStatus().confState;
-    if (voters.length === 1 && voters[0] === memberId) await this.untilBootstrapped(member);
+    if (voters.length === 1 && voters[0] === memberId) await this.#untilBootstrapped(member);
   }
 
   /**
    * Retries the introduction until enough members respond. Meanwhile, this member only accepts connections.
    */
-  private async takePartLater(member: PlacementMember, introduction: Introduction): Promise<void> {
+  async #takePartLater(member: PlacementMember, introduction: Introduction): Promise<void> {
     const { memberId } = introduction;
     // Members may be added and removed meanwhile.
     const others = (): number[] => othersOf(member.members(), memberId);
     do {
-      await sleep(this.runtime, introductionPauseMs);
-      if (this.member !== member) return;
+      await sleep(this.#runtime, introductionPauseMs);
+      if (this.#member !== member) return;
     } while (!(await introduce({ ...introduction, others: others() })));
-    if (this.member === member) await this.takePart(member);
+    if (this.#member === member) await this.#takePart(member);
   }
 
   /**
    * Determines the directory, this member's id and the known members. An identity on disk takes precedence.
    */
-  private async findPlace(
+  async #findPlace(
     config: PlacementConfig,
   ): Promise<{ directory: MemberDirectory; members: readonly MemberAddress[] }> {
     const found = await identityOf(config.dataDir);
     if (found?.superseded === true) throw supersededError(config.dataDir);
     const place =
       recoveredMember(config, found) ??
-      (config.join.length === 0 ? firstMember(config) : await this.joiningMember(config, found));
+      (config.join.length === 0 ? firstMember(config) : await this.#joiningMember(config, found));
     const { memberId, origin, members } = place;
     const directory = await prepareDataDirectory(config.dataDir, memberId, origin);
-    this.identity = directory.identity;
+    this.#identity = directory.identity;
     return { directory, members };
   }
 
-  private async joiningMember(config: PlacementConfig, found: MemberIdentity | null): Promise<ServerPlace> {
-    const cluster = await findCluster(this.dial, config.join, config.address, this.runtime);
+  async #joiningMember(config: PlacementConfig, found: MemberIdentity | null): Promise<ServerPlace> {
+    const cluster = await findCluster(this.#dial, config.join, config.address, this.#runtime);
     if (cluster === null) {
       // A member that already participates is known to the others, and finds them in its own records.
       if (found?.takesPart === true) return { memberId: found.memberId, origin: {}, members: [] };
@@ -313,26 +313,30 @@ export class PlacementServer {
 
   /** Shuts the server down. It is safe to call this method more than once. */
   async close(): Promise<void> {
-    const { grpc, metrics, dashboard, member, engine } = this;
-    this.grpc = null;
-    this.metrics = null;
-    this.dashboard = null;
-    this.member = null;
-    this.engine = null;
+    const grpc = this.#grpc;
+    const metrics = this.#metrics;
+    const dashboard = this.#dashboard;
+    const member = this.#member;
+    const engine = this.#engine;
+    this.#grpc = null;
+    this.#metrics = null;
+    this.#dashboard = null;
+    this.#member = null;
+    this.#engine = null;
     grpc?.setServing(false);
     // Close the streams first, so that the gRPC server does not wait for them.
     await member?.close();
-    this.lines.close();
+    this.#lines.close();
     await grpc?.close();
     await metrics?.close();
     await dashboard?.close();
     await engine?.close();
   }
 
-  private async untilBootstrapped(member: PlacementMember): Promise<void> {
+  async #untilBootstrapped(member: PlacementMember): Promise<void> {
     const ready = (): boolean => member.leading !== null && member.state.clusterId !== 0;
     // A single member elects itself. Only a disk failure could prevent that, and that is fatal.
-    while (this.member === member && !ready()) await member.waiters.wait(ready, 1_000);
+    while (this.#member === member && !ready()) await member.waiters.wait(ready, 1_000);
   }
 }
 

@@ -13,42 +13,42 @@ export class DiskWatch {
   freeBytes = 0;
   /** Bytes that this store uses. */
   usedBytes = 0;
-  private readonly parts: StoreParts;
-  private readonly setLevel: (level: DiskSpaceLevel) => void;
-  private timer: TimerHandle | null = null;
-  private reclaimTimer: TimerHandle | null = null;
-  private level: DiskSpaceLevel = 'enough';
-  private pausedUntilMs = 0;
+  readonly #parts: StoreParts;
+  readonly #setLevel: (level: DiskSpaceLevel) => void;
+  #timer: TimerHandle | null = null;
+  #reclaimTimer: TimerHandle | null = null;
+  #level: DiskSpaceLevel = 'enough';
+  #pausedUntilMs = 0;
 
   constructor(parts: StoreParts, setLevel: (level: DiskSpaceLevel) => void) {
-    this.parts = parts;
-    this.setLevel = setLevel;
+    this.#parts = parts;
+    this.#setLevel = setLevel;
   }
 
   async start(): Promise<void> {
-    await this.check();
-    this.timer = this.parts.runtime.every(diskWatchMs, () => {
-      this.check().catch((error: unknown) => {
-        if (this.timer !== null) this.parts.logger.warn({ err: error }, 'cannot read the free disk space');
+    await this.#check();
+    this.#timer = this.#parts.runtime.every(diskWatchMs, () => {
+      this.#check().catch((error: unknown) => {
+        if (this.#timer !== null) this.#parts.logger.warn({ err: error }, 'cannot read the free disk space');
       });
     });
-    this.reclaimTimer = this.parts.runtime.every(reclaimSpaceMs, () => {
-      this.parts.engine.reclaimSpace(this.level !== 'enough').catch((error: unknown) => {
+    this.#reclaimTimer = this.#parts.runtime.every(reclaimSpaceMs, () => {
+      this.#parts.engine.reclaimSpace(this.#level !== 'enough').catch((error: unknown) => {
         // A failed write stops the store through the engine's own failure callback.
-        if (this.timer !== null) this.parts.logger.warn({ err: error }, 'cannot free the space of deleted rows');
+        if (this.#timer !== null) this.#parts.logger.warn({ err: error }, 'cannot free the space of deleted rows');
       });
     });
   }
 
   stop(): void {
-    this.timer?.cancel();
-    this.timer = null;
-    this.reclaimTimer?.cancel();
+    this.#timer?.cancel();
+    this.#timer = null;
+    this.#reclaimTimer?.cancel();
   }
 
   /** Also false for a while after a snapshot did not fit, because an immediate retry would fail again. */
   get takesReplicas(): boolean {
-    return this.level === 'enough' && this.parts.runtime.nowMs() >= this.pausedUntilMs;
+    return this.#level === 'enough' && this.#parts.runtime.nowMs() >= this.#pausedUntilMs;
   }
 
   /**
@@ -57,37 +57,37 @@ export class DiskWatch {
    * may start.
    */
   hasRoomFor(stagedBytes: number): boolean {
-    if (stagedBytes === 0 || this.level !== 'enough') return this.takesReplicas;
-    const fits = this.freeBytes - 2 * stagedBytes >= this.parts.diskReserveBytes;
-    if (!fits) this.pausedUntilMs = this.parts.runtime.nowMs() + snapshotPauseMs;
+    if (stagedBytes === 0 || this.#level !== 'enough') return this.takesReplicas;
+    const fits = this.freeBytes - 2 * stagedBytes >= this.#parts.diskReserveBytes;
+    if (!fits) this.#pausedUntilMs = this.#parts.runtime.nowMs() + snapshotPauseMs;
     return fits;
   }
 
-  private async check(): Promise<void> {
-    const { disk, engine, raftLog, logger, dataDirectory, diskReserveBytes } = this.parts;
+  async #check(): Promise<void> {
+    const { disk, engine, raftLog, logger, dataDirectory, diskReserveBytes } = this.#parts;
     const { freeBytes, totalBytes } = await disk.space(dataDirectory);
     this.totalBytes = totalBytes;
     this.freeBytes = freeBytes;
     const log = raftLog.stats();
     this.usedBytes = (await engine.diskBytes()) + log.diskBytes;
     const reserveLeft = freeBytes / Math.max(1, diskReserveBytes);
-    const scarce = diskReserveBytes > 0 && reserveLeft < this.threshold(1, 'full');
-    const critical = diskReserveBytes > 0 && reserveLeft < this.threshold(0.5, 'critical');
+    const scarce = diskReserveBytes > 0 && reserveLeft < this.#threshold(1, 'full');
+    const critical = diskReserveBytes > 0 && reserveLeft < this.#threshold(0.5, 'critical');
     const level = critical ? 'critical' : scarce || log.underPressure ? 'full' : 'enough';
-    if (level === this.level) return;
-    this.level = level;
+    if (level === this.#level) return;
+    this.#level = level;
     if (scarce)
       logger.error({ room: level, freeBytes, diskReserveBytes }, 'the disk is nearly full: writes are refused');
     else if (level === 'full') {
       const { diskBytes, diskBytesMax, liveBytes } = log;
       logger.error({ diskBytes, diskBytesMax, liveBytes }, 'the Raft log is near its size bound: writes are refused');
     } else logger.info({ freeBytes }, 'the disk has free space again: writes are accepted');
-    this.setLevel(level);
+    this.#setLevel(level);
   }
 
   /** Adds hysteresis, so that a disk near a threshold does not change state at every check. */
-  private threshold(share: number, level: DiskSpaceLevel): number {
-    const within = this.level === level || this.level === 'critical';
+  #threshold(share: number, level: DiskSpaceLevel): number {
+    const within = this.#level === level || this.#level === 'critical';
     return within ? share * 1.1 : share;
   }
 }

@@ -6,39 +6,46 @@ import type { KvCounters } from './kv/kv_call.js';
 /** Reports within this interval repeat the previous figures, because a shorter sample would be noisy. */
 const measureMsMin = 500;
 
+interface Totals {
+  atMs: number;
+  reads: number;
+  writes: number;
+  writeBuckets: readonly number[];
+}
+
 /** Measures the store's load between two reports to placement. */
 export class LoadMeter {
   /** The latencies of all writes applied since startup, in milliseconds. */
   readonly writes = new BucketCounts(delayBoundsMs);
-  private readonly counters: KvCounters;
-  private before: ReturnType<LoadMeter['counted']>;
-  private last: StoreLoad | undefined;
+  readonly #counters: KvCounters;
+  #before: Totals;
+  #last: StoreLoad | undefined;
 
   constructor(counters: KvCounters, nowMs: number) {
-    this.counters = counters;
-    this.before = this.counted(nowMs);
+    this.#counters = counters;
+    this.#before = this.#counted(nowMs);
   }
 
   /**
    * Returns undefined until the first interval has passed. For `lagP99Us`, see StoreParts.eventLoopLagP99Us.
    */
   report(nowMs: number, lagP99Us: () => number): StoreLoad | undefined {
-    const { before } = this;
+    const before = this.#before;
     const elapsedMs = nowMs - before.atMs;
-    if (elapsedMs < measureMsMin) return this.last;
-    const now = this.counted(nowMs);
-    this.before = now;
-    this.last = {
+    if (elapsedMs < measureMsMin) return this.#last;
+    const now = this.#counted(nowMs);
+    this.#before = now;
+    this.#last = {
       readsPerS: ((now.reads - before.reads) * 1_000) / elapsedMs,
       writesPerS: ((now.writes - before.writes) * 1_000) / elapsedMs,
       writeBuckets: now.writeBuckets.map((count, n) => count - (before.writeBuckets[n] ?? 0)),
       eventLoopLagP99Us: lagP99Us(),
     };
-    return this.last;
+    return this.#last;
   }
 
-  private counted(atMs: number): { atMs: number; reads: number; writes: number; writeBuckets: readonly number[] } {
-    const { reads, scans, writes } = this.counters;
+  #counted(atMs: number): Totals {
+    const { reads, scans, writes } = this.#counters;
     return { atMs, reads: reads + scans, writes, writeBuckets: this.writes.counts() };
   }
 }

@@ -57,20 +57,20 @@ export class Store {
   /** The store's runtime, with the cluster time as its wall clock. */
   readonly clusterRuntime: Runtime;
   readonly timeRepair: TimeRepair;
-  private readonly repairs: RepairPreparation;
-  private readonly parts: StoreParts;
-  private readonly reports: ShardReports;
+  readonly #repairs: RepairPreparation;
+  readonly #parts: StoreParts;
+  readonly #reports: ShardReports;
   readonly addresses: KnownAddresses;
   readonly catalog: StoredCatalog;
-  private readonly unwanted: UnwantedReplicas;
-  private readonly merges: MergeDriver;
+  readonly #unwanted: UnwantedReplicas;
+  readonly #merges: MergeDriver;
   readonly expiry: ExpirySweeper;
   readonly logRetention: LogRetention;
   readonly lockSweeper: LockSweeper;
   readonly diskWatch: DiskWatch;
-  private timers: readonly TimerHandle[] = [];
-  private sizeCursor: IterableIterator<ShardStateMachine> | null = null;
-  private failed = false;
+  #timers: readonly TimerHandle[] = [];
+  #sizeCursor: IterableIterator<ShardStateMachine> | null = null;
+  #failed = false;
 
   /** Loads what is on disk. Sends and serves nothing before start(). */
   static async open(parts: StoreParts): Promise<Store> {
@@ -86,9 +86,9 @@ export class Store {
   }
 
   private constructor(parts: StoreParts) {
-    this.parts = parts;
+    this.#parts = parts;
     const { runtime, logger } = parts;
-    const fatal = (error: unknown): void => this.fail(error);
+    const fatal = (error: unknown): void => this.#fail(error);
     this.checksums = new Checksums({
       ...parts,
       report: (report) => this.session.checksumTaken(report),
@@ -96,8 +96,8 @@ export class Store {
     });
     const clock = (this.clock = new ClusterClock(runtime, parts.uptimeMs, () => this.addresses.otherStoreIds()));
     const clusterRuntime = (this.clusterRuntime = withClusterTime(runtime, clock));
-    this.multi = this.makeHost(parts);
-    this.repairs = new RepairPreparation({
+    this.multi = this.#makeHost(parts);
+    this.#repairs = new RepairPreparation({
       ...parts,
       retryHeld: () => this.multi.retryHeld(),
       damaged: (shardId, replicaId) => this.replicas.damaged(shardId, replicaId),
@@ -110,7 +110,7 @@ export class Store {
     this.replicas = new Replicas({
       ...parts,
       multi: this.multi,
-      repairs: this.repairs,
+      repairs: this.#repairs,
       time: { runtime, clock, clusterVersion: parts.clusterVersion },
       changed: (shardId) => {
         this.session.shardChanged(shardId);
@@ -131,30 +131,30 @@ export class Store {
     this.lockSweeper = new LockSweeper(runtime, replicas, lockResolver);
     const lockConflict = lockResolver.met.bind(lockResolver);
     this.kv = new KvService({ ...parts, clock, replicas, access, lockConflict, forward, fatal });
-    this.reports = new ShardReports(replicas, runtime);
+    this.#reports = new ShardReports(replicas, runtime);
     this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
     this.catalog = new StoredCatalog(parts.engine);
     this.diskWatch = new DiskWatch(parts, (room) => {
       this.kv.diskFull = room !== 'enough';
       this.multi.setDiskSpaceLevel(room);
     });
-    this.unwanted = new UnwantedReplicas({ ...parts, replicas, fatal });
-    this.merges = new MergeDriver({ replicas, multi, runtime, logger });
+    this.#unwanted = new UnwantedReplicas({ ...parts, replicas, fatal });
+    this.#merges = new MergeDriver({ replicas, multi, runtime, logger });
     this.expiry = new ExpirySweeper({ replicas, runtime: clusterRuntime, logger });
     this.logRetention = new LogRetention(parts, replicas);
     this.timeRepair = new TimeRepair({ runtime, logger, clock, replicas, reportNow: () => this.session.reportNow() });
     const recovery = new ReplicaRecovery({ ...parts, replicas, multi });
     this.session = new PlacementSession({
       ...parts,
-      reports: this.reports,
+      reports: this.#reports,
       executor: new CommandExecutor(replicas, {
         recovery,
         timeRepair: this.timeRepair,
-        merges: this.merges,
-        unwanted: this.unwanted,
+        merges: this.#merges,
+        unwanted: this.#unwanted,
         surveyed: (parts) => this.session.replicasSurveyed(parts),
       }),
-      storeReport: () => this.report(),
+      storeReport: () => this.#report(),
       addresses: this.addresses,
       catalog: this.catalog,
       access,
@@ -163,7 +163,7 @@ export class Store {
   }
 
   get clusterVersion(): ClusterVersion {
-    return this.parts.clusterVersion.current;
+    return this.#parts.clusterVersion.current;
   }
 
   /** Starts communicating with peers and placement. The listeners must already be open. */
@@ -173,23 +173,23 @@ export class Store {
     this.session.start();
     this.expiry.start();
     this.logRetention.start();
-    const { runtime } = this.parts;
-    this.scanRevisions();
-    const sessionSweeper = new SessionSweeper({ ...this.parts, replicas: this.replicas });
-    this.timers = [
+    const { runtime } = this.#parts;
+    this.#scanRevisions();
+    const sessionSweeper = new SessionSweeper({ ...this.#parts, replicas: this.replicas });
+    this.#timers = [
       runtime.every(clockCheckMs, () => this.clock.tick()),
-      runtime.every(shardClockScanMs, () => this.scanRevisions()),
-      runtime.every(staleReplicaMs / 4, () => this.unwanted.look()),
-      runtime.every(staleReplicaMs / 2, () => this.unwanted.checkDroppedKeyspaces()),
-      runtime.every(mergeCheckMs, () => this.merges.look()),
+      runtime.every(shardClockScanMs, () => this.#scanRevisions()),
+      runtime.every(staleReplicaMs / 4, () => this.#unwanted.look()),
+      runtime.every(staleReplicaMs / 2, () => this.#unwanted.checkDroppedKeyspaces()),
+      runtime.every(mergeCheckMs, () => this.#merges.look()),
       runtime.every(sessionSweepMs, () => sessionSweeper.sweep()),
-      runtime.every(sizeRefreshMs, () => this.refreshSizes()),
+      runtime.every(sizeRefreshMs, () => this.#refreshSizes()),
     ];
   }
 
   /** Transfers leaderships to other replicas where possible, and waits briefly for the transfers. */
   async leave(): Promise<void> {
-    const { runtime } = this.parts;
+    const { runtime } = this.#parts;
     const leaving = [...this.multi.groups()].filter((group) => {
       const successor = group.isLeader() ? chooseTransferTarget(group.status()) : null;
       if (successor !== null) group.transferLeader(successor);
@@ -202,11 +202,11 @@ export class Store {
   /** Stops everything except the engine, which belongs to the caller. */
   async close(): Promise<void> {
     this.kv.stopping = true;
-    for (const timer of this.timers) timer.cancel();
+    for (const timer of this.#timers) timer.cancel();
     this.session.stop();
     this.access.stop();
     this.timeRepair.stop();
-    const prepared = this.repairs.stop();
+    const prepared = this.#repairs.stop();
     this.diskWatch.stop();
     this.lockSweeper.stop();
     // The sweeper's proposals complete when the host closes.
@@ -221,7 +221,7 @@ export class Store {
     this.kv.deadlines.stop();
   }
 
-  private makeHost(parts: StoreParts): MultiRaft {
+  #makeHost(parts: StoreParts): MultiRaft {
     return new MultiRaft({
       ...parts,
       hostId: parts.storeId,
@@ -234,17 +234,17 @@ export class Store {
         acceptSnapshot: (groupId, head, stagedBytes) =>
           this.diskWatch.hasRoomFor(stagedBytes) && this.replicas.acceptSnapshot(groupId, head),
         stranger: (groupId, message) => this.replicas.stranger(groupId, message),
-        gone: (groupId, replicaId) => this.unwanted.ask(groupId, replicaId),
+        gone: (groupId, replicaId) => this.#unwanted.ask(groupId, replicaId),
         dataLost: (groupId, replicaId) =>
           this.replicas.quarantine(groupId, replicaId, 'its data in the Raft log or the engine is damaged'),
         forwarded: (_fromHost, payload) => this.kv.forwarded(payload),
-        fatal: (error) => this.fail(error),
+        fatal: (error) => this.#fail(error),
       },
     });
   }
 
-  private report(): StoreReport {
-    const { incarnation, raftLog, capacityBytes, registration, raft, runtime, eventLoopLagP99Us } = this.parts;
+  #report(): StoreReport {
+    const { incarnation, raftLog, capacityBytes, registration, raft, runtime, eventLoopLagP99Us } = this.#parts;
     const { diskStalled } = this.multi.stats();
     return {
       capacityBytes: capacityBytes === 0 ? this.diskWatch.totalBytes : capacityBytes,
@@ -254,44 +254,44 @@ export class Store {
       incarnation,
       diskFull: !this.diskWatch.takesReplicas,
       fsyncP99Us: Math.round(raftLog.stats().syncMsP99 * 1_000),
-      quarantined: this.reports.quarantined(),
+      quarantined: this.#reports.quarantined(),
       quarantinedCount: this.replicas.quarantinedCount,
       diskStalled,
       membersVersion: this.addresses.membersVersion,
-      reportIntervalMs: this.parts.reportIntervalMs,
+      reportIntervalMs: this.#parts.reportIntervalMs,
       address: registration.address,
       accessVersion: this.access.version,
-      certificateExpiresAtMs: this.parts.certificateExpiresAtMs?.() ?? 0,
+      certificateExpiresAtMs: this.#parts.certificateExpiresAtMs?.() ?? 0,
       raftTiming: raftTimingOf(raft ?? {}),
       wallMs: Math.floor(runtime.wallMs()),
       clock: this.timeRepair.report(),
       supportedVersions,
-      clusterVersion: this.parts.clusterVersion.current,
+      clusterVersion: this.#parts.clusterVersion.current,
       load: this.kv.load.report(runtime.nowMs(), eventLoopLagP99Us ?? ((): number => 0)),
     };
   }
 
-  private scanRevisions(): void {
+  #scanRevisions(): void {
     const { clock } = this;
     for (const { revision } of this.replicas.machines())
       clock.highestRevision = Math.max(clock.highestRevision, revision);
   }
 
   /** Refreshes the sizes of the next few shards that this store leads. A full round takes many calls. */
-  private refreshSizes(): void {
-    this.sizeCursor ??= this.replicas.machines();
+  #refreshSizes(): void {
+    this.#sizeCursor ??= this.replicas.machines();
     const questions = Math.max(1, Math.floor(sizeRefreshShardsMax / Math.max(1, this.multi.leaderCount)));
     for (let asked = 0; asked < sizeRefreshShardsMax;) {
-      const next = this.sizeCursor.next();
+      const next = this.#sizeCursor.next();
       if (next.done === true) {
-        this.sizeCursor = null;
+        this.#sizeCursor = null;
         return;
       }
       const { shardId, replicaId } = next.value;
       if (this.replicas.group(shardId)?.isLeader() !== true) continue;
       asked++;
-      this.measure(next.value.shard, questions).catch((error: unknown) => {
-        this.parts.logger.debug({ shardId, err: error }, 'cannot read the size of a shard');
+      this.#measure(next.value.shard, questions).catch((error: unknown) => {
+        this.#parts.logger.debug({ shardId, err: error }, 'cannot read the size of a shard');
         if (isDamage(error)) this.replicas.damaged(shardId, replicaId);
       });
     }
@@ -301,19 +301,19 @@ export class Store {
    * Reports the size of a shard. After startup, the engine needs many calls to count a whole shard. A partial
    * count would look like a small shard, which placement would merge, so it is reported only if it is large.
    */
-  private async measure({ shardId, keyspaceId, startKey, endKey }: Shard, questions: number): Promise<void> {
+  async #measure({ shardId, keyspaceId, startKey, endKey }: Shard, questions: number): Promise<void> {
     const { start, end } = dataRange(keyspaceId, startKey, endKey);
     for (let asked = 0; asked < questions; asked++) {
-      const size = await this.parts.engine.approximateSize(start, end);
+      const size = await this.#parts.engine.approximateSize(start, end);
       if (!size.complete && size.bytes < partialSizeMin) continue;
-      this.reports.setSize(shardId, size);
+      this.#reports.setSize(shardId, size);
       return;
     }
   }
 
-  private fail(error: unknown): void {
-    if (this.failed) return;
-    this.failed = true;
-    this.parts.fatal(toError(error));
+  #fail(error: unknown): void {
+    if (this.#failed) return;
+    this.#failed = true;
+    this.#parts.fatal(toError(error));
   }
 }

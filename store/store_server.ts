@@ -47,52 +47,54 @@ type StoreServerOptions = Pick<OwnProcess<StoreConfig>, 'config' | 'logger' | 'f
 export class StoreServer {
   /** host:port that clients and other stores dial. */
   address = '';
-  private readonly options: StoreServerOptions;
-  private readonly runtime = nodeRuntime();
-  private readonly tls: TlsOfServer | null;
-  private readonly connector: RpcPlacementConnector;
-  private readonly members: PlacementCalls;
-  private readonly registration: Registration;
-  private port: PortListener | null = null;
-  private directory: StoreDirectory | null = null;
-  private engine: Engine | null = null;
-  private raftLog: RaftLog | null = null;
-  private grpc: GrpcServer | null = null;
-  private clients: ClientStreams | null = null;
-  private metrics: SocketServer | null = null;
-  private redis: RedisServer | null = null;
-  private denoKv: DenoKvServer | null = null;
-  private store: Store | null = null;
-  private closing: Promise<void> | null = null;
+  readonly #options: StoreServerOptions;
+  readonly #runtime = nodeRuntime();
+  readonly #tls: TlsOfServer | null;
+  readonly #connector: RpcPlacementConnector;
+  readonly #members: PlacementCalls;
+  readonly #registration: Registration;
+  #port: PortListener | null = null;
+  #directory: StoreDirectory | null = null;
+  #engine: Engine | null = null;
+  #raftLog: RaftLog | null = null;
+  #grpc: GrpcServer | null = null;
+  #clients: ClientStreams | null = null;
+  #metrics: SocketServer | null = null;
+  #redis: RedisServer | null = null;
+  #denoKv: DenoKvServer | null = null;
+  #store: Store | null = null;
+  #closing: Promise<void> | null = null;
 
   /** @throws ConfigError */
   constructor(options: StoreServerOptions) {
     const problems = storeConfigProblems(options.config);
     if (problems.length > 0) throw new ConfigError(problems);
-    this.options = options;
-    this.tls = tlsOfServer(options.config, 'store', this.runtime, options.logger);
-    requireName(this.tls, options.config.advertiseAddress ?? options.config.address);
-    this.connector = new RpcPlacementConnector(dialGrpc(this.runtime, this.tls?.dialling('placement')));
-    this.members = new PlacementCalls(options.config.placement, this.runtime);
-    const { runtime, members, connector } = this;
-    this.registration = new Registration({
+    this.#options = options;
+    this.#tls = tlsOfServer(options.config, 'store', this.#runtime, options.logger);
+    requireName(this.#tls, options.config.advertiseAddress ?? options.config.address);
+    this.#connector = new RpcPlacementConnector(dialGrpc(this.#runtime, this.#tls?.dialling('placement')));
+    this.#members = new PlacementCalls(options.config.placement, this.#runtime);
+    const runtime = this.#runtime;
+    const members = this.#members;
+    const connector = this.#connector;
+    this.#registration = new Registration({
       runtime,
       logger: options.logger,
       members,
       connector,
-      store: () => this.asRegistered(),
+      store: () => this.#asRegistered(),
       refused: ({ message }) => options.fatal(new StoreDirectoryError(`placement refuses this store: ${message}`)),
     });
   }
 
   /** The ids and addresses that the store announces once it is serving. */
   ready(): { storeId: number; clusterId: number; address: string; metrics: string } {
-    const { redisAddress = '' } = this.options.config;
-    const { storeId = 0, clusterId = 0 } = this.directory?.identity ?? {};
+    const { redisAddress = '' } = this.#options.config;
+    const { storeId = 0, clusterId = 0 } = this.#directory?.identity ?? {};
     return {
-      ...{ storeId, clusterId, address: this.address, metrics: this.metrics?.address ?? '' },
-      ...(this.redis === null ? {} : { redis: withPort(redisAddress, this.redis.port) }),
-      ...(this.denoKv === null ? {} : { denoKv: this.denoKv.address }),
+      ...{ storeId, clusterId, address: this.address, metrics: this.#metrics?.address ?? '' },
+      ...(this.#redis === null ? {} : { redis: withPort(redisAddress, this.#redis.port) }),
+      ...(this.#denoKv === null ? {} : { denoKv: this.#denoKv.address }),
     };
   }
 
@@ -103,7 +105,7 @@ export class StoreServer {
    */
   async start(): Promise<void> {
     try {
-      await this.startAll();
+      await this.#startAll();
     } catch (error) {
       await this.close();
       throw error;
@@ -112,25 +114,25 @@ export class StoreServer {
 
   /** Stops everything in order. May be called again. */
   close(): Promise<void> {
-    this.registration.stop();
-    return (this.closing ??= this.closeAll());
+    this.#registration.stop();
+    return (this.#closing ??= this.#closeAll());
   }
 
-  private async startAll(): Promise<void> {
-    const { config, logger, fatal } = this.options;
-    const directory = (this.directory = StoreDirectory.open(config.dataDir));
+  async #startAll(): Promise<void> {
+    const { config, logger, fatal } = this.#options;
+    const directory = (this.#directory = StoreDirectory.open(config.dataDir));
     // Before registering, so that a store whose engine cannot run never joins the cluster.
     const binding = await selectBinding(config.engine, {
       enginePath: directory.enginePath,
       recorded: directory.identity.engineBinding,
       record: (name) => directory.recordBinding(name),
     });
-    const { runtime } = this;
-    const port = new PortListener({ runtime, logger, tls: this.tls?.accepting });
-    this.port = await port.listen(config.address);
+    const runtime = this.#runtime;
+    const port = new PortListener({ runtime, logger, tls: this.#tls?.accepting });
+    this.#port = await port.listen(config.address);
     this.address = withPort(config.advertiseAddress ?? config.address, port.port);
     if (directory.identity.storeId === 0) {
-      const { clusterVersion, ...ids } = await this.registration.waitForIds();
+      const { clusterVersion, ...ids } = await this.#registration.waitForIds();
       directory.recordClusterVersion(clusterVersion);
       directory.update(ids);
       logger.info(ids, 'registered with the cluster');
@@ -138,26 +140,26 @@ export class StoreServer {
     const { clusterId, storeId, incarnation, clusterVersion = initialClusterVersion } = directory.identity;
     const disk = new NodeDisk();
     await disk.makeDirectory(directory.stagingPath);
-    this.engine = await openEngine({ ...config.engine, binding, path: directory.enginePath, onFatal: fatal }, logger);
+    this.#engine = await openEngine({ ...config.engine, binding, path: directory.enginePath, onFatal: fatal }, logger);
     const { segmentBytes, cacheBytes, diskStallMs, ...raft } = config.raft;
     const logOptions = { disk, directory: directory.raftLogPath, runtime, logger, segmentBytes, onFatal: fatal };
-    this.raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });
+    this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });
     const ids = { hostId: storeId, clusterId, incarnation, raftTiming: raftTimingOf(config.raft) };
     const self = { ...ids, runtime, logger, snapshotBytesPerSecond: config.snapshotBytesPerSecond };
-    const transport = new TcpTransport(self, this.tls?.dialling('store'));
-    const store = (this.store = await Store.open({
+    const transport = new TcpTransport(self, this.#tls?.dialling('store'));
+    const store = (this.#store = await Store.open({
       clusterId,
       storeId,
       incarnation,
       runtime,
       logger,
       disk,
-      engine: this.engine,
-      raftLog: this.raftLog,
+      engine: this.#engine,
+      raftLog: this.#raftLog,
       transport,
-      connector: this.connector,
-      members: this.members,
-      registration: this.registration,
+      connector: this.#connector,
+      members: this.#members,
+      registration: this.#registration,
       clusterVersion: new RecordedVersion(clusterVersion, (version) => directory.recordClusterVersion(version)),
       // On other platforms the uptime has only whole seconds, and the monotonic clock includes suspensions.
       uptimeMs: process.platform === 'linux' ? () => uptime() * 1000 : () => runtime.nowMs(),
@@ -169,44 +171,44 @@ export class StoreServer {
       lostRows: readLostRows(directory.enginePath),
       raft: diskStallMs === undefined ? raft : { ...raft, diskStallMs },
       eventLoopLagP99Us: eventLoopLag(),
-      certificateExpiresAtMs: () => this.tls?.accepting.files.overdueMs() ?? 0,
+      certificateExpiresAtMs: () => this.#tls?.accepting.files.overdueMs() ?? 0,
       fatal,
     }));
     forgetLostRows(directory.enginePath);
-    const clients = (this.clients = new ClientStreams(store.kv));
+    const clients = (this.#clients = new ClientStreams(store.kv));
     const acceptFrames = transport.acceptor((stream, identity) => clients.accept(stream, identity));
     const recovery = {
       store,
       logger,
       fatal,
-      description: () => this.asRegistered(),
-      serversAreKnown: this.tls !== null,
+      description: () => this.#asRegistered(),
+      serversAreKnown: this.#tls !== null,
     };
     const services = [kvGrpcService(store.kv), placementRecoveryService(recovery)];
-    this.grpc = await startGrpcServer({ address: port, services, acceptFrames, runtime, logger });
+    this.#grpc = await startGrpcServer({ address: port, services, acceptFrames, runtime, logger });
     await store.start();
-    this.registration.reportAddress();
-    await this.startFronts(store);
+    this.#registration.reportAddress();
+    await this.#startFronts(store);
     // This port opens last, so readiness probes use it. The main port is already open during recovery.
-    const registry = storeMetrics(store, this.raftLog, transport);
-    this.metrics = await startMetricsServer(config.metricsAddress, registry, logger, this.tls?.accepting);
+    const registry = storeMetrics(store, this.#raftLog, transport);
+    this.#metrics = await startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
     logger.info({ storeId, clusterId, address: this.address, replicas: store.multi.groupCount }, 'store is serving');
   }
 
   /** Starts the Redis and Deno KV listeners. They use a cluster client with this server's identity. */
-  private async startFronts(store: Store): Promise<void> {
-    const { config, logger } = this.options;
+  async #startFronts(store: Store): Promise<void> {
+    const { config, logger } = this.#options;
     const { redisAddress, denoKvAddress } = config;
     const { cert, key, passphrase, ca } = config.tls;
     const clientTls = cert === undefined ? undefined : { cert, key, passphrase, ca };
     // Pin the cluster id, because a remembered member's address may now belong to another cluster.
     const { clusterId } = store.kv;
-    const cluster = { placement: this.members.addresses, clusterId, tls: clientTls, ownStore: store.kv };
-    const tls = this.tls?.accepting ?? null;
+    const cluster = { placement: this.#members.addresses, clusterId, tls: clientTls, ownStore: store.kv };
+    const tls = this.#tls?.accepting ?? null;
     const admit = (caller: Credentials): Admission => store.access.admit(caller);
     const common = { tls, admit, runtime: store.clusterRuntime, logger };
     if (redisAddress !== undefined) {
-      this.redis = await RedisServer.start({
+      this.#redis = await RedisServer.start({
         ...common,
         address: redisAddress,
         cluster: { ...cluster, keyspace: config.redisKeyspace },
@@ -218,35 +220,35 @@ export class StoreServer {
     }
     if (denoKvAddress !== undefined) {
       const keyspace = config.denoKvKeyspace;
-      this.denoKv = await DenoKvServer.start({ ...common, address: denoKvAddress, cluster: { ...cluster, keyspace } });
+      this.#denoKv = await DenoKvServer.start({ ...common, address: denoKvAddress, cluster: { ...cluster, keyspace } });
     }
   }
 
-  private asRegistered(): StoreDescription {
-    const { config } = this.options;
+  #asRegistered(): StoreDescription {
+    const { config } = this.#options;
     const labels = Object.entries(config.labels).map(([key, value]) => ({ key, value }));
-    const { clusterId = 0, storeId = 0, directoryId = '' } = this.directory?.identity ?? {};
+    const { clusterId = 0, storeId = 0, directoryId = '' } = this.#directory?.identity ?? {};
     const ids = { clusterId, storeId, directoryId };
     const { kind: engine } = config.engine;
     const raftTiming = raftTimingOf(config.raft);
     return { ...ids, address: this.address, labels, version: packageVersion, engine, raftTiming };
   }
 
-  private async closeAll(): Promise<void> {
-    this.grpc?.setServing(false);
+  async #closeAll(): Promise<void> {
+    this.#grpc?.setServing(false);
     // Close both concurrently, because each waits for its requests and the time for shutdown is short.
-    await Promise.all([this.redis?.close(), this.denoKv?.close()]);
-    const { store } = this;
+    await Promise.all([this.#redis?.close(), this.#denoKv?.close()]);
+    const store = this.#store;
     await store?.leave();
-    await (store ?? this.raftLog)?.close();
-    this.clients?.close();
-    await (this.grpc ?? this.port)?.close();
-    await this.metrics?.close();
-    this.connector.close();
-    await this.engine?.close();
-    this.directory?.close();
-    this.directory = null;
-    this.store = null;
+    await (store ?? this.#raftLog)?.close();
+    this.#clients?.close();
+    await (this.#grpc ?? this.#port)?.close();
+    await this.#metrics?.close();
+    this.#connector.close();
+    await this.#engine?.close();
+    this.#directory?.close();
+    this.#directory = null;
+    this.#store = null;
   }
 }
 

@@ -14,7 +14,7 @@ export const keyspace = 'bench';
 /** Three stores and a placement member in separate processes, with helpers for benchmarks. */
 export class BenchCluster implements AsyncDisposable {
   readonly local: LocalCluster;
-  private readonly clients: SkerryClient[] = [];
+  readonly #clients: SkerryClient[] = [];
 
   private constructor(local: LocalCluster) {
     this.local = local;
@@ -41,7 +41,7 @@ export class BenchCluster implements AsyncDisposable {
   /** Connects a client, which is closed when the cluster stops. */
   async connect(options: { readonly timeoutMs?: number; readonly inFlightOps?: number } = {}): Promise<SkerryClient> {
     const client = await SkerryClient.connect({ ...this.local.connection, keyspace, ...options });
-    this.clients.push(client);
+    this.#clients.push(client);
     return client;
   }
 
@@ -96,7 +96,7 @@ export class BenchCluster implements AsyncDisposable {
   }
 
   async stop(): Promise<void> {
-    for (const client of this.clients) client.close();
+    for (const client of this.#clients) client.close();
     await this.local.stop();
   }
 

@@ -28,7 +28,7 @@ class Tally {
   readonly latency = createHistogram();
   readonly errors = new Map<string, number>();
   readonly failures = new Map<string, number>();
-  private readonly startMs = performance.now();
+  readonly #startMs = performance.now();
 
   async run(operation: Operation, worker: number, dueMs: number): Promise<void> {
     try {
@@ -36,16 +36,24 @@ class Tally {
       this.done++;
       this.latency.record(microsecondsSince(dueMs));
     } catch (error) {
-      this.failed(error);
+      this.#failed(error);
     }
   }
 
   finish(): LoadOutcome {
     const { done, latency, errors, failures, firstError, skipped } = this;
-    return { done, latency, errors, failures, firstError, skipped, seconds: (performance.now() - this.startMs) / 1000 };
+    return {
+      done,
+      latency,
+      errors,
+      failures,
+      firstError,
+      skipped,
+      seconds: (performance.now() - this.#startMs) / 1000,
+    };
   }
 
-  private failed(error: unknown): void {
+  #failed(error: unknown): void {
     const code = error instanceof Error && 'code' in error ? String(error.code) : String(error);
     this.errors.set(code, (this.errors.get(code) ?? 0) + 1);
     const failure = describeFailure(error);

@@ -67,28 +67,28 @@ export interface Watched {
 
 /** Monitors the event loop and memory of this process from construction until stop(). */
 export class LoopAndMemory {
-  private readonly delays: IntervalHistogram = monitorEventLoopDelay({ resolution: resolutionMs });
-  private rssMax = process.memoryUsage.rss();
-  private readonly startCpuMs = ownCpuMs();
-  private readonly startLoopMs = loopCpuMs();
-  private readonly timer = setInterval(() => this.sample(), sampleMs);
+  readonly #delays: IntervalHistogram = monitorEventLoopDelay({ resolution: resolutionMs });
+  #rssMax = process.memoryUsage.rss();
+  readonly #startCpuMs = ownCpuMs();
+  readonly #startLoopMs = loopCpuMs();
+  readonly #timer = setInterval(() => this.#sample(), sampleMs);
 
   constructor() {
-    this.delays.enable();
+    this.#delays.enable();
   }
 
   /** Returns the measurements. `blockedMs` is the longest event loop delay. */
   stop(): Watched {
-    this.sample();
-    clearInterval(this.timer);
-    this.delays.disable();
-    const cpuMs = ownCpuMs() - this.startCpuMs;
-    const blockedMs = Math.max(0, this.delays.max / 1e6 - resolutionMs);
-    return { blockedMs, rssMax: this.rssMax, cpuMs, loopMs: loopCpuMs() - this.startLoopMs };
+    this.#sample();
+    clearInterval(this.#timer);
+    this.#delays.disable();
+    const cpuMs = ownCpuMs() - this.#startCpuMs;
+    const blockedMs = Math.max(0, this.#delays.max / 1e6 - resolutionMs);
+    return { blockedMs, rssMax: this.#rssMax, cpuMs, loopMs: loopCpuMs() - this.#startLoopMs };
   }
 
-  private sample(): void {
-    this.rssMax = Math.max(this.rssMax, process.memoryUsage.rss());
+  #sample(): void {
+    this.#rssMax = Math.max(this.#rssMax, process.memoryUsage.rss());
   }
 }
 

@@ -13,31 +13,31 @@ export type Figures = Readonly<Record<string, number>>;
  * such as "256 shards" or "etcd". It prints them as median (minimum to maximum) and writes all runs as JSON.
  */
 export class Report {
-  private readonly workload: string;
-  private readonly options: object;
-  private readonly groups = new Map<string, Figures[]>();
-  private readonly notes: string[] = [];
-  private summary: string | null = null;
-  private readonly loadBefore = loadavg()[0] ?? NaN;
+  readonly #workload: string;
+  readonly #options: object;
+  readonly #groups = new Map<string, Figures[]>();
+  readonly #notes: string[] = [];
+  #summary: string | null = null;
+  readonly #loadBefore = loadavg()[0] ?? NaN;
 
   constructor(workload: string, options: object) {
-    this.workload = workload;
-    this.options = options;
-    console.log(`machine: ${describeMachine()}, load average ${this.loadBefore.toFixed(1)} before`);
+    this.#workload = workload;
+    this.#options = options;
+    console.log(`machine: ${describeMachine()}, load average ${this.#loadBefore.toFixed(1)} before`);
   }
 
   /** Records one run and prints its first figure. */
   add(group: string, figures: Figures): void {
-    const runs = this.groups.get(group) ?? [];
+    const runs = this.#groups.get(group) ?? [];
     runs.push(figures);
-    this.groups.set(group, runs);
+    this.#groups.set(group, runs);
     const [name = '', value = NaN] = Object.entries(figures)[0] ?? [];
     console.log(`${group}, run ${runs.length}: ${name} ${showFigure(value)}`);
   }
 
   /** Returns the value of a figure in each run of a group. */
   values(group: string, figure: string): number[] {
-    return (this.groups.get(group) ?? []).map((run) => run[figure] ?? NaN);
+    return (this.#groups.get(group) ?? []).map((run) => run[figure] ?? NaN);
   }
 
   /** Returns the median of a figure over the runs of a group, or NaN if there are no runs. */
@@ -54,34 +54,37 @@ export class Report {
 
   /** Divides a figure of one group by that of another, run by run, so that machine speed cancels out. */
   ratio(group: string, other: string, figure: string): Spread {
-    const others = this.groups.get(other) ?? [];
-    const runs = this.groups.get(group) ?? [];
+    const others = this.#groups.get(other) ?? [];
+    const runs = this.#groups.get(group) ?? [];
     return computeSpread(runs.map((run, i) => (run[figure] ?? NaN) / (others[i]?.[figure] ?? NaN)));
   }
 
   /** Adds a line to the end of the report. */
   note(line: string): void {
-    this.notes.push(line);
+    this.#notes.push(line);
   }
 
   /** Sets a text that is printed instead of the figures of each group. The JSON file still has them all. */
   summarize(text: string): void {
-    this.summary = text;
+    this.#summary = text;
   }
 
   /** Prints the report and writes it as JSON to `file`, unless `file` is empty. */
   finish(file: string): void {
-    if (this.summary !== null) console.log(`\n${this.workload}: median (min to max) of the rounds\n\n${this.summary}`);
-    for (const [group, runs] of this.summary === null ? this.groups : []) {
-      console.log(`\n${this.workload}, ${group}: median (min to max) over ${runs.length} runs`);
+    if (this.#summary !== null)
+      console.log(`\n${this.#workload}: median (min to max) of the rounds\n\n${this.#summary}`);
+    for (const [group, runs] of this.#summary === null ? this.#groups : []) {
+      console.log(`\n${this.#workload}, ${group}: median (min to max) over ${runs.length} runs`);
       for (const name of Object.keys(runs[0] ?? {})) console.log(`${name.padEnd(36)} ${this.showRange(group, name)}`);
     }
-    if (this.notes.length > 0) console.log(`\n${this.notes.join('\n')}`);
+    if (this.#notes.length > 0) console.log(`\n${this.#notes.join('\n')}`);
     if (file === '') return;
     mkdirSync(dirname(file), { recursive: true });
-    const load = { before: this.loadBefore, after: loadavg()[0] };
-    const { workload, options, notes } = this;
-    const groups = Object.fromEntries(this.groups);
+    const load = { before: this.#loadBefore, after: loadavg()[0] };
+    const workload = this.#workload;
+    const options = this.#options;
+    const notes = this.#notes;
+    const groups = Object.fromEntries(this.#groups);
     const command = ['npm run bench --', ...process.argv.slice(2)].join(' ').replace(/ --json \S+/, '');
     const made = { commit: productCommit(), date: new Date().toISOString(), machine: describeMachine(), load, command };
     writeFileSync(file, `${JSON.stringify({ workload, ...made, options, groups, notes }, null, 2)}\n`);

@@ -38,45 +38,45 @@ const zipfianTheta = 0.99;
  * 1994. `items` may grow between calls.
  */
 export class Zipfian {
-  private readonly prng: Prng;
-  private readonly alpha = 1 / (1 - zipfianTheta);
-  private readonly zeta2 = 1 + 0.5 ** zipfianTheta;
-  private counted = 0;
-  private zeta = 0;
+  readonly #prng: Prng;
+  readonly #alpha = 1 / (1 - zipfianTheta);
+  readonly #zeta2 = 1 + 0.5 ** zipfianTheta;
+  #counted = 0;
+  #zeta = 0;
 
   constructor(prng: Prng) {
-    this.prng = prng;
+    this.#prng = prng;
   }
 
   next(items: number): number {
-    for (; this.counted < items; this.counted++) this.zeta += 1 / (this.counted + 1) ** zipfianTheta;
-    const eta = (1 - (2 / items) ** (1 - zipfianTheta)) / (1 - this.zeta2 / this.zeta);
-    const u = this.prng.random();
-    const uz = u * this.zeta;
+    for (; this.#counted < items; this.#counted++) this.#zeta += 1 / (this.#counted + 1) ** zipfianTheta;
+    const eta = (1 - (2 / items) ** (1 - zipfianTheta)) / (1 - this.#zeta2 / this.#zeta);
+    const u = this.#prng.random();
+    const uz = u * this.#zeta;
     if (uz < 1) return 0;
-    if (uz < this.zeta2) return 1;
-    return Math.min(items - 1, Math.floor(items * (eta * u - eta + 1) ** this.alpha));
+    if (uz < this.#zeta2) return 1;
+    return Math.min(items - 1, Math.floor(items * (eta * u - eta + 1) ** this.#alpha));
   }
 }
 
 /** Chooses operations and records of a mix. Records are numbered in the order of their insertion. */
 export class Chooser {
-  private readonly mix: Mix;
-  private readonly prng: Prng;
-  private readonly zipfian: Zipfian;
-  private inserted: number;
+  readonly #mix: Mix;
+  readonly #prng: Prng;
+  readonly #zipfian: Zipfian;
+  #inserted: number;
 
   constructor(mix: Mix, records: number, seed: number) {
-    this.mix = mix;
-    this.prng = new Prng(seed);
-    this.zipfian = new Zipfian(this.prng);
-    this.inserted = records;
+    this.#mix = mix;
+    this.#prng = new Prng(seed);
+    this.#zipfian = new Zipfian(this.#prng);
+    this.#inserted = records;
   }
 
   kind(): Kind {
-    let left = this.prng.random();
+    let left = this.#prng.random();
     for (const kind of kinds) {
-      left -= this.mix[kind] ?? 0;
+      left -= this.#mix[kind] ?? 0;
       if (left < 0) return kind;
     }
     return 'read';
@@ -84,19 +84,19 @@ export class Chooser {
 
   /** Picks an existing record. */
   record(): number {
-    const rank = this.zipfian.next(this.inserted);
-    if (this.mix.request === 'latest') return this.inserted - 1 - rank;
+    const rank = this.#zipfian.next(this.#inserted);
+    if (this.#mix.request === 'latest') return this.#inserted - 1 - rank;
     // Hash the rank, so that popular records are not adjacent (YCSB's ScrambledZipfianGenerator).
-    return Number(fnv64(rank) % BigInt(this.inserted));
+    return Number(fnv64(rank) % BigInt(this.#inserted));
   }
 
   /** Allocates the number of a new record. */
   insert(): number {
-    return this.inserted++;
+    return this.#inserted++;
   }
 
   scanRows(): number {
-    return this.prng.int(1, scanRowsMax);
+    return this.#prng.int(1, scanRowsMax);
   }
 }
 

@@ -34,22 +34,22 @@ import { type FirstDirectory, MemberDirectoryError, type MemberIdentity } from '
  * copy. Only the leader that received the acknowledgement can detect this.
  */
 export class MemberDirectories {
-  private identity: MemberIdentity;
-  private readonly save: (identity: MemberIdentity) => Promise<void>;
-  private saved: Promise<void> = Promise.resolve();
+  #identity: MemberIdentity;
+  readonly #save: (identity: MemberIdentity) => Promise<void>;
+  #saved: Promise<void> = Promise.resolve();
 
   /** `save` must resolve only after the identity is durable. */
   constructor(identity: MemberIdentity, save: (identity: MemberIdentity) => Promise<void>) {
-    this.identity = identity;
-    this.save = save;
+    this.#identity = identity;
+    this.#save = save;
   }
 
   get directoryId(): string {
-    return this.identity.directoryId;
+    return this.#identity.directoryId;
   }
 
   get takesPart(): boolean {
-    return this.identity.takesPart;
+    return this.#identity.takesPart;
   }
 
   /**
@@ -57,13 +57,13 @@ export class MemberDirectories {
    * Resolves after the record is durable.
    */
   async meet(memberId: number, directoryId: string): Promise<FirstDirectory> {
-    const { firstDirectories, takesPart } = this.identity;
+    const { firstDirectories, takesPart } = this.#identity;
     let first = firstDirectories.find((other) => other.memberId === memberId);
     if (first === undefined) {
       first = { memberId, directoryId, late: takesPart };
-      this.update({ firstDirectories: [...firstDirectories, first] });
+      this.#update({ firstDirectories: [...firstDirectories, first] });
     }
-    await this.saved;
+    await this.#saved;
     return first;
   }
 
@@ -72,24 +72,24 @@ export class MemberDirectories {
    * the group has already run without this member, possibly with directories that this member has not seen.
    */
   async takePart(hasBegun: boolean): Promise<void> {
-    const firstDirectories = this.identity.firstDirectories.map((other) => ({
+    const firstDirectories = this.#identity.firstDirectories.map((other) => ({
       ...other,
       late: other.late || hasBegun,
     }));
-    this.update({ takesPart: true, firstDirectories });
-    await this.saved;
+    this.#update({ takesPart: true, firstDirectories });
+    await this.#saved;
   }
 
   /** Records that a recovery has replaced this member's group, and resolves after that is durable. */
   async markSuperseded(): Promise<void> {
-    this.update({ superseded: true });
-    await this.saved;
+    this.#update({ superseded: true });
+    await this.#saved;
   }
 
-  private update(change: Partial<MemberIdentity>): void {
-    const identity = { ...this.identity, ...change };
-    this.identity = identity;
-    this.saved = this.saved.then(() => this.save(identity));
+  #update(change: Partial<MemberIdentity>): void {
+    const identity = { ...this.#identity, ...change };
+    this.#identity = identity;
+    this.#saved = this.#saved.then(() => this.#save(identity));
   }
 }
 

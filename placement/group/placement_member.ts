@@ -91,38 +91,38 @@ export class PlacementMember {
   readonly options: PlacementMemberOptions;
   /** The address on which this member actually listens, if the configuration did not fix the port. */
   ownAddress = '';
-  private readonly authenticator = new Authenticator();
+  readonly #authenticator = new Authenticator();
   /** The Raft host of the group. It is public so that invariant checks can inspect it. */
   readonly multi: MultiRaft;
-  private readonly group: Group;
-  private readonly machine: PlacementStateMachine;
-  private readonly mirror: LeaderMirror;
-  private work: LeaderWork | null = null;
-  private membership: Membership | null = null;
-  private upgrade: VersionUpgrade | null = null;
+  readonly #group: Group;
+  readonly #machine: PlacementStateMachine;
+  readonly #mirror: LeaderMirror;
+  #work: LeaderWork | null = null;
+  #membership: Membership | null = null;
+  #upgrade: VersionUpgrade | null = null;
   /** Runs even before start(), because members can be removed while this one still waits to participate. */
-  private readonly removalWatch: RemovalWatch;
-  private notices: MemberNotices | null = null;
-  private readonly peers = new Map<number, string>();
+  readonly #removalWatch: RemovalWatch;
+  #notices: MemberNotices | null = null;
+  readonly #peers = new Map<number, string>();
   /** Members that are dialled at their configured address because the recorded one was unreachable. */
-  private readonly moved = new Set<number>();
-  private retry: TimerHandle | null = null;
-  private closed = false;
-  private isSuperseded = false;
-  private isCheckingGeneration = false;
+  readonly #moved = new Set<number>();
+  #retry: TimerHandle | null = null;
+  #closed = false;
+  #isSuperseded = false;
+  #isCheckingGeneration = false;
   /** Members that are not recorded yet. On a joining member, this is all members until its first snapshot. */
-  private firstMembers: readonly MemberAddress[];
-  private firstMembersVersion = 0;
+  #firstMembers: readonly MemberAddress[];
+  #firstMembersVersion = 0;
   /** A member list received from another member that is newer than the state's, or null. */
-  private newerList: MemberList | null = null;
+  #newerList: MemberList | null = null;
 
   private constructor(options: PlacementMemberOptions, host: MultiRaft, group: Group, machine: PlacementStateMachine) {
     const { runtime, memberId } = options;
     this.options = options;
-    this.firstMembers = options.members;
+    this.#firstMembers = options.members;
     this.multi = host;
-    this.group = group;
-    this.machine = machine;
+    this.#group = group;
+    this.#machine = machine;
     this.feed = new RouteFeed(
       runtime,
       () => machine.state,
@@ -131,28 +131,28 @@ export class PlacementMember {
     );
     this.waiters = new Waiters(runtime);
     this.proposer = new Proposer(group, () => this.leaderAddress());
-    this.mirror = new LeaderMirror({
+    this.#mirror = new LeaderMirror({
       ...options,
       leaders: this.leaders,
       clusterId: () => machine.state.clusterId,
-      routeChanged: (shardId) => this.routeChanged(shardId),
+      routeChanged: (shardId) => this.#routeChanged(shardId),
     });
-    this.removalWatch = new RemovalWatch({
+    this.#removalWatch = new RemovalWatch({
       ...options,
       ownId: memberId,
       clusterId: () => this.clusterId,
-      members: () => this.others(),
-      isDoubtful: () => this.leaderId() === 0 || !this.isInGroup(),
+      members: () => this.#others(),
+      isDoubtful: () => this.leaderId() === 0 || !this.#isInGroup(),
       learned: (list) => this.learnMembers(list),
       otherGroup: ({ generation = 0, nextMemberId }) => {
         // A member without a state does not know its generation, but only a later one has passed its id.
         const isLater = machine.applied === null ? nextMemberId > memberId : generation > this.state.generation;
-        if (isLater) this.supersede();
+        if (isLater) this.#supersede();
       },
     });
-    machine.onChange = (changes) => this.stateChanged(changes);
-    machine.onRows = (written) => this.work?.sessions.rowsWritten(written);
-    machine.onLeader = () => runtime.nextTurn(() => this.roleChanged());
+    machine.onChange = (changes) => this.#stateChanged(changes);
+    machine.onRows = (written) => this.#work?.sessions.rowsWritten(written);
+    machine.onLeader = () => runtime.nextTurn(() => this.#roleChanged());
   }
 
   /** Loads the state and creates the Raft peer, which sends nothing before start(). */
@@ -195,19 +195,19 @@ export class PlacementMember {
       campaign: applied.confState.voters.length === 1 && applied.confState.voters[0] === memberId,
     });
     const member = new PlacementMember(options, host, group, machine);
-    member.followMembers();
+    member.#followMembers();
     return member;
   }
 
   start(): void {
     this.multi.start();
     const { memberId, transport } = this.options;
-    this.notices = new MemberNotices({
+    this.#notices = new MemberNotices({
       ...this.options,
       ownId: memberId,
       clusterId: () => this.state.clusterId,
       list: () => this.memberList(),
-      former: () => (this.work === null ? [] : this.state.metaRecord.formerMembers),
+      former: () => (this.#work === null ? [] : this.state.metaRecord.formerMembers),
       moved: () => {
         const recorded = this.state.members.get(memberId)?.address ?? this.ownAddress;
         return this.ownAddress === '' || recorded === this.ownAddress
@@ -215,9 +215,9 @@ export class PlacementMember {
           : { memberId, address: this.ownAddress };
       },
       isConnected: (id) => transport.isConnected(id),
-      unreachable: (id) => this.tryOtherAddress(id),
+      unreachable: (id) => this.#tryOtherAddress(id),
     });
-    this.roleChanged();
+    this.#roleChanged();
   }
 
   /**
@@ -225,21 +225,21 @@ export class PlacementMember {
    * records the new address of a member that has moved, but if a majority moved at the same time, there is no
    * leader. Members with lower ids are skipped because they dial this one.
    */
-  private tryOtherAddress(memberId: number): void {
+  #tryOtherAddress(memberId: number): void {
     if (memberId < this.options.memberId || this.options.transport.isConnected(memberId)) return;
     const addressIn = (list: readonly MemberAddress[]): string | undefined =>
       list.find((member) => member.memberId === memberId)?.address;
-    const recorded = addressIn(this.others());
+    const recorded = addressIn(this.#others());
     const configured = addressIn(this.options.members);
     if (recorded === undefined || configured === undefined || recorded === configured) return;
-    const hasMoved = this.peers.get(memberId) === recorded;
-    if (hasMoved) this.moved.add(memberId);
-    else this.moved.delete(memberId);
-    this.reach(memberId, hasMoved ? configured : recorded);
+    const hasMoved = this.#peers.get(memberId) === recorded;
+    if (hasMoved) this.#moved.add(memberId);
+    else this.#moved.delete(memberId);
+    this.#reach(memberId, hasMoved ? configured : recorded);
   }
 
-  private reach(memberId: number, address: string): void {
-    this.peers.set(memberId, address);
+  #reach(memberId: number, address: string): void {
+    this.#peers.set(memberId, address);
     this.options.transport.setPeer(memberId, address);
     this.options.lines.setMember(memberId, address);
   }
@@ -258,19 +258,19 @@ export class PlacementMember {
     const hasRecovered = generation > 0 || this.state.generation > 0;
     if (hasRecovered && list.transportId !== this.options.transportId) {
       // A member without a state does not know its generation yet.
-      if (this.machine.applied !== null) this.suspectGeneration(generation);
+      if (this.#machine.applied !== null) this.suspectGeneration(generation);
       return;
     }
-    if (this.machine.applied !== null) {
-      const known = this.newerList?.version ?? this.state.metaRecord.membersVersion;
+    if (this.#machine.applied !== null) {
+      const known = this.#newerList?.version ?? this.state.metaRecord.membersVersion;
       if (list.version <= known) return;
-      this.newerList = list;
+      this.#newerList = list;
     } else {
-      if (list.version <= this.firstMembersVersion) return;
-      this.firstMembersVersion = list.version;
-      this.firstMembers = list.members;
+      if (list.version <= this.#firstMembersVersion) return;
+      this.#firstMembersVersion = list.version;
+      this.#firstMembers = list.members;
     }
-    this.followMembers();
+    this.#followMembers();
   }
 
   /**
@@ -278,35 +278,35 @@ export class PlacementMember {
    * permanently, so the stores are asked to confirm it.
    */
   suspectGeneration(generation: number): void {
-    if (this.isCheckingGeneration || generation <= this.state.generation) return;
-    this.isCheckingGeneration = true;
+    if (this.#isCheckingGeneration || generation <= this.state.generation) return;
+    this.#isCheckingGeneration = true;
     storesKnowLaterGeneration(this.options.dialStore, this.state).then(
       (isConfirmed) => {
-        this.isCheckingGeneration = false;
-        if (isConfirmed) this.supersede();
+        this.#isCheckingGeneration = false;
+        if (isConfirmed) this.#supersede();
       },
       (error: unknown) => this.options.fatal(toError(error)),
     );
   }
 
   /** Stops this member permanently, because a recovery has started a later generation (INV-58). */
-  private supersede(): void {
-    if (this.isSuperseded || this.closed) return;
+  #supersede(): void {
+    if (this.#isSuperseded || this.#closed) return;
     const { logger, directories, removed, fatal } = this.options;
-    this.isSuperseded = true;
+    this.#isSuperseded = true;
     logger.error({}, 'placement was recovered without this member, which can never rejoin with its data');
-    this.stopLeading();
+    this.#stopLeading();
     directories.markSuperseded().then(removed, (error: unknown) => fatal(toError(error)));
   }
 
-  private isInGroup(): boolean {
-    const { voters, learners } = this.group.status().confState;
+  #isInGroup(): boolean {
+    const { voters, learners } = this.#group.status().confState;
     const { memberId } = this.options;
     return voters.includes(memberId) || learners.includes(memberId);
   }
 
   get state(): ClusterState {
-    return this.machine.state;
+    return this.#machine.state;
   }
 
   /** The cluster id, or 0 if it is not known yet. A joining member knows it before it has a state. */
@@ -317,26 +317,26 @@ export class PlacementMember {
   /** The authenticator for the access rules in this member's state. */
   get access(): Authenticator {
     const { rules } = this.state.access;
-    if (this.authenticator.rules !== rules) this.authenticator.take(rules);
-    return this.authenticator;
+    if (this.#authenticator.rules !== rules) this.#authenticator.take(rules);
+    return this.#authenticator;
   }
 
   /** The leader's work, or null unless this member leads and has applied all entries of earlier terms. */
   get leading(): LeaderWork | null {
-    return this.work;
+    return this.#work;
   }
 
   get term(): number {
-    return this.group.term();
+    return this.#group.term();
   }
 
   get appliedIndex(): number {
-    return this.machine.applied?.index ?? 0;
+    return this.#machine.applied?.index ?? 0;
   }
 
   /** Returns 0 if no leader is known. */
   leaderId(): number {
-    return this.group.leaderId();
+    return this.#group.leaderId();
   }
 
   /** Returns an empty string if no leader is known. */
@@ -349,8 +349,8 @@ export class PlacementMember {
     const { members, metaRecord } = this.state;
     const recorded = members.all().map(({ memberId, address }) => ({ memberId, address }));
     // The initial members are recorded one at a time, so some may still be missing from the state.
-    const others = this.firstMembers.filter((m) => m.memberId >= metaRecord.nextMemberId);
-    return this.withOwnAddress([...recorded, ...others]);
+    const others = this.#firstMembers.filter((m) => m.memberId >= metaRecord.nextMemberId);
+    return this.#withOwnAddress([...recorded, ...others]);
   }
 
   /** The member list that is sent to stores, clients and other members. */
@@ -367,54 +367,54 @@ export class PlacementMember {
 
   /** The group's Raft status. */
   groupStatus(): GroupStatus {
-    return this.group.status();
+    return this.#group.status();
   }
 
   /**
    * The membership change that the leader is making or waiting for. Null if there is none, or on a follower.
    */
   get memberChange(): MemberChange | null {
-    return this.membership?.change ?? null;
+    return this.#membership?.change ?? null;
   }
 
   /** The servers that keep the cluster version from rising. Only the leader knows them. */
   get versionBlockers(): readonly string[] {
-    return this.upgrade?.blockers ?? [];
+    return this.#upgrade?.blockers ?? [];
   }
 
-  private withOwnAddress(members: readonly MemberAddress[]): readonly MemberAddress[] {
+  #withOwnAddress(members: readonly MemberAddress[]): readonly MemberAddress[] {
     const { memberId } = this.options;
     const { ownAddress: address } = this;
     return members.map((m) => (m.memberId === memberId && address !== '' ? { memberId, address } : m));
   }
 
   /** The members to connect to: those in the state, and newer ones that this member has learned about. */
-  private others(): readonly MemberAddress[] {
+  #others(): readonly MemberAddress[] {
     const { membersVersion } = this.state.metaRecord;
-    if (this.newerList !== null && this.newerList.version <= membersVersion) this.newerList = null;
-    const newer = this.newerList?.members ?? [];
+    if (this.#newerList !== null && this.#newerList.version <= membersVersion) this.#newerList = null;
+    const newer = this.#newerList?.members ?? [];
     const unheard = this.members().filter(({ memberId }) => !newer.some((m) => m.memberId === memberId));
     return [...unheard, ...newer].filter(({ memberId }) => memberId !== this.options.memberId);
   }
 
   /** Updates the transport and the connections after members were added, moved or removed. */
-  private followMembers(): void {
+  #followMembers(): void {
     const { transport, lines } = this.options;
-    const wanted = new Map(this.others().map((m) => [m.memberId, m.address]));
+    const wanted = new Map(this.#others().map((m) => [m.memberId, m.address]));
     for (const [id, address] of wanted) {
-      if (this.moved.has(id) && transport.isConnected(id)) continue;
-      this.moved.delete(id);
-      if (this.peers.get(id) !== address) this.reach(id, address);
+      if (this.#moved.has(id) && transport.isConnected(id)) continue;
+      this.#moved.delete(id);
+      if (this.#peers.get(id) !== address) this.#reach(id, address);
     }
-    for (const id of [...this.peers.keys()]) {
+    for (const id of [...this.#peers.keys()]) {
       if (wanted.has(id)) continue;
-      this.peers.delete(id);
-      this.moved.delete(id);
+      this.#peers.delete(id);
+      this.#moved.delete(id);
       transport.removePeer(id);
       lines.removeMember(id);
     }
     this.feed.membersChanged();
-    this.work?.sessions.membersChanged();
+    this.#work?.sessions.membersChanged();
   }
 
   /**
@@ -423,7 +423,7 @@ export class PlacementMember {
    */
   async catchUp(timeoutMs: number): Promise<boolean> {
     const answers: boolean[] = [];
-    this.group.readIndex((failure) => {
+    this.#group.readIndex((failure) => {
       answers.push(failure === null);
       this.waiters.poke();
     });
@@ -432,117 +432,117 @@ export class PlacementMember {
   }
 
   async close(): Promise<void> {
-    this.closed = true;
-    this.retry?.cancel();
-    this.removalWatch.close();
-    this.notices?.close();
-    this.mirror.follow(0);
-    this.stopLeading();
+    this.#closed = true;
+    this.#retry?.cancel();
+    this.#removalWatch.close();
+    this.#notices?.close();
+    this.#mirror.follow(0);
+    this.#stopLeading();
     this.feed.endAll();
     this.waiters.close();
     await this.multi.close();
   }
 
-  private stateChanged(changes: StateChanges | null): void {
+  #stateChanged(changes: StateChanges | null): void {
     if (changes === null) {
       // A snapshot replaced the whole state, so watchers must subscribe again.
-      this.followMembers();
+      this.#followMembers();
       this.feed.endAll();
       this.waiters.poke();
       return;
     }
     for (const storeId of changes.stores) this.feed.storeChanged(storeId);
     for (const shardId of changes.shards) this.feed.routeChanged(shardId);
-    for (const keyspaceId of changes.keyspaces) this.showNewShards(keyspaceId);
-    if (changes.members.size > 0) this.followMembers();
+    for (const keyspaceId of changes.keyspaces) this.#showNewShards(keyspaceId);
+    if (changes.members.size > 0) this.#followMembers();
     if (changes.access) this.feed.accessChanged();
-    this.work?.stateChanged(changes);
+    this.#work?.stateChanged(changes);
     // A new cluster reaches the latest version before its first keyspace exists, without waiting for the
     // timer.
-    if (changes.clusterVersion || changes.members.size > 0) this.options.runtime.nextTurn(() => this.upgrade?.check());
+    if (changes.clusterVersion || changes.members.size > 0) this.options.runtime.nextTurn(() => this.#upgrade?.check());
     this.waiters.poke();
   }
 
   /** The shards of a keyspace are hidden from watchers while it is being planned. */
-  private showNewShards(keyspaceId: number): void {
+  #showNewShards(keyspaceId: number): void {
     if (this.state.keyspaces.get(keyspaceId)?.phase !== 'creating') return;
     for (const shard of this.state.shards.in(keyspaceId)) this.feed.routeChanged(shard.shardId);
   }
 
-  private routeChanged(shardId: number): void {
+  #routeChanged(shardId: number): void {
     this.feed.routeChanged(shardId);
     this.waiters.poke();
   }
 
-  private roleChanged(): void {
-    if (this.closed) return;
+  #roleChanged(): void {
+    if (this.#closed) return;
     this.waiters.poke();
-    if (this.group.isLeader()) {
-      this.mirror.follow(0);
-      if (this.work === null) this.prepareToLead(this.group.term());
+    if (this.#group.isLeader()) {
+      this.#mirror.follow(0);
+      if (this.#work === null) this.#prepareToLead(this.#group.term());
       return;
     }
-    this.stopLeading();
-    this.mirror.follow(this.leaderId());
+    this.#stopLeading();
+    this.#mirror.follow(this.leaderId());
   }
 
   /**
    * A new leader may not have applied all entries of earlier terms. A ReadIndex in its own term waits for
    * them.
    */
-  private prepareToLead(term: number): void {
-    const stillLeads = (): boolean => !this.closed && this.group.isLeader() && this.group.term() === term;
-    this.retry?.cancel();
-    this.group.readIndex((failure) => {
-      if (!stillLeads() || this.work !== null) return;
+  #prepareToLead(term: number): void {
+    const stillLeads = (): boolean => !this.#closed && this.#group.isLeader() && this.#group.term() === term;
+    this.#retry?.cancel();
+    this.#group.readIndex((failure) => {
+      if (!stillLeads() || this.#work !== null) return;
       if (failure === null) {
-        this.lead();
+        this.#lead();
         return;
       }
-      this.retry = this.options.runtime.after(leadRetryMs, () => stillLeads() && this.prepareToLead(term));
+      this.#retry = this.options.runtime.after(leadRetryMs, () => stillLeads() && this.#prepareToLead(term));
     });
   }
 
-  private lead(): void {
-    if (this.isSuperseded) return;
-    this.options.logger.info({ term: this.group.term() }, 'leading the placement group');
+  #lead(): void {
+    if (this.#isSuperseded) return;
+    this.options.logger.info({ term: this.#group.term() }, 'leading the placement group');
     // The mirror of the previous leader reported new shard leaders, but not deleted shards.
     this.leaders.keepOnly((shardId) => this.state.shards.get(shardId) !== undefined);
-    this.work = new LeaderWork({
+    this.#work = new LeaderWork({
       ...this.options,
       state: () => this.state,
-      applied: must(this.machine.applied, 'the applied position of a leader'),
+      applied: must(this.#machine.applied, 'the applied position of a leader'),
       leaders: this.leaders,
       proposer: this.proposer,
-      routeChanged: (shardId) => this.routeChanged(shardId),
+      routeChanged: (shardId) => this.#routeChanged(shardId),
       poke: () => this.waiters.poke(),
       memberList: () => this.memberList(),
     });
     const { members, memberId, transport } = this.options;
-    this.membership = new Membership({
+    this.#membership = new Membership({
       ...this.options,
       isConnected: (id) => transport.isConnected(id),
-      group: this.group,
+      group: this.#group,
       proposer: this.proposer,
       state: () => this.state,
-      configured: () => this.withOwnAddress(members),
+      configured: () => this.#withOwnAddress(members),
       ownId: memberId,
       poke: () => this.waiters.poke(),
     });
-    this.upgrade = new VersionUpgrade({
+    this.#upgrade = new VersionUpgrade({
       ...this.options,
-      view: this.work.view,
+      view: this.#work.view,
       proposer: this.proposer,
       memberIds: () => this.members().map((member) => member.memberId),
     });
     this.waiters.poke();
     // Collect these now, before a request can start to create a keyspace under this leader.
     const unfinished = [...this.state.keyspaces.all()].filter((k) => k.phase === 'planning').map((k) => k.keyspaceId);
-    this.tidyUpUntilDone(this.work, unfinished);
+    this.#tidyUpUntilDone(this.#work, unfinished);
   }
 
-  private tidyUpUntilDone(work: LeaderWork, unfinished: readonly number[]): void {
-    this.tidyUp(work, unfinished).catch((error: unknown) => {
+  #tidyUpUntilDone(work: LeaderWork, unfinished: readonly number[]): void {
+    this.#tidyUp(work, unfinished).catch((error: unknown) => {
       if (!(error instanceof TypedFailure)) {
         this.options.fatal(toError(error));
         return;
@@ -550,8 +550,8 @@ export class PlacementMember {
       // Leadership was lost or the group is busy. Retry while this member leads; otherwise the next leader
       // does it.
       this.options.logger.warn({ err: error }, 'could not initialize as the new leader; retrying');
-      this.retry = this.options.runtime.after(leadRetryMs, () => {
-        if (this.work === work) this.tidyUpUntilDone(work, unfinished);
+      this.#retry = this.options.runtime.after(leadRetryMs, () => {
+        if (this.#work === work) this.#tidyUpUntilDone(work, unfinished);
       });
     });
   }
@@ -559,28 +559,28 @@ export class PlacementMember {
   /**
    * Initializes a new leader: assigns the cluster id if there is none, and abandons half-planned keyspaces.
    */
-  private async tidyUp(work: LeaderWork, unfinished: readonly number[]): Promise<void> {
+  async #tidyUp(work: LeaderWork, unfinished: readonly number[]): Promise<void> {
     if (this.state.clusterId === 0) {
       const clusterId = 1 + Math.floor(this.options.runtime.random() * (2 ** clusterIdBits - 1));
       await this.proposer.propose({ kind: 'bootstrap', clusterId });
       this.options.logger.info({ clusterId: this.state.clusterId }, 'cluster bootstrapped');
     }
-    if (this.work === work) this.membership?.look();
+    if (this.#work === work) this.#membership?.look();
     for (const keyspaceId of unfinished) {
-      if (this.work !== work || this.state.keyspaces.get(keyspaceId)?.phase !== 'planning') continue;
+      if (this.#work !== work || this.state.keyspaces.get(keyspaceId)?.phase !== 'planning') continue;
       await this.proposer.propose({ kind: 'abandonKeyspace', keyspaceId });
     }
   }
 
-  private stopLeading(): void {
-    const work = this.work;
+  #stopLeading(): void {
+    const work = this.#work;
     if (work === null) return;
-    this.work = null;
-    this.membership?.close();
-    this.membership = null;
-    this.upgrade?.close();
-    this.upgrade = null;
-    this.options.logger.info({ term: this.group.term() }, 'no longer leading the placement group');
+    this.#work = null;
+    this.#membership?.close();
+    this.#membership = null;
+    this.#upgrade?.close();
+    this.#upgrade = null;
+    this.options.logger.info({ term: this.#group.term() }, 'no longer leading the placement group');
     work.close(this.leaderAddress());
     this.feed.endMirrors();
     this.waiters.poke();

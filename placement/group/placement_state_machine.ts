@@ -39,14 +39,14 @@ export class PlacementStateMachine implements StateMachine {
   onRows: (written: AppliedRows) => void = () => undefined;
   /** Called when the group's leader or this member's role has changed. */
   onLeader: () => void = () => undefined;
-  private current: ClusterState;
-  private appliedRecord: SnapshotMeta | null;
-  private readonly engine: Engine;
+  #current: ClusterState;
+  #appliedRecord: SnapshotMeta | null;
+  readonly #engine: Engine;
 
   private constructor(engine: Engine, state: ClusterState, applied: SnapshotMeta | null) {
-    this.engine = engine;
-    this.current = state;
-    this.appliedRecord = applied;
+    this.#engine = engine;
+    this.#current = state;
+    this.#appliedRecord = applied;
   }
 
   /** Restores the state from the rows in the engine. */
@@ -64,18 +64,18 @@ export class PlacementStateMachine implements StateMachine {
 
   /** A snapshot replaces this object, so do not keep a reference beyond the current turn. */
   get state(): ClusterState {
-    return this.current;
+    return this.#current;
   }
 
   /** The applied position, or null if nothing has ever been applied. */
   get applied(): SnapshotMeta | null {
-    return this.appliedRecord;
+    return this.#appliedRecord;
   }
 
   /** Sets the initial position and configuration of a new member, before its first batch. */
   begin(index: number, term: number, confState: ConfState): void {
-    assert(this.appliedRecord === null, 'a member is initialized once');
-    this.appliedRecord = { index, term, confState };
+    assert(this.#appliedRecord === null, 'a member is initialized once');
+    this.#appliedRecord = { index, term, confState };
   }
 
   keysToRead(): null {
@@ -83,12 +83,12 @@ export class PlacementStateMachine implements StateMachine {
   }
 
   apply(index: number, term: number, commands: readonly Command[]): readonly CommandOutcome[] {
-    const applied = must(this.appliedRecord, 'an applied position');
+    const applied = must(this.#appliedRecord, 'an applied position');
     assert(index > applied.index, 'entries are applied once, in order');
-    this.appliedRecord = { ...applied, index, term };
+    this.#appliedRecord = { ...applied, index, term };
     return commands.map((command) => {
       assert(command.kind === placementCommandKind, 'the placement group has administrative commands only');
-      return this.current.apply(decodeCommand(command.bytes));
+      return this.#current.apply(decodeCommand(command.bytes));
     });
   }
 
@@ -97,19 +97,19 @@ export class PlacementStateMachine implements StateMachine {
   }
 
   applyConfChange(index: number, term: number, _change: ConfChange | null, confState: ConfState): undefined {
-    this.appliedRecord = { index, term, confState };
+    this.#appliedRecord = { index, term, confState };
   }
 
   finishBatch(ctx: ApplyContext): void {
-    const changes = this.current.takeChanges();
-    const rows = changedRows(this.current, changes);
+    const changes = this.#current.takeChanges();
+    const rows = changedRows(this.#current, changes);
     for (const row of rows) {
       if (row.value === null) ctx.batch.delete(row.key);
       else ctx.batch.put(row.key, row.value);
     }
-    const applied = must(this.appliedRecord, 'an applied position');
-    ctx.batch.put(appliedKey, encodeApplied(applied, this.current));
-    const written = { rows, term: applied.term, index: applied.index, meta: this.current.metaRecord };
+    const applied = must(this.#appliedRecord, 'an applied position');
+    ctx.batch.put(appliedKey, encodeApplied(applied, this.#current));
+    const written = { rows, term: applied.term, index: applied.index, meta: this.#current.metaRecord };
     ctx.after(() => {
       this.onRows(written);
       this.onChange(changes);
@@ -126,7 +126,7 @@ export class PlacementStateMachine implements StateMachine {
   }
 
   async openSnapshot(): Promise<StateSnapshot> {
-    const view = await this.engine.openView();
+    const view = await this.#engine.openView();
     const applied = parseApplied(must(await valueIn(view, appliedKey), 'the applied position in a view'));
     return new RowSnapshot(view, { index: applied.index, term: applied.term, confState: applied.confState });
   }
@@ -134,7 +134,7 @@ export class PlacementStateMachine implements StateMachine {
   /** Uses one atomic batch, so a crash leaves either the old or the new state. The state fits in memory. */
   async installSnapshot(meta: SnapshotMeta, _descriptor: Buffer, staged: StagedSnapshot): Promise<void> {
     const state = new ClusterState();
-    const batch = this.engine.newBatch();
+    const batch = this.#engine.newBatch();
     const range = rowRange();
     batch.deleteRange(range.start, range.end);
     for await (const chunk of staged.read()) {
@@ -144,10 +144,10 @@ export class PlacementStateMachine implements StateMachine {
       }
     }
     batch.put(appliedKey, encodeApplied(meta, state));
-    await this.engine.write(batch);
-    await this.engine.sync();
-    this.current = state;
-    this.appliedRecord = meta;
+    await this.#engine.write(batch);
+    await this.#engine.sync();
+    this.#current = state;
+    this.#appliedRecord = meta;
     this.onChange(null);
   }
 
@@ -196,18 +196,18 @@ class RowSnapshot implements StateSnapshot {
   readonly descriptor = Buffer.alloc(0);
   readonly formatVersion = snapshotFormatVersion;
   readonly meta: SnapshotMeta;
-  private readonly view: EngineView;
-  private readonly pages: AsyncGenerator<SnapshotRow[], null>;
+  readonly #view: EngineView;
+  readonly #pages: AsyncGenerator<SnapshotRow[], null>;
 
   constructor(view: EngineView, meta: SnapshotMeta) {
-    this.view = view;
+    this.#view = view;
     this.meta = meta;
-    this.pages = pagesOf(view);
+    this.#pages = pagesOf(view);
   }
 
   async next(): Promise<Buffer | null> {
     for (;;) {
-      const { value: page } = await this.pages.next();
+      const { value: page } = await this.#pages.next();
       if (page === null) return null;
       const rows = page.filter((row) => !isAppliedKey(row.key));
       if (rows.length > 0) return encodeSnapshotRows(rows);
@@ -215,6 +215,6 @@ class RowSnapshot implements StateSnapshot {
   }
 
   async close(): Promise<void> {
-    await this.view.close();
+    await this.#view.close();
   }
 }

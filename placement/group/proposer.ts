@@ -10,17 +10,17 @@ const busyRetryMs = 100;
 
 /** Proposes commands to the placement group. Commands proposed in the same turn share one log entry. */
 export class Proposer {
-  private inFlight = 0;
-  private readonly group: Group;
-  private readonly leaderAddress: () => string;
+  #inFlight = 0;
+  readonly #group: Group;
+  readonly #leaderAddress: () => string;
 
   constructor(group: Group, leaderAddress: () => string) {
-    this.group = group;
-    this.leaderAddress = leaderAddress;
+    this.#group = group;
+    this.#leaderAddress = leaderAddress;
   }
 
   get pending(): number {
-    return this.inFlight;
+    return this.#inFlight;
   }
 
   /**
@@ -28,17 +28,17 @@ export class Proposer {
    * @throws TypedFailure if the command was dropped or its outcome is unknown
    */
   async tryPropose(command: PlacementCommand, unknownOutcomeError: TypedError | null = null): Promise<CommandOutcome> {
-    if (this.inFlight >= proposalsInFlightMax) {
+    if (this.#inFlight >= proposalsInFlightMax) {
       throw new TypedFailure(serverIsBusy('placement.proposals_in_flight', busyRetryMs));
     }
-    this.inFlight++;
+    this.#inFlight++;
     try {
       const outcome = await new Promise<ProposalOutcome>((resolve) =>
-        this.group.propose({ kind: placementCommandKind, bytes: encodeCommand(command) }, resolve),
+        this.#group.propose({ kind: placementCommandKind, bytes: encodeCommand(command) }, resolve),
       );
-      return this.toCommandOutcome(outcome, unknownOutcomeError);
+      return this.#toCommandOutcome(outcome, unknownOutcomeError);
     } finally {
-      this.inFlight--;
+      this.#inFlight--;
     }
   }
 
@@ -54,17 +54,17 @@ export class Proposer {
     return this.propose(command, undetermined(0, 0));
   }
 
-  private toCommandOutcome(outcome: ProposalOutcome, unknownOutcomeError: TypedError | null): CommandOutcome {
+  #toCommandOutcome(outcome: ProposalOutcome, unknownOutcomeError: TypedError | null): CommandOutcome {
     switch (outcome.status) {
       case 'applied':
         return outcome.result as CommandOutcome;
       case 'dropped':
         if (outcome.reason === 'busy') throw new TypedFailure(serverIsBusy('raft', busyRetryMs));
-        throw new TypedFailure(placementUnavailable(this.leaderAddress()));
+        throw new TypedFailure(placementUnavailable(this.#leaderAddress()));
       case 'undetermined':
         // Most commands are safe to retry, because the state rejects or ignores a duplicate (see
         // PlacementCommand).
-        throw new TypedFailure(unknownOutcomeError ?? placementUnavailable(this.leaderAddress()));
+        throw new TypedFailure(unknownOutcomeError ?? placementUnavailable(this.#leaderAddress()));
     }
   }
 }

@@ -28,39 +28,39 @@ interface Sample {
  * speeds.
  */
 export class DrainWatch {
-  private readonly view: Pick<ClusterView, 'state' | 'leaders' | 'useOf' | 'nowMs'>;
-  private readonly samples = new Map<number, Sample[]>();
+  readonly #view: Pick<ClusterView, 'state' | 'leaders' | 'useOf' | 'nowMs'>;
+  readonly #samples = new Map<number, Sample[]>();
 
   constructor(view: Pick<ClusterView, 'state' | 'leaders' | 'useOf' | 'nowMs'>) {
-    this.view = view;
+    this.#view = view;
   }
 
   tick(): void {
-    const { state, nowMs } = this.view;
+    const { state, nowMs } = this.#view;
     for (const store of state.stores.all()) {
       const { storeId } = store;
       if (store.state !== 'draining' && store.state !== 'maintenance') {
-        this.samples.delete(storeId);
+        this.#samples.delete(storeId);
         continue;
       }
-      const samples = this.samples.get(storeId) ?? [];
-      if (samples.length === 0) this.samples.set(storeId, samples);
+      const samples = this.#samples.get(storeId) ?? [];
+      if (samples.length === 0) this.#samples.set(storeId, samples);
       const last = samples.at(-1);
       if (last !== undefined && nowMs - last.atMs < drainSampleMs) continue;
-      samples.push({ atMs: nowMs, load: this.loadOf(storeId) });
+      samples.push({ atMs: nowMs, load: this.#loadOf(storeId) });
       while (samples.length > 2 && nowMs - (samples[0]?.atMs ?? nowMs) > drainWindowMs) samples.shift();
     }
   }
 
   /** Returns null if the store is neither being drained nor in maintenance. */
   progress(storeId: number): DrainProgress | null {
-    const { state, nowMs } = this.view;
+    const { state, nowMs } = this.#view;
     const wanted = state.stores.get(storeId)?.state;
     if (wanted !== 'draining' && wanted !== 'maintenance') return null;
-    const left = this.loadOf(storeId);
+    const left = this.#loadOf(storeId);
     const goes = wanted === 'maintenance' ? { ...left, replicas: 0, bytes: 0 } : left;
     const isDone = goes.leaders === 0 && goes.replicas === 0;
-    const first = this.samples.get(storeId)?.[0];
+    const first = this.#samples.get(storeId)?.[0];
     if (first === undefined || nowMs - first.atMs < drainMeasureMs) {
       return { left, perSecond: null, remainingMs: isDone ? 0 : null };
     }
@@ -71,9 +71,9 @@ export class DrainWatch {
     return { left, perSecond, remainingMs: isDone ? 0 : remainingMs(goes, perSecond) };
   }
 
-  private loadOf(storeId: number): DrainLoad {
-    const { state, leaders } = this.view;
-    const { bytes } = this.view.useOf(storeId);
+  #loadOf(storeId: number): DrainLoad {
+    const { state, leaders } = this.#view;
+    const { bytes } = this.#view.useOf(storeId);
     return { leaders: leaders.countOn(storeId), replicas: state.shards.idsOn(storeId).size, bytes };
   }
 }

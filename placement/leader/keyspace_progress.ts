@@ -32,79 +32,79 @@ export interface KeyspaceProgressOptions {
  *   unnamed ──create commands sent──▶ waiting ──a leader reports──▶ done
  */
 export class KeyspaceProgress {
-  private readonly creations = new Map<number, Creation>();
-  private readonly options: KeyspaceProgressOptions;
+  readonly #creations = new Map<number, Creation>();
+  readonly #options: KeyspaceProgressOptions;
 
   constructor(options: KeyspaceProgressOptions) {
-    this.options = options;
+    this.#options = options;
     for (const keyspace of options.view.state.keyspaces.all()) this.keyspaceChanged(keyspace);
   }
 
   keyspaceChanged(keyspace: KeyspaceRecord): void {
     if (keyspace.phase !== 'creating') {
-      this.creations.delete(keyspace.keyspaceId);
+      this.#creations.delete(keyspace.keyspaceId);
       return;
     }
-    if (this.creations.has(keyspace.keyspaceId)) return;
-    const { view } = this.options;
+    if (this.#creations.has(keyspace.keyspaceId)) return;
+    const { view } = this.#options;
     const unnamed = new Set<number>();
     for (const shard of view.state.shards.in(keyspace.keyspaceId)) {
       if (view.leaderOf(shard.shardId) === undefined) unnamed.add(shard.shardId);
     }
     const creation = { unnamed, waiting: new Set<number>(), progressAtMs: view.nowMs, movedAtMs: view.nowMs };
-    this.creations.set(keyspace.keyspaceId, creation);
-    this.nameMore(creation);
-    this.completeIfDone(keyspace.keyspaceId);
+    this.#creations.set(keyspace.keyspaceId, creation);
+    this.#nameMore(creation);
+    this.#completeIfDone(keyspace.keyspaceId);
   }
 
   keyspaceGone(keyspaceId: number): void {
-    this.creations.delete(keyspaceId);
+    this.#creations.delete(keyspaceId);
   }
 
   leaderReported(shardId: number): void {
-    for (const [keyspaceId, creation] of this.creations) {
+    for (const [keyspaceId, creation] of this.#creations) {
       if (!creation.waiting.delete(shardId) && !creation.unnamed.delete(shardId)) continue;
-      creation.progressAtMs = this.options.view.nowMs;
-      creation.movedAtMs = this.options.view.nowMs;
-      this.nameMore(creation);
-      this.completeIfDone(keyspaceId);
+      creation.progressAtMs = this.#options.view.nowMs;
+      creation.movedAtMs = this.#options.view.nowMs;
+      this.#nameMore(creation);
+      this.#completeIfDone(keyspaceId);
     }
   }
 
   /** A store that reconnects may have missed commands. Resends them for the shards that it does not hold. */
   storeReturned(storeId: number, held: ReadonlySet<number>): void {
-    const { state } = this.options.view;
-    for (const [keyspaceId, { unnamed }] of this.creations) {
+    const { state } = this.#options.view;
+    for (const [keyspaceId, { unnamed }] of this.#creations) {
       const missing = (id: number): boolean => !held.has(id) && !unnamed.has(id);
       const shards = [...state.shards.in(keyspaceId)].filter((shard) => missing(shard.shardId));
-      this.announce(shards, storeId);
+      this.#announce(shards, storeId);
     }
   }
 
   /** True while new shard leaders are still reporting. Their distribution is not meaningful yet. */
   get isMoving(): boolean {
-    const { nowMs } = this.options.view;
-    for (const creation of this.creations.values()) if (nowMs - creation.movedAtMs < createQuietMs) return true;
+    const { nowMs } = this.#options.view;
+    for (const creation of this.#creations.values()) if (nowMs - creation.movedAtMs < createQuietMs) return true;
     return false;
   }
 
   tick(): void {
-    const { view } = this.options;
-    for (const [keyspaceId, creation] of this.creations) {
+    const { view } = this.#options;
+    for (const [keyspaceId, creation] of this.#creations) {
       if (view.nowMs - creation.progressAtMs < createResendMs) continue;
       creation.progressAtMs = view.nowMs;
-      this.announce(this.recordsOf(creation.waiting), null);
-      this.completeIfDone(keyspaceId);
+      this.#announce(this.#recordsOf(creation.waiting), null);
+      this.#completeIfDone(keyspaceId);
     }
   }
 
-  private completeIfDone(keyspaceId: number): void {
-    const creation = this.creations.get(keyspaceId);
-    if (creation?.waiting.size === 0 && creation.unnamed.size === 0) this.options.complete(keyspaceId);
+  #completeIfDone(keyspaceId: number): void {
+    const creation = this.#creations.get(keyspaceId);
+    if (creation?.waiting.size === 0 && creation.unnamed.size === 0) this.#options.complete(keyspaceId);
   }
 
   /** Starts the next shards once there is capacity for a full command or for all remaining shards. */
-  private nameMore({ unnamed, waiting }: Creation): void {
+  #nameMore({ unnamed, waiting }: Creation): void {
     const freeSlots = shardsCreatingMax - waiting.size;
     if (unnamed.size === 0 || freeSlots < Math.min(shardsPerCreateMax, unnamed.size)) return;
     const named: number[] = [];
@@ -114,14 +114,14 @@ export class KeyspaceProgress {
       waiting.add(shardId);
       named.push(shardId);
     }
-    this.announce(this.recordsOf(named), null);
+    this.#announce(this.#recordsOf(named), null);
   }
 
-  private recordsOf(shardIds: Iterable<number>): ShardRecord[] {
-    return [...shardIds].flatMap((id) => this.options.view.state.shards.get(id) ?? []);
+  #recordsOf(shardIds: Iterable<number>): ShardRecord[] {
+    return [...shardIds].flatMap((id) => this.#options.view.state.shards.get(id) ?? []);
   }
 
-  private announce(shards: readonly ShardRecord[], onlyStoreId: number | null): void {
+  #announce(shards: readonly ShardRecord[], onlyStoreId: number | null): void {
     const byStore = new Map<number, ShardRecord[]>();
     for (const shard of shards) {
       // A shard whose epoch has advanced already exists. Raft initializes its newer replicas.
@@ -138,7 +138,7 @@ export class KeyspaceProgress {
         const run = list.slice(at, at + shardsPerCreateMax);
         const firstLeaders = run.map((shard) => shard.replicas[0]?.replicaId ?? 0);
         // There is no response. The report of the shard's leader confirms the creation.
-        this.options.send(storeId, { $case: 'createShards', value: { shards: run, firstLeaders } });
+        this.#options.send(storeId, { $case: 'createShards', value: { shards: run, firstLeaders } });
       }
     }
   }

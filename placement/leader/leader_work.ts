@@ -90,55 +90,55 @@ export class LeaderWork {
   readonly recovery: RecoveryDriver;
   readonly removals: MemberRemovals;
   readonly foreignStores = new ForeignStores();
-  private readonly options: LeaderWorkOptions;
-  private readonly directCommands = new DirectCommands((storeId, command) => this.sessions.send(storeId, command));
-  private readonly keyspaces: KeyspaceProgress;
+  readonly #options: LeaderWorkOptions;
+  readonly #directCommands = new DirectCommands((storeId, command) => this.sessions.send(storeId, command));
+  readonly #keyspaces: KeyspaceProgress;
   /** Reported descriptors that are newer than the state. */
-  private readonly descriptors: LogQueue<Shard>;
-  private readonly ids: IdPool;
-  private readonly journal: OperatorJournal;
-  private readonly findings: LogQueue<ScrubFinding>;
-  private readonly timers: TimerHandle[] = [];
-  private closed = false;
+  readonly #descriptors: LogQueue<Shard>;
+  readonly #ids: IdPool;
+  readonly #journal: OperatorJournal;
+  readonly #findings: LogQueue<ScrubFinding>;
+  readonly #timers: TimerHandle[] = [];
+  #closed = false;
 
   constructor(options: LeaderWorkOptions) {
     const { runtime, settings, state, leaders, logger, proposer } = options;
-    this.options = options;
+    this.#options = options;
     this.view = new ClusterView({ state, leaders, times: settings.times, sinceMs: runtime.nowMs() });
     this.drains = new DrainWatch(this.view);
     this.history = new LoadHistory(this.view);
     this.removals = new MemberRemovals(this.view, (command) => proposer.propose(command));
     const catalog = new CatalogFeed(state(), options.applied);
     this.sessions = new StoreSessions(runtime, state, options.memberList, (id) => this.view.sessionEnded(id), catalog);
-    this.ids = new IdPool((count) => this.refillIds(count));
+    this.#ids = new IdPool((count) => this.#refillIds(count));
     const toLog = {
       propose: (command: PlacementCommand) => proposer.tryPropose(command),
-      failed: (error: unknown) => this.failed(error, 'could not write to the log: trying again'),
+      failed: (error: unknown) => this.#failed(error, 'could not write to the log: trying again'),
     };
-    this.descriptors = new LogQueue({
+    this.#descriptors = new LogQueue({
       ...toLog,
       commandOf: (shards) => ({ kind: 'updateShards', shards }),
       itemsPerCommandMax: shardsPerCommandMax,
       // A dropped descriptor is reported again when its store opens its next session.
       backlogMax: descriptorBacklogMax,
     });
-    this.findings = new LogQueue({
+    this.#findings = new LogQueue({
       ...toLog,
       commandOf: (findings) => ({ kind: 'recordFindings', findings }),
       itemsPerCommandMax: findingsPerCommandMax,
       backlogMax: inconsistenciesMax,
     });
-    this.journal = new OperatorJournal(toLog, () => this.clocks());
+    this.#journal = new OperatorJournal(toLog, () => this.clocks());
     const send = this.sessions.send.bind(this.sessions);
     this.planner = new Planner({
       ...settings,
       view: this.view,
-      ids: this.ids,
+      ids: this.#ids,
       logger,
       send,
-      balanceObstacle: () => settings.balanceObstacle() ?? (this.keyspaces.isMoving ? { kind: 'creating' } : null),
-      progressed: (operator) => this.journal.note(operator),
-      finished: (operator) => this.operatorFinished(operator),
+      balanceObstacle: () => settings.balanceObstacle() ?? (this.#keyspaces.isMoving ? { kind: 'creating' } : null),
+      progressed: (operator) => this.#journal.note(operator),
+      finished: (operator) => this.#operatorFinished(operator),
     });
     // These ids are above all other command ids, so that results can be told apart. They are random so that
     // they differ from those of earlier leaders.
@@ -152,24 +152,24 @@ export class LeaderWork {
       send,
       newCheckId: newId,
       ended: options.poke,
-      found: (shardId, verdict) => this.findings.add(shardId, { shardId, verdict }),
+      found: (shardId, verdict) => this.#findings.add(shardId, { shardId, verdict }),
     });
-    this.keyspaces = new KeyspaceProgress({
+    this.#keyspaces = new KeyspaceProgress({
       view: this.view,
-      send: (storeId, command) => this.directCommands.send(storeId, command),
-      complete: (keyspaceId) => this.background({ kind: 'markKeyspaceReady', keyspaceId }),
+      send: (storeId, command) => this.#directCommands.send(storeId, command),
+      complete: (keyspaceId) => this.#background({ kind: 'markKeyspaceReady', keyspaceId }),
     });
-    this.resumeOperators();
-    this.timers.push(
-      runtime.every(settings.patrolIntervalMs, () => this.tick()),
-      runtime.every(settings.scheduleIntervalMs, () => this.schedule()),
+    this.#resumeOperators();
+    this.#timers.push(
+      runtime.every(settings.patrolIntervalMs, () => this.#tick()),
+      runtime.every(settings.scheduleIntervalMs, () => this.#schedule()),
       runtime.every(loadSampleMs, () => this.history.sample(runtime.wallMs())),
     );
   }
 
   /** Whether enough ids for an operator on the shard are available. If not, requests more. */
   hasIds(count: number, shardId: number): boolean {
-    return this.ids.has(count, highestId(this.view.state.shards.get(shardId)));
+    return this.#ids.has(count, highestId(this.view.state.shards.get(shardId)));
   }
 
   /** Whether a store is connected and reports this address as its own. */
@@ -178,19 +178,19 @@ export class LeaderWork {
   }
 
   openSession(storeId: number, sink: SessionSink): StoreSession {
-    this.options.logger.info({ storeId }, 'store session opened');
+    this.#options.logger.info({ storeId }, 'store session opened');
     return this.sessions.open(storeId, sink);
   }
 
   /** Handles one frame from a store. */
   frame(session: StoreSession, frame: StoreSessionRequest): void {
-    if (this.closed) return;
+    if (this.#closed) return;
     const { storeId } = session;
-    this.view.setTime(this.options.runtime.nowMs());
+    this.view.setTime(this.#options.runtime.nowMs());
     if (frame.store !== undefined) {
-      this.heartbeat(storeId, frame.store);
+      this.#heartbeat(storeId, frame.store);
       // A request may be waiting for stores to connect.
-      this.options.poke();
+      this.#options.poke();
     }
     const dropped = new Set<number>();
     for (const report of frame.shards) {
@@ -200,45 +200,45 @@ export class LeaderWork {
         continue;
       }
       const { leaderChanged, descriptorNewer } = this.view.shardReport(storeId, report);
-      if (descriptorNewer && report.shard !== undefined) this.descriptors.add(shardId, report.shard);
-      if (leaderChanged) this.leaderChanged(shardId);
+      if (descriptorNewer && report.shard !== undefined) this.#descriptors.add(shardId, report.shard);
+      if (leaderChanged) this.#leaderChanged(shardId);
       this.planner.shardChanged(shardId);
     }
-    for (const keyspaceId of dropped) this.announceDrop(storeId, keyspaceId);
+    for (const keyspaceId of dropped) this.#announceDrop(storeId, keyspaceId);
     for (const shardId of frame.noLongerLed) {
-      if (this.view.noLongerLed(storeId, shardId)) this.leaderChanged(shardId);
+      if (this.view.noLongerLed(storeId, shardId)) this.#leaderChanged(shardId);
     }
-    const { logger } = this.options;
+    const { logger } = this.#options;
     for (const { commandId, error } of frame.results) {
       this.planner.controller.commandResult(commandId, error);
       this.scrubber.commandResult(commandId, error);
       this.recovery.commandResult(commandId, error);
-      const what = error === undefined ? null : this.directCommands.describe(commandId);
+      const what = error === undefined ? null : this.#directCommands.describe(commandId);
       if (what !== null) logger.warn({ storeId, commandId, what, error: error?.message }, 'a store rejected a command');
     }
     for (const checksum of frame.checksums) this.scrubber.checksumReported(storeId, checksum);
     for (const survey of frame.surveys) this.surveys.received(storeId, survey);
-    if (frame.held.length > 0) this.inspectHeld(storeId, frame.held);
-    this.descriptors.flush();
-    this.journal.flush();
+    if (frame.held.length > 0) this.#inspectHeld(storeId, frame.held);
+    this.#descriptors.flush();
+    this.#journal.flush();
   }
 
-  private heartbeat(storeId: number, report: StoreReport): void {
+  #heartbeat(storeId: number, report: StoreReport): void {
     this.history.heard(report.load);
     for (const shardId of this.view.storeHeartbeat(storeId, report)) this.planner.shardChanged(shardId);
     // A quarantined replica receives no Raft messages, so it cannot learn of its removal from its group.
-    this.inspectHeld(storeId, report.quarantined);
+    this.#inspectHeld(storeId, report.quarantined);
   }
 
   /** Called after the initial frames of a session. The store may lack shards that are being created. */
   sessionReady(storeId: number, held: ReadonlySet<number>): void {
-    this.keyspaces.storeReturned(storeId, held);
+    this.#keyspaces.storeReturned(storeId, held);
   }
 
   /** `changes` is never null here, because a leader never installs a snapshot. */
   stateChanged(changes: StateChanges): void {
     const state = this.view.state;
-    this.view.setTime(this.options.runtime.nowMs());
+    this.view.setTime(this.#options.runtime.nowMs());
     for (const storeId of changes.stores) {
       this.view.noticeStore(storeId);
       this.sessions.storeChanged(storeId);
@@ -261,12 +261,12 @@ export class LeaderWork {
     for (const keyspaceId of changes.keyspaces) {
       const keyspace = state.keyspaces.get(keyspaceId);
       if (keyspace !== undefined) {
-        this.keyspaces.keyspaceChanged(keyspace);
+        this.#keyspaces.keyspaceChanged(keyspace);
         continue;
       }
-      this.keyspaces.keyspaceGone(keyspaceId);
+      this.#keyspaces.keyspaceGone(keyspaceId);
       const gone = [...changes.shards].filter((shardId) => state.shards.get(shardId) === undefined);
-      for (const { storeId } of state.stores.all()) this.announceDrop(storeId, keyspaceId, gone);
+      for (const { storeId } of state.stores.all()) this.#announceDrop(storeId, keyspaceId, gone);
     }
   }
 
@@ -274,82 +274,85 @@ export class LeaderWork {
    * Notifies a store that a keyspace was dropped. A disconnected store is notified when it reconnects and
    * reports its replicas.
    */
-  private announceDrop(storeId: number, keyspaceId: number, shardIds: number[] = []): void {
-    this.directCommands.send(storeId, { $case: 'dropKeyspace', value: { keyspaceId, shardIds } });
+  #announceDrop(storeId: number, keyspaceId: number, shardIds: number[] = []): void {
+    this.#directCommands.send(storeId, { $case: 'dropKeyspace', value: { keyspaceId, shardIds } });
   }
 
   /** Reads the monotonic clock and the wall clock, for records that outlive this process. */
   clocks(): Clocks {
-    const { runtime } = this.options;
+    const { runtime } = this.#options;
     return { nowMs: runtime.nowMs(), wallMs: runtime.wallMs() };
   }
 
   close(leaderAddress: string): void {
-    this.closed = true;
-    for (const timer of this.timers) timer.cancel();
-    for (const queue of [this.descriptors, this.journal, this.findings]) queue.close();
+    this.#closed = true;
+    for (const timer of this.#timers) timer.cancel();
+    for (const queue of [this.#descriptors, this.#journal, this.#findings]) queue.close();
     this.sessions.endAll(leaderAddress);
   }
 
-  private tick(): void {
-    this.view.setTime(this.options.runtime.nowMs());
+  #tick(): void {
+    this.view.setTime(this.#options.runtime.nowMs());
     this.planner.tick();
-    this.keyspaces.tick();
-    if (this.options.settings.scrub.isDue()) this.scrubber.startRound();
+    this.#keyspaces.tick();
+    if (this.#options.settings.scrub.isDue()) this.scrubber.startRound();
     this.scrubber.tick();
     this.drains.tick();
     this.recovery.tick();
-    for (const queue of [this.descriptors, this.journal, this.findings]) queue.flush();
-    this.buryDrainedStores();
-    if (this.options.settings.openAccess === true && this.view.state.access.rules.required) this.openAccess();
+    for (const queue of [this.#descriptors, this.#journal, this.#findings]) queue.flush();
+    this.#buryDrainedStores();
+    if (this.#options.settings.openAccess === true && this.view.state.access.rules.required) this.#openAccess();
   }
 
   /** Restores access for administrators who have no valid token but control this process's configuration. */
-  private openAccess(): void {
-    this.options.logger.warn({}, 'open_access is set: turning authentication off');
+  #openAccess(): void {
+    this.#options.logger.warn({}, 'open_access is set: turning authentication off');
     const change = { change: { $case: 'require', value: false } } as const;
     const author = { user: '', tokenId: 0, isServer: true };
-    this.background({ kind: 'changeAccess', change, author, wallMs: this.options.runtime.wallMs() });
+    this.#background({ kind: 'changeAccess', change, author, wallMs: this.#options.runtime.wallMs() });
   }
 
-  private schedule(): void {
-    this.view.setTime(this.options.runtime.nowMs());
+  #schedule(): void {
+    this.view.setTime(this.#options.runtime.nowMs());
     this.planner.schedule();
   }
 
-  private leaderChanged(shardId: number): void {
-    if (this.view.leaderOf(shardId) !== undefined) this.keyspaces.leaderReported(shardId);
-    this.options.routeChanged(shardId);
-    this.options.poke();
+  #leaderChanged(shardId: number): void {
+    if (this.view.leaderOf(shardId) !== undefined) this.#keyspaces.leaderReported(shardId);
+    this.#options.routeChanged(shardId);
+    this.#options.poke();
   }
 
   /**
    * Destroys replicas that were removed while their store was disconnected, and those of dropped keyspaces.
    */
-  private inspectHeld(storeId: number, held: readonly HeldReplica[]): void {
+  #inspectHeld(storeId: number, held: readonly HeldReplica[]): void {
     const { state } = this.view;
     const dropped = new Set(held.map((replica) => replica.keyspaceId).filter((id) => state.wasDropped(id)));
-    for (const keyspaceId of dropped) this.announceDrop(storeId, keyspaceId);
+    for (const keyspaceId of dropped) this.#announceDrop(storeId, keyspaceId);
     for (const { shardId, replicaId, epoch } of held) {
       const shard = state.shards.get(shardId);
       if (shard === undefined || epoch === undefined || epochIsNewer(epoch, shard.epoch)) continue;
       if (shard.replicas.some((r) => r.replicaId === replicaId)) continue;
-      this.options.logger.info({ storeId, shardId, replicaId }, 'a store has a replica that was removed');
-      this.directCommands.send(storeId, { $case: 'destroyReplica', value: { shardId, replicaId, epoch: shard.epoch } });
+      this.#options.logger.info({ storeId, shardId, replicaId }, 'a store has a replica that was removed');
+      this.#directCommands.send(storeId, {
+        $case: 'destroyReplica',
+        value: { shardId, replicaId, epoch: shard.epoch },
+      });
     }
   }
 
   /** Turns a store into a tombstone once it has been drained and is down. */
-  private buryDrainedStores(): void {
+  #buryDrainedStores(): void {
     const { state } = this.view;
     for (const { storeId, state: stored } of state.stores.all()) {
       if (stored !== 'draining' || state.shards.idsOn(storeId).size > 0 || !this.view.isDown(storeId)) continue;
-      this.background({ kind: 'setStoreState', storeId, state: 'tombstone' });
+      this.#background({ kind: 'setStoreState', storeId, state: 'tombstone' });
     }
   }
 
   /** Restores the cooldowns and the unfinished operators that earlier leaders recorded. */
-  private resumeOperators(): void {
+  #resumeOperators(): void {
     const { operators } = this.view.state;
     const { table, controller } = this.planner;
     const clocks = this.clocks();
@@ -363,48 +366,48 @@ export class LeaderWork {
       const operator = fromRecord(record, clocks);
       if (operator !== null && controller.resume(operator)) continue;
       const { operatorId, shardId, kind } = record;
-      this.options.logger.warn({ operatorId, shardId, kind }, 'cannot resume an operator of an earlier leader');
+      this.#options.logger.warn({ operatorId, shardId, kind }, 'cannot resume an operator of an earlier leader');
       const reason = 'the placement leader changed, and the new one could not resume it';
       abandoned.push({ ...record, state: 'replaced', endedAtWallMs: clocks.wallMs, reason });
     }
-    if (abandoned.length > 0) this.background({ kind: 'recordOperators', operators: abandoned });
+    if (abandoned.length > 0) this.#background({ kind: 'recordOperators', operators: abandoned });
   }
 
-  private operatorFinished(operator: Operator): void {
+  #operatorFinished(operator: Operator): void {
     const { kind, shardId } = operator.plan;
     const { operatorId, state, reason } = operator;
-    this.options.logger.info({ operatorId, shardId, kind, state, reason }, 'operator finished');
-    this.journal.note(operator);
-    this.options.poke();
+    this.#options.logger.info({ operatorId, shardId, kind, state, reason }, 'operator finished');
+    this.#journal.note(operator);
+    this.#options.poke();
   }
 
-  private refillIds(count: number): void {
-    this.options.proposer.propose({ kind: 'allocateIds', count }).then(
+  #refillIds(count: number): void {
+    this.#options.proposer.propose({ kind: 'allocateIds', count }).then(
       (first) => {
-        this.ids.give(first, count);
-        this.options.poke();
+        this.#ids.give(first, count);
+        this.#options.poke();
       },
       (error: unknown) => {
-        this.ids.giveUp();
-        this.failed(error, 'could not allocate ids');
+        this.#ids.giveUp();
+        this.#failed(error, 'could not allocate ids');
       },
     );
   }
 
   /** Proposes a command without waiting. If it is lost, a later tick proposes it again. */
-  private background(command: PlacementCommand): void {
-    this.options.proposer.tryPropose(command).then(
+  #background(command: PlacementCommand): void {
+    this.#options.proposer.tryPropose(command).then(
       (outcome) => {
         if (!outcome.ok)
-          this.options.logger.warn({ command: command.kind, error: outcome.error.message }, 'command rejected');
+          this.#options.logger.warn({ command: command.kind, error: outcome.error.message }, 'command rejected');
       },
-      (error: unknown) => this.failed(error, 'could not propose a command'),
+      (error: unknown) => this.#failed(error, 'could not propose a command'),
     );
   }
 
-  private failed(error: unknown, what: string): void {
+  #failed(error: unknown, what: string): void {
     // Any error other than a TypedFailure is a violated invariant and must terminate the process.
     if (!(error instanceof TypedFailure)) throw error;
-    this.options.logger.debug({ err: error }, what);
+    this.#options.logger.debug({ err: error }, what);
   }
 }

@@ -18,57 +18,57 @@ export interface LogQueueOptions<Item> {
  * newer item with the same id replaces it.
  */
 export class LogQueue<Item> {
-  private readonly waiting = new Map<number, Item>();
-  private readonly options: LogQueueOptions<Item>;
-  private sending = false;
-  private closed = false;
+  readonly #waiting = new Map<number, Item>();
+  readonly #options: LogQueueOptions<Item>;
+  #sending = false;
+  #closed = false;
 
   constructor(options: LogQueueOptions<Item>) {
-    this.options = options;
+    this.#options = options;
   }
 
   get size(): number {
-    return this.waiting.size;
+    return this.#waiting.size;
   }
 
   add(id: number, item: Item): void {
-    const { backlogMax, mayBeLeftOut = () => true } = this.options;
-    this.waiting.delete(id);
-    this.waiting.set(id, item);
-    if (this.waiting.size <= backlogMax) return;
-    for (const [oldest, other] of this.waiting) {
+    const { backlogMax, mayBeLeftOut = () => true } = this.#options;
+    this.#waiting.delete(id);
+    this.#waiting.set(id, item);
+    if (this.#waiting.size <= backlogMax) return;
+    for (const [oldest, other] of this.#waiting) {
       if (!mayBeLeftOut(other)) continue;
-      this.waiting.delete(oldest);
+      this.#waiting.delete(oldest);
       return;
     }
   }
 
   /** Proposes the queued items. If a command is already in flight, they follow automatically. */
   flush(): void {
-    if (this.sending || this.closed || this.waiting.size === 0) return;
-    this.sending = true;
-    this.sendAll().then(
-      () => void (this.sending = false),
+    if (this.#sending || this.#closed || this.#waiting.size === 0) return;
+    this.#sending = true;
+    this.#sendAll().then(
+      () => void (this.#sending = false),
       (error: unknown) => {
-        this.sending = false;
-        this.options.failed(error);
+        this.#sending = false;
+        this.#options.failed(error);
       },
     );
   }
 
   /** Called when this member stops leading. The next leader rediscovers whatever was not written. */
   close(): void {
-    this.closed = true;
-    this.waiting.clear();
+    this.#closed = true;
+    this.#waiting.clear();
   }
 
-  private async sendAll(): Promise<void> {
-    const { propose, commandOf, itemsPerCommandMax } = this.options;
-    while (this.waiting.size > 0 && !this.closed) {
+  async #sendAll(): Promise<void> {
+    const { propose, commandOf, itemsPerCommandMax } = this.#options;
+    while (this.#waiting.size > 0 && !this.#closed) {
       const sent: [number, Item][] = [];
-      for (const entry of this.waiting) if (sent.push(entry) === itemsPerCommandMax) break;
+      for (const entry of this.#waiting) if (sent.push(entry) === itemsPerCommandMax) break;
       await propose(commandOf(sent.map(([, item]) => item)));
-      for (const [id, item] of sent) if (this.waiting.get(id) === item) this.waiting.delete(id);
+      for (const [id, item] of sent) if (this.#waiting.get(id) === item) this.#waiting.delete(id);
     }
   }
 }

@@ -42,28 +42,28 @@ interface WatcherState {
  * watcher is a set of shard ids rather than a queue of frames, so several changes of one shard are coalesced.
  */
 export class RouteFeed {
-  private readonly watchers = new Set<WatcherState>();
-  private flushPending = false;
-  private readonly runtime: Runtime;
-  private readonly state: () => ClusterState;
-  private readonly leaders: LeaderTable;
-  private readonly memberList: () => MemberList;
+  readonly #watchers = new Set<WatcherState>();
+  #flushPending = false;
+  readonly #runtime: Runtime;
+  readonly #state: () => ClusterState;
+  readonly #leaders: LeaderTable;
+  readonly #memberList: () => MemberList;
 
   constructor(runtime: Runtime, state: () => ClusterState, leaders: LeaderTable, memberList: () => MemberList) {
-    this.runtime = runtime;
-    this.state = state;
-    this.leaders = leaders;
-    this.memberList = memberList;
+    this.#runtime = runtime;
+    this.#state = state;
+    this.#leaders = leaders;
+    this.#memberList = memberList;
   }
 
   get size(): number {
-    return this.watchers.size;
+    return this.#watchers.size;
   }
 
   /** Returns null if there are too many watchers. */
   watch(keyspaceId: number, mirror: boolean, sink: WatchSink): Watcher | null {
-    if (this.watchers.size >= watchersMax) return null;
-    const state = this.state();
+    if (this.#watchers.size >= watchersMax) return null;
+    const state = this.#state();
     const ids = [...state.shards.all()]
       .filter((s) => keyspaceId === 0 || s.keyspaceId === keyspaceId)
       .map((s) => s.shardId);
@@ -78,75 +78,75 @@ export class RouteFeed {
       blocked: false,
       closed: false,
     };
-    this.watchers.add(watcher);
-    this.pump(watcher);
+    this.#watchers.add(watcher);
+    this.#pump(watcher);
     return {
       drained: () => {
         watcher.blocked = false;
-        this.pump(watcher);
+        this.#pump(watcher);
       },
-      close: () => this.close(watcher),
+      close: () => this.#close(watcher),
     };
   }
 
   routeChanged(shardId: number): void {
-    for (const watcher of this.watchers) watcher.dirtyShards.add(shardId);
-    this.flushSoon();
+    for (const watcher of this.#watchers) watcher.dirtyShards.add(shardId);
+    this.#flushSoon();
   }
 
   storeChanged(storeId: number): void {
-    for (const watcher of this.watchers) watcher.dirtyStores.add(storeId);
-    this.flushSoon();
+    for (const watcher of this.#watchers) watcher.dirtyStores.add(storeId);
+    this.#flushSoon();
   }
 
   membersChanged(): void {
-    for (const watcher of this.watchers) watcher.membersDue = true;
-    this.flushSoon();
+    for (const watcher of this.#watchers) watcher.membersDue = true;
+    this.#flushSoon();
   }
 
   accessChanged(): void {
-    for (const watcher of [...this.watchers]) if (watcher.sink.mayStay?.() === false) this.end(watcher);
+    for (const watcher of [...this.#watchers]) if (watcher.sink.mayStay?.() === false) this.#end(watcher);
   }
 
   /** Closes all streams. The watchers must subscribe again, because any route may have changed. */
   endAll(): void {
-    for (const watcher of [...this.watchers]) this.end(watcher);
+    for (const watcher of [...this.#watchers]) this.#end(watcher);
   }
 
   /** Closes the streams of mirrors when this member stops leading, so that they move to the new leader. */
   endMirrors(): void {
-    for (const watcher of [...this.watchers]) if (watcher.mirror) this.end(watcher);
+    for (const watcher of [...this.#watchers]) if (watcher.mirror) this.#end(watcher);
   }
 
-  private flushSoon(): void {
-    if (this.flushPending || this.watchers.size === 0) return;
-    this.flushPending = true;
-    this.runtime.nextTurn(() => {
-      this.flushPending = false;
-      for (const watcher of [...this.watchers]) this.pump(watcher);
+  #flushSoon(): void {
+    if (this.#flushPending || this.#watchers.size === 0) return;
+    this.#flushPending = true;
+    this.#runtime.nextTurn(() => {
+      this.#flushPending = false;
+      for (const watcher of [...this.#watchers]) this.#pump(watcher);
     });
   }
 
-  private pump(watcher: WatcherState): void {
+  #pump(watcher: WatcherState): void {
     const { keyspaceId } = watcher;
-    if (!watcher.closed && this.state().wasDropped(keyspaceId)) {
+    if (!watcher.closed && this.#state().wasDropped(keyspaceId)) {
       const error = keyspaceNotFound('', keyspaceId);
       watcher.sink.write({ error, routes: [], stores: [], initialDone: false, memberList: undefined });
-      this.end(watcher);
+      this.#end(watcher);
       return;
     }
     if (watcher.dirtyShards.size > watcherBacklogMax) {
-      this.end(watcher);
+      this.#end(watcher);
       return;
     }
     while (!watcher.closed && !watcher.blocked) {
-      const frame = watcher.listing === null ? this.changes(watcher) : this.listing(watcher, watcher.listing);
+      const frame = watcher.listing === null ? this.#changes(watcher) : this.#listing(watcher, watcher.listing);
       if (frame === null) return;
       watcher.blocked = !watcher.sink.write(frame);
     }
   }
 
-  private listing(watcher: WatcherState, rest: IterableIterator<number>): WatchRoutesResponse {
+  #listing(watcher: WatcherState, rest: IterableIterator<number>): WatchRoutesResponse {
     const ids: number[] = [];
     let initialDone = false;
     while (ids.length < routesPerFrameMax) {
@@ -160,10 +160,10 @@ export class RouteFeed {
       watcher.dirtyShards.delete(next.value);
       ids.push(next.value);
     }
-    return this.frame(watcher, ids, initialDone);
+    return this.#frame(watcher, ids, initialDone);
   }
 
-  private changes(watcher: WatcherState): WatchRoutesResponse | null {
+  #changes(watcher: WatcherState): WatchRoutesResponse | null {
     if (watcher.dirtyShards.size === 0 && watcher.dirtyStores.size === 0 && !watcher.membersDue) return null;
     const ids: number[] = [];
     for (const shardId of watcher.dirtyShards) {
@@ -171,15 +171,15 @@ export class RouteFeed {
       ids.push(shardId);
     }
     for (const shardId of ids) watcher.dirtyShards.delete(shardId);
-    const frame = this.frame(watcher, ids, false);
+    const frame = this.#frame(watcher, ids, false);
     // The frame is empty if none of the changes concerns this watcher's keyspace.
     const isEmpty = frame.routes.length === 0 && frame.stores.length === 0 && frame.memberList === undefined;
-    return isEmpty ? this.changes(watcher) : frame;
+    return isEmpty ? this.#changes(watcher) : frame;
   }
 
-  private frame(watcher: WatcherState, shardIds: readonly number[], initialDone: boolean): WatchRoutesResponse {
-    const state = this.state();
-    const memberList = watcher.membersDue ? this.memberList() : undefined;
+  #frame(watcher: WatcherState, shardIds: readonly number[], initialDone: boolean): WatchRoutesResponse {
+    const state = this.#state();
+    const memberList = watcher.membersDue ? this.#memberList() : undefined;
     watcher.membersDue = false;
     const frame: WatchRoutesResponse = { error: undefined, routes: [], stores: [], initialDone, memberList };
     for (const shardId of shardIds) {
@@ -187,7 +187,7 @@ export class RouteFeed {
       if (shard === undefined || (watcher.keyspaceId !== 0 && shard.keyspaceId !== watcher.keyspaceId)) continue;
       // Shards of a keyspace in planning are not visible yet.
       if (state.keyspaces.get(shard.keyspaceId)?.phase !== 'planning')
-        frame.routes.push(buildRoute(shard, this.leaders));
+        frame.routes.push(buildRoute(shard, this.#leaders));
     }
     for (const storeId of watcher.dirtyStores) {
       const store = state.stores.get(storeId);
@@ -197,13 +197,13 @@ export class RouteFeed {
     return frame;
   }
 
-  private end(watcher: WatcherState): void {
-    this.close(watcher);
+  #end(watcher: WatcherState): void {
+    this.#close(watcher);
     watcher.sink.end();
   }
 
-  private close(watcher: WatcherState): void {
+  #close(watcher: WatcherState): void {
     watcher.closed = true;
-    this.watchers.delete(watcher);
+    this.#watchers.delete(watcher);
   }
 }

@@ -41,13 +41,13 @@ interface SessionState extends StoreSession {
 export class StoreSessions {
   /** Commands that were dropped, because their store had no session or a full backlog. */
   dropped = 0;
-  private readonly byStore = new Map<number, SessionState>();
-  private flushPending = false;
-  private readonly runtime: Runtime;
-  private readonly state: () => ClusterState;
-  private readonly memberList: () => MemberList;
-  private readonly ended: (storeId: number) => void;
-  private readonly catalog: CatalogFeed;
+  readonly #byStore = new Map<number, SessionState>();
+  #flushPending = false;
+  readonly #runtime: Runtime;
+  readonly #state: () => ClusterState;
+  readonly #memberList: () => MemberList;
+  readonly #ended: (storeId: number) => void;
+  readonly #catalog: CatalogFeed;
 
   /** `ended` is called when a store's session closes. */
   constructor(
@@ -57,28 +57,28 @@ export class StoreSessions {
     ended: (storeId: number) => void,
     catalog: CatalogFeed,
   ) {
-    this.catalog = catalog;
-    this.runtime = runtime;
-    this.state = state;
-    this.memberList = memberList;
-    this.ended = ended;
+    this.#catalog = catalog;
+    this.#runtime = runtime;
+    this.#state = state;
+    this.#memberList = memberList;
+    this.#ended = ended;
   }
 
   get size(): number {
-    return this.byStore.size;
+    return this.#byStore.size;
   }
 
   get(storeId: number): StoreSession | undefined {
-    return this.byStore.get(storeId);
+    return this.#byStore.get(storeId);
   }
 
   has(storeId: number): boolean {
-    return this.byStore.has(storeId);
+    return this.#byStore.has(storeId);
   }
 
   /** Closes the store's previous session, if any: a store opens a new one only after losing the old one. */
   open(storeId: number, sink: SessionSink): StoreSession {
-    const before = this.byStore.get(storeId);
+    const before = this.#byStore.get(storeId);
     if (before !== undefined) {
       before.close();
       before.sink.end();
@@ -88,7 +88,7 @@ export class StoreSessions {
       sink,
       queue: [],
       // Include removed stores. This store may have missed their removal, and still have their addresses.
-      dirtyStores: new Set(allocatedStoreIds(this.state())),
+      dirtyStores: new Set(allocatedStoreIds(this.#state())),
       membersDue: true,
       accessDue: true,
       versionDue: true,
@@ -96,16 +96,16 @@ export class StoreSessions {
       blocked: false,
       drained: () => {
         session.blocked = false;
-        this.pump(session);
+        this.#pump(session);
       },
       close: () => {
-        if (this.byStore.get(storeId) !== session) return;
-        this.byStore.delete(storeId);
-        this.ended(storeId);
+        if (this.#byStore.get(storeId) !== session) return;
+        this.#byStore.delete(storeId);
+        this.#ended(storeId);
       },
     };
-    this.byStore.set(storeId, session);
-    this.flushSoon();
+    this.#byStore.set(storeId, session);
+    this.#flushSoon();
     return session;
   }
 
@@ -113,93 +113,93 @@ export class StoreSessions {
    * Sends a command. It is dropped if the store has no session, so the caller must be prepared to resend it.
    */
   send(storeId: number, command: StoreCommand): void {
-    const session = this.byStore.get(storeId);
+    const session = this.#byStore.get(storeId);
     if (session === undefined || session.queue.length >= sessionBacklogMax) {
       this.dropped++;
       return;
     }
     session.queue.push(command);
-    this.flushSoon();
+    this.#flushSoon();
   }
 
   storeChanged(storeId: number): void {
-    for (const session of this.byStore.values()) session.dirtyStores.add(storeId);
-    this.flushSoon();
+    for (const session of this.#byStore.values()) session.dirtyStores.add(storeId);
+    this.#flushSoon();
   }
 
   membersChanged(): void {
-    for (const session of this.byStore.values()) session.membersDue = true;
-    this.flushSoon();
+    for (const session of this.#byStore.values()) session.membersDue = true;
+    this.#flushSoon();
   }
 
   accessChanged(): void {
-    for (const session of this.byStore.values()) session.accessDue = true;
-    this.flushSoon();
+    for (const session of this.#byStore.values()) session.accessDue = true;
+    this.#flushSoon();
   }
 
   versionChanged(): void {
-    for (const session of this.byStore.values()) session.versionDue = true;
-    this.flushSoon();
+    for (const session of this.#byStore.values()) session.versionDue = true;
+    this.#flushSoon();
   }
 
   /** Passes the changes of the catalog on to the stores. */
   rowsWritten(written: AppliedRows): void {
-    const keys = this.catalog.applied(written);
+    const keys = this.#catalog.applied(written);
     if (keys.length === 0) return;
-    for (const { catalogDue } of this.byStore.values()) {
+    for (const { catalogDue } of this.#byStore.values()) {
       if (catalogDue !== 'all') for (const key of keys) catalogDue.add(key);
     }
-    this.flushSoon();
+    this.#flushSoon();
   }
 
   /** Closes all sessions with a redirect to the new leader, if it is known. */
   endAll(leaderAddress: string): void {
-    for (const session of [...this.byStore.values()]) {
+    for (const session of [...this.#byStore.values()]) {
       session.close();
       session.sink.write(redirect(leaderAddress));
       session.sink.end();
     }
   }
 
-  private flushSoon(): void {
-    if (this.flushPending || this.byStore.size === 0) return;
-    this.flushPending = true;
-    this.runtime.nextTurn(() => {
-      this.flushPending = false;
-      for (const session of [...this.byStore.values()]) this.pump(session);
+  #flushSoon(): void {
+    if (this.#flushPending || this.#byStore.size === 0) return;
+    this.#flushPending = true;
+    this.#runtime.nextTurn(() => {
+      this.#flushPending = false;
+      for (const session of [...this.#byStore.values()]) this.#pump(session);
     });
   }
 
-  private pump(session: SessionState): void {
+  #pump(session: SessionState): void {
     const hasPendingUpdates = (): boolean =>
       session.queue.length > 0 ||
       session.dirtyStores.size > 0 ||
       session.membersDue ||
       session.accessDue ||
       session.versionDue ||
-      this.isCatalogDue(session);
+      this.#isCatalogDue(session);
     while (!session.blocked && hasPendingUpdates()) {
-      session.blocked = !session.sink.write(this.frame(session));
+      session.blocked = !session.sink.write(this.#frame(session));
     }
   }
 
-  private isCatalogDue({ catalogDue }: SessionState): boolean {
-    return this.catalog.isEnabled && (catalogDue === 'all' || catalogDue.size > 0);
+  #isCatalogDue({ catalogDue }: SessionState): boolean {
+    return this.#catalog.isEnabled && (catalogDue === 'all' || catalogDue.size > 0);
   }
 
-  private frame(session: SessionState): StoreSessionResponse {
-    const state = this.state();
+  #frame(session: SessionState): StoreSessionResponse {
+    const state = this.#state();
     const stores = [...session.dirtyStores].map((id) =>
       storeToWire(state.stores.get(id) ?? removedStore(id), state, null),
     );
     session.dirtyStores.clear();
-    const memberList = session.membersDue ? this.memberList() : undefined;
+    const memberList = session.membersDue ? this.#memberList() : undefined;
     session.membersDue = false;
     const access = session.accessDue ? state.access.rules : undefined;
     session.accessDue = false;
     const clusterVersion = session.versionDue ? state.clusterVersion : undefined;
     session.versionDue = false;
-    const catalog = this.isCatalogDue(session) ? this.catalog.update(session.catalogDue) : undefined;
+    const catalog = this.#isCatalogDue(session) ? this.#catalog.update(session.catalogDue) : undefined;
     if (catalog !== undefined) session.catalogDue = new Set();
     let count = 0;
     for (let weight = 0; count < session.queue.length && weight < commandsPerFrameMax; count++) {

@@ -35,41 +35,41 @@ export interface VersionUpgradeOptions {
 export class VersionUpgrade {
   /** The servers that kept the version from rising at the last check, one sentence each. */
   blockers: readonly string[] = [];
-  private readonly options: VersionUpgradeOptions;
-  private readonly timer: TimerHandle;
-  private isChecking = false;
-  private isClosed = false;
+  readonly #options: VersionUpgradeOptions;
+  readonly #timer: TimerHandle;
+  #isChecking = false;
+  #isClosed = false;
 
   constructor(options: VersionUpgradeOptions) {
-    this.options = options;
-    this.timer = options.runtime.every(versionCheckMs, () => this.check());
+    this.#options = options;
+    this.#timer = options.runtime.every(versionCheckMs, () => this.check());
   }
 
   /** Takes the next step if all servers are ready for it. */
   check(): void {
-    const { view, logger, fatal } = this.options;
+    const { view, logger, fatal } = this.#options;
     if (view.state.clusterVersion.active >= supportedVersions.max) this.blockers = [];
-    else if (!this.isChecking && !this.isClosed && view.state.clusterId !== 0) {
-      this.isChecking = true;
-      this.step()
+    else if (!this.#isChecking && !this.#isClosed && view.state.clusterId !== 0) {
+      this.#isChecking = true;
+      this.#step()
         .catch((error: unknown) => {
           if (error instanceof TypedFailure) logger.debug({ err: error }, 'cannot raise the cluster version yet');
           else fatal(toError(error));
         })
-        .finally(() => (this.isChecking = false));
+        .finally(() => (this.#isChecking = false));
     }
   }
 
   close(): void {
-    this.isClosed = true;
-    this.timer.cancel();
+    this.#isClosed = true;
+    this.#timer.cancel();
   }
 
-  private async step(): Promise<void> {
-    const { view, proposer, logger } = this.options;
+  async #step(): Promise<void> {
+    const { view, proposer, logger } = this.#options;
     const { active, required } = view.state.clusterVersion;
-    const command = required > active ? this.planActivation(required) : await this.planRequirement(required + 1);
-    if (command === null || this.isClosed) return;
+    const command = required > active ? this.#planActivation(required) : await this.#planRequirement(required + 1);
+    if (command === null || this.#isClosed) return;
     await proposer.propose(command);
     const { clusterVersion } = view.state;
     if (clusterVersion.active > active || clusterVersion.required > required) {
@@ -77,13 +77,13 @@ export class VersionUpgrade {
     }
   }
 
-  private async planRequirement(version: number): Promise<PlacementCommand | null> {
-    const { view, memberIds } = this.options;
+  async #planRequirement(version: number): Promise<PlacementCommand | null> {
+    const { view, memberIds } = this.#options;
     const { nextStoreId, membersVersion } = view.state.metaRecord;
     const members = await Promise.all(
-      memberIds().map(async (id) => [`placement member ${id}`, await this.queryMember(id)] as const),
+      memberIds().map(async (id) => [`placement member ${id}`, await this.#queryMember(id)] as const),
     );
-    const stores = this.storeIds().map((id) => [`store ${id}`, this.reportedByStore(id)] as const);
+    const stores = this.#storeIds().map((id) => [`store ${id}`, this.#reportedByStore(id)] as const);
     this.blockers = [...members, ...stores].flatMap(([server, range]) => {
       if (range === null) return [`${server} is not reachable`];
       return range.max < version ? [`${server} supports only ${describeVersionRange(range)}`] : [];
@@ -94,30 +94,30 @@ export class VersionUpgrade {
     return { kind: 'requireVersion', version, nextStoreId, membersVersion };
   }
 
-  private planActivation(version: number): PlacementCommand | null {
-    const { view } = this.options;
-    this.blockers = this.storeIds()
+  #planActivation(version: number): PlacementCommand | null {
+    const { view } = this.#options;
+    this.blockers = this.#storeIds()
       .filter((storeId) => (view.report(storeId)?.clusterVersion?.required ?? 0) < version)
       .map((storeId) => `store ${storeId} has not recorded cluster version ${version} yet`);
     const { nextStoreId } = view.state.metaRecord;
     return this.blockers.length === 0 ? { kind: 'activateVersion', version, nextStoreId } : null;
   }
 
-  private storeIds(): number[] {
-    const stores = [...this.options.view.state.stores.all()];
+  #storeIds(): number[] {
+    const stores = [...this.#options.view.state.stores.all()];
     return stores.filter(({ state }) => state !== 'tombstone').map(({ storeId }) => storeId);
   }
 
   /** Returns null if the store is not connected. */
-  private reportedByStore(storeId: number): VersionRange | null {
-    const { view } = this.options;
+  #reportedByStore(storeId: number): VersionRange | null {
+    const { view } = this.#options;
     const report = view.isConnected(storeId) ? view.report(storeId) : undefined;
     return report === undefined ? null : (report.supportedVersions ?? version1Only);
   }
 
   /** Returns null if the member does not respond. */
-  private async queryMember(id: number): Promise<VersionRange | null> {
-    const { lines, memberId } = this.options;
+  async #queryMember(id: number): Promise<VersionRange | null> {
+    const { lines, memberId } = this.#options;
     if (id === memberId) return supportedVersions;
     const info = await answerTo(lines.unary(id, PlacementService.getClusterInfo, {}, versionQueryTimeoutMs));
     if (info === null || info.error !== undefined || info.memberId !== id) return null;

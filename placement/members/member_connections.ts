@@ -12,30 +12,30 @@ const marked = { [forwardedKey]: '1' };
 /** This member's connections to the other members. Each one is opened at its first use. */
 export class MemberConnections {
   readonly dial: Dial;
-  private readonly addresses: Map<number, string>;
-  private readonly channels = new Map<number, RpcChannel>();
+  readonly #addresses: Map<number, string>;
+  readonly #channels = new Map<number, RpcChannel>();
 
   constructor(members: readonly MemberAddress[], dial: Dial) {
-    this.addresses = new Map(members.map((m) => [m.memberId, m.address]));
+    this.#addresses = new Map(members.map((m) => [m.memberId, m.address]));
     this.dial = dial;
   }
 
   /** Sets a member's address. A new address closes the connection to the old one. */
   setMember(memberId: number, address: string): void {
-    if (this.addresses.get(memberId) === address) return;
+    if (this.#addresses.get(memberId) === address) return;
     this.removeMember(memberId);
-    this.addresses.set(memberId, address);
+    this.#addresses.set(memberId, address);
   }
 
   removeMember(memberId: number): void {
-    this.addresses.delete(memberId);
-    this.channels.get(memberId)?.close();
-    this.channels.delete(memberId);
+    this.#addresses.delete(memberId);
+    this.#channels.get(memberId)?.close();
+    this.#channels.delete(memberId);
   }
 
   /** Resolves to null once the member is connected, or to the reason why the connection failed. */
   connected(memberId: number, timeoutMs: number): Promise<string | null> {
-    return this.channel(memberId).connected(timeoutMs);
+    return this.#channel(memberId).connected(timeoutMs);
   }
 
   /** Forwards a request. Rejects with RpcError on timeout, in which case it may still have been executed. */
@@ -46,7 +46,7 @@ export class MemberConnections {
     timeoutMs: number,
     headers: Headers = {},
   ): Promise<A> {
-    return this.channel(memberId).unary(method, request, { timeoutMs, headers: { ...headers, ...marked } });
+    return this.#channel(memberId).unary(method, request, { timeoutMs, headers: { ...headers, ...marked } });
   }
 
   /** Subscribes to a member's routes. The member rejects the call unless it is the leader. */
@@ -55,19 +55,19 @@ export class MemberConnections {
     request: WatchRoutesRequest,
     handlers: StreamHandlers<WatchRoutesResponse>,
   ): RpcStream<never> {
-    return this.channel(memberId).serverStream(PlacementService.watchRoutes, request, handlers, marked);
+    return this.#channel(memberId).serverStream(PlacementService.watchRoutes, request, handlers, marked);
   }
 
   close(): void {
-    for (const channel of this.channels.values()) channel.close();
-    this.channels.clear();
+    for (const channel of this.#channels.values()) channel.close();
+    this.#channels.clear();
   }
 
-  private channel(memberId: number): RpcChannel {
-    let channel = this.channels.get(memberId);
+  #channel(memberId: number): RpcChannel {
+    let channel = this.#channels.get(memberId);
     if (channel === undefined) {
-      channel = this.dial(this.addresses.get(memberId) ?? '');
-      this.channels.set(memberId, channel);
+      channel = this.dial(this.#addresses.get(memberId) ?? '');
+      this.#channels.set(memberId, channel);
     }
     return channel;
   }

@@ -34,54 +34,54 @@ export interface MemberNoticesOptions {
  * A member that has moved notifies all others until the leader has recorded its new address.
  */
 export class MemberNotices {
-  private readonly options: MemberNoticesOptions;
-  private readonly timers: readonly TimerHandle[];
+  readonly #options: MemberNoticesOptions;
+  readonly #timers: readonly TimerHandle[];
   /** Members with a notice in flight. */
-  private readonly asked = new Set<number>();
+  readonly #asked = new Set<number>();
 
   constructor(options: MemberNoticesOptions) {
-    this.options = options;
-    this.timers = [
-      options.runtime.every(memberNoticeMs, () => this.look()),
-      options.runtime.every(formerMemberNoticeMs, () => this.tellFormer()),
+    this.#options = options;
+    this.#timers = [
+      options.runtime.every(memberNoticeMs, () => this.#look()),
+      options.runtime.every(formerMemberNoticeMs, () => this.#tellFormer()),
     ];
   }
 
   close(): void {
-    for (const timer of this.timers) timer.cancel();
+    for (const timer of this.#timers) timer.cancel();
   }
 
-  private look(): void {
-    const { clusterId, list, ownId, isConnected } = this.options;
+  #look(): void {
+    const { clusterId, list, ownId, isConnected } = this.#options;
     if (clusterId() === 0) return;
     const present = list();
-    const hasMoved = this.options.moved() !== undefined;
+    const hasMoved = this.#options.moved() !== undefined;
     for (const { memberId } of present.members) {
-      if (memberId === ownId || (isConnected(memberId) && !hasMoved) || this.asked.has(memberId)) continue;
-      this.asked.add(memberId);
-      void this.tell(memberId, present).finally(() => this.asked.delete(memberId));
+      if (memberId === ownId || (isConnected(memberId) && !hasMoved) || this.#asked.has(memberId)) continue;
+      this.#asked.add(memberId);
+      void this.#tell(memberId, present).finally(() => this.#asked.delete(memberId));
     }
   }
 
   /** Notifies removed members. Most of them exited long ago, so timeouts and errors are ignored. */
-  private tellFormer(): void {
-    const { runtime, lines, clusterId, list, former } = this.options;
+  #tellFormer(): void {
+    const { runtime, lines, clusterId, list, former } = this.#options;
     for (const { address, removedAtMs } of former()) {
       if (runtime.wallMs() - removedAtMs > formerMemberKeptMs) continue;
       void callOnce(lines.dial(address), MembersService.tell, { clusterId: clusterId(), list: list() }, memberNoticeMs);
     }
   }
 
-  private async tell(memberId: number, list: MemberList): Promise<void> {
-    const { lines, clusterId, logger } = this.options;
+  async #tell(memberId: number, list: MemberList): Promise<void> {
+    const { lines, clusterId, logger } = this.#options;
     try {
-      const request = { clusterId: clusterId(), list, moved: this.options.moved() };
+      const request = { clusterId: clusterId(), list, moved: this.#options.moved() };
       const { error } = await lines.unary(memberId, MembersService.tell, request, memberNoticeMs);
       if (error !== undefined) logger.warn({ memberId, error }, 'a member rejected the member list');
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
       logger.debug({ err: error, memberId }, 'could not send the member list to a member');
-      this.options.unreachable(memberId);
+      this.#options.unreachable(memberId);
     }
   }
 }

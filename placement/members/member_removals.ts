@@ -13,14 +13,14 @@ import { TypedFailure } from '../typed_failure.js';
  * member. A member whose removal has been proposed therefore does not count as remaining.
  */
 export class MemberRemovals {
-  private readonly view: ClusterView;
-  private readonly propose: (command: PlacementCommand) => Promise<number>;
+  readonly #view: ClusterView;
+  readonly #propose: (command: PlacementCommand) => Promise<number>;
   /** Members whose removal is in flight, with one element per proposal. */
-  private readonly proposed: number[] = [];
+  readonly #proposed: number[] = [];
 
   constructor(view: ClusterView, propose: (command: PlacementCommand) => Promise<number>) {
-    this.view = view;
-    this.propose = propose;
+    this.#view = view;
+    this.#propose = propose;
   }
 
   /**
@@ -28,24 +28,24 @@ export class MemberRemovals {
    * @throws TypedFailure, for example STORES_NOT_TOLD
    */
   async remove(memberId: number, { voters, force }: { voters: readonly number[]; force: boolean }): Promise<void> {
-    const refusal = force ? null : this.refusal(memberId, voters);
+    const refusal = force ? null : this.#refusal(memberId, voters);
     if (refusal !== null) throw new TypedFailure(refusal);
-    this.proposed.push(memberId);
+    this.#proposed.push(memberId);
     try {
-      await this.propose({ kind: 'removeMember', memberId });
+      await this.#propose({ kind: 'removeMember', memberId });
     } finally {
-      this.proposed.splice(this.proposed.indexOf(memberId), 1);
+      this.#proposed.splice(this.#proposed.indexOf(memberId), 1);
     }
   }
 
-  private refusal(memberId: number, voters: readonly number[]): TypedError | null {
-    const { members } = this.view.state;
+  #refusal(memberId: number, voters: readonly number[]): TypedError | null {
+    const { members } = this.#view.state;
     // Skip the check if the member is already leaving, or if the state will reject the removal anyway.
     if (members.get(memberId)?.leaving !== false || members.checkRemoval(memberId) !== null) return null;
     const stays = (member: MemberRecord): boolean =>
-      !member.leaving && member.memberId !== memberId && !this.proposed.includes(member.memberId);
+      !member.leaving && member.memberId !== memberId && !this.#proposed.includes(member.memberId);
     const uninformed = uninformedStores(
-      this.view,
+      this.#view,
       members.all().filter((member) => stays(member) && voters.includes(member.memberId)),
     );
     return uninformed.length === 0 ? null : storesNotNotified(memberId, uninformed);

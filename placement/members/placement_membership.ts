@@ -37,46 +37,46 @@ const typeOf = {
  * the Raft configuration to match the records, one change at a time. A lost change is computed again.
  */
 export class Membership {
-  private readonly options: MembershipOptions;
-  private readonly timer: TimerHandle;
-  private busy = false;
-  private closed = false;
-  private present: MemberChange | null = null;
+  readonly #options: MembershipOptions;
+  readonly #timer: TimerHandle;
+  #busy = false;
+  #closed = false;
+  #present: MemberChange | null = null;
 
   constructor(options: MembershipOptions) {
-    this.options = options;
-    this.timer = options.runtime.every(memberCheckMs, () => this.look());
+    this.#options = options;
+    this.#timer = options.runtime.every(memberCheckMs, () => this.look());
   }
 
   /** The most recently computed change, which may be a wait. */
   get change(): MemberChange | null {
-    return this.present;
+    return this.#present;
   }
 
   look(): void {
-    if (this.busy || this.closed || this.options.state().clusterId === 0) return;
-    const unrecorded = this.unrecorded();
+    if (this.#busy || this.#closed || this.#options.state().clusterId === 0) return;
+    const unrecorded = this.#unrecorded();
     if (unrecorded !== null) {
-      this.propose(unrecorded);
+      this.#propose(unrecorded);
       return;
     }
-    const { group, state, isConnected } = this.options;
+    const { group, state, isConnected } = this.#options;
     const settled = (): boolean => group.membershipSettled();
     const status = group.status();
     const progress = status.progress.map((p) => ({ ...p, recentActive: p.recentActive && isConnected(p.replicaId) }));
     const change = nextMemberChange(state().members.all(), { ...status, progress }, settled);
-    this.present = change;
-    if (change !== null) this.carryOut(change);
+    this.#present = change;
+    if (change !== null) this.#carryOut(change);
   }
 
   close(): void {
-    this.closed = true;
-    this.timer.cancel();
+    this.#closed = true;
+    this.#timer.cancel();
   }
 
   /** Returns the next record to write: that of an unrecorded initial member, or this member's new address. */
-  private unrecorded(): PlacementCommand | null {
-    const { group, state, configured, ownId } = this.options;
+  #unrecorded(): PlacementCommand | null {
+    const { group, state, configured, ownId } = this.#options;
     const { voters } = group.status().confState;
     for (const { memberId: id, address } of [...configured()].sort((a, b) => a.memberId - b.memberId)) {
       const record = state().members.get(id);
@@ -87,8 +87,8 @@ export class Membership {
     return null;
   }
 
-  private carryOut(change: MemberChange): void {
-    const { group, logger } = this.options;
+  #carryOut(change: MemberChange): void {
+    const { group, logger } = this.#options;
     const { memberId } = change;
     switch (change.kind) {
       case 'wait':
@@ -99,35 +99,35 @@ export class Membership {
         group.transferLeader(memberId);
         return;
       case 'forget':
-        this.propose({ kind: 'forgetMember', memberId, wallMs: this.options.runtime.wallMs() });
+        this.#propose({ kind: 'forgetMember', memberId, wallMs: this.#options.runtime.wallMs() });
         return;
       case 'addLearner':
       case 'promote':
       case 'remove':
         logger.info({ memberId, change: change.kind }, 'changing the placement members');
-        this.changeGroup({ type: typeOf[change.kind], replicaId: memberId });
+        this.#changeGroup({ type: typeOf[change.kind], replicaId: memberId });
     }
   }
 
-  private changeGroup(single: ConfChangeSingle): void {
-    this.busy = true;
+  #changeGroup(single: ConfChangeSingle): void {
+    this.#busy = true;
     const change = { transition: ConfChangeTransition.Auto, changes: [single], context: noContext };
-    this.options.group.proposeConfChange(change, (outcome) => this.ended(outcome));
+    this.#options.group.proposeConfChange(change, (outcome) => this.#ended(outcome));
   }
 
-  private ended(outcome: ProposalOutcome): void {
-    this.busy = false;
-    this.options.poke();
+  #ended(outcome: ProposalOutcome): void {
+    this.#busy = false;
+    this.#options.poke();
     if (outcome.status === 'applied') this.look();
-    else this.options.logger.debug({ outcome }, 'a placement membership change was not committed');
+    else this.#options.logger.debug({ outcome }, 'a placement membership change was not committed');
   }
 
-  private propose(command: PlacementCommand): void {
-    const { proposer, logger, poke } = this.options;
-    this.busy = true;
+  #propose(command: PlacementCommand): void {
+    const { proposer, logger, poke } = this.#options;
+    this.#busy = true;
     proposer.tryPropose(command).then(
       (outcome) => {
-        this.busy = false;
+        this.#busy = false;
         poke();
         if (outcome.ok) this.look();
         else logger.warn({ command, error: outcome.error }, 'a placement membership change was rejected');
@@ -135,7 +135,7 @@ export class Membership {
       (error: unknown) => {
         // Any error other than a TypedFailure is a violated invariant and must terminate the process.
         if (!(error instanceof TypedFailure)) throw error;
-        this.busy = false;
+        this.#busy = false;
         logger.debug({ err: error }, 'could not propose a placement membership change');
       },
     );

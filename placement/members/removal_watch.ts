@@ -33,43 +33,43 @@ export interface RemovalWatchOptions {
  * - This member's state is so old that it does not contain the current leader.
  */
 export class RemovalWatch {
-  private readonly options: RemovalWatchOptions;
-  private readonly timer: TimerHandle;
-  private asking = false;
-  private ended = false;
+  readonly #options: RemovalWatchOptions;
+  readonly #timer: TimerHandle;
+  #asking = false;
+  #ended = false;
 
   constructor(options: RemovalWatchOptions) {
-    this.options = options;
-    this.timer = options.runtime.every(removalCheckMs, () => this.look());
+    this.#options = options;
+    this.#timer = options.runtime.every(removalCheckMs, () => this.#look());
   }
 
   close(): void {
-    this.ended = true;
-    this.timer.cancel();
+    this.#ended = true;
+    this.#timer.cancel();
   }
 
-  private look(): void {
-    const { members, isDoubtful, clusterId } = this.options;
-    if (this.asking || clusterId() === 0 || !isDoubtful()) return;
-    this.asking = true;
-    void Promise.all(members().map((m) => this.saysRemoved(m.memberId))).then((answers) => {
-      this.asking = false;
-      if (this.ended || !answers.includes(true)) return;
+  #look(): void {
+    const { members, isDoubtful, clusterId } = this.#options;
+    if (this.#asking || clusterId() === 0 || !isDoubtful()) return;
+    this.#asking = true;
+    void Promise.all(members().map((m) => this.#saysRemoved(m.memberId))).then((answers) => {
+      this.#asking = false;
+      if (this.#ended || !answers.includes(true)) return;
       this.close();
-      this.options.removed();
+      this.#options.removed();
     });
   }
 
-  private async saysRemoved(memberId: number): Promise<boolean> {
-    const { lines, clusterId, ownId } = this.options;
+  async #saysRemoved(memberId: number): Promise<boolean> {
+    const { lines, clusterId, ownId } = this.#options;
     const answer = await answerTo(lines.unary(memberId, PlacementService.getClusterInfo, {}, removalCheckMs));
     const list = answer?.memberList;
-    if (answer?.clusterId !== clusterId() || list === undefined || this.ended) return false;
-    if (list.transportId !== this.options.transportId) {
-      this.options.otherGroup(list);
+    if (answer?.clusterId !== clusterId() || list === undefined || this.#ended) return false;
+    if (list.transportId !== this.#options.transportId) {
+      this.#options.otherGroup(list);
       return false;
     }
-    this.options.learned(list);
+    this.#options.learned(list);
     return list.nextMemberId > ownId && !list.members.some((m) => m.memberId === ownId);
   }
 }

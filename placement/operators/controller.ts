@@ -37,19 +37,19 @@ export interface ControllerOptions {
  * evaluates all operators, to resend lost commands and detect timeouts.
  */
 export class OperatorController {
-  private readonly options: ControllerOptions;
-  private readonly byCommand = new Map<number, Operator>();
-  private lastCommandId = 0;
+  readonly #options: ControllerOptions;
+  readonly #byCommand = new Map<number, Operator>();
+  #lastCommandId = 0;
 
   constructor(options: ControllerOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   /**
    * Creates an operator unless the shard has one. With `hold`, it reserves the shard and waits for release().
    */
   admit(plan: OperatorPlan, hold: 'record' | null = null): OperatorAdmission {
-    const { table, ids, view } = this.options;
+    const { table, ids, view } = this.#options;
     const busy = shardsOf(plan).some((shardId) => table.onShard(shardId) !== undefined);
     if (busy) return { ok: false, reason: 'OPERATOR_RUNNING' };
     const nameless = plan.steps.reduce((sum, step) => sum + idsFor(step), 0);
@@ -58,8 +58,8 @@ export class OperatorController {
     const whole = { ...plan, steps: withIds(plan.steps, taken.slice(1)) };
     const operator: Operator = { ...newOperator(must(taken[0], 'an operator id'), whole, view.nowMs), hold };
     table.add(operator);
-    if (hold === null) this.options.progressed?.(operator);
-    this.drive(operator);
+    if (hold === null) this.#options.progressed?.(operator);
+    this.#drive(operator);
     return { ok: true, operator };
   }
 
@@ -68,7 +68,7 @@ export class OperatorController {
    * because until then a silent store may be healthy. Returns false if the shard has another operator.
    */
   resume(operator: Operator): boolean {
-    const { table } = this.options;
+    const { table } = this.#options;
     if (shardsOf(operator.plan).some((shardId) => table.onShard(shardId) !== undefined)) return false;
     operator.hold = 'stores';
     table.add(operator);
@@ -78,35 +78,35 @@ export class OperatorController {
   /** Starts an operator that was on hold, unless it has finished. */
   release(operator: Operator): void {
     operator.hold = null;
-    operator.stepStartedAtMs = this.options.view.nowMs;
-    if (!isFinished(operator)) this.drive(operator);
+    operator.stepStartedAtMs = this.#options.view.nowMs;
+    if (!isFinished(operator)) this.#drive(operator);
   }
 
   /** Evaluates the shard's operator after a possible change of the shard. */
   shardChanged(shardId: number): void {
-    const operator = this.options.table.onShard(shardId);
-    if (operator !== undefined) this.drive(operator);
+    const operator = this.#options.table.onShard(shardId);
+    if (operator !== undefined) this.#drive(operator);
   }
 
   tick(): void {
-    const { table, view } = this.options;
+    const { table, view } = this.#options;
     const isSettled = view.isSettled();
     for (const operator of [...table.running()]) {
       if (isFinished(operator)) continue;
       if (isSettled && operator.hold === 'stores') this.release(operator);
-      else this.drive(operator);
+      else this.#drive(operator);
     }
     table.prune(view.nowMs);
   }
 
   /** Handles a store's response to a command. Most errors are temporary, and the command is resent later. */
   commandResult(commandId: number, error: TypedError | undefined): void {
-    const operator = this.byCommand.get(commandId);
+    const operator = this.#byCommand.get(commandId);
     if (operator === undefined || operator.commandId !== commandId || isFinished(operator)) return;
     // A merge rollback ignores errors and continues until the descriptor shows the result.
     if (error === undefined || operator.takingBack !== null) return;
     if (isFinal(error, operator.plan.steps[operator.currentStep]))
-      this.finish(operator, 'canceled', `rejected by store ${operator.sentToStoreId}: ${error.message}`);
+      this.#finish(operator, 'canceled', `rejected by store ${operator.sentToStoreId}: ${error.message}`);
   }
 
   /**
@@ -115,71 +115,71 @@ export class OperatorController {
    * there is no such operator.
    */
   cancel(operatorId: number, reason: string): Operator | null {
-    const operator = this.options.table.byOperatorId(operatorId);
+    const operator = this.#options.table.byOperatorId(operatorId);
     if (operator === undefined) return null;
-    if (this.mayHaveStartedMerge(operator)) this.rollBack(operator, { to: 'canceled', why: reason });
-    else this.finish(operator, 'canceled', reason);
+    if (this.#mayHaveStartedMerge(operator)) this.#rollBack(operator, { to: 'canceled', why: reason });
+    else this.#finish(operator, 'canceled', reason);
     return operator;
   }
 
-  private mayHaveStartedMerge({ plan, currentStep, mergeSent, hold }: Operator): boolean {
+  #mayHaveStartedMerge({ plan, currentStep, mergeSent, hold }: Operator): boolean {
     // This operator has sent no command. If the shard is merging, another operator started the merge.
     if (hold === 'record') return false;
-    const merging = this.options.view.state.shards.get(plan.shardId)?.merge?.into !== undefined;
+    const merging = this.#options.view.state.shards.get(plan.shardId)?.merge?.into !== undefined;
     return plan.steps[currentStep]?.kind === 'mergeShards' && (mergeSent || merging);
   }
 
   /**
    * Starts a merge rollback. Canceling a rollback that a timeout started changes the final state to canceled.
    */
-  private rollBack(operator: Operator, rollback: MergeRollback): void {
+  #rollBack(operator: Operator, rollback: MergeRollback): void {
     if (operator.takingBack === null) {
-      operator.stepStartedAtMs = this.options.view.nowMs;
+      operator.stepStartedAtMs = this.#options.view.nowMs;
       operator.sentAtMs = -Infinity;
     }
     operator.takingBack = rollback;
     operator.reason = `rolling back: ${rollback.why}`;
-    this.options.progressed?.(operator);
-    this.drive(operator);
+    this.#options.progressed?.(operator);
+    this.#drive(operator);
   }
 
   /** Drives a rollback until the shard serves requests again, or the merge turns out to have completed. */
-  private driveBack(operator: Operator, { to, why }: MergeRollback): void {
-    const { view } = this.options;
+  #driveBack(operator: Operator, { to, why }: MergeRollback): void {
+    const { view } = this.#options;
     const shard = view.state.shards.get(operator.plan.shardId);
     const step = operator.plan.steps[operator.currentStep];
     assert(step?.kind === 'mergeShards', 'only merges are rolled back');
     if (shard === undefined) {
-      if (this.hasMerged(step))
-        this.finish(operator, 'success', `${why}; too late to roll back: the merge had completed`);
-      else this.finish(operator, to, `${why}; the shard no longer exists`);
+      if (this.#hasMerged(step))
+        this.#finish(operator, 'success', `${why}; too late to roll back: the merge had completed`);
+      else this.#finish(operator, to, `${why}; the shard no longer exists`);
       return;
     }
     const at = evaluateRollback(step, shard);
-    if (at.state === 'done') this.finish(operator, to, `${why}; rolled back`);
+    if (at.state === 'done') this.#finish(operator, to, `${why}; rolled back`);
     else if (view.nowMs - operator.stepStartedAtMs > rollbackTimeoutMs) {
       const rest = 'the stores will complete or roll back the merge when the target shard responds';
-      this.finish(operator, 'timeout', `${why}; not rolled back within ${rollbackTimeoutMs} ms: ${rest}`);
-    } else if (at.state === 'send') this.send(operator, at.command);
+      this.#finish(operator, 'timeout', `${why}; not rolled back within ${rollbackTimeoutMs} ms: ${rest}`);
+    } else if (at.state === 'send') this.#send(operator, at.command);
   }
 
-  private drive(operator: Operator): void {
-    const { view } = this.options;
+  #drive(operator: Operator): void {
+    const { view } = this.#options;
     if (operator.hold !== null) return;
     if (operator.takingBack !== null) {
-      this.driveBack(operator, operator.takingBack);
+      this.#driveBack(operator, operator.takingBack);
       return;
     }
     for (;;) {
       const shard = view.state.shards.get(operator.plan.shardId);
       const step = operator.plan.steps[operator.currentStep];
       if (shard === undefined) {
-        if (step?.kind === 'mergeShards' && this.hasMerged(step)) this.finish(operator, 'success', operator.reason);
-        else this.finish(operator, 'replaced', 'the shard no longer exists');
+        if (step?.kind === 'mergeShards' && this.#hasMerged(step)) this.#finish(operator, 'success', operator.reason);
+        else this.#finish(operator, 'replaced', 'the shard no longer exists');
         return;
       }
       if (step === undefined) {
-        this.finish(operator, 'success', operator.reason);
+        this.#finish(operator, 'success', operator.reason);
         return;
       }
       const at = evaluateStep(step, shard, view);
@@ -188,21 +188,21 @@ export class OperatorController {
           operator.currentStep++;
           operator.stepStartedAtMs = view.nowMs;
           operator.sentAtMs = -Infinity;
-          this.options.progressed?.(operator);
+          this.#options.progressed?.(operator);
           break;
         case 'broken':
-          this.finish(operator, 'replaced', at.why);
+          this.#finish(operator, 'replaced', at.why);
           return;
         case 'wait':
-          this.checkTime(operator, step, at.why);
+          this.#checkTime(operator, step, at.why);
           return;
         case 'send':
           if (namesOldReplica(operator, step)) {
-            this.finish(operator, 'replaced', 'the learner that the operator was going to use has been removed');
+            this.#finish(operator, 'replaced', 'the learner that the operator was going to use has been removed');
             return;
           }
-          this.send(operator, at.command);
-          this.checkTime(operator, step, 'the shard does not respond');
+          this.#send(operator, at.command);
+          this.#checkTime(operator, step, 'the shard does not respond');
           return;
       }
     }
@@ -211,47 +211,47 @@ export class OperatorController {
   /**
    * Whether a deleted shard was merged, which is so if its target exists. Otherwise its keyspace was dropped.
    */
-  private hasMerged({ targetShardId }: StepOf<'mergeShards'>): boolean {
-    const { state } = this.options.view;
+  #hasMerged({ targetShardId }: StepOf<'mergeShards'>): boolean {
+    const { state } = this.#options.view;
     return (state.shards.get(targetShardId) ?? state.shards.holderOf(targetShardId)) !== undefined;
   }
 
-  private checkTime(operator: Operator, step: Step, why: string): void {
+  #checkTime(operator: Operator, step: Step, why: string): void {
     const timeoutMs = timeoutOf(step);
-    if (this.options.view.nowMs - operator.stepStartedAtMs <= timeoutMs) return;
+    if (this.#options.view.nowMs - operator.stepStartedAtMs <= timeoutMs) return;
     const late = `${describeStep(step)} took more than ${timeoutMs} ms: ${why}`;
-    if (this.mayHaveStartedMerge(operator)) this.rollBack(operator, { to: 'timeout', why: late });
-    else this.finish(operator, 'timeout', late);
+    if (this.#mayHaveStartedMerge(operator)) this.#rollBack(operator, { to: 'timeout', why: late });
+    else this.#finish(operator, 'timeout', late);
   }
 
   /**
    * Sends the step's command to the shard's leader. Resends it to a new leader, or if there is no progress.
    */
-  private send(operator: Operator, command: NonNullable<StoreCommand['command']>): void {
-    const { view } = this.options;
+  #send(operator: Operator, command: NonNullable<StoreCommand['command']>): void {
+    const { view } = this.#options;
     const leader = view.liveLeaderOf(operator.plan.shardId);
     if (leader === undefined) return;
     const sameLeader = operator.sentToStoreId === leader.leaderStoreId;
     if (sameLeader && view.nowMs - operator.sentAtMs < stepResendMs) return;
     if (operator.state === 'created') {
       transition(operator, 'running', operator.reason, view.nowMs);
-      this.options.progressed?.(operator);
+      this.#options.progressed?.(operator);
     }
     if (command.$case === 'mergeShard') operator.mergeSent = true;
-    this.byCommand.delete(operator.commandId);
-    operator.commandId = ++this.lastCommandId;
+    this.#byCommand.delete(operator.commandId);
+    operator.commandId = ++this.#lastCommandId;
     operator.sentAtMs = view.nowMs;
     operator.sentToStoreId = leader.leaderStoreId;
-    this.byCommand.set(operator.commandId, operator);
-    this.options.send(leader.leaderStoreId, { commandId: operator.commandId, command });
+    this.#byCommand.set(operator.commandId, operator);
+    this.#options.send(leader.leaderStoreId, { commandId: operator.commandId, command });
   }
 
-  private finish(operator: Operator, to: OperatorState, reason: string): void {
-    const { view, table } = this.options;
+  #finish(operator: Operator, to: OperatorState, reason: string): void {
+    const { view, table } = this.#options;
     transition(operator, to, reason, view.nowMs);
-    this.byCommand.delete(operator.commandId);
+    this.#byCommand.delete(operator.commandId);
     table.finish(operator, view.nowMs);
-    this.options.finished(operator);
+    this.#options.finished(operator);
   }
 }
 

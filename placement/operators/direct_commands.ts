@@ -13,27 +13,27 @@ const firstId = 2 ** 50;
  * command.
  */
 export class DirectCommands {
-  private readonly sent = new Map<number, string>();
-  private nextId = firstId;
-  private readonly sink: (storeId: number, command: StoreCommand) => void;
+  readonly #sent = new Map<number, string>();
+  #nextId = firstId;
+  readonly #sink: (storeId: number, command: StoreCommand) => void;
 
   constructor(sink: (storeId: number, command: StoreCommand) => void) {
-    this.sink = sink;
+    this.#sink = sink;
   }
 
   send(storeId: number, command: DirectCommand): void {
-    const commandId = this.nextId++;
-    this.sent.set(commandId, describe(command));
-    if (this.sent.size > directCommandsMax) {
-      const [oldest] = this.sent.keys();
-      if (oldest !== undefined) this.sent.delete(oldest);
+    const commandId = this.#nextId++;
+    this.#sent.set(commandId, describe(command));
+    if (this.#sent.size > directCommandsMax) {
+      const [oldest] = this.#sent.keys();
+      if (oldest !== undefined) this.#sent.delete(oldest);
     }
-    this.sink(storeId, { commandId, command });
+    this.#sink(storeId, { commandId, command });
   }
 
   /** Describes a command for the log. Returns null if it is not a direct command or is too old. */
   describe(commandId: number): string | null {
-    return this.sent.get(commandId) ?? null;
+    return this.#sent.get(commandId) ?? null;
   }
 }
 

@@ -6,46 +6,46 @@ import { idPoolLowWater, idPoolSize } from '../limits.js';
  * ids may be higher than those in the pool. The parameter `above` therefore skips lower ids (INV-43).
  */
 export class IdPool {
-  private next = 0;
-  private end = 0;
-  private refilling = false;
-  private readonly refill: (count: number) => void;
+  #next = 0;
+  #end = 0;
+  #refilling = false;
+  readonly #refill: (count: number) => void;
 
   /** `refill` requests ids from the state, and must lead to a call of give() or giveUp(). */
   constructor(refill: (count: number) => void) {
-    this.refill = refill;
+    this.#refill = refill;
   }
 
   /** Whether the pool has `count` ids greater than `above`. If not, requests more. */
   has(count: number, above = 0): boolean {
-    this.next = Math.max(this.next, Math.min(above + 1, this.end));
-    const enough = this.end - this.next >= count;
+    this.#next = Math.max(this.#next, Math.min(above + 1, this.#end));
+    const enough = this.#end - this.#next >= count;
     if (!enough) this.top();
     return enough;
   }
 
   /** Requests more ids if the pool is low. */
   top(): void {
-    if (this.refilling || this.end - this.next >= idPoolLowWater) return;
-    this.refilling = true;
-    this.refill(idPoolSize);
+    if (this.#refilling || this.#end - this.#next >= idPoolLowWater) return;
+    this.#refilling = true;
+    this.#refill(idPoolSize);
   }
 
   give(firstId: number, count: number): void {
-    this.refilling = false;
-    this.next = firstId;
-    this.end = firstId + count;
+    this.#refilling = false;
+    this.#next = firstId;
+    this.#end = firstId + count;
   }
 
   giveUp(): void {
-    this.refilling = false;
+    this.#refilling = false;
   }
 
   /** Takes `count` ids greater than `above`. Returns null if the pool does not have enough. */
   take(count: number, above = 0): number[] | null {
     if (!this.has(count, above)) return null;
-    const ids = Array.from({ length: count }, (_, i) => this.next + i);
-    this.next += count;
+    const ids = Array.from({ length: count }, (_, i) => this.#next + i);
+    this.#next += count;
     this.top();
     return ids;
   }

@@ -20,7 +20,7 @@ interface Noted {
  * completed steps.
  */
 export class OperatorJournal extends LogQueue<Noted> {
-  private readonly clocks: () => Clocks;
+  readonly #clocks: () => Clocks;
 
   constructor(given: Pick<LogQueueOptions<never>, 'propose' | 'failed'>, clocks: () => Clocks) {
     super({
@@ -31,13 +31,13 @@ export class OperatorJournal extends LogQueue<Noted> {
       // If an operator was recorded as running, its end must be recorded, too.
       mayBeLeftOut: (noted) => !noted.outlivesLeader,
     });
-    this.clocks = clocks;
+    this.#clocks = clocks;
   }
 
   /** Called when the operator is created, completes a step, or finishes. */
   note(operator: Operator): void {
     const isNeeded = outlivesLeader(operator);
     if (!isNeeded && !isFinished(operator)) return;
-    this.add(operator.operatorId, { record: toRecord(operator, this.clocks()), outlivesLeader: isNeeded });
+    this.add(operator.operatorId, { record: toRecord(operator, this.#clocks()), outlivesLeader: isNeeded });
   }
 }

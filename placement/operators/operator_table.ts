@@ -6,80 +6,80 @@ import { computePlanEffect, isFinished, type Operator, shardsOf } from './operat
 
 /** The running operators, at most one per shard, and the most recently finished ones. */
 export class OperatorTable {
-  private readonly byShard = new Map<number, Operator>();
-  private readonly byId = new Map<number, Operator>();
-  private readonly finished: Operator[] = [];
+  readonly #byShard = new Map<number, Operator>();
+  readonly #byId = new Map<number, Operator>();
+  readonly #finished: Operator[] = [];
   /** When the cooldown ends for shards whose replica or leader a scheduler has just moved. */
-  private readonly moveCooldowns = new Map<number, number>();
-  private readonly transferCooldowns = new Map<number, number>();
+  readonly #moveCooldowns = new Map<number, number>();
+  readonly #transferCooldowns = new Map<number, number>();
   /** When the cooldown ends for shards that were split or merged, manually or automatically. */
-  private readonly reshapeCooldowns = new Map<number, number>();
-  private readonly reshapeCooldownMs: number;
+  readonly #reshapeCooldowns = new Map<number, number>();
+  readonly #reshapeCooldownMs: number;
 
   /** `reshapeCooldownMs` is the cooldown of a shard after a split or merge. */
   constructor(reshapeCooldownMs = shardSizesDefault.restMs) {
-    this.reshapeCooldownMs = reshapeCooldownMs;
+    this.#reshapeCooldownMs = reshapeCooldownMs;
   }
 
   get size(): number {
-    return this.byId.size;
+    return this.#byId.size;
   }
 
   running(): IterableIterator<Operator> {
-    return this.byId.values();
+    return this.#byId.values();
   }
 
   onShard(shardId: number): Operator | undefined {
-    return this.byShard.get(shardId);
+    return this.#byShard.get(shardId);
   }
 
   byOperatorId(operatorId: number): Operator | undefined {
-    return this.byId.get(operatorId);
+    return this.#byId.get(operatorId);
   }
 
   /** Returns the finished operators, oldest first. */
   history(): readonly Operator[] {
-    return this.finished;
+    return this.#finished;
   }
 
   add(operator: Operator): void {
-    assert(!shardsOf(operator.plan).some((shardId) => this.byShard.has(shardId)), 'one operator per shard');
-    for (const shardId of shardsOf(operator.plan)) this.byShard.set(shardId, operator);
-    this.byId.set(operator.operatorId, operator);
+    assert(!shardsOf(operator.plan).some((shardId) => this.#byShard.has(shardId)), 'one operator per shard');
+    for (const shardId of shardsOf(operator.plan)) this.#byShard.set(shardId, operator);
+    this.#byId.set(operator.operatorId, operator);
   }
 
   finish(operator: Operator, nowMs: number): void {
     assert(isFinished(operator), 'only finished operators leave the table');
-    for (const shardId of shardsOf(operator.plan)) this.byShard.delete(shardId);
-    this.byId.delete(operator.operatorId);
+    for (const shardId of shardsOf(operator.plan)) this.#byShard.delete(shardId);
+    this.#byId.delete(operator.operatorId);
     this.remember(operator, nowMs);
   }
 
   /** Adds a finished operator to the history, and starts its shard's cooldown at `endedAtMs`. */
   remember(operator: Operator, endedAtMs: number): void {
-    this.finished.push(operator);
-    if (this.finished.length > operatorHistoryMax) this.finished.shift();
-    if (operator.plan.source === 'scheduler') this.startCooldown(operator, endedAtMs);
-    this.startReshapeCooldown(operator, endedAtMs);
+    this.#finished.push(operator);
+    if (this.#finished.length > operatorHistoryMax) this.#finished.shift();
+    if (operator.plan.source === 'scheduler') this.#startCooldown(operator, endedAtMs);
+    this.#startReshapeCooldown(operator, endedAtMs);
   }
 
   /** Returns why a scheduler may not move the shard now (an operator or a cooldown), or null if it may. */
   moveBlocker(shardId: number, nowMs: number): BlockingReason | null {
-    return this.blocker(shardId, this.moveCooldowns, nowMs);
+    return this.#blocker(shardId, this.#moveCooldowns, nowMs);
   }
 
   /** Returns why a scheduler may not transfer the shard's leadership now, or null if it may. */
   transferBlocker(shardId: number, nowMs: number): BlockingReason | null {
-    return this.blocker(shardId, this.transferCooldowns, nowMs);
+    return this.#blocker(shardId, this.#transferCooldowns, nowMs);
   }
 
   /** Returns why the shard may not be split or merged automatically now, or null if it may. */
   reshapeBlocker(shardId: number, nowMs: number): BlockingReason | null {
-    return this.blocker(shardId, this.reshapeCooldowns, nowMs);
+    return this.#blocker(shardId, this.#reshapeCooldowns, nowMs);
   }
 
-  private blocker(shardId: number, cooldowns: ReadonlyMap<number, number>, nowMs: number): BlockingReason | null {
-    const operator = this.byShard.get(shardId);
+  #blocker(shardId: number, cooldowns: ReadonlyMap<number, number>, nowMs: number): BlockingReason | null {
+    const operator = this.#byShard.get(shardId);
     if (operator !== undefined) return { kind: 'operatorRunning', operatorId: operator.operatorId };
     const untilMs = cooldowns.get(shardId) ?? -Infinity;
     return untilMs > nowMs ? { kind: 'resting', untilMs } : null;
@@ -87,7 +87,7 @@ export class OperatorTable {
 
   /** Removes expired cooldowns. */
   prune(nowMs: number): void {
-    for (const cooldowns of [this.moveCooldowns, this.transferCooldowns]) {
+    for (const cooldowns of [this.#moveCooldowns, this.#transferCooldowns]) {
       // The map is in order of expiry, because all cooldowns of one kind have the same length.
       for (const [shardId, untilMs] of cooldowns) {
         if (untilMs > nowMs) break;
@@ -95,26 +95,27 @@ export class OperatorTable {
       }
     }
     // These cooldowns differ in length, but there are few of them.
-    for (const [shardId, untilMs] of this.reshapeCooldowns) if (untilMs <= nowMs) this.reshapeCooldowns.delete(shardId);
+    for (const [shardId, untilMs] of this.#reshapeCooldowns)
+      if (untilMs <= nowMs) this.#reshapeCooldowns.delete(shardId);
   }
 
-  private startCooldown(operator: Operator, nowMs: number): void {
+  #startCooldown(operator: Operator, nowMs: number): void {
     const { shardId } = operator.plan;
     const moved = computePlanEffect(operator.plan).adds.length > 0;
-    const cooldowns = moved ? this.moveCooldowns : this.transferCooldowns;
+    const cooldowns = moved ? this.#moveCooldowns : this.#transferCooldowns;
     cooldowns.delete(shardId);
     cooldowns.set(shardId, nowMs + (moved ? movedShardRestMs : transferredShardRestMs));
   }
 
   /** Starts the cooldown of both shards of a split or merge. It is shorter if the operator failed. */
-  private startReshapeCooldown({ plan, state }: Operator, nowMs: number): void {
+  #startReshapeCooldown({ plan, state }: Operator, nowMs: number): void {
     const untilMs =
-      nowMs + (state === 'success' ? this.reshapeCooldownMs : Math.min(failedReshapeRestMs, this.reshapeCooldownMs));
+      nowMs + (state === 'success' ? this.#reshapeCooldownMs : Math.min(failedReshapeRestMs, this.#reshapeCooldownMs));
     for (const step of plan.steps) {
-      if (step.kind === 'mergeShards') for (const id of shardsOf(plan)) this.reshapeCooldowns.set(id, untilMs);
+      if (step.kind === 'mergeShards') for (const id of shardsOf(plan)) this.#reshapeCooldowns.set(id, untilMs);
       if (step.kind !== 'splitShard') continue;
-      this.reshapeCooldowns.set(plan.shardId, untilMs);
-      this.reshapeCooldowns.set(step.newShardId, untilMs);
+      this.#reshapeCooldowns.set(plan.shardId, untilMs);
+      this.#reshapeCooldowns.set(step.newShardId, untilMs);
     }
   }
 }

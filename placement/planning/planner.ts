@@ -43,22 +43,22 @@ export class Planner {
   readonly controller: OperatorController;
   /** The shards whose repair is currently blocked. */
   readonly blocked = new Map<number, Blocked>();
-  private readonly options: PlannerOptions;
-  private readonly toCheck = new Set<number>();
-  private patrol: IterableIterator<{ readonly shardId: number }> | null = null;
+  readonly #options: PlannerOptions;
+  readonly #toCheck = new Set<number>();
+  #patrol: IterableIterator<{ readonly shardId: number }> | null = null;
   /** The shards whose repair is throttled by a concurrency limit. */
-  private readonly waiting = new Set<number>();
-  private readonly cursors = new SchedulerCursors();
-  private readonly downStores = new Set<number>();
+  readonly #waiting = new Set<number>();
+  readonly #cursors = new SchedulerCursors();
+  readonly #downStores = new Set<number>();
 
   constructor(options: PlannerOptions) {
-    this.options = options;
+    this.#options = options;
     this.table = new OperatorTable(options.sizes.restMs);
     this.controller = new OperatorController({
       ...options,
       table: this.table,
       finished: (operator) => {
-        this.toCheck.add(operator.plan.shardId);
+        this.#toCheck.add(operator.plan.shardId);
         options.finished(operator);
       },
     });
@@ -66,61 +66,61 @@ export class Planner {
 
   /** Creates a planning context from the current view. */
   context(): PlanningContext {
-    this.cursors.refill();
-    return new PlanningContext(this.options.view, this.table, this.options, this.cursors);
+    this.#cursors.refill();
+    return new PlanningContext(this.#options.view, this.table, this.#options, this.#cursors);
   }
 
   /** Returns what explain.ts needs to explain the current decisions. */
   explainContext(): ExplainContext {
-    const balance: BlockingReason | null = this.options.view.isSettled()
-      ? this.options.balanceObstacle()
+    const balance: BlockingReason | null = this.#options.view.isSettled()
+      ? this.#options.balanceObstacle()
       : { kind: 'unsettled' };
     return { planning: this.context(), balance, blocked: this.blocked };
   }
 
   /** Called when the shard has reported or its descriptor has changed. */
   shardChanged(shardId: number): void {
-    this.options.view.shardChanged(shardId);
+    this.#options.view.shardChanged(shardId);
     this.controller.shardChanged(shardId);
-    if (this.table.onShard(shardId) === undefined) this.toCheck.add(shardId);
+    if (this.table.onShard(shardId) === undefined) this.#toCheck.add(shardId);
   }
 
   /** Called when a store's state has changed. Its shards are checked without waiting for the patrol. */
   storeChanged(storeId: number): void {
-    for (const shardId of this.options.view.state.shards.idsOn(storeId)) this.toCheck.add(shardId);
+    for (const shardId of this.#options.view.state.shards.idsOn(storeId)) this.#toCheck.add(shardId);
   }
 
   shardGone(shardId: number): void {
-    this.toCheck.delete(shardId);
-    this.waiting.delete(shardId);
+    this.#toCheck.delete(shardId);
+    this.#waiting.delete(shardId);
     this.blocked.delete(shardId);
   }
 
   /** Drives operators, then checks shards, up to the per-tick limits. */
   tick(): void {
-    const { view } = this.options;
+    const { view } = this.#options;
     this.controller.tick();
     if (!view.isSettled()) return;
-    this.noticeDownStores();
-    this.takeWaiting();
-    this.fillFromPatrol();
+    this.#noticeDownStores();
+    this.#takeWaiting();
+    this.#fillFromPatrol();
     const context = this.context();
     let left = checksPerTickMax;
-    for (const shardId of this.toCheck) {
+    for (const shardId of this.#toCheck) {
       if (left-- === 0) break;
-      this.toCheck.delete(shardId);
-      this.check(shardId, context);
+      this.#toCheck.delete(shardId);
+      this.#check(shardId, context);
     }
   }
 
   /** Runs one round of the schedulers. */
   schedule(): void {
-    if (!this.options.view.isSettled()) return;
-    this.run(repairSchedulers);
-    if (this.options.balanceObstacle() === null) this.run(balanceSchedulers);
+    if (!this.#options.view.isSettled()) return;
+    this.#run(repairSchedulers);
+    if (this.#options.balanceObstacle() === null) this.#run(balanceSchedulers);
   }
 
-  private run(schedulers: readonly Scheduler[]): void {
+  #run(schedulers: readonly Scheduler[]): void {
     for (const scheduler of schedulers) {
       for (const plan of scheduler(this.context())) {
         if (!this.controller.admit(plan).ok) return;
@@ -128,7 +128,7 @@ export class Planner {
     }
   }
 
-  private check(shardId: number, context: PlanningContext): void {
+  #check(shardId: number, context: PlanningContext): void {
     const { view, loads } = context;
     const shard = view.state.shards.get(shardId);
     if (shard === undefined || view.state.keyspaces.get(shard.keyspaceId)?.phase !== 'ready') return;
@@ -141,52 +141,52 @@ export class Planner {
     this.blocked.delete(shardId);
     if (result.kind !== 'plan') return;
     const { kind, reason } = result.plan;
-    const blocker = checkLimitReached(result.plan, loads, this.options.limits, this.table);
+    const blocker = checkLimitReached(result.plan, loads, this.#options.limits, this.table);
     // A throttled merge is not a health issue. The patrol checks the shard again later.
     if (blocker !== null && isMerge(result.plan)) return;
     if (blocker !== null) {
-      this.waiting.add(shardId);
+      this.#waiting.add(shardId);
       this.blocked.set(shardId, { wants: { kind, reason }, obstacle: blocker });
       return;
     }
     if (this.controller.admit(result.plan).ok) addInFlight(loads, view, result.plan);
   }
 
-  private noticeDownStores(): void {
-    const { view, logger } = this.options;
+  #noticeDownStores(): void {
+    const { view, logger } = this.#options;
     for (const store of view.state.stores.all()) {
       const down = store.state !== 'tombstone' && view.isDown(store.storeId);
-      if (down === this.downStores.has(store.storeId)) continue;
+      if (down === this.#downStores.has(store.storeId)) continue;
       if (down) {
-        this.downStores.add(store.storeId);
+        this.#downStores.add(store.storeId);
         logger.warn({ storeId: store.storeId }, 'store is down; its replicas are rebuilt elsewhere');
         this.storeChanged(store.storeId);
       } else {
-        this.downStores.delete(store.storeId);
+        this.#downStores.delete(store.storeId);
       }
     }
   }
 
   /** Retries throttled shards, longest waiting first. A Set iterates in insertion order. */
-  private takeWaiting(): void {
+  #takeWaiting(): void {
     let left = retriesPerTickMax;
-    for (const shardId of this.waiting) {
+    for (const shardId of this.#waiting) {
       if (left-- === 0) break;
-      this.waiting.delete(shardId);
-      this.toCheck.add(shardId);
+      this.#waiting.delete(shardId);
+      this.#toCheck.add(shardId);
     }
   }
 
-  private fillFromPatrol(): void {
-    const { state } = this.options.view;
-    let left = Math.min(patrolPerTickMax, checksPerTickMax - this.toCheck.size);
-    if (left > 0) this.patrol ??= state.shards.all();
-    while (left > 0 && this.patrol !== null) {
-      const next = this.patrol.next();
+  #fillFromPatrol(): void {
+    const { state } = this.#options.view;
+    let left = Math.min(patrolPerTickMax, checksPerTickMax - this.#toCheck.size);
+    if (left > 0) this.#patrol ??= state.shards.all();
+    while (left > 0 && this.#patrol !== null) {
+      const next = this.#patrol.next();
       // The end of a pass also ends the patrol for this tick. A Map iterator sees insertions, so a pass
       // misses no shard.
-      if (next.done === true) this.patrol = null;
-      else this.toCheck.add(next.value.shardId);
+      if (next.done === true) this.#patrol = null;
+      else this.#toCheck.add(next.value.shardId);
       left--;
     }
   }

@@ -18,7 +18,7 @@ export class PlanningContext {
   readonly loads: Map<number, StoreLoad>;
   /** The positions at which the previous round stopped. */
   readonly cursors: SchedulerCursors;
-  private readonly values = new Map<string, number>();
+  readonly #values = new Map<string, number>();
 
   constructor(
     view: ClusterView,
@@ -48,14 +48,14 @@ export class PlanningContext {
   /** Counts the distinct values of the spread label among the stores that can accept a voter. */
   spreadValues({ spread, votersOn }: PlacementRules): number {
     const key = `${spread}/${labelsText(votersOn)}`;
-    let count = this.values.get(key);
+    let count = this.#values.get(key);
     if (count === undefined) {
       const open = [...this.loads.values()].filter((l) => l.acceptsReplicas && hasLabels(l.store, votersOn));
       count = distinctValues(
         open.map((l) => l.store),
         spread,
       );
-      this.values.set(key, count);
+      this.#values.set(key, count);
     }
     return count;
   }

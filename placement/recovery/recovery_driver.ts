@@ -23,31 +23,31 @@ interface Sent {
  * leader continues the work.
  */
 export class RecoveryDriver {
-  private readonly options: RecoveryDriverOptions;
-  private readonly sent = new Map<number, Sent>();
+  readonly #options: RecoveryDriverOptions;
+  readonly #sent = new Map<number, Sent>();
   /** Where the last tick stopped, so that rejected recoveries do not starve the others. */
-  private cursor: IterableIterator<RecoveryRecord> | null = null;
+  #cursor: IterableIterator<RecoveryRecord> | null = null;
 
   constructor(options: RecoveryDriverOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   tick(): void {
-    const { state, nowMs, send, newId } = this.options;
+    const { state, nowMs, send, newId } = this.#options;
     const { recoveries } = state();
-    for (const shardId of this.sent.keys()) if (recoveries.get(shardId) === undefined) this.sent.delete(shardId);
-    this.cursor ??= recoveries.all();
+    for (const shardId of this.#sent.keys()) if (recoveries.get(shardId) === undefined) this.#sent.delete(shardId);
+    this.#cursor ??= recoveries.all();
     for (let left = recoveriesPerTickMax; left > 0; left--) {
-      const next = this.cursor.next();
+      const next = this.#cursor.next();
       if (next.done === true) {
-        this.cursor = null;
+        this.#cursor = null;
         return;
       }
       const { shardId, replicaId, storeId, epoch, term } = next.value;
-      const before = this.sent.get(shardId);
+      const before = this.#sent.get(shardId);
       if (before !== undefined && nowMs() - before.atMs < recoveryResendMs) continue;
       const commandId = newId();
-      this.sent.set(shardId, { commandId, atMs: nowMs(), refusal: before?.refusal ?? '' });
+      this.#sent.set(shardId, { commandId, atMs: nowMs(), refusal: before?.refusal ?? '' });
       const value = { shardId, replicaId, epoch: { ...epoch }, term };
       send(storeId, { commandId, command: { $case: 'forceReplica', value } });
     }
@@ -55,11 +55,11 @@ export class RecoveryDriver {
 
   commandResult(commandId: number, error: TypedError | undefined): void {
     if (error === undefined) return;
-    for (const sent of this.sent.values()) if (sent.commandId === commandId) sent.refusal = error.message;
+    for (const sent of this.#sent.values()) if (sent.commandId === commandId) sent.refusal = error.message;
   }
 
   /** Returns the last error from the shard's store, or an empty string if there is none. */
   refusalOf(shardId: number): string {
-    return this.sent.get(shardId)?.refusal ?? '';
+    return this.#sent.get(shardId)?.refusal ?? '';
   }
 }

@@ -19,35 +19,35 @@ export interface ReplicaSurveysOptions {
 
 /** Collects the stores' reports on their replicas of shards that may have lost their quorum. */
 export class ReplicaSurveys {
-  private readonly options: ReplicaSurveysOptions;
-  private readonly running = new Map<number, Survey>();
+  readonly #options: ReplicaSurveysOptions;
+  readonly #running = new Map<number, Survey>();
 
   constructor(options: ReplicaSurveysOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   /** Starts a survey, which the caller must end(). Returns null if too many are running. */
   begin(storeIds: readonly number[], deadStoreIds: readonly number[]): Survey | null {
-    if (this.running.size >= surveysMax) return null;
-    const surveyId = this.options.newId();
+    if (this.#running.size >= surveysMax) return null;
+    const surveyId = this.#options.newId();
     const survey: Survey = { surveyId, replicas: [], missing: new Set(storeIds) };
-    this.running.set(surveyId, survey);
+    this.#running.set(surveyId, survey);
     const value = { surveyId, deadStoreIds: [...deadStoreIds] };
     for (const storeId of storeIds) {
-      this.options.send(storeId, { commandId: surveyId, command: { $case: 'surveyReplicas', value } });
+      this.#options.send(storeId, { commandId: surveyId, command: { $case: 'surveyReplicas', value } });
     }
     return survey;
   }
 
   received(storeId: number, { surveyId, replicas, last }: ReplicaSurvey): void {
-    const survey = this.running.get(surveyId);
+    const survey = this.#running.get(surveyId);
     if (survey?.missing.has(storeId) !== true) return;
     for (const replica of replicas) survey.replicas.push({ storeId, replica });
     if (last) survey.missing.delete(storeId);
-    this.options.answered();
+    this.#options.answered();
   }
 
   end({ surveyId }: Survey): void {
-    this.running.delete(surveyId);
+    this.#running.delete(surveyId);
   }
 }

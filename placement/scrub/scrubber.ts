@@ -70,55 +70,55 @@ export class Scrubber {
   /** The last result of each shard whose replicas differed. */
   readonly inconsistent = new Map<number, ScrubVerdict>();
   readonly counts: Counts = { ...noCounts };
-  private readonly options: ScrubberOptions;
-  private readonly requests: ScrubCheck[] = [];
-  private readonly running = new Set<RunningCheck>();
-  private round: ScrubRound | null = null;
+  readonly #options: ScrubberOptions;
+  readonly #requests: ScrubCheck[] = [];
+  readonly #running = new Set<RunningCheck>();
+  #round: ScrubRound | null = null;
 
   constructor(options: ScrubberOptions) {
-    this.options = options;
+    this.#options = options;
     // Load the inconsistencies that earlier leaders found.
     for (const verdict of options.view.state.findings.all()) this.inconsistent.set(verdict.shardId, verdict);
   }
 
   get checksRunning(): number {
-    return this.running.size;
+    return this.#running.size;
   }
 
   /** Requests a check of one shard. Returns null if too many requests are queued. */
   request(shardId: number): ScrubCheck | null {
-    if (this.requests.length >= scrubRequestsMax) return null;
+    if (this.#requests.length >= scrubRequestsMax) return null;
     const check = { shardId, verdict: null };
-    this.requests.push(check);
-    this.startWaiting();
+    this.#requests.push(check);
+    this.#startWaiting();
     return check;
   }
 
   /** Starts a scrub of all shards, unless one is already running. */
   startRound(): void {
-    if (this.round !== null) return;
-    const shardIds = [...this.options.view.state.shards.all()].map((shard) => shard.shardId).sort((a, b) => a - b);
+    if (this.#round !== null) return;
+    const shardIds = [...this.#options.view.state.shards.all()].map((shard) => shard.shardId).sort((a, b) => a - b);
     // A round ends when its last check finishes, so a round without checks would never end.
     if (shardIds.length === 0) return;
-    this.round = { shardIds, next: 0, counts: { ...noCounts } };
-    this.options.logger.info({ shards: shardIds.length }, 'comparing the replicas of all shards');
-    this.startWaiting();
+    this.#round = { shardIds, next: 0, counts: { ...noCounts } };
+    this.#options.logger.info({ shards: shardIds.length }, 'comparing the replicas of all shards');
+    this.#startWaiting();
   }
 
   /** Handles a checksum that a store reported. */
   checksumReported(storeId: number, report: ReplicaChecksum): void {
-    for (const running of this.running) {
+    for (const running of this.#running) {
       if (!running.sent || running.checkId !== report.checkId) continue;
       const member = running.members.find((m) => m.replicaId === report.replicaId && m.storeId === storeId);
       if (member !== undefined) member.report = report;
-      this.finishIfComplete(running);
+      this.#finishIfComplete(running);
     }
-    this.startWaiting();
+    this.#startWaiting();
   }
 
   /** Handles a rejection by the leader's store. A later tick resends the command to the current leader. */
   commandResult(commandId: number, error: TypedError | undefined): void {
-    for (const running of this.running) {
+    for (const running of this.#running) {
       if (running.checkId !== commandId || error === undefined) continue;
       running.sent = false;
       running.refusal = `its leader rejected the check: ${error.message}`;
@@ -130,30 +130,30 @@ export class Scrubber {
   }
 
   tick(): void {
-    const { nowMs } = this.options.view;
-    for (const running of this.running) {
-      if (!running.sent && nowMs < running.askUntilMs) this.send(running);
-      else if (nowMs >= (running.sent ? running.untilMs : running.askUntilMs)) this.finish(running);
-      else this.finishIfComplete(running);
+    const { nowMs } = this.#options.view;
+    for (const running of this.#running) {
+      if (!running.sent && nowMs < running.askUntilMs) this.#send(running);
+      else if (nowMs >= (running.sent ? running.untilMs : running.askUntilMs)) this.#finish(running);
+      else this.#finishIfComplete(running);
     }
-    this.startWaiting();
+    this.#startWaiting();
   }
 
-  private startWaiting(): void {
-    while (this.running.size < scrubShardsInFlightMax) {
-      const check = this.requests.shift() ?? this.nextOfRound();
+  #startWaiting(): void {
+    while (this.#running.size < scrubShardsInFlightMax) {
+      const check = this.#requests.shift() ?? this.#nextOfRound();
       if (check === null) return;
-      const askUntilMs = this.options.view.nowMs + scrubStartMs;
+      const askUntilMs = this.#options.view.nowMs + scrubStartMs;
       const refusal = 'no leader of the shard can be reached';
       const times = { askUntilMs, untilMs: askUntilMs };
       const running: RunningCheck = { check, sent: false, checkId: 0, members: [], ...times, refusal };
-      this.running.add(running);
-      this.send(running);
+      this.#running.add(running);
+      this.#send(running);
     }
   }
 
-  private nextOfRound(): ScrubCheck | null {
-    const { round } = this;
+  #nextOfRound(): ScrubCheck | null {
+    const round = this.#round;
     const shardId = round?.shardIds[round.next];
     if (round === null || shardId === undefined) return null;
     round.next++;
@@ -161,14 +161,14 @@ export class Scrubber {
   }
 
   /** Starts a check of the shard's current replicas. A replica that is added later is not included. */
-  private send(running: RunningCheck): void {
-    const { view, send, newCheckId, bytesPerSecond } = this.options;
+  #send(running: RunningCheck): void {
+    const { view, send, newCheckId, bytesPerSecond } = this.#options;
     const { shardId } = running.check;
     const replicas = view.state.shards.get(shardId)?.replicas ?? [];
     running.members = replicas.map(({ replicaId, storeId }) => ({ replicaId, storeId, report: null }));
     if (replicas.length < 2) {
       running.refusal = 'there is no other replica to compare it with';
-      this.finish(running);
+      this.#finish(running);
       return;
     }
     const leader = view.liveLeaderOf(shardId);
@@ -180,59 +180,59 @@ export class Scrubber {
     send(leader.leaderStoreId, { commandId: checkId, command: { $case: 'verifyShard', value } });
   }
 
-  private finishIfComplete(running: RunningCheck): void {
-    const waiting = running.members.some((m) => m.report === null && this.blocker(running, m) === null);
-    if (running.sent && !waiting) this.finish(running);
+  #finishIfComplete(running: RunningCheck): void {
+    const waiting = running.members.some((m) => m.report === null && this.#blocker(running, m) === null);
+    if (running.sent && !waiting) this.#finish(running);
   }
 
   /** Returns why no report can be expected from a replica, or null if one can. */
-  private blocker({ check }: RunningCheck, { replicaId, storeId }: Member): string | null {
-    const { view } = this.options;
+  #blocker({ check }: RunningCheck, { replicaId, storeId }: Member): string | null {
+    const { view } = this.#options;
     if (!view.isConnected(storeId)) return 'its store cannot be reached';
     if (view.isQuarantined(replicaId)) return 'it lost data and waits to be replaced';
     return view.progressOf(check.shardId, replicaId)?.down === true ? 'it does not respond to its leader' : null;
   }
 
-  private finish(running: RunningCheck): void {
+  #finish(running: RunningCheck): void {
     const { check, members, sent, refusal } = running;
-    this.running.delete(running);
-    const now = new Set(this.options.view.state.shards.get(check.shardId)?.replicas.map((r) => r.replicaId));
+    this.#running.delete(running);
+    const now = new Set(this.#options.view.state.shards.get(check.shardId)?.replicas.map((r) => r.replicaId));
     const late = sent ? 'its checksum did not arrive in time' : refusal;
     const replicas = members
       // A replica that was removed in the meantime needs no report.
       .filter((m) => m.report !== null || now.has(m.replicaId))
-      .map((m): CheckedReplica => ({ ...m, reason: this.blocker(running, m) ?? late }));
+      .map((m): CheckedReplica => ({ ...m, reason: this.#blocker(running, m) ?? late }));
     check.verdict = compareChecksums(check.shardId, replicas);
-    this.note(check.verdict);
-    this.options.ended();
+    this.#note(check.verdict);
+    this.#options.ended();
   }
 
-  private note(verdict: ScrubVerdict): void {
-    const { logger } = this.options;
+  #note(verdict: ScrubVerdict): void {
+    const { logger } = this.#options;
     const { shardId, outcome, index, replicas } = verdict;
     this.counts[outcome]++;
     if (outcome === 'inconsistent') {
       this.inconsistent.set(shardId, verdict);
-      this.options.found?.(shardId, verdict);
+      this.#options.found?.(shardId, verdict);
       logger.error({ shardId, index, replicas }, `replicas differ: ${differenceLine(verdict)}`);
     } else if (outcome === 'consistent') {
       if (this.inconsistent.delete(shardId)) {
-        this.options.found?.(shardId, null);
+        this.#options.found?.(shardId, null);
         logger.info({ shardId, index }, 'the replicas of a shard are equal again');
       }
     } else if (replicas.length > 1) {
       logger.warn({ shardId, replicas }, 'not all replicas of a shard could be compared');
     }
-    this.countInRound(verdict);
+    this.#countInRound(verdict);
   }
 
-  private countInRound({ outcome }: ScrubVerdict): void {
-    if (this.round === null) return;
+  #countInRound({ outcome }: ScrubVerdict): void {
+    if (this.#round === null) return;
     // A manual check during the round is counted too, because its shard was compared.
-    this.round.counts[outcome]++;
-    if (this.round.next < this.round.shardIds.length || this.running.size > 0) return;
-    const { counts } = this.round;
-    this.round = null;
-    this.options.logger.info(counts, 'the replicas of all shards were compared');
+    this.#round.counts[outcome]++;
+    if (this.#round.next < this.#round.shardIds.length || this.#running.size > 0) return;
+    const { counts } = this.#round;
+    this.#round = null;
+    this.#options.logger.info(counts, 'the replicas of all shards were compared');
   }
 }

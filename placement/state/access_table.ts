@@ -25,14 +25,14 @@ const hasPlace: ReadonlySet<Permission> = new Set<Permission>([Permission.READ, 
  * lockout, including the change that turns authentication on.
  */
 export class AccessTable {
-  private present = AccessRules.create();
+  #present = AccessRules.create();
 
   get rules(): AccessRules {
-    return this.present;
+    return this.#present;
   }
 
   restore(rules: AccessRules): void {
-    this.present = rules;
+    this.#present = rules;
   }
 
   /**
@@ -41,10 +41,10 @@ export class AccessTable {
    */
   apply({ change }: AccessChange, author: AccessAuthor, nowMs: number, isKeyspace: (id: number) => boolean): number {
     if (change === undefined) return refuseArgument('change', 'MISSING');
-    const { rules, value } = this.changed(change, nowMs, isKeyspace);
-    if (rules === this.present) return value;
+    const { rules, value } = this.#changed(change, nowMs, isKeyspace);
+    if (rules === this.#present) return value;
     checkRules(rules, author, nowMs);
-    this.present = { ...rules, version: this.present.version + 1 };
+    this.#present = { ...rules, version: this.#present.version + 1 };
     return value;
   }
 
@@ -53,18 +53,18 @@ export class AccessTable {
    * keyspace ids are never reused.
    */
   forgetKeyspace(keyspaceId: number): boolean {
-    const { roles, version } = this.present;
+    const { roles, version } = this.#present;
     if (!roles.some(({ grants }) => grants.some((grant) => grant.keyspaceId === keyspaceId))) return false;
     const left = roles.map(({ name, grants }) => ({
       name,
       grants: grants.filter((grant) => grant.keyspaceId !== keyspaceId),
     }));
-    this.present = { ...this.present, roles: left, version: version + 1 };
+    this.#present = { ...this.#present, roles: left, version: version + 1 };
     return true;
   }
 
-  private changed(change: Change, nowMs: number, isKeyspace: (id: number) => boolean): Changed {
-    const { present: rules } = this;
+  #changed(change: Change, nowMs: number, isKeyspace: (id: number) => boolean): Changed {
+    const rules = this.#present;
     const { roles, users, tokens } = rules;
     const done = (part: Partial<AccessRules>, value = 0): Changed => ({ rules: { ...rules, ...part }, value });
     switch (change.$case) {
@@ -95,7 +95,7 @@ export class AccessTable {
         return done({ users: without(users, name), tokens: tokens.filter((token) => token.user !== name) });
       }
       case 'putToken':
-        return this.addToken(change.value, nowMs);
+        return this.#addToken(change.value, nowMs);
       case 'deleteToken': {
         const left = tokens.filter(({ tokenId }) => tokenId !== change.value);
         if (left.length === tokens.length) throw notThere('TOKEN', `${change.value}`);
@@ -107,8 +107,8 @@ export class AccessTable {
   }
 
   /** Idempotent: a retry returns the token that the first request created. */
-  private addToken({ user, hash, expiresAtMs }: Token, nowMs: number): Changed {
-    const { present: rules } = this;
+  #addToken({ user, hash, expiresAtMs }: Token, nowMs: number): Changed {
+    const rules = this.#present;
     if (hash.length !== hashBytes) refuseArgument('hash', 'NOT_SHA256');
     if (!rules.users.some(({ name }) => name === user)) throw notThere('USER', user);
     const known = rules.tokens.find((token) => Buffer.compare(token.hash, hash) === 0);

@@ -53,19 +53,19 @@ export class ClusterState {
   readonly members = new MemberTable();
   readonly operators = new OperatorRecords();
   readonly access = new AccessTable();
-  private meta = firstMeta;
-  private changes = new StateChanges();
+  #meta = firstMeta;
+  #changes = new StateChanges();
 
   get clusterId(): number {
-    return this.meta.clusterId;
+    return this.#meta.clusterId;
   }
 
   get clusterVersion(): ClusterVersion {
-    return this.meta.clusterVersion;
+    return this.#meta.clusterVersion;
   }
 
   get generation(): number {
-    return this.meta.generation ?? 0;
+    return this.#meta.generation ?? 0;
   }
 
   get isVersionHeld(): boolean {
@@ -73,12 +73,12 @@ export class ClusterState {
   }
 
   get metaRecord(): MetaRecord {
-    return this.meta;
+    return this.#meta;
   }
 
   /** Whether the keyspace existed and was dropped. A lagging member may wrongly return false. */
   wasDropped(keyspaceId: number): boolean {
-    const { nextKeyspaceId, skippedKeyspaceIds } = this.meta;
+    const { nextKeyspaceId, skippedKeyspaceIds } = this.#meta;
     if (keyspaceId <= 0 || keyspaceId >= nextKeyspaceId || this.keyspaces.get(keyspaceId) !== undefined) return false;
     return !containsId(skippedKeyspaceIds, keyspaceId);
   }
@@ -92,19 +92,19 @@ export class ClusterState {
   wasRemoved(storeId: number): boolean {
     const store = this.stores.get(storeId);
     if (store !== undefined) return store.state === 'tombstone';
-    return storeId > 0 && storeId < this.meta.nextStoreId && !containsId(this.meta.skippedStoreIds, storeId);
+    return storeId > 0 && storeId < this.#meta.nextStoreId && !containsId(this.#meta.skippedStoreIds, storeId);
   }
 
   /** Returns the rows that changed since the last call. */
   takeChanges(): StateChanges {
-    const taken = this.changes;
-    this.changes = new StateChanges();
+    const taken = this.#changes;
+    this.#changes = new StateChanges();
     return taken;
   }
 
   apply(command: PlacementCommand): CommandOutcome {
     try {
-      return { ok: true, value: this.carryOut(command) };
+      return { ok: true, value: this.#carryOut(command) };
     } catch (error) {
       if (!(error instanceof TypedFailure)) throw error;
       return { ok: false, error: error.typed };
@@ -115,65 +115,65 @@ export class ClusterState {
    * The handler of each command, which returns its result. A handler that rejects a command throws
    * TypedFailure before it changes anything.
    */
-  private readonly commands: { readonly [K in CommandKind]: (command: StateCommand<K>) => number } = {
-    bootstrap: (command) => this.bootstrap(command),
-    registerStore: (command) => this.registerStore(command),
-    requireVersion: (command) => this.requireVersion(command),
-    activateVersion: (command) => this.activateVersion(command),
-    setStoreState: ({ storeId, state }) => this.setStoreState(storeId, state),
-    removeStore: ({ storeId }) => this.removeStore(storeId),
-    createKeyspace: (command) => this.createKeyspace(command),
-    addShards: (command) => this.addShards(command),
-    abandonKeyspace: ({ keyspaceId }) => this.dropKeyspace(this.keyspaces.findInPlanning(keyspaceId)),
-    dropKeyspace: ({ keyspaceId }) => this.dropKeyspace(this.keyspaces.find(keyspaceId)),
-    setKeyspaceRules: (command) => this.setKeyspaceRules(command),
-    markKeyspaceReady: ({ keyspaceId }) => this.markKeyspaceReady(keyspaceId),
-    updateShards: ({ shards }) => shards.filter((shard) => this.updateShard(shard)).length,
-    allocateIds: ({ count }) => this.allocate(count),
-    startOperator: (command) => this.startOperator(command),
-    recordOperators: ({ operators }) => operators.filter((record) => this.recordOperator(record)).length,
-    recordFindings: ({ findings }) => findings.filter((finding) => this.recordFinding(finding)).length,
-    buryStores: ({ storeIds }) => this.buryStores(storeIds),
-    recoverShards: ({ shards }) => this.recoverShards(shards),
-    setMetadata: (command) => this.setMetadata(command),
-    deleteMetadata: (command) => this.deleteMetadata(command),
-    changeAccess: (command) => this.changeAccess(command),
-    putMember: (command) => this.changeMembers(command),
-    removeMember: (command) => this.changeMembers(command),
-    forgetMember: (command) => this.forgetMember(command),
+  readonly #commands: { readonly [K in CommandKind]: (command: StateCommand<K>) => number } = {
+    bootstrap: (command) => this.#bootstrap(command),
+    registerStore: (command) => this.#registerStore(command),
+    requireVersion: (command) => this.#requireVersion(command),
+    activateVersion: (command) => this.#activateVersion(command),
+    setStoreState: ({ storeId, state }) => this.#setStoreState(storeId, state),
+    removeStore: ({ storeId }) => this.#removeStore(storeId),
+    createKeyspace: (command) => this.#createKeyspace(command),
+    addShards: (command) => this.#addShards(command),
+    abandonKeyspace: ({ keyspaceId }) => this.#dropKeyspace(this.keyspaces.findInPlanning(keyspaceId)),
+    dropKeyspace: ({ keyspaceId }) => this.#dropKeyspace(this.keyspaces.find(keyspaceId)),
+    setKeyspaceRules: (command) => this.#setKeyspaceRules(command),
+    markKeyspaceReady: ({ keyspaceId }) => this.#markKeyspaceReady(keyspaceId),
+    updateShards: ({ shards }) => shards.filter((shard) => this.#updateShard(shard)).length,
+    allocateIds: ({ count }) => this.#allocate(count),
+    startOperator: (command) => this.#startOperator(command),
+    recordOperators: ({ operators }) => operators.filter((record) => this.#recordOperator(record)).length,
+    recordFindings: ({ findings }) => findings.filter((finding) => this.#recordFinding(finding)).length,
+    buryStores: ({ storeIds }) => this.#buryStores(storeIds),
+    recoverShards: ({ shards }) => this.#recoverShards(shards),
+    setMetadata: (command) => this.#setMetadata(command),
+    deleteMetadata: (command) => this.#deleteMetadata(command),
+    changeAccess: (command) => this.#changeAccess(command),
+    putMember: (command) => this.#changeMembers(command),
+    removeMember: (command) => this.#changeMembers(command),
+    forgetMember: (command) => this.#forgetMember(command),
   };
 
-  private carryOut<K extends CommandKind>(command: StateCommand<K>): number {
+  #carryOut<K extends CommandKind>(command: StateCommand<K>): number {
     return must(
-      this.commands[command.kind],
+      this.#commands[command.kind],
       `a known placement command, not ${command.kind}: upgrade this member`,
     )(command);
   }
 
-  private bootstrap(command: StateCommand<'bootstrap'>): number {
-    if (this.meta.clusterId === 0) this.setMeta({ clusterId: command.clusterId });
-    return this.meta.clusterId;
+  #bootstrap(command: StateCommand<'bootstrap'>): number {
+    if (this.#meta.clusterId === 0) this.#setMeta({ clusterId: command.clusterId });
+    return this.#meta.clusterId;
   }
 
-  private registerStore(command: StateCommand<'registerStore'>): number {
+  #registerStore(command: StateCommand<'registerStore'>): number {
     if (this.wasRemoved(command.storeId)) throw new TypedFailure(storeRemoved(command.storeId));
     // The leader checked this before proposing, but the version may have been raised since.
     const { supportedVersions } = command;
     const conflict = supportedVersions && versionConflict('this store', supportedVersions, this.clusterVersion);
     if (typeof conflict === 'string') refuseState('VERSION_UNSUPPORTED', conflict);
-    const { skippedStoreIds = [] } = this.meta;
+    const { skippedStoreIds = [] } = this.#meta;
     const wasSkipped = containsId(skippedStoreIds, command.storeId);
     const before = wasSkipped ? undefined : this.stores.registrant(command.storeId, command.directoryId);
     const other = this.stores.atAddress(command.address);
     if (other !== undefined && other.storeId !== before?.storeId) {
       // The previous owner may have moved to another port without registering again yet, so the address is
       // reassigned.
-      this.putStore({ ...other, address: '' });
+      this.#putStore({ ...other, address: '' });
     }
-    const storeId = wasSkipped ? command.storeId : (before?.storeId ?? this.meta.nextStoreId);
-    if (wasSkipped) this.setMeta({ skippedStoreIds: excludeId(skippedStoreIds, storeId) });
-    else if (before === undefined) this.setMeta({ nextStoreId: storeId + 1 });
-    this.putStore({
+    const storeId = wasSkipped ? command.storeId : (before?.storeId ?? this.#meta.nextStoreId);
+    if (wasSkipped) this.#setMeta({ skippedStoreIds: excludeId(skippedStoreIds, storeId) });
+    else if (before === undefined) this.#setMeta({ nextStoreId: storeId + 1 });
+    this.#putStore({
       storeId,
       address: command.address,
       labels: command.labels,
@@ -185,28 +185,28 @@ export class ClusterState {
     return storeId;
   }
 
-  private requireVersion({ version, nextStoreId, membersVersion }: StateCommand<'requireVersion'>): number {
-    const sameServers = nextStoreId === this.meta.nextStoreId && membersVersion === this.meta.membersVersion;
+  #requireVersion({ version, nextStoreId, membersVersion }: StateCommand<'requireVersion'>): number {
+    const sameServers = nextStoreId === this.#meta.nextStoreId && membersVersion === this.#meta.membersVersion;
     if (sameServers && !this.isVersionHeld && version > this.clusterVersion.required) {
-      this.setClusterVersion({ ...this.clusterVersion, required: version });
+      this.#setClusterVersion({ ...this.clusterVersion, required: version });
     }
     return this.clusterVersion.required;
   }
 
-  private activateVersion({ version, nextStoreId }: StateCommand<'activateVersion'>): number {
+  #activateVersion({ version, nextStoreId }: StateCommand<'activateVersion'>): number {
     const { active, required } = this.clusterVersion;
-    if (nextStoreId === this.meta.nextStoreId && version > active && version === required) {
-      this.setClusterVersion({ active: version, required });
+    if (nextStoreId === this.#meta.nextStoreId && version > active && version === required) {
+      this.#setClusterVersion({ active: version, required });
     }
     return this.clusterVersion.active;
   }
 
-  private setClusterVersion(clusterVersion: ClusterVersion): void {
-    this.setMeta({ clusterVersion });
-    this.changes.clusterVersion = true;
+  #setClusterVersion(clusterVersion: ClusterVersion): void {
+    this.#setMeta({ clusterVersion });
+    this.#changes.clusterVersion = true;
   }
 
-  private setStoreState(storeId: number, state: StoredStoreState): number {
+  #setStoreState(storeId: number, state: StoredStoreState): number {
     const store = this.stores.find(storeId);
     if (store.state === state) return storeId;
     if (store.state === 'tombstone') throw new TypedFailure(storeRemoved(storeId));
@@ -214,11 +214,11 @@ export class ClusterState {
       const message = `store ${storeId} must be drained before it is removed`;
       refuseState('STORE_NOT_EMPTY', message);
     }
-    this.putStore({ ...store, state });
+    this.#putStore({ ...store, state });
     return storeId;
   }
 
-  private removeStore(storeId: number): number {
+  #removeStore(storeId: number): number {
     const store = this.stores.find(storeId);
     const replicas = this.shards.idsOn(storeId).size;
     if (replicas > 0) {
@@ -226,36 +226,36 @@ export class ClusterState {
       refuseState('STORE_NOT_EMPTY', message);
     }
     this.stores.delete(store);
-    this.changes.stores.add(storeId);
+    this.#changes.stores.add(storeId);
     return storeId;
   }
 
-  private createKeyspace(command: StateCommand<'createKeyspace'>): number {
+  #createKeyspace(command: StateCommand<'createKeyspace'>): number {
     const { name, partitioning, replicaCount, initialShards, rules } = command;
     if (this.keyspaces.named(name) !== undefined) {
       throw new TypedFailure(alreadyExists(`keyspace ${JSON.stringify(name)}`));
     }
-    const keyspaceId = this.meta.nextKeyspaceId;
-    this.setMeta({ nextKeyspaceId: keyspaceId + 1 });
+    const keyspaceId = this.#meta.nextKeyspaceId;
+    this.#setMeta({ nextKeyspaceId: keyspaceId + 1 });
     const wanted = rules === undefined ? {} : { rules };
-    this.putKeyspace({ keyspaceId, name, partitioning, replicaCount, initialShards, phase: 'planning', ...wanted });
+    this.#putKeyspace({ keyspaceId, name, partitioning, replicaCount, initialShards, phase: 'planning', ...wanted });
     return keyspaceId;
   }
 
-  private addShards(command: StateCommand<'addShards'>): number {
+  #addShards(command: StateCommand<'addShards'>): number {
     const keyspace = this.keyspaces.findInPlanning(command.keyspaceId);
-    for (const plan of command.shards) this.putShard(this.shardOf(keyspace, plan));
+    for (const plan of command.shards) this.#putShard(this.#shardOf(keyspace, plan));
     const count = this.shards.countOf(keyspace.keyspaceId);
     assert(count <= keyspace.initialShards, 'a keyspace gets as many shards as were announced');
     if (count === keyspace.initialShards) {
-      this.putKeyspace({ ...keyspace, phase: 'creating' });
-      if (keyspace.name === defaultKeyspaceName) this.setMeta({ hadDefaultKeyspace: true });
+      this.#putKeyspace({ ...keyspace, phase: 'creating' });
+      if (keyspace.name === defaultKeyspaceName) this.#setMeta({ hadDefaultKeyspace: true });
     }
     return count;
   }
 
-  private shardOf(keyspace: KeyspaceRecord, plan: ShardPlan): ShardRecord {
-    const shardId = this.allocate(1 + plan.storeIds.length);
+  #shardOf(keyspace: KeyspaceRecord, plan: ShardPlan): ShardRecord {
+    const shardId = this.#allocate(1 + plan.storeIds.length);
     return {
       shardId,
       keyspaceId: keyspace.keyspaceId,
@@ -268,27 +268,27 @@ export class ClusterState {
     };
   }
 
-  private dropKeyspace(keyspace: KeyspaceRecord): number {
+  #dropKeyspace(keyspace: KeyspaceRecord): number {
     const { keyspaceId } = keyspace;
     for (const shard of [...this.shards.in(keyspaceId)].reverse()) {
-      this.dropShard(shard);
-      this.endRecovery(shard.shardId);
+      this.#dropShard(shard);
+      this.#endRecovery(shard.shardId);
     }
     this.shards.forgetKeyspace(keyspaceId);
     this.keyspaces.delete(keyspace);
-    if (this.access.forgetKeyspace(keyspaceId)) this.changes.access = true;
-    this.changes.keyspaces.add(keyspaceId);
+    if (this.access.forgetKeyspace(keyspaceId)) this.#changes.access = true;
+    this.#changes.keyspaces.add(keyspaceId);
     return keyspaceId;
   }
 
-  private setKeyspaceRules({ keyspaceId, rules }: StateCommand<'setKeyspaceRules'>): number {
-    this.putKeyspace({ ...this.keyspaces.find(keyspaceId), rules, replicaCount: rules.voters });
+  #setKeyspaceRules({ keyspaceId, rules }: StateCommand<'setKeyspaceRules'>): number {
+    this.#putKeyspace({ ...this.keyspaces.find(keyspaceId), rules, replicaCount: rules.voters });
     return keyspaceId;
   }
 
-  private markKeyspaceReady(keyspaceId: number): number {
+  #markKeyspaceReady(keyspaceId: number): number {
     const keyspace = this.keyspaces.find(keyspaceId);
-    if (keyspace.phase === 'creating') this.putKeyspace({ ...keyspace, phase: 'ready' });
+    if (keyspace.phase === 'creating') this.#putKeyspace({ ...keyspace, phase: 'ready' });
     return keyspaceId;
   }
 
@@ -296,48 +296,48 @@ export class ClusterState {
    * Accepts a descriptor if it is newer (INV-40, INV-42), and returns whether it did. Reports may be
    * reordered.
    */
-  private updateShard(given: Shard): boolean {
+  #updateShard(given: Shard): boolean {
     const shard = toShardRecord(given);
     if (shard === null || this.keyspaces.get(shard.keyspaceId) === undefined) return false;
     const before = this.shards.get(shard.shardId);
     if (before !== undefined && !epochIsNewer(shard.epoch, before.epoch)) return false;
     if (before !== undefined && before.keyspaceId !== shard.keyspaceId) return false;
-    if (before === undefined && this.wasMerged(shard)) return false;
+    if (before === undefined && this.#wasMerged(shard)) return false;
     const highest = Math.max(shard.shardId, ...shard.replicas.map((r) => r.replicaId));
     if (highest > reportedIdMax) return false;
     for (const { shardId } of shard.merge?.merged ?? []) {
       const gone = this.shards.get(shardId);
-      if (gone !== undefined) this.dropShard(gone);
+      if (gone !== undefined) this.#dropShard(gone);
     }
     const holder = this.shards.startingAt(shard.keyspaceId, shard.startKey);
     if (holder !== undefined && holder.shardId !== shard.shardId) return false;
-    this.putShard(shard);
+    this.#putShard(shard);
     const recovery = this.recoveries.get(shard.shardId);
-    if (recovery !== undefined && shard.epoch.confVer >= recovery.epoch.confVer) this.endRecovery(shard.shardId);
+    if (recovery !== undefined && shard.epoch.confVer >= recovery.epoch.confVer) this.#endRecovery(shard.shardId);
     // Keep the counter above all reported ids, so that no id is allocated twice (INV-43).
-    if (highest >= this.meta.nextId) this.setMeta({ nextId: highest + 1 });
+    if (highest >= this.#meta.nextId) this.#setMeta({ nextId: highest + 1 });
     return true;
   }
 
   /** Detects a delayed report of a merged shard: another shard holds its keys at a later version. */
-  private wasMerged(shard: ShardRecord): boolean {
+  #wasMerged(shard: ShardRecord): boolean {
     const holder = this.shards.at(shard.keyspaceId, shard.startKey);
     return holder !== undefined && holder.epoch.version > shard.epoch.version;
   }
 
-  private buryStores(storeIds: readonly number[]): number {
+  #buryStores(storeIds: readonly number[]): number {
     for (const store of storeIds.map((storeId) => this.stores.find(storeId))) {
-      if (store.state !== 'tombstone') this.putStore({ ...store, state: 'tombstone' });
+      if (store.state !== 'tombstone') this.#putStore({ ...store, state: 'tombstone' });
     }
     return storeIds.length;
   }
 
-  private endRecovery(shardId: number): void {
-    if (this.recoveries.delete(shardId)) this.changes.recoveries.add(shardId);
+  #endRecovery(shardId: number): void {
+    if (this.recoveries.delete(shardId)) this.#changes.recoveries.add(shardId);
   }
 
   /** An earlier choice is kept as long as its store is in the cluster (INV-47). */
-  private recoverShards(records: readonly RecoveryRecord[]): number {
+  #recoverShards(records: readonly RecoveryRecord[]): number {
     const wanted = records.filter(({ shardId, replicaId, epoch }) => {
       const before = this.recoveries.get(shardId);
       const isChosen =
@@ -348,143 +348,143 @@ export class ClusterState {
     });
     for (const record of wanted) {
       this.recoveries.put(record);
-      this.changes.recoveries.add(record.shardId);
+      this.#changes.recoveries.add(record.shardId);
     }
     return wanted.length;
   }
 
-  private putTarget(shardId: number, { voters, learnerStoreIds }: WantedReplicas): void {
+  #putTarget(shardId: number, { voters, learnerStoreIds }: WantedReplicas): void {
     if (voters === 0) this.targets.delete(shardId);
     else this.targets.put({ shardId, voters, learnerStoreIds });
-    this.changes.targets.add(shardId);
+    this.#changes.targets.add(shardId);
   }
 
-  private startOperator({ operator, target }: StateCommand<'startOperator'>): number {
+  #startOperator({ operator, target }: StateCommand<'startOperator'>): number {
     const { operatorId, shardId } = operator;
     this.shards.find(shardId);
     if (this.operators.isFull) throw new TypedFailure(serverIsBusy('placement.operators', operatorsBusyRetryMs));
     const before = this.targets.get(shardId);
     const targetBefore = { voters: before?.voters ?? 0, learnerStoreIds: before?.learnerStoreIds ?? [] };
     const isNew = this.operators.update(target === null ? operator : { ...operator, targetBefore });
-    if (isNew && target !== null) this.putTarget(shardId, target);
-    this.changes.operators.add(operatorId);
+    if (isNew && target !== null) this.#putTarget(shardId, target);
+    this.#changes.operators.add(operatorId);
     return operatorId;
   }
 
   /** Returns whether the record was accepted. A record that arrives after the operator's end is ignored. */
-  private recordOperator(record: OperatorRecord): boolean {
+  #recordOperator(record: OperatorRecord): boolean {
     const { operatorId, shardId } = record;
     const targetBefore = this.operators.isRunning(operatorId)
       ? this.operators.get(operatorId)?.targetBefore
       : undefined;
     if (record.endedAtWallMs === 0) {
       const taken = this.operators.update(targetBefore === undefined ? record : { ...record, targetBefore });
-      if (taken) this.changes.operators.add(operatorId);
+      if (taken) this.#changes.operators.add(operatorId);
       return taken;
     }
     const dropped = this.operators.end(record);
     if (dropped === false) return false;
-    for (const id of [operatorId, ...dropped]) this.changes.operators.add(id);
+    for (const id of [operatorId, ...dropped]) this.#changes.operators.add(id);
     const failed = record.state !== 'success';
     if (failed && targetBefore !== undefined && this.shards.get(shardId) !== undefined) {
-      this.putTarget(shardId, targetBefore);
+      this.#putTarget(shardId, targetBefore);
     }
     return true;
   }
 
-  private recordFinding({ shardId, verdict }: ScrubFinding): boolean {
+  #recordFinding({ shardId, verdict }: ScrubFinding): boolean {
     if (this.shards.get(shardId) === undefined) return false;
     const isKnown = this.findings.get(shardId) !== undefined;
     // Above the limit, further inconsistencies are known only to the current leader.
     if (!isKnown && (verdict === null || this.findings.size >= inconsistenciesMax)) return false;
     if (verdict === null) this.findings.delete(shardId);
     else this.findings.put(verdict);
-    this.changes.findings.add(shardId);
+    this.#changes.findings.add(shardId);
     return true;
   }
 
-  private setMetadata({ key, value, ifVersion }: StateCommand<'setMetadata'>): number {
+  #setMetadata({ key, value, ifVersion }: StateCommand<'setMetadata'>): number {
     this.metadata.checkSet(key, value, ifVersion);
-    const version = this.nextMetadataVersion();
+    const version = this.#nextMetadataVersion();
     this.metadata.set({ key, value, version });
-    this.changes.metadata.add(key);
+    this.#changes.metadata.add(key);
     return version;
   }
 
-  private deleteMetadata({ key, ifVersion }: StateCommand<'deleteMetadata'>): number {
+  #deleteMetadata({ key, ifVersion }: StateCommand<'deleteMetadata'>): number {
     if (!this.metadata.delete(key, ifVersion)) return 0;
-    this.nextMetadataVersion();
-    this.changes.metadata.add(key);
+    this.#nextMetadataVersion();
+    this.#changes.metadata.add(key);
     return 1;
   }
 
-  private changeAccess({ change, author, wallMs }: StateCommand<'changeAccess'>): number {
+  #changeAccess({ change, author, wallMs }: StateCommand<'changeAccess'>): number {
     const tokenId = this.access.apply(change, author, wallMs, (id) => this.keyspaces.get(id) !== undefined);
-    this.changes.access = true;
+    this.#changes.access = true;
     return tokenId;
   }
 
-  private changeMembers(command: MemberCommand): number {
-    const { memberId, isChanged } = this.members.apply(command, this.meta);
+  #changeMembers(command: MemberCommand): number {
+    const { memberId, isChanged } = this.members.apply(command, this.#meta);
     if (!isChanged) return memberId;
-    const nextMemberId = Math.max(this.meta.nextMemberId, memberId + 1);
-    this.setMeta({ nextMemberId, membersVersion: this.meta.membersVersion + 1 });
-    this.changes.members.add(memberId);
+    const nextMemberId = Math.max(this.#meta.nextMemberId, memberId + 1);
+    this.#setMeta({ nextMemberId, membersVersion: this.#meta.membersVersion + 1 });
+    this.#changes.members.add(memberId);
     return memberId;
   }
 
-  private forgetMember(command: StateCommand<'forgetMember'>): number {
+  #forgetMember(command: StateCommand<'forgetMember'>): number {
     const member = this.members.get(command.memberId);
     if (member?.leaving === true) {
       const former = { address: member.address, removedAtMs: command.wallMs };
-      this.setMeta({ formerMembers: [...this.meta.formerMembers, former].slice(-membersMax) });
+      this.#setMeta({ formerMembers: [...this.#meta.formerMembers, former].slice(-membersMax) });
     }
-    return this.changeMembers(command);
+    return this.#changeMembers(command);
   }
 
-  private nextMetadataVersion(): number {
-    this.setMeta({ metadataVersion: this.meta.metadataVersion + 1 });
-    return this.meta.metadataVersion;
+  #nextMetadataVersion(): number {
+    this.#setMeta({ metadataVersion: this.#meta.metadataVersion + 1 });
+    return this.#meta.metadataVersion;
   }
 
-  private allocate(count: number): number {
-    const first = this.meta.nextId;
-    this.setMeta({ nextId: first + count });
-    assert(this.meta.nextId < Number.MAX_SAFE_INTEGER, 'ids stay below 2^53');
+  #allocate(count: number): number {
+    const first = this.#meta.nextId;
+    this.#setMeta({ nextId: first + count });
+    assert(this.#meta.nextId < Number.MAX_SAFE_INTEGER, 'ids stay below 2^53');
     return first;
   }
 
-  private setMeta(changed: Partial<MetaRecord>): void {
-    this.meta = { ...this.meta, ...changed };
-    this.changes.meta = true;
+  #setMeta(changed: Partial<MetaRecord>): void {
+    this.#meta = { ...this.#meta, ...changed };
+    this.#changes.meta = true;
   }
 
-  private putStore(store: StoreRecord): void {
+  #putStore(store: StoreRecord): void {
     this.stores.put(store);
-    this.changes.stores.add(store.storeId);
+    this.#changes.stores.add(store.storeId);
   }
 
-  private putKeyspace(keyspace: KeyspaceRecord): void {
+  #putKeyspace(keyspace: KeyspaceRecord): void {
     this.keyspaces.put(keyspace);
-    this.changes.keyspaces.add(keyspace.keyspaceId);
+    this.#changes.keyspaces.add(keyspace.keyspaceId);
   }
 
-  private putShard(shard: ShardRecord): void {
+  #putShard(shard: ShardRecord): void {
     this.shards.put(shard);
-    this.changes.shards.add(shard.shardId);
+    this.#changes.shards.add(shard.shardId);
   }
 
-  private dropShard(shard: ShardRecord): void {
+  #dropShard(shard: ShardRecord): void {
     this.shards.drop(shard);
-    if (this.targets.delete(shard.shardId)) this.changes.targets.add(shard.shardId);
-    if (this.findings.delete(shard.shardId)) this.changes.findings.add(shard.shardId);
-    this.changes.shards.add(shard.shardId);
+    if (this.targets.delete(shard.shardId)) this.#changes.targets.add(shard.shardId);
+    if (this.findings.delete(shard.shardId)) this.#changes.findings.add(shard.shardId);
+    this.#changes.shards.add(shard.shardId);
   }
 
   /** Loads a row. As in all tables, loading does not count as a change. */
   restoreMeta(meta: MetaRecord): void {
     // A record written by an earlier version lacks the newer fields, so fill in their defaults.
-    this.meta = { ...firstMeta, ...meta };
+    this.#meta = { ...firstMeta, ...meta };
   }
 }
 

@@ -10,10 +10,10 @@ import type { KeyspaceRecord } from './state_records.js';
  *      └──leader changed──▶ (removed, and its name is free) ◀──dropped, in any phase
  */
 export class KeyspaceTable extends RecordTable<KeyspaceRecord> {
-  private readonly idByName = new Map<string, number>();
+  readonly #idByName = new Map<string, number>();
 
   named(name: string): KeyspaceRecord | undefined {
-    return this.byId.get(this.idByName.get(name) ?? 0);
+    return this.byId.get(this.#idByName.get(name) ?? 0);
   }
 
   /** @throws TypedFailure KeyspaceNotFound */
@@ -42,11 +42,11 @@ export class KeyspaceTable extends RecordTable<KeyspaceRecord> {
 
   put(keyspace: KeyspaceRecord): void {
     this.byId.set(keyspace.keyspaceId, keyspace);
-    this.idByName.set(keyspace.name, keyspace.keyspaceId);
+    this.#idByName.set(keyspace.name, keyspace.keyspaceId);
   }
 
   delete({ keyspaceId, name }: KeyspaceRecord): void {
     this.byId.delete(keyspaceId);
-    this.idByName.delete(name);
+    this.#idByName.delete(name);
   }
 }

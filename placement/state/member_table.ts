@@ -31,15 +31,15 @@ interface MemberOutcome {
 
 /** The desired members. Ids are never reused, so an allocated id without a record has been removed. */
 export class MemberTable {
-  private readonly byId = new Map<number, MemberRecord>();
+  readonly #byId = new Map<number, MemberRecord>();
 
   get(memberId: number): MemberRecord | undefined {
-    return this.byId.get(memberId);
+    return this.#byId.get(memberId);
   }
 
   /** Returns all members in id order. */
   all(): MemberRecord[] {
-    return [...this.byId.values()].sort((a, b) => a.memberId - b.memberId);
+    return [...this.#byId.values()].sort((a, b) => a.memberId - b.memberId);
   }
 
   /**
@@ -49,17 +49,17 @@ export class MemberTable {
   apply(command: MemberCommand, meta: Pick<MetaRecord, 'nextMemberId' | 'membersVersion'>): MemberOutcome {
     switch (command.kind) {
       case 'putMember':
-        return this.admit(command.memberId, command.address, meta);
+        return this.#admit(command.memberId, command.address, meta);
       case 'removeMember':
-        return this.remove(command.memberId, meta);
+        return this.#remove(command.memberId, meta);
       case 'forgetMember':
-        return this.forget(command.memberId);
+        return this.#forget(command.memberId);
     }
   }
 
   /** Returns the error that prevents the member's removal, or null if it may be removed. */
   checkRemoval(memberId: number): TypedError | null {
-    const member = this.byId.get(memberId);
+    const member = this.#byId.get(memberId);
     if (member === undefined) return failedPrecondition('MEMBER_NOT_FOUND', `there is no placement member ${memberId}`);
     const staying = this.all().filter((m) => !m.leaving && m.memberId !== memberId);
     if (staying.length > 0) return null;
@@ -68,50 +68,50 @@ export class MemberTable {
 
   /** Loads a record without validating it. */
   put(member: MemberRecord): void {
-    this.byId.set(member.memberId, member);
+    this.#byId.set(member.memberId, member);
   }
 
-  private admit(
+  #admit(
     wantedId: number,
     address: string,
     { nextMemberId, membersVersion }: Pick<MetaRecord, 'nextMemberId' | 'membersVersion'>,
   ): MemberOutcome {
-    const memberId = this.idFor(wantedId, address, nextMemberId);
-    const before = this.byId.get(memberId);
+    const memberId = this.#idFor(wantedId, address, nextMemberId);
+    const before = this.#byId.get(memberId);
     if (before?.address === address) return { memberId, isChanged: false };
-    this.byId.set(memberId, { memberId, address, leaving: before?.leaving ?? false, listedFrom: membersVersion + 1 });
+    this.#byId.set(memberId, { memberId, address, leaving: before?.leaving ?? false, listedFrom: membersVersion + 1 });
     return { memberId, isChanged: true };
   }
 
-  private remove(memberId: number, { nextMemberId }: Pick<MetaRecord, 'nextMemberId'>): MemberOutcome {
-    const before = this.byId.get(memberId);
+  #remove(memberId: number, { nextMemberId }: Pick<MetaRecord, 'nextMemberId'>): MemberOutcome {
+    const before = this.#byId.get(memberId);
     // The member has already been removed, so this is a duplicate request.
     if (before === undefined && memberId < nextMemberId) return { memberId, isChanged: false };
     const refusal = this.checkRemoval(memberId);
     if (refusal !== null) throw new TypedFailure(refusal);
     if (before === undefined || before.leaving) return { memberId, isChanged: false };
-    this.byId.set(memberId, { ...before, leaving: true });
+    this.#byId.set(memberId, { ...before, leaving: true });
     return { memberId, isChanged: true };
   }
 
-  private forget(memberId: number): MemberOutcome {
-    const isChanged = this.byId.get(memberId)?.leaving === true && this.byId.delete(memberId);
+  #forget(memberId: number): MemberOutcome {
+    const isChanged = this.#byId.get(memberId)?.leaving === true && this.#byId.delete(memberId);
     return { memberId, isChanged };
   }
 
   /** Returns the id to record. For memberId 0, this is the member that has the address, or else a new id. */
-  private idFor(memberId: number, address: string, nextMemberId: number): number {
+  #idFor(memberId: number, address: string, nextMemberId: number): number {
     const holder = this.all().find((member) => member.address === address);
     if (memberId === 0 && holder !== undefined && !holder.leaving) return holder.memberId;
     if (holder !== undefined && holder.memberId !== memberId) {
       throw new TypedFailure(alreadyExists(`placement member ${holder.memberId} at ${address}`));
     }
-    if (this.byId.has(memberId)) return memberId;
+    if (this.#byId.has(memberId)) return memberId;
     if (memberId !== 0 && memberId < nextMemberId) {
       const message = `placement member ${memberId} was removed permanently`;
       refuseState('MEMBER_REMOVED', message);
     }
-    if (this.byId.size >= membersMax)
+    if (this.#byId.size >= membersMax)
       refuseState('TOO_MANY_MEMBERS', `a cluster can have at most ${membersMax} placement members: remove one first`);
     return memberId === 0 ? nextMemberId : memberId;
   }

@@ -18,25 +18,25 @@ export interface MetadataEntry {
 export class MetadataTable {
   /** The total size of all keys and values. */
   bytes = 0;
-  private readonly byKey = new Map<string, MetadataEntry>();
-  private readonly sortedKeys: string[] = [];
+  readonly #byKey = new Map<string, MetadataEntry>();
+  readonly #sortedKeys: string[] = [];
 
   get size(): number {
-    return this.byKey.size;
+    return this.#byKey.size;
   }
 
   get(key: string): MetadataEntry | undefined {
-    return this.byKey.get(key);
+    return this.#byKey.get(key);
   }
 
   /** Entries whose keys begin with the prefix and come after `after`, in order. */
   *list(prefix: string, after: string): IterableIterator<MetadataEntry> {
-    let at = after < prefix ? this.firstAt(prefix) : this.firstAt(after);
-    if (this.sortedKeys[at] === after && after !== '') at++;
-    for (; at < this.sortedKeys.length; at++) {
-      const key = must(this.sortedKeys[at], 'a key of the table');
+    let at = after < prefix ? this.#firstAt(prefix) : this.#firstAt(after);
+    if (this.#sortedKeys[at] === after && after !== '') at++;
+    for (; at < this.#sortedKeys.length; at++) {
+      const key = must(this.#sortedKeys[at], 'a key of the table');
       if (!key.startsWith(prefix)) return;
-      yield must(this.byKey.get(key), 'an entry of a key');
+      yield must(this.#byKey.get(key), 'an entry of a key');
     }
   }
 
@@ -45,9 +45,9 @@ export class MetadataTable {
    * @throws TypedFailure if the version does not match or the table is full
    */
   checkSet(key: string, value: Buffer, ifVersion: number | undefined): void {
-    const before = this.byKey.get(key);
-    this.checkVersion(key, ifVersion);
-    if (before === undefined && this.byKey.size >= metadataEntriesMax) {
+    const before = this.#byKey.get(key);
+    this.#checkVersion(key, ifVersion);
+    if (before === undefined && this.#byKey.size >= metadataEntriesMax) {
       throw full(`the metadata table has reached its limit of ${metadataEntriesMax} entries`);
     }
     const bytes = this.bytes + bytesOf(key, value) - (before === undefined ? 0 : bytesOf(key, before.value));
@@ -56,11 +56,11 @@ export class MetadataTable {
 
   set(entry: MetadataEntry): void {
     const { key, value } = entry;
-    const before = this.byKey.get(key);
-    if (before === undefined) this.sortedKeys.splice(this.firstAt(key), 0, key);
+    const before = this.#byKey.get(key);
+    if (before === undefined) this.#sortedKeys.splice(this.#firstAt(key), 0, key);
     else this.bytes -= bytesOf(key, before.value);
     this.bytes += bytesOf(key, value);
-    this.byKey.set(key, entry);
+    this.#byKey.set(key, entry);
   }
 
   /**
@@ -68,17 +68,17 @@ export class MetadataTable {
    * @throws TypedFailure if the version does not match
    */
   delete(key: string, ifVersion: number | undefined): boolean {
-    this.checkVersion(key, ifVersion);
-    const before = this.byKey.get(key);
+    this.#checkVersion(key, ifVersion);
+    const before = this.#byKey.get(key);
     if (before === undefined) return false;
-    this.byKey.delete(key);
-    this.sortedKeys.splice(this.firstAt(key), 1);
+    this.#byKey.delete(key);
+    this.#sortedKeys.splice(this.#firstAt(key), 1);
     this.bytes -= bytesOf(key, before.value);
     return true;
   }
 
-  private checkVersion(key: string, ifVersion: number | undefined): void {
-    const version = this.byKey.get(key)?.version ?? 0;
+  #checkVersion(key: string, ifVersion: number | undefined): void {
+    const version = this.#byKey.get(key)?.version ?? 0;
     if (ifVersion === undefined || ifVersion === version) return;
     const found = version === 0 ? `there is no entry ${key}` : `entry ${key} has version ${version}`;
     const message = `${found}, but version ${ifVersion} was expected`;
@@ -86,8 +86,8 @@ export class MetadataTable {
   }
 
   /** Returns the index of the first key that is greater than or equal to `key`. */
-  private firstAt(key: string): number {
-    return firstIndex(this.sortedKeys.length, (at) => must(this.sortedKeys[at], 'a key of the table') >= key);
+  #firstAt(key: string): number {
+    return firstIndex(this.#sortedKeys.length, (at) => must(this.#sortedKeys[at], 'a key of the table') >= key);
   }
 }
 

@@ -36,36 +36,36 @@ export interface OperatorRecord {
  * The running and the most recently finished operators, both bounded. A finished operator never runs again.
  */
 export class OperatorRecords {
-  private readonly runningById = new Map<number, OperatorRecord>();
-  private readonly endedById = new Map<number, OperatorRecord>();
+  readonly #runningById = new Map<number, OperatorRecord>();
+  readonly #endedById = new Map<number, OperatorRecord>();
 
   get isFull(): boolean {
-    return this.runningById.size >= recordedOperatorsMax;
+    return this.#runningById.size >= recordedOperatorsMax;
   }
 
   get(operatorId: number): OperatorRecord | undefined {
-    return this.runningById.get(operatorId) ?? this.endedById.get(operatorId);
+    return this.#runningById.get(operatorId) ?? this.#endedById.get(operatorId);
   }
 
   isRunning(operatorId: number): boolean {
-    return this.runningById.has(operatorId);
+    return this.#runningById.has(operatorId);
   }
 
   /** Returns the running operators in id order, which is their order of creation. */
   running(): OperatorRecord[] {
-    return byId(this.runningById);
+    return byId(this.#runningById);
   }
 
   ended(): OperatorRecord[] {
-    return byId(this.endedById);
+    return byId(this.#endedById);
   }
 
   /** Records a running operator. Returns false if it has already finished or the table is full. */
   update(record: OperatorRecord): boolean {
     assert(record.endedAtWallMs === 0, 'a finished operator is added to the history');
-    if (this.endedById.has(record.operatorId)) return false;
-    if (!this.runningById.has(record.operatorId) && this.isFull) return false;
-    this.runningById.set(record.operatorId, record);
+    if (this.#endedById.has(record.operatorId)) return false;
+    if (!this.#runningById.has(record.operatorId) && this.isFull) return false;
+    this.#runningById.set(record.operatorId, record);
     return true;
   }
 
@@ -73,15 +73,15 @@ export class OperatorRecords {
    * Records an operator's end. Returns the ids evicted from the history, or false if it was already recorded.
    */
   end(record: OperatorRecord): readonly number[] | false {
-    if (this.endedById.has(record.operatorId)) return false;
-    this.runningById.delete(record.operatorId);
-    this.endedById.set(record.operatorId, record);
+    if (this.#endedById.has(record.operatorId)) return false;
+    this.#runningById.delete(record.operatorId);
+    this.#endedById.set(record.operatorId, record);
     const dropped: number[] = [];
-    while (this.endedById.size > operatorHistoryMax) {
+    while (this.#endedById.size > operatorHistoryMax) {
       // Evict the lowest id rather than the first inserted. Rows are loaded in id order, so only this rule
       // makes every member evict the same record.
-      const oldest = Math.min(...this.endedById.keys());
-      this.endedById.delete(oldest);
+      const oldest = Math.min(...this.#endedById.keys());
+      this.#endedById.delete(oldest);
       dropped.push(oldest);
     }
     return dropped;
@@ -89,7 +89,7 @@ export class OperatorRecords {
 
   /** Loads a row. */
   put(record: OperatorRecord): void {
-    (record.endedAtWallMs === 0 ? this.runningById : this.endedById).set(record.operatorId, record);
+    (record.endedAtWallMs === 0 ? this.#runningById : this.#endedById).set(record.operatorId, record);
   }
 }
 

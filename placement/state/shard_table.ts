@@ -12,11 +12,11 @@ import type { ShardRecord } from './state_records.js';
  */
 export class ShardTable extends RecordTable<ShardRecord> {
   /** Maps a merged shard to the shard that absorbed it. A descriptor remembers a limited number of merges. */
-  private readonly holders = new Map<number, number>();
-  private readonly ranges = new Map<number, ShardRanges>();
-  private readonly idsByStore = new Map<number, Set<number>>();
+  readonly #holders = new Map<number, number>();
+  readonly #ranges = new Map<number, ShardRanges>();
+  readonly #idsByStore = new Map<number, Set<number>>();
   /** The number of replicas, by keyspace and store. */
-  private readonly replicaCounts = new Map<number, Map<number, number>>();
+  readonly #replicaCounts = new Map<number, Map<number, number>>();
 
   /** @throws TypedFailure ShardNotFound */
   find(shardId: number): ShardRecord {
@@ -27,45 +27,45 @@ export class ShardTable extends RecordTable<ShardRecord> {
 
   /** The shard into which another one was merged, as long as that is remembered. */
   holderOf(mergedShardId: number): ShardRecord | undefined {
-    return this.byId.get(this.holders.get(mergedShardId) ?? 0);
+    return this.byId.get(this.#holders.get(mergedShardId) ?? 0);
   }
 
   /** Shards with a replica on the store. */
   idsOn(storeId: number): ReadonlySet<number> {
-    return this.idsByStore.get(storeId) ?? emptySet;
+    return this.#idsByStore.get(storeId) ?? emptySet;
   }
 
   /** Number of replicas that the keyspace has on the store. */
   replicasOf(keyspaceId: number, storeId: number): number {
-    return this.replicaCounts.get(keyspaceId)?.get(storeId) ?? 0;
+    return this.#replicaCounts.get(keyspaceId)?.get(storeId) ?? 0;
   }
 
   /** Number of shards of the keyspace. */
   countOf(keyspaceId: number): number {
-    return this.ranges.get(keyspaceId)?.size ?? 0;
+    return this.#ranges.get(keyspaceId)?.size ?? 0;
   }
 
   /**
    * The shard that holds an encoded key, or undefined if only one half of a split has been reported so far.
    */
   at(keyspaceId: number, encodedKey: Uint8Array): ShardRecord | undefined {
-    const shard = this.found(this.ranges.get(keyspaceId)?.floor(encodedKey));
+    const shard = this.#found(this.#ranges.get(keyspaceId)?.floor(encodedKey));
     return shard !== undefined && inRange(encodedKey, shard.startKey, shard.endKey) ? shard : undefined;
   }
 
   /** The shard with exactly this start key. */
   startingAt(keyspaceId: number, startKey: Uint8Array): ShardRecord | undefined {
-    return this.found(this.ranges.get(keyspaceId)?.get(startKey));
+    return this.#found(this.#ranges.get(keyspaceId)?.get(startKey));
   }
 
   /** The shard that comes before a start key in its keyspace. */
   before(keyspaceId: number, startKey: Uint8Array): ShardRecord | undefined {
-    return this.found(this.ranges.get(keyspaceId)?.before(startKey));
+    return this.#found(this.#ranges.get(keyspaceId)?.before(startKey));
   }
 
   /** The shards that overlap [start, end), in order. An empty or omitted bound is unbounded. */
   *in(keyspaceId: number, start: Uint8Array = open, end: Uint8Array = open): IterableIterator<ShardRecord> {
-    for (const id of this.ranges.get(keyspaceId)?.from(start) ?? []) {
+    for (const id of this.#ranges.get(keyspaceId)?.from(start) ?? []) {
       const shard = must(this.byId.get(id), 'a shard of the range index');
       if (end.length > 0 && Buffer.compare(shard.startKey, end) >= 0) return;
       if (start.length > 0 && shard.endKey.length > 0 && Buffer.compare(shard.endKey, start) <= 0) continue;
@@ -76,57 +76,57 @@ export class ShardTable extends RecordTable<ShardRecord> {
   /** Adds a new shard, or a newer descriptor of one. Its start key must be free. */
   put(shard: ShardRecord): void {
     const before = this.byId.get(shard.shardId);
-    let index = this.ranges.get(shard.keyspaceId);
-    if (index === undefined) this.ranges.set(shard.keyspaceId, (index = new ShardRanges()));
+    let index = this.#ranges.get(shard.keyspaceId);
+    if (index === undefined) this.#ranges.set(shard.keyspaceId, (index = new ShardRanges()));
     if (before === undefined || Buffer.compare(before.startKey, shard.startKey) !== 0) {
       if (before !== undefined) index.remove(before.startKey, shard.shardId);
       index.insert(shard.startKey, shard.shardId);
     }
-    if (before !== undefined) this.unlinkReplicas(before);
+    if (before !== undefined) this.#unlinkReplicas(before);
     for (const { storeId } of shard.replicas) {
-      let on = this.idsByStore.get(storeId);
-      if (on === undefined) this.idsByStore.set(storeId, (on = new Set()));
+      let on = this.#idsByStore.get(storeId);
+      if (on === undefined) this.#idsByStore.set(storeId, (on = new Set()));
       on.add(shard.shardId);
-      this.countReplica(shard.keyspaceId, storeId, 1);
+      this.#countReplica(shard.keyspaceId, storeId, 1);
     }
     this.byId.set(shard.shardId, shard);
-    if (before !== undefined) this.forgetMerged(before);
-    for (const merged of shard.merge?.merged ?? []) this.holders.set(merged.shardId, shard.shardId);
+    if (before !== undefined) this.#forgetMerged(before);
+    for (const merged of shard.merge?.merged ?? []) this.#holders.set(merged.shardId, shard.shardId);
   }
 
   drop(shard: ShardRecord): void {
-    this.ranges.get(shard.keyspaceId)?.remove(shard.startKey, shard.shardId);
-    this.unlinkReplicas(shard);
+    this.#ranges.get(shard.keyspaceId)?.remove(shard.startKey, shard.shardId);
+    this.#unlinkReplicas(shard);
     this.byId.delete(shard.shardId);
-    this.forgetMerged(shard);
+    this.#forgetMerged(shard);
   }
 
   /** Removes the indexes of a dropped keyspace after its shards have been dropped. */
   forgetKeyspace(keyspaceId: number): void {
-    this.ranges.delete(keyspaceId);
-    this.replicaCounts.delete(keyspaceId);
+    this.#ranges.delete(keyspaceId);
+    this.#replicaCounts.delete(keyspaceId);
   }
 
-  private forgetMerged({ shardId, merge }: ShardRecord): void {
+  #forgetMerged({ shardId, merge }: ShardRecord): void {
     for (const merged of merge?.merged ?? []) {
-      if (this.holders.get(merged.shardId) === shardId) this.holders.delete(merged.shardId);
+      if (this.#holders.get(merged.shardId) === shardId) this.#holders.delete(merged.shardId);
     }
   }
 
-  private found(shardId: number | undefined): ShardRecord | undefined {
+  #found(shardId: number | undefined): ShardRecord | undefined {
     return shardId === undefined ? undefined : this.byId.get(shardId);
   }
 
-  private unlinkReplicas({ shardId, keyspaceId, replicas }: ShardRecord): void {
+  #unlinkReplicas({ shardId, keyspaceId, replicas }: ShardRecord): void {
     for (const { storeId } of replicas) {
-      this.idsByStore.get(storeId)?.delete(shardId);
-      this.countReplica(keyspaceId, storeId, -1);
+      this.#idsByStore.get(storeId)?.delete(shardId);
+      this.#countReplica(keyspaceId, storeId, -1);
     }
   }
 
-  private countReplica(keyspaceId: number, storeId: number, by: 1 | -1): void {
-    let counts = this.replicaCounts.get(keyspaceId);
-    if (counts === undefined) this.replicaCounts.set(keyspaceId, (counts = new Map<number, number>()));
+  #countReplica(keyspaceId: number, storeId: number, by: 1 | -1): void {
+    let counts = this.#replicaCounts.get(keyspaceId);
+    if (counts === undefined) this.#replicaCounts.set(keyspaceId, (counts = new Map<number, number>()));
     counts.set(storeId, (counts.get(storeId) ?? 0) + by);
   }
 }

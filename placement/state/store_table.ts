@@ -6,8 +6,8 @@ import type { StoreRecord } from './state_records.js';
 
 /** The registered stores, including tombstones, indexed by id, data directory and address. */
 export class StoreTable extends RecordTable<StoreRecord> {
-  private readonly idByDirectory = new Map<string, number>();
-  private readonly idByAddress = new Map<string, number>();
+  readonly #idByDirectory = new Map<string, number>();
+  readonly #idByAddress = new Map<string, number>();
 
   /** @throws TypedFailure StoreNotFound */
   find(storeId: number): StoreRecord {
@@ -17,7 +17,7 @@ export class StoreTable extends RecordTable<StoreRecord> {
   }
 
   atAddress(address: string): StoreRecord | undefined {
-    return this.byId.get(this.idByAddress.get(address) ?? 0);
+    return this.byId.get(this.#idByAddress.get(address) ?? 0);
   }
 
   /**
@@ -26,7 +26,7 @@ export class StoreTable extends RecordTable<StoreRecord> {
    * @throws TypedFailure if the store may not register
    */
   registrant(storeId: number, directoryId: string): StoreRecord | undefined {
-    const store = storeId === 0 ? this.byId.get(this.idByDirectory.get(directoryId) ?? 0) : this.find(storeId);
+    const store = storeId === 0 ? this.byId.get(this.#idByDirectory.get(directoryId) ?? 0) : this.find(storeId);
     if (store === undefined) {
       if (this.byId.size >= storesMax)
         refuseState('TOO_MANY_STORES', `a cluster can have at most ${storesMax} stores: remove one first`);
@@ -39,19 +39,19 @@ export class StoreTable extends RecordTable<StoreRecord> {
   }
 
   delete({ storeId, address, directoryId }: StoreRecord): void {
-    if (this.idByAddress.get(address) === storeId) this.idByAddress.delete(address);
-    this.idByDirectory.delete(directoryId);
+    if (this.#idByAddress.get(address) === storeId) this.#idByAddress.delete(address);
+    this.#idByDirectory.delete(directoryId);
     this.byId.delete(storeId);
   }
 
   put(store: StoreRecord): void {
     const before = this.byId.get(store.storeId);
-    if (before !== undefined && this.idByAddress.get(before.address) === store.storeId) {
-      this.idByAddress.delete(before.address);
+    if (before !== undefined && this.#idByAddress.get(before.address) === store.storeId) {
+      this.#idByAddress.delete(before.address);
     }
-    if (store.address !== '') this.idByAddress.set(store.address, store.storeId);
+    if (store.address !== '') this.#idByAddress.set(store.address, store.storeId);
     this.byId.set(store.storeId, store);
-    this.idByDirectory.set(store.directoryId, store.storeId);
+    this.#idByDirectory.set(store.directoryId, store.storeId);
   }
 }
 

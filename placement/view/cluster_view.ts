@@ -60,81 +60,81 @@ const missedReportsMax = 2;
  * is set by setTime().
  */
 export class ClusterView {
-  private readonly stateOf: () => ClusterState;
+  readonly #stateOf: () => ClusterState;
   readonly leaders: LeaderTable;
   readonly times: StoreTimes;
-  private readonly sinceMs: number;
-  private now: number;
-  private readonly observations = new Map<number, StoreObservation>();
+  readonly #sinceMs: number;
+  #now: number;
+  readonly #observations = new Map<number, StoreObservation>();
   /** When this view first saw each store. It is the reference time until the store's first report. */
-  private readonly firstSeenMs = new Map<number, number>();
-  private readonly statuses = new Map<number, ShardStatus>();
+  readonly #firstSeenMs = new Map<number, number>();
+  readonly #statuses = new Map<number, ShardStatus>();
   /** The quarantined replicas and their locations, by replica id. Replica ids are never reused. */
-  private readonly quarantined = new Map<number, { readonly storeId: number; readonly shardId: number }>();
-  private readonly use = new StoreUse();
-  private readonly slow = new SlowStores();
-  private readonly clocks = new WallClocks();
-  private readonly disks = new DiskPressure();
-  private readonly flapping = new FlappingStores();
+  readonly #quarantined = new Map<number, { readonly storeId: number; readonly shardId: number }>();
+  readonly #use = new StoreUse();
+  readonly #slow = new SlowStores();
+  readonly #clocks = new WallClocks();
+  readonly #disks = new DiskPressure();
+  readonly #flapping = new FlappingStores();
   /** Temporary rules for a dry run, by keyspace. */
-  private readonly rulesTried = new Map<number, PlacementRules>();
-  private readonly heldLoads = new Map<number, HeldLoad>();
+  readonly #rulesTried = new Map<number, PlacementRules>();
+  readonly #heldLoads = new Map<number, HeldLoad>();
 
   /**
    * `sinceMs` is when this view started. Missing heartbeats before that time do not count against a store.
    */
   constructor(options: { state: () => ClusterState; leaders: LeaderTable; times: StoreTimes; sinceMs: number }) {
-    this.stateOf = options.state;
+    this.#stateOf = options.state;
     this.leaders = options.leaders;
     this.times = options.times;
-    this.sinceMs = options.sinceMs;
-    this.now = options.sinceMs;
+    this.#sinceMs = options.sinceMs;
+    this.#now = options.sinceMs;
   }
 
   get state(): ClusterState {
-    return this.stateOf();
+    return this.#stateOf();
   }
 
   get nowMs(): number {
-    return this.now;
+    return this.#now;
   }
 
   /** Milliseconds since this view started. */
   get ageMs(): number {
-    return this.now - this.sinceMs;
+    return this.#now - this.#sinceMs;
   }
 
   setTime(nowMs: number): void {
-    this.now = Math.max(this.now, nowMs);
+    this.#now = Math.max(this.#now, nowMs);
   }
 
   /** Called when a store is registered, changed or removed. A new store's heartbeat timeout starts now. */
   noticeStore(storeId: number): void {
     if (this.state.wasRemoved(storeId)) {
-      this.slow.forget(storeId);
-      this.disks.forget(storeId);
-      this.clocks.forget(storeId);
+      this.#slow.forget(storeId);
+      this.#disks.forget(storeId);
+      this.#clocks.forget(storeId);
     }
-    if (!this.firstSeenMs.has(storeId)) this.firstSeenMs.set(storeId, this.now);
+    if (!this.#firstSeenMs.has(storeId)) this.#firstSeenMs.set(storeId, this.#now);
   }
 
   /** Records a heartbeat. Returns the shards whose replica on that store entered or left quarantine. */
   storeHeartbeat(storeId: number, report: StoreReport): number[] {
-    if (this.observations.has(storeId) && !this.isConnected(storeId)) this.flapping.cameBack(storeId, this.now);
-    this.observations.set(storeId, { report, atMs: this.now, sessionEnded: false });
-    this.slow.heard(storeId, report.fsyncP99Us, this.now);
-    this.disks.reported(storeId, report, this.use.on(storeId).bytes, this.now);
-    if (report.wallMs !== 0) this.clocks.heard(storeId, report.wallMs, this.now);
+    if (this.#observations.has(storeId) && !this.isConnected(storeId)) this.#flapping.cameBack(storeId, this.#now);
+    this.#observations.set(storeId, { report, atMs: this.#now, sessionEnded: false });
+    this.#slow.heard(storeId, report.fsyncP99Us, this.#now);
+    this.#disks.reported(storeId, report, this.#use.on(storeId).bytes, this.#now);
+    if (report.wallMs !== 0) this.#clocks.heard(storeId, report.wallMs, this.#now);
     const named = new Set(report.quarantined.map((r) => r.replicaId));
     const changed: number[] = [];
-    for (const [replicaId, at] of this.quarantined) {
+    for (const [replicaId, at] of this.#quarantined) {
       if (at.storeId !== storeId || named.has(replicaId)) continue;
-      this.quarantined.delete(replicaId);
+      this.#quarantined.delete(replicaId);
       changed.push(at.shardId);
     }
     for (const { shardId, replicaId } of report.quarantined) {
-      if (this.quarantined.has(replicaId)) continue;
-      this.quarantined.set(replicaId, { storeId, shardId });
+      if (this.#quarantined.has(replicaId)) continue;
+      this.#quarantined.set(replicaId, { storeId, shardId });
       changed.push(shardId);
     }
     return changed;
@@ -142,13 +142,13 @@ export class ClusterView {
 
   /** Called when a store's session closes. The store may reconnect shortly. */
   sessionEnded(storeId: number): void {
-    const seen = this.observations.get(storeId);
+    const seen = this.#observations.get(storeId);
     if (seen !== undefined) seen.sessionEnded = true;
   }
 
   /** Whether the replica lost data. It then neither votes nor serves requests, and must be replaced. */
   isQuarantined(replicaId: number): boolean {
-    return this.quarantined.has(replicaId);
+    return this.#quarantined.has(replicaId);
   }
 
   /** Records a shard report. Returns whether the route changed, and whether the descriptor must be logged. */
@@ -157,7 +157,7 @@ export class ClusterView {
     if (given?.epoch === undefined) return { leaderChanged: false, descriptorNewer: false };
     const known = this.leaders.get(given.shardId);
     if (known !== undefined && report.term < known.term) return { leaderChanged: false, descriptorNewer: false };
-    this.holdLoad(given.shardId, storeId);
+    this.#holdLoad(given.shardId, storeId);
     const leaderChanged = this.leaders.set(given.shardId, {
       leaderReplicaId: report.leaderReplicaId,
       leaderStoreId: storeId,
@@ -167,28 +167,35 @@ export class ClusterView {
     // Until a new leader has measured the size, keep the size that the former leader reported.
     const { approximateBytes, approximateKeys, sizeKnown } = report.sizeKnown
       ? report
-      : (this.statuses.get(given.shardId) ?? report);
-    const { readsPerS, writesPerS } = this.loadWithHeld(given.shardId, report);
-    this.statuses.set(given.shardId, { progress, approximateBytes, approximateKeys, sizeKnown, readsPerS, writesPerS });
+      : (this.#statuses.get(given.shardId) ?? report);
+    const { readsPerS, writesPerS } = this.#loadWithHeld(given.shardId, report);
+    this.#statuses.set(given.shardId, {
+      progress,
+      approximateBytes,
+      approximateKeys,
+      sizeKnown,
+      readsPerS,
+      writesPerS,
+    });
     const record = this.state.shards.get(given.shardId);
     this.shardChanged(given.shardId);
     return { leaderChanged, descriptorNewer: record === undefined || epochIsNewer(given.epoch, record.epoch) };
   }
 
   /** Temporarily keeps the load that the former leader measured. */
-  private holdLoad(shardId: number, leaderStoreId: number): void {
-    const status = this.statuses.get(shardId);
+  #holdLoad(shardId: number, leaderStoreId: number): void {
+    const status = this.#statuses.get(shardId);
     if (status === undefined || status.readsPerS + status.writesPerS === 0) return;
     if (this.leaders.get(shardId)?.leaderStoreId === leaderStoreId) return;
     const { readsPerS, writesPerS } = status;
-    this.heldLoads.set(shardId, { readsPerS, writesPerS, untilMs: this.now + heldLoadMs });
+    this.#heldLoads.set(shardId, { readsPerS, writesPerS, untilMs: this.#now + heldLoadMs });
   }
 
-  private loadWithHeld(shardId: number, report: ShardReport): Pick<ShardStatus, 'readsPerS' | 'writesPerS'> {
-    const held = this.heldLoads.get(shardId);
+  #loadWithHeld(shardId: number, report: ShardReport): Pick<ShardStatus, 'readsPerS' | 'writesPerS'> {
+    const held = this.#heldLoads.get(shardId);
     if (held === undefined) return report;
-    if (held.untilMs <= this.now) {
-      this.heldLoads.delete(shardId);
+    if (held.untilMs <= this.#now) {
+      this.#heldLoads.delete(shardId);
       return report;
     }
     return {
@@ -200,12 +207,12 @@ export class ClusterView {
   /** Updates the per-store totals after the shard's replicas, leader, size or load may have changed. */
   shardChanged(shardId: number): void {
     const shard = this.state.shards.get(shardId);
-    const status = this.statuses.get(shardId);
+    const status = this.#statuses.get(shardId);
     if (shard === undefined || status === undefined) {
-      this.use.forget(shardId);
+      this.#use.forget(shardId);
       return;
     }
-    this.use.count(shardId, {
+    this.#use.count(shardId, {
       replicas: shard.replicas,
       leaderStoreId: this.leaders.get(shardId)?.leaderStoreId ?? 0,
       bytes: status.approximateBytes,
@@ -223,12 +230,12 @@ export class ClusterView {
 
   /** Returns the total size and load of the shards on a store. */
   useOf(storeId: number): Use {
-    return this.use.on(storeId);
+    return this.#use.on(storeId);
   }
 
   /** Operations per second that the shard's leader serves. */
   workOf(shardId: number): number {
-    const status = this.statuses.get(shardId);
+    const status = this.#statuses.get(shardId);
     return status === undefined ? 0 : status.readsPerS + status.writesPerS;
   }
 
@@ -236,7 +243,7 @@ export class ClusterView {
   isHot(shardId: number): boolean {
     const work = this.workOf(shardId);
     if (work < hotShardWorkMin) return false;
-    return work >= hotShardShare * this.use.on(this.leaders.get(shardId)?.leaderStoreId ?? 0).work;
+    return work >= hotShardShare * this.#use.on(this.leaders.get(shardId)?.leaderStoreId ?? 0).work;
   }
 
   /** The rules for the shard's replicas. */
@@ -250,16 +257,16 @@ export class ClusterView {
 
   /** The rules for the keyspace's shards, without per-shard overrides. */
   rulesOfKeyspace({ keyspaceId, rules, replicaCount }: KeyspaceRecord): PlacementRules {
-    return this.rulesTried.get(keyspaceId) ?? rules ?? plainRules(replicaCount);
+    return this.#rulesTried.get(keyspaceId) ?? rules ?? plainRules(replicaCount);
   }
 
   /** Runs `use` as if the keyspace had these rules. */
   withRules<T>(keyspaceId: number, rules: PlacementRules, use: () => T): T {
-    this.rulesTried.set(keyspaceId, rules);
+    this.#rulesTried.set(keyspaceId, rules);
     try {
       return use();
     } finally {
-      this.rulesTried.delete(keyspaceId);
+      this.#rulesTried.delete(keyspaceId);
     }
   }
 
@@ -275,38 +282,38 @@ export class ClusterView {
   }
 
   status(shardId: number): ShardStatus | undefined {
-    return this.statuses.get(shardId);
+    return this.#statuses.get(shardId);
   }
 
   /** Returns the replication progress of a replica, or undefined if its leader has not reported any. */
   progressOf(shardId: number, replicaId: number): ReplicaProgress | undefined {
-    return this.statuses.get(shardId)?.progress.find((p) => p.replicaId === replicaId);
+    return this.#statuses.get(shardId)?.progress.find((p) => p.replicaId === replicaId);
   }
 
   /** Whether the replica is up to date with its leader. */
   isCaughtUp(shardId: number, replicaId: number): boolean {
-    if (this.quarantined.has(replicaId)) return false;
+    if (this.#quarantined.has(replicaId)) return false;
     const progress = this.progressOf(shardId, replicaId);
     return progress !== undefined && !progress.pending && !progress.down;
   }
 
   report(storeId: number): StoreReport | undefined {
-    return this.observations.get(storeId)?.report;
+    return this.#observations.get(storeId)?.report;
   }
 
   /** Milliseconds since the store's last report, or -1 if it has not reported. */
   heartbeatAgeMs(storeId: number): number {
-    const seen = this.observations.get(storeId);
-    return seen === undefined ? -1 : this.now - seen.atMs;
+    const seen = this.#observations.get(storeId);
+    return seen === undefined ? -1 : this.#now - seen.atMs;
   }
 
-  private silenceMs(storeId: number): number {
-    return this.now - (this.observations.get(storeId)?.atMs ?? this.firstSeenMs.get(storeId) ?? this.sinceMs);
+  #silenceMs(storeId: number): number {
+    return this.#now - (this.#observations.get(storeId)?.atMs ?? this.#firstSeenMs.get(storeId) ?? this.#sinceMs);
   }
 
   /** True when the store reported to this view recently. */
   isConnected(storeId: number): boolean {
-    return this.observations.has(storeId) && this.silenceMs(storeId) <= this.times.storeDisconnectMs;
+    return this.#observations.has(storeId) && this.#silenceMs(storeId) <= this.times.storeDisconnectMs;
   }
 
   /**
@@ -315,14 +322,14 @@ export class ClusterView {
    * should not trigger.
    */
   isPresent(storeId: number): boolean {
-    const seen = this.observations.get(storeId);
+    const seen = this.#observations.get(storeId);
     if (seen === undefined || seen.sessionEnded || !this.isConnected(storeId)) return false;
-    return this.now - seen.atMs <= missedReportsMax * seen.report.reportIntervalMs;
+    return this.#now - seen.atMs <= missedReportsMax * seen.report.reportIntervalMs;
   }
 
   /** Whether the store is a tombstone, or has not reported for so long that its replicas must be rebuilt. */
   isDown(storeId: number): boolean {
-    return this.state.stores.get(storeId)?.state === 'tombstone' || this.silenceMs(storeId) > this.times.storeDownMs;
+    return this.state.stores.get(storeId)?.state === 'tombstone' || this.#silenceMs(storeId) > this.times.storeDownMs;
   }
 
   /** Whether the store can accept replicas: it is up and present, and its disk is not full. */
@@ -337,20 +344,20 @@ export class ClusterView {
   acceptsLeaders(store: StoreRecord): boolean {
     const { storeId } = store;
     if (!this.acceptsReplicas(store) || this.isStalled(storeId)) return false;
-    return !this.slow.has(storeId) && !this.isFlapping(storeId) && this.clocks.estimateError(storeId) === 0;
+    return !this.#slow.has(storeId) && !this.isFlapping(storeId) && this.#clocks.estimateError(storeId) === 0;
   }
 
   /** The bytes that the store can use, or 0 if that is not known. */
   capacityBytes(storeId: number): number {
     const report = this.report(storeId);
-    return report === undefined ? 0 : this.disks.capacityBytes(storeId, report);
+    return report === undefined ? 0 : this.#disks.capacityBytes(storeId, report);
   }
 
   /** Whether replicas should move off the store's disk. `replicaBytes` excludes those that are leaving. */
   needsDiskRelief(storeId: number, replicaBytes: number): boolean {
     const report = this.isConnected(storeId) ? this.report(storeId) : undefined;
-    const bytes = { now: this.use.on(storeId).bytes, planned: replicaBytes };
-    return report !== undefined && this.disks.needsRelief(storeId, report, bytes, this.now);
+    const bytes = { now: this.#use.on(storeId).bytes, planned: replicaBytes };
+    return report !== undefined && this.#disks.needsRelief(storeId, report, bytes, this.#now);
   }
 
   /** Whether the store's disk has stalled for so long that the store has given up its leaderships. */
@@ -360,42 +367,42 @@ export class ClusterView {
 
   /** Whether the store has recently reconnected too often to get leaders. */
   isFlapping(storeId: number): boolean {
-    return this.flapping.has(storeId, this.now);
+    return this.#flapping.has(storeId, this.#now);
   }
 
   /**
    * The store's clock offset from the median in seconds (negative if behind), or 0 if it is within tolerance.
    */
   clockErrorS(storeId: number): number {
-    return Math.round(this.clocks.estimateError(storeId) / 1_000);
+    return Math.round(this.#clocks.estimateError(storeId) / 1_000);
   }
 
   /** True when the store's disk has been slow for a while. */
   isSlow(storeId: number): boolean {
-    return this.slow.has(storeId);
+    return this.#slow.has(storeId);
   }
 
   storeState(store: StoreRecord): StoreState {
     if (store.state !== 'up') return storeStates[store.state];
     if (this.isDown(store.storeId)) return StoreState.DOWN;
     // A store that has never reported counts as disconnected only after it has had time to report.
-    return this.silenceMs(store.storeId) > this.times.storeDisconnectMs ? StoreState.DISCONNECTED : StoreState.UP;
+    return this.#silenceMs(store.storeId) > this.times.storeDisconnectMs ? StoreState.DISCONNECTED : StoreState.UP;
   }
 
   /** Whether every store has had time to report. Only then does a missing report indicate a failure. */
   isSettled(): boolean {
-    if (this.now - this.sinceMs > this.times.storeDisconnectMs) return true;
+    if (this.#now - this.#sinceMs > this.times.storeDisconnectMs) return true;
     for (const store of this.state.stores.all()) {
-      if (store.state !== 'tombstone' && !this.observations.has(store.storeId)) return false;
+      if (store.state !== 'tombstone' && !this.#observations.has(store.storeId)) return false;
     }
     return true;
   }
 
   /** Forgets the reports of a shard that is no longer in the state. */
   forgetShard(shardId: number): void {
-    this.statuses.delete(shardId);
-    this.heldLoads.delete(shardId);
-    this.use.forget(shardId);
+    this.#statuses.delete(shardId);
+    this.#heldLoads.delete(shardId);
+    this.#use.forget(shardId);
     this.leaders.forget(shardId);
   }
 

@@ -6,17 +6,17 @@ import { flapsMax, flapsWithinMs } from '../limits.js';
  */
 export class FlappingStores {
   /** The times of each store's last few reconnections. */
-  private readonly returns = new Map<number, number[]>();
+  readonly #returns = new Map<number, number[]>();
 
   cameBack(storeId: number, nowMs: number): void {
-    const times = this.returns.get(storeId) ?? [];
+    const times = this.#returns.get(storeId) ?? [];
     times.push(nowMs);
     if (times.length > flapsMax) times.shift();
-    this.returns.set(storeId, times);
+    this.#returns.set(storeId, times);
   }
 
   has(storeId: number, nowMs: number): boolean {
-    const times = this.returns.get(storeId);
+    const times = this.#returns.get(storeId);
     return times?.length === flapsMax && nowMs - (times[0] ?? 0) <= flapsWithinMs;
   }
 }

@@ -21,68 +21,68 @@ export interface LeaderMirrorOptions {
  * requests.
  */
 export class LeaderMirror {
-  private readonly options: LeaderMirrorOptions;
-  private followed = 0;
-  private stream: RpcStream<never> | null = null;
-  private retry: TimerHandle | null = null;
+  readonly #options: LeaderMirrorOptions;
+  #followed = 0;
+  #stream: RpcStream<never> | null = null;
+  #retry: TimerHandle | null = null;
 
   constructor(options: LeaderMirrorOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   /** Starts to mirror a member, or stops mirroring if `memberId` is 0. */
   follow(memberId: number): void {
-    if (memberId === this.followed) return;
-    this.followed = memberId;
-    this.drop();
-    if (memberId !== 0) this.subscribe();
+    if (memberId === this.#followed) return;
+    this.#followed = memberId;
+    this.#drop();
+    if (memberId !== 0) this.#subscribe();
   }
 
-  private drop(): void {
-    this.retry?.cancel();
-    this.retry = null;
-    const stream = this.stream;
-    this.stream = null;
+  #drop(): void {
+    this.#retry?.cancel();
+    this.#retry = null;
+    const stream = this.#stream;
+    this.#stream = null;
     stream?.cancel();
   }
 
-  private subscribe(): void {
-    const { lines, clusterId, runtime, logger } = this.options;
+  #subscribe(): void {
+    const { lines, clusterId, runtime, logger } = this.#options;
     const id = clusterId();
     // There are no routes before the cluster has an id.
     if (id === 0) {
-      this.subscribeLater();
+      this.#subscribeLater();
       return;
     }
     const stream = lines.watchRoutes(
-      this.followed,
+      this.#followed,
       { clusterId: id, keyspaceId: 0 },
       {
-        frame: (frame) => runtime.nextTurn(() => this.take(stream, frame)),
+        frame: (frame) => runtime.nextTurn(() => this.#take(stream, frame)),
         closed: (reason) => {
-          if (this.stream !== stream) return;
-          this.stream = null;
+          if (this.#stream !== stream) return;
+          this.#stream = null;
           logger.debug(
-            { reason, memberId: this.followed },
+            { reason, memberId: this.#followed },
             'the route stream from the leader closed; subscribing again',
           );
-          this.subscribeLater();
+          this.#subscribeLater();
         },
       },
     );
-    this.stream = stream;
+    this.#stream = stream;
   }
 
-  private subscribeLater(): void {
-    this.retry = this.options.runtime.after(mirrorRetryMs, () => this.subscribe());
+  #subscribeLater(): void {
+    this.#retry = this.#options.runtime.after(mirrorRetryMs, () => this.#subscribe());
   }
 
-  private take(stream: RpcStream<never>, frame: WatchRoutesResponse): void {
-    if (this.stream !== stream) return;
+  #take(stream: RpcStream<never>, frame: WatchRoutesResponse): void {
+    if (this.#stream !== stream) return;
     for (const { shard, leaderReplicaId, leaderStoreId, term } of frame.routes) {
       if (shard === undefined || term === 0) continue;
-      const changed = this.options.leaders.set(shard.shardId, { leaderReplicaId, leaderStoreId, term });
-      if (changed) this.options.routeChanged(shard.shardId);
+      const changed = this.#options.leaders.set(shard.shardId, { leaderReplicaId, leaderStoreId, term });
+      if (changed) this.#options.routeChanged(shard.shardId);
     }
   }
 }

@@ -7,25 +7,25 @@ export interface ShardLeader {
 
 /** Shard leaders, indexed by shard and by store. A report with an older term is ignored. */
 export class LeaderTable {
-  private readonly byShard = new Map<number, ShardLeader>();
-  private readonly byStore = new Map<number, Set<number>>();
+  readonly #byShard = new Map<number, ShardLeader>();
+  readonly #byStore = new Map<number, Set<number>>();
 
   get(shardId: number): ShardLeader | undefined {
-    return this.byShard.get(shardId);
+    return this.#byShard.get(shardId);
   }
 
   /** Shards that the store leads. */
   ledBy(storeId: number): ReadonlySet<number> {
-    return this.byStore.get(storeId) ?? noShards;
+    return this.#byStore.get(storeId) ?? noShards;
   }
 
   countOn(storeId: number): number {
-    return this.byStore.get(storeId)?.size ?? 0;
+    return this.#byStore.get(storeId)?.size ?? 0;
   }
 
   /** Returns true if the entry changed. A leaderReplicaId of 0 means that no leader is known. */
   set(shardId: number, leadership: ShardLeader): boolean {
-    const before = this.byShard.get(shardId);
+    const before = this.#byShard.get(shardId);
     if (before !== undefined && leadership.term < before.term) return false;
     if (
       before?.term === leadership.term &&
@@ -34,39 +34,39 @@ export class LeaderTable {
     ) {
       return false;
     }
-    this.unlink(shardId, before);
-    this.byShard.set(shardId, leadership);
-    if (leadership.leaderStoreId !== 0) this.link(shardId, leadership.leaderStoreId);
+    this.#unlink(shardId, before);
+    this.#byShard.set(shardId, leadership);
+    if (leadership.leaderStoreId !== 0) this.#link(shardId, leadership.leaderStoreId);
     return true;
   }
 
   /** Records that the store no longer leads the shard. Returns true if it was the known leader. */
   resign(shardId: number, storeId: number): boolean {
-    const before = this.byShard.get(shardId);
+    const before = this.#byShard.get(shardId);
     if (before?.leaderStoreId !== storeId) return false;
-    this.unlink(shardId, before);
-    this.byShard.set(shardId, { leaderReplicaId: 0, leaderStoreId: 0, term: before.term });
+    this.#unlink(shardId, before);
+    this.#byShard.set(shardId, { leaderReplicaId: 0, leaderStoreId: 0, term: before.term });
     return true;
   }
 
   forget(shardId: number): void {
-    this.unlink(shardId, this.byShard.get(shardId));
-    this.byShard.delete(shardId);
+    this.#unlink(shardId, this.#byShard.get(shardId));
+    this.#byShard.delete(shardId);
   }
 
   /** Removes the entries of all shards for which `isThere` returns false. */
   keepOnly(isThere: (shardId: number) => boolean): void {
-    for (const shardId of this.byShard.keys()) if (!isThere(shardId)) this.forget(shardId);
+    for (const shardId of this.#byShard.keys()) if (!isThere(shardId)) this.forget(shardId);
   }
 
-  private link(shardId: number, storeId: number): void {
-    let led = this.byStore.get(storeId);
-    if (led === undefined) this.byStore.set(storeId, (led = new Set()));
+  #link(shardId: number, storeId: number): void {
+    let led = this.#byStore.get(storeId);
+    if (led === undefined) this.#byStore.set(storeId, (led = new Set()));
     led.add(shardId);
   }
 
-  private unlink(shardId: number, leadership: ShardLeader | undefined): void {
-    if (leadership !== undefined) this.byStore.get(leadership.leaderStoreId)?.delete(shardId);
+  #unlink(shardId: number, leadership: ShardLeader | undefined): void {
+    if (leadership !== undefined) this.#byStore.get(leadership.leaderStoreId)?.delete(shardId);
   }
 }
 

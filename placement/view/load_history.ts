@@ -19,23 +19,23 @@ export class LoadHistory {
   readonly keys = new KeyColumns();
   /** Oldest first. */
   readonly samples: LoadSample[] = [];
-  private readonly view: ClusterView;
+  readonly #view: ClusterView;
   /** A latency histogram of the writes since the last sample. */
-  private delays: number[] = [];
-  private taken = 0;
+  #delays: number[] = [];
+  #taken = 0;
 
   constructor(view: ClusterView) {
-    this.view = view;
+    this.#view = view;
   }
 
   /** Adds the write latencies from a store's report. */
   heard(load: StoreLoad | undefined): void {
-    if (load !== undefined) addDelays(this.delays, load.writeBuckets);
+    if (load !== undefined) addDelays(this.#delays, load.writeBuckets);
   }
 
   /** Takes a sample. Call it once per interval. */
   sample(atWallMs: number): void {
-    const { view } = this;
+    const view = this.#view;
     let readsPerS = 0;
     let writesPerS = 0;
     for (const { storeId } of view.state.stores.all()) {
@@ -43,11 +43,11 @@ export class LoadHistory {
       readsPerS += load?.readsPerS ?? 0;
       writesPerS += load?.writesPerS ?? 0;
     }
-    const { delays } = this;
-    this.delays = [];
+    const delays = this.#delays;
+    this.#delays = [];
     const writes = { writeP50Ms: delayAt(delays, 0.5), writeP99Ms: delayAt(delays, 0.99) };
     this.samples.push({ atWallMs, readsPerS, writesPerS, ...writes });
     if (this.samples.length > loadSamplesMax) this.samples.shift();
-    if (this.taken++ % samplesPerColumn === 0) this.keys.add(view, atWallMs);
+    if (this.#taken++ % samplesPerColumn === 0) this.keys.add(view, atWallMs);
   }
 }

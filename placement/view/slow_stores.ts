@@ -19,23 +19,23 @@ interface Record {
  * counts as slow.
  */
 export class SlowStores {
-  private readonly records = new Map<number, Record>();
-  private slowCount = 0;
+  readonly #records = new Map<number, Record>();
+  #slowCount = 0;
 
   has(storeId: number): boolean {
-    if (this.records.get(storeId)?.slow !== true) return false;
-    return this.slowCount <= Math.max(1, this.records.size * slowPartMax);
+    if (this.#records.get(storeId)?.slow !== true) return false;
+    return this.#slowCount <= Math.max(1, this.#records.size * slowPartMax);
   }
 
   /** Forgets a removed store, so that it does not keep other stores from counting as slow. */
   forget(storeId: number): void {
-    if (this.records.get(storeId)?.slow === true) this.slowCount--;
-    this.records.delete(storeId);
+    if (this.#records.get(storeId)?.slow === true) this.#slowCount--;
+    this.#records.delete(storeId);
   }
 
   heard(storeId: number, syncP99Us: number, nowMs: number): void {
-    let record = this.records.get(storeId);
-    if (record === undefined) this.records.set(storeId, (record = { slow: false, sinceMs: -1 }));
+    let record = this.#records.get(storeId);
+    if (record === undefined) this.#records.set(storeId, (record = { slow: false, sinceMs: -1 }));
     const saysOtherwise = record.slow ? syncP99Us < slowSyncUs / 2 : syncP99Us >= slowSyncUs;
     if (!saysOtherwise) {
       record.sinceMs = -1;
@@ -44,7 +44,7 @@ export class SlowStores {
     if (record.sinceMs === -1) record.sinceMs = nowMs;
     if (nowMs - record.sinceMs < (record.slow ? healthyAfterMs : slowAfterMs)) return;
     record.slow = !record.slow;
-    this.slowCount += record.slow ? 1 : -1;
+    this.#slowCount += record.slow ? 1 : -1;
     record.sinceMs = -1;
   }
 }

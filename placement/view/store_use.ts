@@ -24,32 +24,32 @@ const nothing: Use = { bytes: 0, work: 0 };
 
 /** Per-store totals that are updated incrementally, so that a balancing round need not visit every shard. */
 export class StoreUse {
-  private readonly counted = new Map<number, ShardUse>();
-  private readonly sums = new Map<number, { bytes: number; work: number }>();
+  readonly #counted = new Map<number, ShardUse>();
+  readonly #sums = new Map<number, { bytes: number; work: number }>();
 
   on(storeId: number): Use {
-    return this.sums.get(storeId) ?? nothing;
+    return this.#sums.get(storeId) ?? nothing;
   }
 
   /** Replaces the shard's previous contribution. */
   count(shardId: number, use: ShardUse): void {
     this.forget(shardId);
     if (use.bytes === 0 && use.readsPerS === 0 && use.writesPerS === 0) return;
-    this.counted.set(shardId, use);
-    this.add(use, 1);
+    this.#counted.set(shardId, use);
+    this.#add(use, 1);
   }
 
   forget(shardId: number): void {
-    const before = this.counted.get(shardId);
+    const before = this.#counted.get(shardId);
     if (before === undefined) return;
-    this.counted.delete(shardId);
-    this.add(before, -1);
+    this.#counted.delete(shardId);
+    this.#add(before, -1);
   }
 
-  private add({ replicas, leaderStoreId, bytes, readsPerS, writesPerS }: ShardUse, sign: 1 | -1): void {
+  #add({ replicas, leaderStoreId, bytes, readsPerS, writesPerS }: ShardUse, sign: 1 | -1): void {
     for (const { storeId } of replicas) {
-      let sum = this.sums.get(storeId);
-      if (sum === undefined) this.sums.set(storeId, (sum = { bytes: 0, work: 0 }));
+      let sum = this.#sums.get(storeId);
+      if (sum === undefined) this.#sums.set(storeId, (sum = { bytes: 0, work: 0 }));
       sum.bytes += sign * bytes;
       sum.work += sign * writesPerS;
       if (storeId === leaderStoreId) sum.work += sign * (readsPerS + writesPerS);

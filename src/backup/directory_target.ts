@@ -5,17 +5,17 @@ import { BackupError, type BackupTarget } from './backup_target.js';
 
 /** Backups hold all data and the access rules, so only the owner may read the files and directories. */
 export class DirectoryTarget implements BackupTarget {
-  private readonly root: string;
-  private writes = 0;
+  readonly #root: string;
+  #writes = 0;
 
   constructor(root: string) {
-    this.root = root;
+    this.#root = root;
   }
 
   async put(name: string, content: Buffer): Promise<void> {
-    const path = join(this.root, name);
+    const path = join(this.#root, name);
     // Write to a temporary file and rename it, so that the final name never refers to a partial file.
-    const draft = `${path}.${process.pid}-${++this.writes}.tmp`;
+    const draft = `${path}.${process.pid}-${++this.#writes}.tmp`;
     try {
       await mkdir(dirname(path), { recursive: true, mode: 0o700 });
       await writeFile(draft, content, { flush: true, mode: 0o600 });
@@ -30,26 +30,26 @@ export class DirectoryTarget implements BackupTarget {
 
   async get(name: string): Promise<Buffer | null> {
     try {
-      return await readFile(join(this.root, name));
+      return await readFile(join(this.#root, name));
     } catch (error) {
       if (hasCode(error, 'ENOENT')) return null;
-      throw new BackupError('PLACE', `${join(this.root, name)} cannot be read: ${messageOf(error)}`, error);
+      throw new BackupError('PLACE', `${join(this.#root, name)} cannot be read: ${messageOf(error)}`, error);
     }
   }
 
   async list(folder: string): Promise<string[]> {
     try {
-      const entries = await readdir(join(this.root, folder), { recursive: true, withFileTypes: true });
+      const entries = await readdir(join(this.#root, folder), { recursive: true, withFileTypes: true });
       const files = entries.filter((entry) => entry.isFile() && !entry.name.endsWith('.tmp'));
-      return files.map((entry) => relative(this.root, join(entry.parentPath, entry.name))).sort();
+      return files.map((entry) => relative(this.#root, join(entry.parentPath, entry.name))).sort();
     } catch (error) {
       if (hasCode(error, 'ENOENT')) return [];
-      throw new BackupError('PLACE', `${join(this.root, folder)} cannot be read: ${messageOf(error)}`, error);
+      throw new BackupError('PLACE', `${join(this.#root, folder)} cannot be read: ${messageOf(error)}`, error);
     }
   }
 
   async remove(name: string): Promise<void> {
-    await rm(join(this.root, name), { force: true });
+    await rm(join(this.#root, name), { force: true });
   }
 }
 

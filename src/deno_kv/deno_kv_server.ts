@@ -25,27 +25,27 @@ export interface DenoKvServerOptions {
 
 /** A store's KV Connect listener. Requests wait up to openWaitMs for the cluster and then fail with 503. */
 export class DenoKvServer {
-  private readonly options: DenoKvServerOptions;
-  private readonly server: SocketServer;
-  private readonly keyspace: KeyspaceOpener;
+  readonly #options: DenoKvServerOptions;
+  readonly #server: SocketServer;
+  readonly #keyspace: KeyspaceOpener;
   /**
    * The id changes when the keyspace is dropped and restored, but connected clients keep sending the old one.
    */
-  private readonly databaseIds = new Set<string>();
-  private readonly database: Promise<Source>;
+  readonly #databaseIds = new Set<string>();
+  readonly #database: Promise<Source>;
   /** Aborts the watches when the server closes. */
-  private readonly over = new AbortController();
+  readonly #over = new AbortController();
   /** The requests in progress. */
-  private readonly running = new Set<Promise<void>>();
+  readonly #running = new Set<Promise<void>>();
   /** The buffered bytes of partially received requests. */
-  private arrivingBytes = 0;
+  #arrivingBytes = 0;
 
   private constructor(options: DenoKvServerOptions, server: SocketServer) {
     const { cluster, runtime, logger } = options;
-    this.options = options;
-    this.server = server;
-    this.keyspace = new KeyspaceOpener({ ...cluster, runtime }, {}, logger);
-    this.database = this.keyspace.opened.then((client) => {
+    this.#options = options;
+    this.#server = server;
+    this.#keyspace = new KeyspaceOpener({ ...cluster, runtime }, {}, logger);
+    this.#database = this.#keyspace.opened.then((client) => {
       logger.info({ address: this.address, keyspace: cluster.keyspace }, 'serving Deno KV clients');
       return { client, runtime, latest: 0 };
     });
@@ -53,14 +53,14 @@ export class DenoKvServer {
 
   /** @throws AddressInUseError, BindError */
   static async start(options: DenoKvServerOptions): Promise<DenoKvServer> {
-    const server = await startHttpExchanges(options, (exchange) => one.accept(exchange));
+    const server = await startHttpExchanges(options, (exchange) => one.#accept(exchange));
     const one: DenoKvServer = new DenoKvServer(options, server);
     return one;
   }
 
   /** host:port */
   get address(): string {
-    return this.server.address;
+    return this.#server.address;
   }
 
   /**
@@ -68,14 +68,14 @@ export class DenoKvServer {
    * connection broke.
    */
   async close(): Promise<void> {
-    this.over.abort();
-    await within(this.options.runtime, closeGraceMs, Promise.all(this.running));
-    await this.server.close();
-    await this.keyspace.close();
+    this.#over.abort();
+    await within(this.#options.runtime, closeGraceMs, Promise.all(this.#running));
+    await this.#server.close();
+    await this.#keyspace.close();
   }
 
-  private accept(exchange: HttpExchange): void {
-    const answered = this.answer(exchange)
+  #accept(exchange: HttpExchange): void {
+    const answered = this.#answer(exchange)
       .catch((error: unknown) => {
         const { status, message } = refusalFor(error);
         // Once a stream has started, it can only be aborted. The client then retries.
@@ -83,22 +83,22 @@ export class DenoKvServer {
         else exchange.answer(status, 'text/plain; charset=utf-8').end(`${message}\n`);
       })
       .then(() => exchange.closed);
-    this.running.add(answered);
-    void answered.then(() => this.running.delete(answered));
+    this.#running.add(answered);
+    void answered.then(() => this.#running.delete(answered));
   }
 
-  private async answer(exchange: HttpExchange): Promise<void> {
+  async #answer(exchange: HttpExchange): Promise<void> {
     const { socket, url } = exchange;
-    const token = this.parseToken(exchange);
-    const database = await within(this.options.runtime, openWaitMs, this.database);
+    const token = this.#parseToken(exchange);
+    const database = await within(this.#options.runtime, openWaitMs, this.#database);
     if (database === null) throw new HttpRefusal(later, 'this store is not connected to its cluster yet');
-    if (this.over.signal.aborted) throw new HttpRefusal(later, 'this store is shutting down');
+    if (this.#over.signal.aborted) throw new HttpRefusal(later, 'this store is shutting down');
     const caller = { identity: identityOfSocket(socket), tokenHash: hashOfToken(token) };
     const rights: calls.DatabasePermissions = () =>
-      calls.rightsIn(this.options.admit(caller), database.client.keyspaceId);
+      calls.rightsIn(this.#options.admit(caller), database.client.keyspaceId);
     rights();
-    this.databaseIds.add(calls.databaseIdOf(database));
-    const body = await this.read(exchange);
+    this.#databaseIds.add(calls.databaseIdOf(database));
+    const body = await this.#read(exchange);
     const [path = ''] = url.split('?');
     const [, endpoint, call] = /^(\/[a-z]+)(\/[a-z_]+)$/.exec(path) ?? [];
     const isEventual = endpoint === calls.eventualPath;
@@ -107,7 +107,7 @@ export class DenoKvServer {
       exchange.answer(200, 'application/json').end(metadata);
       return;
     }
-    checkHeaders(exchange, this.databaseIds);
+    checkHeaders(exchange, this.#databaseIds);
     switch (call) {
       case '/snapshot_read':
         send(exchange, await calls.snapshotRead(database, rights, body, isEventual));
@@ -116,15 +116,15 @@ export class DenoKvServer {
         send(exchange, await calls.write(database, rights, body));
         return;
       case '/watch':
-        return this.stream(exchange, (signal) => calls.watch(database, rights, body, signal));
+        return this.#stream(exchange, (signal) => calls.watch(database, rights, body, signal));
       default:
         throw new HttpRefusal(404, 'unknown endpoint; KV Connect has snapshot_read, atomic_write and watch');
     }
   }
 
   /** @throws HttpRefusal */
-  private parseToken({ socket, method, headers }: HttpExchange): string {
-    const refusal = refusalOn(socket, this.options.tls);
+  #parseToken({ socket, method, headers }: HttpExchange): string {
+    const refusal = refusalOn(socket, this.#options.tls);
     if (refusal !== null) throw new HttpRefusal(403, refusal);
     // Browsers send an Origin header. A web page must not reach a store that trusts all local clients.
     if (headers.origin !== undefined) throw new HttpRefusal(403, 'KV Connect does not accept requests from web pages');
@@ -136,38 +136,35 @@ export class DenoKvServer {
   }
 
   /** Reads the request body. An oversized body is drained, so that the client receives the error. */
-  private async read({ body, cut }: HttpExchange): Promise<Buffer> {
-    const late = this.options.runtime.after(requestMsMax, cut);
+  async #read({ body, cut }: HttpExchange): Promise<Buffer> {
+    const late = this.#options.runtime.after(requestMsMax, cut);
     const chunks: Buffer[] = [];
     let bytes = 0;
     try {
       for await (const chunk of body.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
         bytes += chunk.length;
-        this.arrivingBytes += chunk.length;
+        this.#arrivingBytes += chunk.length;
         if (bytes > requestBytesMax) throw new HttpRefusal(413, `a request can have at most ${requestBytesMax} bytes`);
-        if (this.arrivingBytes > arrivingBytesMax)
+        if (this.#arrivingBytes > arrivingBytesMax)
           throw new HttpRefusal(later, 'this store is receiving too much data; retry later');
         chunks.push(chunk);
       }
       return Buffer.concat(chunks);
     } finally {
       late.cancel();
-      this.arrivingBytes -= bytes;
+      this.#arrivingBytes -= bytes;
       body.resume();
     }
   }
 
-  private async stream(
-    exchange: HttpExchange,
-    frames: (signal: AbortSignal) => AsyncIterable<Uint8Array>,
-  ): Promise<void> {
+  async #stream(exchange: HttpExchange, frames: (signal: AbortSignal) => AsyncIterable<Uint8Array>): Promise<void> {
     const gone = new AbortController();
     const { signal } = gone;
     void exchange.closed.then(() => gone.abort());
     // Abort the stream, because it would never end if the client does not read. The client then retries.
-    this.over.signal.addEventListener('abort', () => exchange.cut(), { signal });
+    this.#over.signal.addEventListener('abort', () => exchange.cut(), { signal });
     let answer: Writable | null = null;
-    const ping = this.options.runtime.every(watchPingMs, () => {
+    const ping = this.#options.runtime.every(watchPingMs, () => {
       if (answer?.writableNeedDrain === false) answer.write(calls.framed(Buffer.alloc(0)));
     });
     try {

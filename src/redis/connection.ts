@@ -49,153 +49,153 @@ interface Answer {
  * requests have their replies, and later requests wait for it.
  */
 export class Connection extends RedisSession {
-  private readonly wire: Wire;
-  private readonly parser = new RequestParser(() => {
+  readonly #wire: Wire;
+  readonly #parser = new RequestParser(() => {
     // An AUTH earlier in the same chunk may authenticate the client.
     this.goOn();
     this.rights();
   });
-  private readonly writer = new ReplyWriter();
-  private answers: Answer[] = [];
-  private unansweredBytes = 0;
+  readonly #writer = new ReplyWriter();
+  #answers: Answer[] = [];
+  #unansweredBytes = 0;
   /** Received requests that wait for an exclusive request to finish, or for the client to read replies. */
-  private held: Request[] = [];
+  #held: Request[] = [];
   /** The protocol error that follows the held requests. No further input is parsed. */
-  private malformed: RedisError | null = null;
-  private runsAlone = false;
-  private isPaused = false;
-  private willFlush = false;
-  private isEnded = false;
+  #malformed: RedisError | null = null;
+  #runsAlone = false;
+  #isPaused = false;
+  #willFlush = false;
+  #isEnded = false;
   /** True once the connection accepts no more requests. */
-  private isOver = false;
-  private isGone = false;
+  #isOver = false;
+  #isGone = false;
   /** Cancels the blocked command, if there is one. */
-  private leave: (() => void) | null = null;
+  #leave: (() => void) | null = null;
 
   constructor(front: Front, id: number, wire: Wire, identity: Identity) {
     super(front, id, identity);
-    this.wire = wire;
+    this.#wire = wire;
   }
 
   receive(chunk: Buffer): void {
-    if (this.isOver || this.malformed !== null) return;
+    if (this.#isOver || this.#malformed !== null) return;
     // Replies that are available synchronously are flushed before this method returns.
-    const isPlanned = this.willFlush;
-    this.willFlush = true;
+    const isPlanned = this.#willFlush;
+    this.#willFlush = true;
     try {
-      for (const request of this.parser.read(chunk)) this.held.push(request);
+      for (const request of this.#parser.read(chunk)) this.#held.push(request);
     } catch (error) {
-      this.malformed = errorOf(error);
+      this.#malformed = errorOf(error);
     }
     this.goOn();
-    this.willFlush = isPlanned;
-    if (!isPlanned) this.flush();
+    this.#willFlush = isPlanned;
+    if (!isPlanned) this.#flush();
   }
 
   /** Handles the end of the client's input. Received requests still run, but none of them may block. */
   ended(): void {
-    this.isEnded = true;
-    if (this.leave !== null) this.wire.destroy();
+    this.#isEnded = true;
+    if (this.#leave !== null) this.#wire.destroy();
     else this.goOn();
   }
 
   /** Handles the close of the socket. */
   closed(): void {
-    this.isOver = true;
-    this.isGone = true;
-    this.held = [];
-    this.answers = [];
-    this.leave?.();
+    this.#isOver = true;
+    this.#isGone = true;
+    this.#held = [];
+    this.#answers = [];
+    this.#leave?.();
     this.unsubscribe();
   }
 
   finish(): void {
-    this.isOver = true;
+    this.#isOver = true;
     // Held requests and further input are discarded.
     this.goOn();
-    this.flushSoon();
+    this.#flushSoon();
   }
 
   /** Queues a Pub/Sub message ahead of the replies that are still pending. */
   push(message: Reply): void {
     const mayListen = this.mayListen();
-    if (this.wire.writableLength > unreadBytesMax || !mayListen) {
+    if (this.#wire.writableLength > unreadBytesMax || !mayListen) {
       const reason = mayListen ? 'does not read its messages' : 'is no longer permitted to subscribe';
-      this.cutOff(`disconnected a subscriber that ${reason}`);
+      this.#cutOff(`disconnected a subscriber that ${reason}`);
       return;
     }
-    const next = this.answers.findIndex(({ reply }) => reply === undefined);
+    const next = this.#answers.findIndex(({ reply }) => reply === undefined);
     const answer: Answer = { protocol: this.protocol, bytes: 0, reply: message, begin: null };
-    this.answers.splice(next === -1 ? this.answers.length : next, 0, answer);
-    this.flushSoon();
+    this.#answers.splice(next === -1 ? this.#answers.length : next, 0, answer);
+    this.#flushSoon();
   }
 
-  private cutOff(message: string): void {
-    this.front.logger.warn({ client: this.id, unread: this.wire.writableLength }, message);
-    this.wire.destroy();
+  #cutOff(message: string): void {
+    this.front.logger.warn({ client: this.id, unread: this.#wire.writableLength }, message);
+    this.#wire.destroy();
     this.closed();
   }
 
   /** Handles the held requests and applies backpressure. It is also called when the socket drains. */
   goOn(): void {
     let taken = 0;
-    for (let request = this.held[0]; request !== undefined && this.mayGoOn(); request = this.held[taken]) {
+    for (let request = this.#held[0]; request !== undefined && this.#mayGoOn(); request = this.#held[taken]) {
       taken++;
-      this.handle(request);
+      this.#handle(request);
     }
-    if (taken > 0) this.held = this.held.slice(taken);
-    if (this.isOver) this.held = [];
-    if ((this.malformed !== null || this.isEnded) && this.held.length === 0 && !this.isOver) {
-      if (this.malformed !== null) this.settle(this.place([]), this.malformed);
+    if (taken > 0) this.#held = this.#held.slice(taken);
+    if (this.#isOver) this.#held = [];
+    if ((this.#malformed !== null || this.#isEnded) && this.#held.length === 0 && !this.#isOver) {
+      if (this.#malformed !== null) this.#settle(this.#place([]), this.#malformed);
       this.finish();
     }
     // While a command is blocked, keep reading up to a limit, because that is the only way to notice a
     // disconnect. Otherwise pause at once, so that the end of the input cannot overtake held requests and
     // lose them.
-    const isFull = this.leave === null ? this.held.length > 0 : heldBytesOf(this.held) > heldBytesMax;
-    if (isFull === this.isPaused) return;
-    this.isPaused = isFull;
-    if (isFull) this.wire.pause();
-    else this.wire.resume();
+    const isFull = this.#leave === null ? this.#held.length > 0 : heldBytesOf(this.#held) > heldBytesMax;
+    if (isFull === this.#isPaused) return;
+    this.#isPaused = isFull;
+    if (isFull) this.#wire.pause();
+    else this.#wire.resume();
   }
 
-  private mayGoOn(): boolean {
-    const hasMany = this.answers.length >= pipelineMax || this.unansweredBytes >= unansweredBytesMax;
-    return !this.runsAlone && !this.isOver && !hasMany && this.wire.writableLength <= unreadBytesMax;
+  #mayGoOn(): boolean {
+    const hasMany = this.#answers.length >= pipelineMax || this.#unansweredBytes >= unansweredBytesMax;
+    return !this.#runsAlone && !this.#isOver && !hasMany && this.#wire.writableLength <= unreadBytesMax;
   }
 
-  private handle(request: Request): void {
+  #handle(request: Request): void {
     const args = request.slice(1);
-    const answer = this.place(request);
+    const answer = this.#place(request);
     const name = wordOf(request[0]);
     try {
       if (this.isListening && !listenersMay.test(name)) throw notWhileListening(name);
       // Inside MULTI, prefer the variant of a command that can be part of a transaction.
       const isPart = this.transaction !== null && this.front.commands[name] !== undefined;
       const session = isPart ? undefined : sessionCommands[name];
-      if (session !== undefined) this.runSession(name, session, args, answer);
-      else this.runOnKeys(name, args, answer);
+      if (session !== undefined) this.#runSession(name, session, args, answer);
+      else this.#runOnKeys(name, args, answer);
     } catch (error) {
       if (this.transaction !== null) {
         this.transaction.isBroken = true;
         this.transaction.commands.length = 0;
       }
-      this.settle(answer, errorOf(error));
+      this.#settle(answer, errorOf(error));
     }
   }
 
-  private runOnKeys(name: string, args: Request, answer: Answer): void {
+  #runOnKeys(name: string, args: Request, answer: Answer): void {
     const command = this.front.commands[name];
     if (command === undefined) throw unknownCommand(name, args);
     checkArity(name, command, args);
     const keys = keysOf(command, args);
     this.judge(name, command, keys);
     if (this.transaction !== null) {
-      this.keep(this.transaction, { name, command, args }, answer);
+      this.#keep(this.transaction, { name, command, args }, answer);
       return;
     }
     const slots = slotsOf(keys);
-    if (this.front.redirects && keys.length > 0) this.redirect(slots);
+    if (this.front.redirects && keys.length > 0) this.#redirect(slots);
     const { waiting } = command;
     if (waiting !== undefined && waiting.timeoutMs(args) !== null) {
       if (keys.length > awaitedKeysMax)
@@ -206,7 +206,7 @@ export class Connection extends RedisSession {
         return waiting.take(...found);
       };
       const judged = { ...waiting, take };
-      this.alone(answer, () => this.waitFor((settle) => this.front.waiters.wait(judged, args, keys, settle)));
+      this.#alone(answer, () => this.#waitFor((settle) => this.front.waiters.wait(judged, args, keys, settle)));
       return;
     }
     const isSingle = command.look !== undefined || command.put !== undefined;
@@ -215,7 +215,7 @@ export class Connection extends RedisSession {
       slots,
       run: (found) => command.run(found, args, this),
       single: isSingle ? { command, args } : undefined,
-      settle: (reply) => this.settle(answer, reply),
+      settle: (reply) => this.#settle(answer, reply),
     });
   }
 
@@ -223,14 +223,14 @@ export class Connection extends RedisSession {
    * Queues a command until EXEC.
    * @throws RedisError
    */
-  private keep(transaction: OpenTransaction, part: TransactionPart, answer: Answer): void {
+  #keep(transaction: OpenTransaction, part: TransactionPart, answer: Answer): void {
     transaction.bytes += answer.bytes;
     if (transaction.bytes > transactionBytesMax) {
       throw new RedisError(`ERR a transaction can have at most ${transactionBytesMax} bytes; split it into several`);
     }
     // Copy the arguments, because a view would retain the whole received chunk.
     if (!transaction.isBroken) transaction.commands.push({ ...part, args: part.args.map((arg) => Buffer.from(arg)) });
-    this.settle(answer, queued);
+    this.#settle(answer, queued);
   }
 
   /**
@@ -239,7 +239,7 @@ export class Connection extends RedisSession {
    * causes delays but no errors.
    * @throws RedisError MOVED
    */
-  private redirect([slot, other]: readonly number[]): void {
+  #redirect([slot, other]: readonly number[]): void {
     if (slot === undefined || other !== undefined) return;
     const { client, nodes } = this.front;
     const leader = client.leaderOf(areaOf(slot, 0));
@@ -247,7 +247,7 @@ export class Connection extends RedisSession {
     if (address !== null) throw new RedisError(`MOVED ${slot} ${address}`);
   }
 
-  private runSession(name: string, command: SessionCommand, args: Request, answer: Answer): void {
+  #runSession(name: string, command: SessionCommand, args: Request, answer: Answer): void {
     checkArity(name, command, args);
     if (command.isOpen !== true) this.rights();
     const run = (): Reply | Promise<Reply> => {
@@ -257,44 +257,44 @@ export class Connection extends RedisSession {
     if (this.transaction !== null && command.inTransaction !== 'now') {
       if (command.inTransaction === undefined) throw new RedisError(`ERR ${name} inside MULTI is not allowed`);
       const part: RedisCommand = { arity: command.arity, keys: noKeys, access: 'read', run };
-      this.keep(this.transaction, { name, command: part, args }, answer);
+      this.#keep(this.transaction, { name, command: part, args }, answer);
       return;
     }
     if (command.isAlone === true) {
-      this.alone(answer, run);
+      this.#alone(answer, run);
       return;
     }
     const reply = run();
     // HELLO also changes the protocol of its own reply.
     answer.protocol = this.protocol;
-    if (reply instanceof Promise) void reply.catch(errorOf).then((settled) => this.settle(answer, settled));
-    else this.settle(answer, reply);
+    if (reply instanceof Promise) void reply.catch(errorOf).then((settled) => this.#settle(answer, settled));
+    else this.#settle(answer, reply);
   }
 
   /** Runs an exclusive request once all earlier ones have their replies. Later requests wait for it. */
-  private alone(answer: Answer, run: () => Reply | Promise<Reply>): void {
-    this.runsAlone = true;
-    answer.begin = () => void this.runAlone(answer, run);
-    this.flush();
+  #alone(answer: Answer, run: () => Reply | Promise<Reply>): void {
+    this.#runsAlone = true;
+    answer.begin = () => void this.#runAlone(answer, run);
+    this.#flush();
   }
 
   /** Runs a blocking command. `begin` returns a function that cancels it when the client disconnects. */
-  private async waitFor(begin: (settle: (reply: Reply) => void) => () => void): Promise<Reply> {
+  async #waitFor(begin: (settle: (reply: Reply) => void) => () => void): Promise<Reply> {
     try {
       return await new Promise((settle) => {
-        this.leave = begin(settle);
-        if (this.isEnded) this.wire.destroy();
+        this.#leave = begin(settle);
+        if (this.#isEnded) this.#wire.destroy();
         else this.goOn();
       });
     } finally {
-      this.leave = null;
+      this.#leave = null;
     }
   }
 
-  private async runAlone(answer: Answer, run: () => Reply | Promise<Reply>): Promise<void> {
+  async #runAlone(answer: Answer, run: () => Reply | Promise<Reply>): Promise<void> {
     let reply: Reply;
     await Promise.resolve();
-    if (this.isGone) return;
+    if (this.#isGone) return;
     try {
       const result = run();
       // Avoid a needless await, so that messages cannot overtake the reply to SUBSCRIBE.
@@ -303,63 +303,63 @@ export class Connection extends RedisSession {
       reply = errorOf(error);
     }
     if (reply === waitElsewhere) {
-      this.wire.end();
+      this.#wire.end();
       return;
     }
-    this.runsAlone = false;
-    this.settle(answer, reply);
+    this.#runsAlone = false;
+    this.#settle(answer, reply);
     this.goOn();
   }
 
-  private place(request: Request): Answer {
+  #place(request: Request): Answer {
     const answer: Answer = { protocol: this.protocol, bytes: bytesOf(request), reply: undefined, begin: null };
-    this.unansweredBytes += answer.bytes;
-    this.answers.push(answer);
+    this.#unansweredBytes += answer.bytes;
+    this.#answers.push(answer);
     return answer;
   }
 
-  private settle(answer: Answer, reply: Reply): void {
-    if (this.isGone) return;
+  #settle(answer: Answer, reply: Reply): void {
+    if (this.#isGone) return;
     answer.reply = reply;
-    const unreadBytes = this.wire.writableLength + this.unansweredBytes;
+    const unreadBytes = this.#wire.writableLength + this.#unansweredBytes;
     const isStranger =
       unreadBytes > unauthenticatedUnreadBytesMax && this.front.admit(this.credentials).error !== undefined;
     if (unreadBytes > unreadRepliesMax || isStranger) {
-      this.cutOff('disconnected a client that does not read its replies');
+      this.#cutOff('disconnected a client that does not read its replies');
       return;
     }
     const bytes = replyBytesOf(reply);
     answer.bytes += bytes;
-    this.unansweredBytes += bytes;
-    if (answer === this.answers[0]) this.flushSoon();
+    this.#unansweredBytes += bytes;
+    if (answer === this.#answers[0]) this.#flushSoon();
   }
 
   /** Batches the replies of one event-loop task into one flush. */
-  private flushSoon(): void {
-    if (this.willFlush) return;
-    this.willFlush = true;
+  #flushSoon(): void {
+    if (this.#willFlush) return;
+    this.#willFlush = true;
     this.front.runtime.nextTurn(() => {
-      this.willFlush = false;
-      this.flush();
+      this.#willFlush = false;
+      this.#flush();
     });
   }
 
-  private flush(): void {
+  #flush(): void {
     let sent = 0;
-    for (const { protocol, bytes, reply } of this.answers) {
+    for (const { protocol, bytes, reply } of this.#answers) {
       if (reply === undefined) break;
-      this.unansweredBytes -= bytes;
-      this.writer.protocol = protocol;
-      this.writer.write(reply);
+      this.#unansweredBytes -= bytes;
+      this.#writer.protocol = protocol;
+      this.#writer.write(reply);
       sent++;
     }
-    if (sent > 0) this.answers = this.answers.slice(sent);
-    for (const bytes of this.writer.take()) this.wire.write(bytes);
-    const next = this.answers[0];
+    if (sent > 0) this.#answers = this.#answers.slice(sent);
+    for (const bytes of this.#writer.take()) this.#wire.write(bytes);
+    const next = this.#answers[0];
     const begin = next?.begin ?? null;
     if (next !== undefined) next.begin = null;
     begin?.();
-    if (next === undefined && this.isOver) this.wire.end();
+    if (next === undefined && this.#isOver) this.#wire.end();
     else if (sent > 0) this.goOn();
   }
 }

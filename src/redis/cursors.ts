@@ -16,17 +16,17 @@ export interface Place {
  * then return keys twice, which Redis allows, but it misses none.
  */
 export class Cursors {
-  private readonly rows = new Map<number, Buffer>();
-  private serial = 0;
+  readonly #rows = new Map<number, Buffer>();
+  #serial = 0;
 
   /** Returns a cursor for a position. It is never `0`, which marks the start and the end of a scan. */
   to({ slot, row }: Place): string {
-    this.serial = (this.serial % (serials - 1)) + 1;
-    const cursor = slot * serials + this.serial;
+    this.#serial = (this.#serial % (serials - 1)) + 1;
+    const cursor = slot * serials + this.#serial;
     if (row !== null) {
-      this.rows.set(cursor, row);
-      const [oldest] = this.rows.keys();
-      if (this.rows.size > cursorsMax && oldest !== undefined) this.rows.delete(oldest);
+      this.#rows.set(cursor, row);
+      const [oldest] = this.#rows.keys();
+      if (this.#rows.size > cursorsMax && oldest !== undefined) this.#rows.delete(oldest);
     }
     return String(cursor);
   }
@@ -35,6 +35,6 @@ export class Cursors {
   placeOf(text: Buffer): Place | null {
     const cursor = /^\d{1,16}$/.test(text.toString('latin1')) ? Number(text.toString('latin1')) : NaN;
     if (!Number.isSafeInteger(cursor)) return null;
-    return { slot: Math.floor(cursor / serials), row: this.rows.get(cursor) ?? null };
+    return { slot: Math.floor(cursor / serials), row: this.#rows.get(cursor) ?? null };
   }
 }

@@ -74,17 +74,17 @@ export abstract class RedisSession implements RedisCaller {
     shard: new Map<string, Buffer>(),
   };
   credentials: Credentials;
-  private readonly identity: Identity;
+  readonly #identity: Identity;
   /** The credentials and permissions against which the subscriptions were last authorized. */
-  private listensWith: { readonly credentials: Credentials; readonly rights: Rights | null };
+  #listensWith: { readonly credentials: Credentials; readonly rights: Rights | null };
 
   constructor(front: Front, id: number, identity: Identity) {
     this.front = front;
     this.id = id;
     this.sinceMs = front.runtime.wallMs();
-    this.identity = identity;
+    this.#identity = identity;
     this.credentials = { identity, tokenHash: null };
-    this.listensWith = { credentials: this.credentials, rights: null };
+    this.#listensWith = { credentials: this.credentials, rights: null };
   }
 
   /** Sends a Pub/Sub message. A client that does not read its messages is disconnected. */
@@ -106,7 +106,7 @@ export abstract class RedisSession implements RedisCaller {
     this.transaction = null;
     this.watched.clear();
     this.unsubscribe();
-    this.credentials = { identity: this.identity, tokenHash: null };
+    this.credentials = { identity: this.#identity, tokenHash: null };
   }
 
   protected unsubscribe(): void {
@@ -150,12 +150,13 @@ export abstract class RedisSession implements RedisCaller {
 
   /** Returns whether the current permissions allow all of the client's subscriptions. */
   protected mayListen(): boolean {
-    const { credentials, subscriptions, listensWith } = this;
+    const { credentials, subscriptions } = this;
+    const listensWith = this.#listensWith;
     const { error, rights } = this.front.admit(credentials);
     if (error !== undefined) return false;
     // A change of permissions creates a new object, so the same object needs no second check.
     if (rights === null || (rights === listensWith.rights && credentials === listensWith.credentials)) return true;
-    this.listensWith = { credentials, rights };
+    this.#listensWith = { credentials, rights };
     const { read } = rights.in(this.front.client.keyspaceId);
     const names = [...subscriptions.channel.values(), ...subscriptions.shard.values()];
     return names.every((name) => read.has(name)) && (subscriptions.pattern.size === 0 || read.isAll);

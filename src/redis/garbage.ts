@@ -15,68 +15,68 @@ const retryDelays: DelayBounds = { firstMs: 100, maxMs: 10_000 };
  * stores runs finds the orphaned elements.
  */
 export class Garbage {
-  private readonly client: SkerryClient;
-  private readonly runtime: Runtime;
-  private readonly logger: Logger;
-  private waiting: Buffer[] = [];
-  private isBusy = false;
-  private isSweeping = false;
-  private timer: TimerHandle | null = null;
-  private isStopped = false;
+  readonly #client: SkerryClient;
+  readonly #runtime: Runtime;
+  readonly #logger: Logger;
+  #waiting: Buffer[] = [];
+  #isBusy = false;
+  #isSweeping = false;
+  #timer: TimerHandle | null = null;
+  #isStopped = false;
 
   constructor(client: SkerryClient, runtime: Runtime, logger: Logger) {
-    this.client = client;
-    this.runtime = runtime;
-    this.logger = logger;
+    this.#client = client;
+    this.#runtime = runtime;
+    this.#logger = logger;
   }
 
   /** Starts the periodic sweep. `mayStart` returns whether this store is responsible for it. */
   start(mayStart: () => boolean): void {
-    this.timer = this.runtime.every(sweepIntervalMs, () => {
-      if (!this.isSweeping && mayStart()) void this.sweep();
+    this.#timer = this.#runtime.every(sweepIntervalMs, () => {
+      if (!this.#isSweeping && mayStart()) void this.#sweep();
     });
   }
 
   add(elements: Buffer): void {
-    if (this.waiting.length < garbageMax) this.waiting.push(elements);
-    if (!this.isBusy) void this.work();
+    if (this.#waiting.length < garbageMax) this.#waiting.push(elements);
+    if (!this.#isBusy) void this.#work();
   }
 
   stop(): void {
-    this.isStopped = true;
-    this.timer?.cancel();
-    this.waiting = [];
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    this.#waiting = [];
   }
 
-  private async work(): Promise<void> {
-    this.isBusy = true;
-    for (let failures = 0; this.waiting.length > 0;) {
-      const [prefix] = this.waiting;
+  async #work(): Promise<void> {
+    this.#isBusy = true;
+    for (let failures = 0; this.#waiting.length > 0;) {
+      const [prefix] = this.#waiting;
       try {
-        await this.client.deleteRange({ prefix });
-        this.waiting.shift();
+        await this.#client.deleteRange({ prefix });
+        this.#waiting.shift();
         failures = 0;
       } catch (err) {
-        if (failures === 0 && !this.isStopped)
-          this.logger.warn({ err }, 'failed to remove the elements of deleted keys; will retry');
-        await sleep(this.runtime, backoffMs(failures++, retryDelays, this.runtime.random()));
+        if (failures === 0 && !this.#isStopped)
+          this.#logger.warn({ err }, 'failed to remove the elements of deleted keys; will retry');
+        await sleep(this.#runtime, backoffMs(failures++, retryDelays, this.#runtime.random()));
       }
     }
-    this.isBusy = false;
+    this.#isBusy = false;
   }
 
-  private async sweep(): Promise<void> {
-    this.isSweeping = true;
+  async #sweep(): Promise<void> {
+    this.#isSweeping = true;
     try {
-      for (let from: Buffer | null = areaOf(0, 0); from !== null && !this.isStopped;) {
-        const beganMs = this.runtime.nowMs();
-        from = await sweepStep(this.client, from, (elements) => this.add(elements));
-        await sleep(this.runtime, sweepPauseFactor * (this.runtime.nowMs() - beganMs));
+      for (let from: Buffer | null = areaOf(0, 0); from !== null && !this.#isStopped;) {
+        const beganMs = this.#runtime.nowMs();
+        from = await sweepStep(this.#client, from, (elements) => this.add(elements));
+        await sleep(this.#runtime, sweepPauseFactor * (this.#runtime.nowMs() - beganMs));
       }
     } catch (err) {
-      if (!this.isStopped) this.logger.warn({ err }, 'failed to remove the elements of expired keys; will retry');
+      if (!this.#isStopped) this.#logger.warn({ err }, 'failed to remove the elements of expired keys; will retry');
     }
-    this.isSweeping = false;
+    this.#isSweeping = false;
   }
 }
 

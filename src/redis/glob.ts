@@ -10,36 +10,39 @@ import { RedisError } from './protocol/reply.js';
  */
 export class Pattern {
   /** For each byte value and word, the positions in the pattern that the byte matches. */
-  private readonly fits: Uint32Array;
+  readonly #fits: Uint32Array;
   /** The positions at which a star matches any bytes. */
-  private readonly stars: Uint32Array;
-  private readonly words: number;
+  readonly #stars: Uint32Array;
+  readonly #words: number;
   /** The accepting position. */
-  private readonly end: number;
+  readonly #end: number;
   /** The positions that are reachable with the input so far. */
-  private readonly reached: Uint32Array;
+  readonly #reached: Uint32Array;
 
   /** @throws RedisError if the pattern is too long */
   constructor(pattern: Buffer) {
     if (pattern.length > patternBytesMax)
       throw new RedisError(`ERR a pattern can have at most ${patternBytesMax} bytes`);
     const text = pattern.toString('latin1');
-    this.words = (text.length >>> 5) + 1;
-    this.fits = new Uint32Array(256 * this.words);
-    this.stars = new Uint32Array(this.words);
-    this.reached = new Uint32Array(this.words);
+    this.#words = (text.length >>> 5) + 1;
+    this.#fits = new Uint32Array(256 * this.#words);
+    this.#stars = new Uint32Array(this.#words);
+    this.#reached = new Uint32Array(this.#words);
     let place = 0;
     for (let at = 0; at < text.length;) {
       if (text[at] === '*') {
-        add(this.stars, 0, place);
+        add(this.#stars, 0, place);
         at++;
-      } else at = this.read(text, at, place++);
+      } else at = this.#read(text, at, place++);
     }
-    this.end = place;
+    this.#end = place;
   }
 
   matches(name: Buffer): boolean {
-    const { fits, stars, reached, words } = this;
+    const fits = this.#fits;
+    const stars = this.#stars;
+    const reached = this.#reached;
+    const words = this.#words;
     reached.fill(0);
     reached[0] = 1;
     for (const byte of name) {
@@ -55,26 +58,26 @@ export class Pattern {
       }
       if (any === 0) return false;
     }
-    return has(reached, this.end);
+    return has(reached, this.#end);
   }
 
   /** Parses a part of the pattern that matches one byte. Returns the offset of the next part. */
-  private read(text: string, at: number, place: number): number {
+  #read(text: string, at: number, place: number): number {
     const first = text[at];
     if (first === '?') {
-      for (let byte = 0; byte < 256; byte++) add(this.fits, byte * this.words, place);
+      for (let byte = 0; byte < 256; byte++) add(this.#fits, byte * this.#words, place);
       return at + 1;
     }
     if (first === '[') {
       const isNegated = text[at + 1] === '^';
       const { bytes, next } = readClass(text, isNegated ? at + 2 : at + 1);
       for (let byte = 0; byte < 256; byte++) {
-        if (bytes.has(byte) !== isNegated) add(this.fits, byte * this.words, place);
+        if (bytes.has(byte) !== isNegated) add(this.#fits, byte * this.#words, place);
       }
       return next;
     }
     const isEscaped = first === '\\' && at + 1 < text.length;
-    add(this.fits, text.charCodeAt(isEscaped ? at + 1 : at) * this.words, place);
+    add(this.#fits, text.charCodeAt(isEscaped ? at + 1 : at) * this.#words, place);
     return isEscaped ? at + 2 : at + 1;
   }
 }

@@ -16,45 +16,45 @@ export interface Node {
  */
 export class Nodes {
   readonly own: Node;
-  private readonly client: SkerryClient;
-  private readonly runtime: Runtime;
-  private readonly logger: Logger;
-  private readonly addresses = new Map<number, string>();
-  private readonly stopping = new AbortController();
-  private renewal: TimerHandle | null = null;
-  private isFollowing = false;
+  readonly #client: SkerryClient;
+  readonly #runtime: Runtime;
+  readonly #logger: Logger;
+  readonly #addresses = new Map<number, string>();
+  readonly #stopping = new AbortController();
+  #renewal: TimerHandle | null = null;
+  #isFollowing = false;
 
   constructor(own: Node, client: SkerryClient, runtime: Runtime, logger: Logger) {
     this.own = own;
-    this.client = client;
-    this.runtime = runtime;
-    this.logger = logger;
-    this.addresses.set(own.storeId, own.address);
+    this.#client = client;
+    this.#runtime = runtime;
+    this.#logger = logger;
+    this.#addresses.set(own.storeId, own.address);
   }
 
   start(): void {
-    this.renew();
-    this.renewal = this.runtime.every(nodeRenewalMs, () => {
-      this.renew();
+    this.#renew();
+    this.#renewal = this.#runtime.every(nodeRenewalMs, () => {
+      this.#renew();
       // The watch ends if the keyspace is dropped, and must continue once it has been restored.
-      if (!this.isFollowing) void this.follow();
+      if (!this.#isFollowing) void this.#follow();
     });
-    void this.follow();
+    void this.#follow();
   }
 
   stop(): void {
-    this.renewal?.cancel();
-    this.stopping.abort();
+    this.#renewal?.cancel();
+    this.#stopping.abort();
   }
 
   /** Returns null if the store is down or does not serve Redis clients. */
   addressOf(storeId: number): string | null {
-    return this.addresses.get(storeId) ?? null;
+    return this.#addresses.get(storeId) ?? null;
   }
 
   /** Returns the nodes in ascending order of store id. */
   all(): Node[] {
-    const found = [...this.addresses].map(([storeId, address]) => ({ storeId, address }));
+    const found = [...this.#addresses].map(([storeId, address]) => ({ storeId, address }));
     return found.sort((a, b) => a.storeId - b.storeId);
   }
 
@@ -63,31 +63,31 @@ export class Nodes {
     return this.all()[0]?.storeId === this.own.storeId;
   }
 
-  private renew(): void {
+  #renew(): void {
     const { storeId, address } = this.own;
     // The next renewal makes up for a failed one, because the TTL covers more than two intervals.
-    this.client
+    this.#client
       .set(nodeRow(storeId), address, { expireInMs: nodeLifeMs, timeoutMs: nodeRenewalMs })
-      .catch((err: unknown) => this.logger.debug({ err }, 'failed to announce the Redis address of this store'));
+      .catch((err: unknown) => this.#logger.debug({ err }, 'failed to announce the Redis address of this store'));
   }
 
-  private async follow(): Promise<void> {
-    this.isFollowing = true;
+  async #follow(): Promise<void> {
+    this.#isFollowing = true;
     try {
-      for await (const changes of this.client.watch({ prefix: nodeRows }, { signal: this.stopping.signal })) {
+      for await (const changes of this.#client.watch({ prefix: nodeRows }, { signal: this.#stopping.signal })) {
         for (const change of changes) {
           const storeId = storeOfNodeRow(change.key);
-          if (change.type === 'set') this.addresses.set(storeId, change.value.toString());
-          else if (storeId !== this.own.storeId) this.addresses.delete(storeId);
+          if (change.type === 'set') this.#addresses.set(storeId, change.value.toString());
+          else if (storeId !== this.own.storeId) this.#addresses.delete(storeId);
         }
       }
     } catch (err) {
       const expected = ['ABORTED', 'CLIENT_CLOSED', 'KEYSPACE_NOT_FOUND'];
       const isExpected = err instanceof SkerryError && expected.includes(err.code);
-      if (!isExpected) this.logger.error({ err }, 'cannot track the Redis addresses of other stores');
+      if (!isExpected) this.#logger.error({ err }, 'cannot track the Redis addresses of other stores');
       // The next watch reports only the entries that exist, so it would never remove an outdated address.
-      for (const storeId of this.addresses.keys()) if (storeId !== this.own.storeId) this.addresses.delete(storeId);
-      this.isFollowing = false;
+      for (const storeId of this.#addresses.keys()) if (storeId !== this.own.storeId) this.#addresses.delete(storeId);
+      this.#isFollowing = false;
     }
   }
 }

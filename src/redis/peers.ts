@@ -11,65 +11,65 @@ export const peerCommand = 'SKERRY.PEER';
 
 /** A connection to another store's Redis port. Replies arrive in request order. */
 class Link {
-  private readonly socket: Socket;
-  private readonly runtime: Runtime;
-  private readonly waiting: ((answer: unknown) => void)[] = [];
-  private received = '';
-  private timer: TimerHandle | null = null;
+  readonly #socket: Socket;
+  readonly #runtime: Runtime;
+  readonly #waiting: ((answer: unknown) => void)[] = [];
+  #received = '';
+  #timer: TimerHandle | null = null;
   isOver = false;
 
   constructor(address: string, tls: TlsDialler | null, runtime: Runtime, lost: (reason: string) => void) {
-    this.runtime = runtime;
-    this.socket = dial(address, tls);
-    this.socket.on('data', (chunk: Buffer) => this.read(chunk));
+    this.#runtime = runtime;
+    this.#socket = dial(address, tls);
+    this.#socket.on('data', (chunk: Buffer) => this.#read(chunk));
     let reason = 'the peer closed the connection';
-    this.socket.on('error', ({ message }) => (reason = message));
-    this.socket.once('close', () => {
+    this.#socket.on('error', ({ message }) => (reason = message));
+    this.#socket.once('close', () => {
       this.isOver = true;
-      this.timer?.cancel();
-      for (const settle of this.waiting.splice(0)) settle(null);
+      this.#timer?.cancel();
+      for (const settle of this.#waiting.splice(0)) settle(null);
       lost(reason);
     });
   }
 
   /** Resolves to null if there is no reply. */
   ask(request: Buffer): Promise<unknown> {
-    if (this.socket.writableLength > unreadBytesMax) this.close();
+    if (this.#socket.writableLength > unreadBytesMax) this.close();
     if (this.isOver) return Promise.resolve(null);
-    this.socket.write(request);
+    this.#socket.write(request);
     return new Promise((settle) => {
-      this.waiting.push(settle);
-      if (this.timer === null) this.listen();
+      this.#waiting.push(settle);
+      if (this.#timer === null) this.#listen();
     });
   }
 
   close(): void {
     this.isOver = true;
-    this.socket.destroy();
+    this.#socket.destroy();
   }
 
   /** Restarts the timeout that closes the connection to an unresponsive store. */
-  private listen(): void {
-    this.timer = this.waiting.length === 0 ? null : this.runtime.after(peerTimeoutMs, () => this.close());
+  #listen(): void {
+    this.#timer = this.#waiting.length === 0 ? null : this.#runtime.after(peerTimeoutMs, () => this.close());
   }
 
-  private read(chunk: Buffer): void {
-    const lines = (this.received + chunk.toString('latin1')).split('\r\n');
-    this.received = lines.pop() ?? '';
-    if (this.received.length > unreadBytesMax) this.socket.destroy(new Error('the reply of the peer is too long'));
+  #read(chunk: Buffer): void {
+    const lines = (this.#received + chunk.toString('latin1')).split('\r\n');
+    this.#received = lines.pop() ?? '';
+    if (this.#received.length > unreadBytesMax) this.#socket.destroy(new Error('the reply of the peer is too long'));
     if (lines.length === 0) return;
-    this.timer?.cancel();
+    this.#timer?.cancel();
     try {
       for (const line of lines) {
         const reply: unknown = line.startsWith('+') ? JSON.parse(line.slice(1)) : null;
-        this.waiting.shift()?.(reply);
+        this.#waiting.shift()?.(reply);
       }
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw error;
-      this.socket.destroy(new Error('the peer is not a Skerry store'));
+      this.#socket.destroy(new Error('the peer is not a Skerry store'));
       return;
     }
-    this.listen();
+    this.#listen();
   }
 }
 
@@ -78,49 +78,49 @@ class Link {
  * reply within peerTimeoutMs misses the message and is skipped for the same time.
  */
 export class Peers {
-  private readonly nodes: Pick<Nodes, 'own' | 'all'>;
-  private readonly tls: TlsDialler | null;
-  private readonly runtime: Runtime;
-  private readonly logger: Logger;
+  readonly #nodes: Pick<Nodes, 'own' | 'all'>;
+  readonly #tls: TlsDialler | null;
+  readonly #runtime: Runtime;
+  readonly #logger: Logger;
   /** Keyed by address. */
-  private readonly links = new Map<string, Link>();
-  private readonly lostAtMs = new Map<string, number>();
-  private isClosed = false;
+  readonly #links = new Map<string, Link>();
+  readonly #lostAtMs = new Map<string, number>();
+  #isClosed = false;
 
   constructor(nodes: Pick<Nodes, 'own' | 'all'>, tls: TlsDialler | null, runtime: Runtime, logger: Logger) {
-    this.nodes = nodes;
-    this.tls = tls;
-    this.runtime = runtime;
-    this.logger = logger;
+    this.#nodes = nodes;
+    this.#tls = tls;
+    this.#runtime = runtime;
+    this.#logger = logger;
   }
 
   /** Sends a request to all other stores and returns the replies of those that are reachable. */
   async ask(words: readonly (string | Buffer)[]): Promise<unknown[]> {
-    const own = this.nodes.own.storeId;
-    const others = this.nodes.all().filter(({ storeId }) => storeId !== own);
+    const own = this.#nodes.own.storeId;
+    const others = this.#nodes.all().filter(({ storeId }) => storeId !== own);
     if (others.length === 0) return [];
     const request = requestOf([peerCommand, ...words]);
-    const links = others.flatMap(({ address }) => this.linkTo(address) ?? []);
+    const links = others.flatMap(({ address }) => this.#linkTo(address) ?? []);
     const answers = await Promise.all(links.map((link) => link.ask(request)));
     return answers.filter((answer) => answer !== null);
   }
 
   close(): void {
-    this.isClosed = true;
-    for (const link of this.links.values()) link.close();
+    this.#isClosed = true;
+    for (const link of this.#links.values()) link.close();
   }
 
-  private linkTo(address: string): Link | null {
-    const known = this.links.get(address);
+  #linkTo(address: string): Link | null {
+    const known = this.#links.get(address);
     if (known !== undefined && !known.isOver) return known;
-    const sinceMs = this.runtime.nowMs() - (this.lostAtMs.get(address) ?? -Infinity);
-    if (this.isClosed || sinceMs < peerTimeoutMs) return null;
-    const link = new Link(address, this.tls, this.runtime, (reason) => {
-      this.lostAtMs.set(address, this.runtime.nowMs());
-      if (this.links.get(address) === link) this.links.delete(address);
-      if (!this.isClosed) this.logger.info({ address, reason }, 'cannot forward Pub/Sub messages to another store');
+    const sinceMs = this.#runtime.nowMs() - (this.#lostAtMs.get(address) ?? -Infinity);
+    if (this.#isClosed || sinceMs < peerTimeoutMs) return null;
+    const link = new Link(address, this.#tls, this.#runtime, (reason) => {
+      this.#lostAtMs.set(address, this.#runtime.nowMs());
+      if (this.#links.get(address) === link) this.#links.delete(address);
+      if (!this.#isClosed) this.#logger.info({ address, reason }, 'cannot forward Pub/Sub messages to another store');
     });
-    this.links.set(address, link);
+    this.#links.set(address, link);
     return link;
   }
 }

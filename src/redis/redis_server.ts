@@ -49,37 +49,37 @@ export interface RedisServerOptions {
  * usable.
  */
 export class RedisServer {
-  private readonly options: RedisServerOptions;
-  private readonly server: SocketServer;
-  private readonly keyspace: KeyspaceOpener;
-  private readonly front: Promise<Front>;
+  readonly #options: RedisServerOptions;
+  readonly #server: SocketServer;
+  readonly #keyspace: KeyspaceOpener;
+  readonly #front: Promise<Front>;
   /** Functions that stop the components that open() has started. */
-  private readonly endings: (() => void)[] = [];
-  private readonly connections = new Map<Connection, Socket>();
-  private waiters: BlockedClients | null = null;
-  private readonly threads: ScriptThreads;
-  private nextId = 1;
+  readonly #endings: (() => void)[] = [];
+  readonly #connections = new Map<Connection, Socket>();
+  #waiters: BlockedClients | null = null;
+  readonly #threads: ScriptThreads;
+  #nextId = 1;
 
   private constructor(options: RedisServerOptions, server: SocketServer) {
-    this.options = options;
-    this.server = server;
-    this.threads = new ScriptThreads(options.runtime);
+    this.#options = options;
+    this.#server = server;
+    this.#threads = new ScriptThreads(options.runtime);
     const { cluster, runtime, logger } = options;
     const splitKeys = Array.from({ length: shardsFirst - 1 }, (_, at) => areaOf(((at + 1) * slots) / shardsFirst, 0));
-    this.keyspace = new KeyspaceOpener({ ...cluster, runtime }, { splitKeys }, logger);
-    this.front = this.open();
+    this.#keyspace = new KeyspaceOpener({ ...cluster, runtime }, { splitKeys }, logger);
+    this.#front = this.#open();
   }
 
   /** @throws AddressInUseError, BindError */
   static async start(options: RedisServerOptions): Promise<RedisServer> {
     const { address, tls, logger } = options;
-    const accept = (socket: Socket): void => void one.accept(socket);
+    const accept = (socket: Socket): void => void one.#accept(socket);
     const one: RedisServer = new RedisServer(options, await SocketServer.start({ address, tls, logger, accept }));
     return one;
   }
 
   get port(): number {
-    return this.server.port;
+    return this.#server.port;
   }
 
   /**
@@ -88,48 +88,48 @@ export class RedisServer {
    * overtake the replies.
    */
   async close(): Promise<void> {
-    const { runtime } = this.options;
-    const closed = this.server.refuse();
-    this.waiters?.close();
-    const sent = [...this.connections].map(([connection, socket]) => {
+    const { runtime } = this.#options;
+    const closed = this.#server.refuse();
+    this.#waiters?.close();
+    const sent = [...this.#connections].map(([connection, socket]) => {
       connection.finish();
       return finished(socket, { readable: false });
     });
     await within(runtime, closeGraceMs, Promise.allSettled(sent));
     await within(runtime, lingerMs, closed);
-    for (const end of this.endings) end();
-    this.threads.close();
-    await this.server.close();
-    await this.keyspace.close();
+    for (const end of this.#endings) end();
+    this.#threads.close();
+    await this.#server.close();
+    await this.#keyspace.close();
   }
 
-  private async accept(socket: Socket): Promise<void> {
-    const refusal = refusalOn(socket, this.options.tls);
+  async #accept(socket: Socket): Promise<void> {
+    const refusal = refusalOn(socket, this.#options.tls);
     if (refusal !== null) {
       // A socket with unread input never closes, and neither does one whose client keeps its side open.
       socket.resume().end(`-NOAUTH ${refusal}\r\n`);
-      const timer = this.options.runtime.after(lingerMs, () => socket.destroy());
+      const timer = this.#options.runtime.after(lingerMs, () => socket.destroy());
       socket.once('close', () => timer.cancel());
       return;
     }
-    const front = await this.front;
+    const front = await this.#front;
     if (socket.destroyed) return;
-    const connection = new Connection(front, this.nextId++, socket, identityOfSocket(socket));
-    this.connections.set(connection, socket);
+    const connection = new Connection(front, this.#nextId++, socket, identityOfSocket(socket));
+    this.#connections.set(connection, socket);
     socket.allowHalfOpen = true;
     socket.on('data', (chunk: Buffer) => connection.receive(chunk));
     socket.once('end', () => connection.ended());
     socket.on('drain', () => connection.goOn());
     socket.once('close', () => {
-      this.connections.delete(connection);
+      this.#connections.delete(connection);
       connection.closed();
     });
   }
 
-  private async open(): Promise<Front> {
-    const { tls, cluster, runtime, logger, admit, storeId, advertiseAddress, redirects } = this.options;
-    await this.options.clockVerified;
-    const client = await this.keyspace.opened;
+  async #open(): Promise<Front> {
+    const { tls, cluster, runtime, logger, admit, storeId, advertiseAddress, redirects } = this.#options;
+    await this.#options.clockVerified;
+    const client = await this.#keyspace.opened;
     const address = withPort(advertiseAddress, this.port);
     const nodes = new Nodes({ storeId, address }, client, runtime, logger);
     const garbage = new Garbage(client, runtime, logger);
@@ -137,18 +137,18 @@ export class RedisServer {
     nodes.start();
     garbage.start(() => nodes.isFirst());
     logger.info({ address, keyspace: cluster.keyspace }, 'serving Redis clients');
-    const { connections } = this;
+    const connections = this.#connections;
     const channels = new Channels();
     const dialler = tls === null ? null : new TlsDialler(tls.files, 'store');
     const peers = new Peers(nodes, dialler, runtime, logger);
-    this.endings.push(
+    this.#endings.push(
       () => garbage.stop(),
       () => nodes.stop(),
       () => peers.close(),
     );
     const known = { ...commands, ...publishingWithin(channels, peers) };
-    this.waiters = new BlockedClients(client, queues, runtime);
-    const scripts = new Scripts(client, this.threads, logger, known);
+    this.#waiters = new BlockedClients(client, queues, runtime);
+    const scripts = new Scripts(client, this.#threads, logger, known);
     return {
       runtime,
       logger,
@@ -158,7 +158,7 @@ export class RedisServer {
       peers,
       scripts,
       queues,
-      waiters: this.waiters,
+      waiters: this.#waiters,
       nodes,
       connections,
       redirects,

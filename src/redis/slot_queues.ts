@@ -55,33 +55,33 @@ export interface SlotQueuesOptions {
  * has changed since it was read. Otherwise the batch runs again.
  */
 export class SlotQueues {
-  private readonly options: SlotQueuesOptions;
-  private readonly waiting = new Map<number, Task[]>();
-  private readonly busy = new Set<number>();
-  private puts: Put[] = [];
+  readonly #options: SlotQueuesOptions;
+  readonly #waiting = new Map<number, Task[]>();
+  readonly #busy = new Set<number>();
+  #puts: Put[] = [];
 
   constructor(options: SlotQueuesOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   submit(task: Task): void {
     const { single, slots, settle } = task;
     const first = must(slots[0], 'a task has a slot');
-    if (single !== undefined && this.runNow(single, first, settle)) return;
+    if (single !== undefined && this.#runNow(single, first, settle)) return;
     for (const slot of slots) {
-      const queue = this.waiting.get(slot);
-      if (queue === undefined) this.waiting.set(slot, [task]);
+      const queue = this.#waiting.get(slot);
+      if (queue === undefined) this.#waiting.set(slot, [task]);
       else queue.push(task);
     }
-    this.start(first);
+    this.#start(first);
   }
 
   /** Tries the fast path for a single-row command on an idle slot. Errors fall back to the normal path. */
-  private runNow({ command: { look, put }, args }: SingleRow, slot: number, settle: Task['settle']): boolean {
+  #runNow({ command: { look, put }, args }: SingleRow, slot: number, settle: Task['settle']): boolean {
     const [key] = args;
-    if (key === undefined || key.length > redisKeyBytesMax || this.busy.has(slot) || this.waiting.has(slot))
+    if (key === undefined || key.length > redisKeyBytesMax || this.#busy.has(slot) || this.#waiting.has(slot))
       return false;
-    const { client, runtime } = this.options;
+    const { client, runtime } = this.#options;
     const rowKey = keyRowIn(slot, key);
     const found = look && client.getEntryNow(rowKey);
     let reply: Reply | undefined;
@@ -93,19 +93,19 @@ export class SlotQueues {
       return false;
     }
     if (reply !== undefined) settle(reply instanceof Buffer ? Buffer.from(reply) : reply);
-    else if (row !== undefined && row !== null) this.putNow(slot, rowKey, row, settle);
+    else if (row !== undefined && row !== null) this.#putNow(slot, rowKey, row, settle);
     else return false;
     return true;
   }
 
-  private putNow(slot: number, key: Buffer, row: RedisRow, settle: Task['settle']): void {
-    this.busy.add(slot);
+  #putNow(slot: number, key: Buffer, row: RedisRow, settle: Task['settle']): void {
+    this.#busy.add(slot);
     const done = (error: SkerryError | null): void => {
-      this.busy.delete(slot);
+      this.#busy.delete(slot);
       settle(error === null ? ok : errorOf(error));
-      this.start(slot);
+      this.#start(slot);
     };
-    if (this.puts.push({ key, row, done }) === 1) this.options.runtime.nextTurn(() => this.sendPuts());
+    if (this.#puts.push({ key, row, done }) === 1) this.#options.runtime.nextTurn(() => this.#sendPuts());
   }
 
   /**
@@ -113,16 +113,16 @@ export class SlotQueues {
    * single write. An unavailable shard does not delay the others. The keys are distinct, because each write
    * keeps its slot busy.
    */
-  private sendPuts(): void {
-    const { client } = this.options;
+  #sendPuts(): void {
+    const { client } = this.#options;
     const shards = new Map<number, Put[]>();
-    for (const put of this.puts) {
+    for (const put of this.#puts) {
       const shardId = client.shardOf(put.key);
       const puts = shards.get(shardId);
       if (puts === undefined) shards.set(shardId, [put]);
       else puts.push(put);
     }
-    this.puts = [];
+    this.#puts = [];
     for (const puts of shards.values()) {
       const end = (error: SkerryError | null): void => {
         for (const { done } of puts) done(error);
@@ -132,59 +132,59 @@ export class SlotQueues {
   }
 
   /** Starts the next task or batch on a slot, if it can run. */
-  private start(slot: number): void {
-    const queue = this.waiting.get(slot);
+  #start(slot: number): void {
+    const queue = this.#waiting.get(slot);
     const first = queue?.[0];
-    if (queue === undefined || first === undefined || this.busy.has(slot)) return;
+    if (queue === undefined || first === undefined || this.#busy.has(slot)) return;
     if (runsAlone(first)) {
       // The task needs all its slots. It cannot deadlock, because a task joins all its queues atomically.
-      const isNext = (one: number): boolean => !this.busy.has(one) && this.waiting.get(one)?.[0] === first;
-      if (first.slots.every(isNext)) this.runOn(first.slots, [first]);
+      const isNext = (one: number): boolean => !this.#busy.has(one) && this.#waiting.get(one)?.[0] === first;
+      if (first.slots.every(isNext)) this.#runOn(first.slots, [first]);
       return;
     }
     const shared = queue.findIndex((task, at) => runsAlone(task) || at === sharedCommandsMax);
-    this.runOn([slot], queue.slice(0, shared === -1 ? queue.length : shared));
+    this.#runOn([slot], queue.slice(0, shared === -1 ? queue.length : shared));
   }
 
-  private runOn(slots: readonly number[], tasks: readonly Task[]): void {
+  #runOn(slots: readonly number[], tasks: readonly Task[]): void {
     for (const slot of slots) {
-      this.busy.add(slot);
-      const rest = this.waiting.get(slot)?.slice(tasks.length) ?? [];
-      if (rest.length === 0) this.waiting.delete(slot);
-      else this.waiting.set(slot, rest);
+      this.#busy.add(slot);
+      const rest = this.#waiting.get(slot)?.slice(tasks.length) ?? [];
+      if (rest.length === 0) this.#waiting.delete(slot);
+      else this.#waiting.set(slot, rest);
     }
-    void this.run(tasks).then((replies) => {
-      for (const slot of slots) this.busy.delete(slot);
+    void this.#run(tasks).then((replies) => {
+      for (const slot of slots) this.#busy.delete(slot);
       for (const [at, task] of tasks.entries()) task.settle(replies[at] ?? null);
-      for (const slot of slots) this.start(slot);
+      for (const slot of slots) this.#start(slot);
     });
   }
 
   /** Never rejects: every task gets a reply. */
-  private async run(tasks: readonly Task[]): Promise<Reply[]> {
+  async #run(tasks: readonly Task[]): Promise<Reply[]> {
     try {
       for (let attempt = 0; attempt < conflictsMax; attempt++) {
-        const replies = await this.attempt(tasks);
+        const replies = await this.#attempt(tasks);
         if (replies !== null) return replies;
       }
       return tasks.map(() => new RedisError('TRYAGAIN too many conflicts with concurrent writes to these keys'));
     } catch (error) {
       // The batch, or one of its tasks, exceeds a limit.
       const isTooMuch = error instanceof SkerryError ? error.code === 'INVALID_ARGUMENT' : error instanceof RedisError;
-      return isTooMuch && tasks.length > 1 ? this.runEach(tasks) : tasks.map(() => errorOf(error));
+      return isTooMuch && tasks.length > 1 ? this.#runEach(tasks) : tasks.map(() => errorOf(error));
     }
   }
 
   /** Runs the tasks of an uncommitted batch one by one, so that a failing task does not fail the others. */
-  private async runEach(tasks: readonly Task[]): Promise<Reply[]> {
+  async #runEach(tasks: readonly Task[]): Promise<Reply[]> {
     const replies: Reply[] = [];
-    for (const task of tasks) replies.push(...(await this.run([task])));
+    for (const task of tasks) replies.push(...(await this.#run([task])));
     return replies;
   }
 
   /** Returns null if another store has changed one of the keys. */
-  private async attempt(tasks: readonly Task[]): Promise<Reply[] | null> {
-    const { client, runtime, discard } = this.options;
+  async #attempt(tasks: readonly Task[]): Promise<Reply[] | null> {
+    const { client, runtime, discard } = this.#options;
     const draft = new Draft(client, discard);
     const keys = new Keys(draft, runtime);
     // Skip oversized keys here. They are rejected when their command accesses them.
@@ -201,9 +201,9 @@ export class SlotQueues {
           draft.drop();
           replies.push(error);
         } else if (error instanceof SkerryError || tasks.length === 1) throw error;
-        else return this.runEach(tasks);
+        else return this.#runEach(tasks);
       }
-      if (draft.isFull && tasks.length > 1) return this.runEach(tasks);
+      if (draft.isFull && tasks.length > 1) return this.#runEach(tasks);
     }
     return (await draft.commit()) ? replies : null;
   }

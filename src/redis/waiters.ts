@@ -45,19 +45,19 @@ interface Place {
  * served in arrival order. There is no order between the clients of different stores.
  */
 export class BlockedClients {
-  private readonly client: SkerryClient;
-  private readonly queues: SlotQueues;
-  private readonly runtime: Runtime;
+  readonly #client: SkerryClient;
+  readonly #queues: SlotQueues;
+  readonly #runtime: Runtime;
   /** Keyed by the row key in latin1. */
-  private readonly places = new Map<string, Place>();
+  readonly #places = new Map<string, Place>();
   /** The number of blocked clients. */
   count = 0;
-  private isClosed = false;
+  #isClosed = false;
 
   constructor(client: SkerryClient, queues: SlotQueues, runtime: Runtime) {
-    this.client = client;
-    this.queues = queues;
-    this.runtime = runtime;
+    this.#client = client;
+    this.#queues = queues;
+    this.#runtime = runtime;
   }
 
   /**
@@ -73,7 +73,7 @@ export class BlockedClients {
     const rows = waiting.sources(args).map(keyRow);
     const state = {
       timer: null,
-      isExpired: this.isClosed,
+      isExpired: this.#isClosed,
       isTrying: false,
       again: false,
       isOver: false,
@@ -82,80 +82,81 @@ export class BlockedClients {
     const waiter: Waiter = { waiting, args, rows, slots: slotsOf(keys), settle, ...state };
     this.count++;
     // Register the client before the first attempt, so that it cannot miss an element.
-    for (const row of rows) this.placeOf(row).waiters.add(waiter);
-    this.attempt(waiter, true);
-    if (timeoutMs > 0) waiter.timer = this.runtime.after(Math.min(timeoutMs, waitingMsMax), () => this.expire(waiter));
-    return () => this.end(waiter, waiting.nothing);
+    for (const row of rows) this.#placeOf(row).waiters.add(waiter);
+    this.#attempt(waiter, true);
+    if (timeoutMs > 0)
+      waiter.timer = this.#runtime.after(Math.min(timeoutMs, waitingMsMax), () => this.#expire(waiter));
+    return () => this.#end(waiter, waiting.nothing);
   }
 
   /** Unblocks all clients. An attempt that is in progress can still return an element. */
   close(): void {
-    this.isClosed = true;
-    for (const { waiters } of [...this.places.values()]) for (const waiter of [...waiters]) this.expire(waiter);
+    this.#isClosed = true;
+    for (const { waiters } of [...this.#places.values()]) for (const waiter of [...waiters]) this.#expire(waiter);
   }
 
-  private expire(waiter: Waiter): void {
+  #expire(waiter: Waiter): void {
     waiter.isExpired = true;
-    if (!waiter.isTrying) this.end(waiter, waiter.waiting.nothing);
+    if (!waiter.isTrying) this.#end(waiter, waiter.waiting.nothing);
   }
 
-  private end(waiter: Waiter, reply: Reply): void {
+  #end(waiter: Waiter, reply: Reply): void {
     if (waiter.isOver) return;
     waiter.isOver = true;
     waiter.timer?.cancel();
     this.count--;
-    for (const place of this.placesOf(waiter)) {
+    for (const place of this.#placesOf(waiter)) {
       place.waiters.delete(waiter);
       if (place.waiters.size === 0) {
         place.watch?.abort();
-        this.places.delete(nameOf(place.row));
+        this.#places.delete(nameOf(place.row));
       }
       // The element that woke this client may still be there for the next one.
       const isLeft = waiter.isTrying || waiter.rows.length > 1 || reply instanceof RedisError;
       const [next] = isLeft ? waitersFor(place, waiter.waiting.type) : [];
-      if (next !== undefined) this.retry(next);
+      if (next !== undefined) this.#retry(next);
     }
-    waiter.settle(this.isClosed && reply === waiter.waiting.nothing ? waitElsewhere : reply);
+    waiter.settle(this.#isClosed && reply === waiter.waiting.nothing ? waitElsewhere : reply);
   }
 
-  private attempt(waiter: Waiter, isFirst: boolean): void {
+  #attempt(waiter: Waiter, isFirst: boolean): void {
     const { nothing } = waiter.waiting;
     waiter.isTrying = true;
-    this.queues.submit({
+    this.#queues.submit({
       keys: [],
       slots: waiter.slots,
       // A disconnected client must not take an element.
-      run: (keys) => (waiter.isOver ? nothing : this.take(keys, waiter, isFirst)),
+      run: (keys) => (waiter.isOver ? nothing : this.#take(keys, waiter, isFirst)),
       settle: (reply) => {
         waiter.isTrying = false;
         if (waiter.isOver) {
-          if (reply !== nothing && !(reply instanceof RedisError)) this.giveBack(waiter, reply);
+          if (reply !== nothing && !(reply instanceof RedisError)) this.#giveBack(waiter, reply);
           return;
         }
-        if (reply !== nothing || waiter.isExpired) this.end(waiter, reply);
-        else if (waiter.again) this.retry(waiter);
-        else for (const place of this.placesOf(waiter)) if (place.watch === null) void this.follow(place);
+        if (reply !== nothing || waiter.isExpired) this.#end(waiter, reply);
+        else if (waiter.again) this.#retry(waiter);
+        else for (const place of this.#placesOf(waiter)) if (place.watch === null) void this.#follow(place);
       },
     });
   }
 
   /** Puts an element back if the client disconnected while it was being taken. */
-  private giveBack({ waiting: { giveBack }, slots, args }: Waiter, reply: Reply): void {
+  #giveBack({ waiting: { giveBack }, slots, args }: Waiter, reply: Reply): void {
     if (giveBack === undefined) return;
     const run = async (keys: Keys): Promise<null> => {
       await giveBack(keys, reply, args);
       return null;
     };
-    this.queues.submit({ keys: [], slots, run, settle: () => undefined });
+    this.#queues.submit({ keys: [], slots, run, settle: () => undefined });
   }
 
-  private async take(keys: Keys, waiter: Waiter, isFirst: boolean): Promise<Reply> {
+  async #take(keys: Keys, waiter: Waiter, isFirst: boolean): Promise<Reply> {
     const { type, sources, take, nothing, isShared = false, begin } = waiter.waiting;
     if (isFirst && begin !== undefined) waiter.args = await begin(keys, waiter.args);
     for (const source of sources(waiter.args)) {
       // If the key now has another type, the client stays blocked, as in Redis.
       if (!isFirst && (await keys.type(source)) !== type) continue;
-      if (!isShared && !this.isNext(waiter, source, keys)) continue;
+      if (!isShared && !this.#isNext(waiter, source, keys)) continue;
       const reply = await take(keys, source, waiter.args);
       if (reply === null) continue;
       waiter.takenIn = keys;
@@ -165,44 +166,44 @@ export class BlockedClients {
   }
 
   /** Returns whether all clients that have waited longer for this key have taken an element in this batch. */
-  private isNext(waiter: Waiter, source: Buffer, keys: Keys): boolean {
-    for (const one of this.places.get(nameOf(keyRow(source)))?.waiters ?? []) {
+  #isNext(waiter: Waiter, source: Buffer, keys: Keys): boolean {
+    for (const one of this.#places.get(nameOf(keyRow(source)))?.waiters ?? []) {
       if (one === waiter) break;
       if (one.waiting.type === waiter.waiting.type && one.takenIn !== keys) return false;
     }
     return true;
   }
 
-  private retry(waiter: Waiter): void {
+  #retry(waiter: Waiter): void {
     waiter.again = waiter.isTrying;
-    if (!waiter.isTrying) this.attempt(waiter, false);
+    if (!waiter.isTrying) this.#attempt(waiter, false);
   }
 
-  private placeOf(row: Buffer): Place {
+  #placeOf(row: Buffer): Place {
     const name = nameOf(row);
-    const place = this.places.get(name) ?? { row, waiters: new Set(), watch: null };
-    this.places.set(name, place);
+    const place = this.#places.get(name) ?? { row, waiters: new Set(), watch: null };
+    this.#places.set(name, place);
     return place;
   }
 
-  private placesOf({ rows }: Waiter): Place[] {
-    return rows.flatMap((row) => this.places.get(nameOf(row)) ?? []);
+  #placesOf({ rows }: Waiter): Place[] {
+    return rows.flatMap((row) => this.#places.get(nameOf(row)) ?? []);
   }
 
   /**
    * Watches a key. The watch starts with the current value, so no change since the last attempt is missed.
    */
-  private async follow(place: Place): Promise<void> {
+  async #follow(place: Place): Promise<void> {
     const { row } = place;
     const watch = new AbortController();
     place.watch = watch;
     try {
-      for await (const changes of this.client.watch(row, { signal: watch.signal })) {
+      for await (const changes of this.#client.watch(row, { signal: watch.signal })) {
         const last = changes.at(-1);
         if (last?.type !== 'set' || last.tag !== headTag) continue;
         const { type, size } = decodeHead(last.value);
         for (const [at, waiter] of waitersFor(place, type).entries()) {
-          if (at < size || waiter.waiting.isShared === true) this.retry(waiter);
+          if (at < size || waiter.waiting.isShared === true) this.#retry(waiter);
         }
       }
     } catch (error) {
@@ -210,7 +211,7 @@ export class BlockedClients {
       const waiters = [...place.waiters];
       // All clients fail, so keep end() from retrying the next one.
       place.waiters.clear();
-      for (const waiter of waiters) this.end(waiter, errorOf(error));
+      for (const waiter of waiters) this.#end(waiter, errorOf(error));
     }
   }
 }

@@ -28,21 +28,21 @@ export interface Requester {
 export class StoreAccess {
   /** The version of the rules that have been persisted, or 0 if there are none. */
   version = 0;
-  private readonly authenticator = new Authenticator();
+  readonly #authenticator = new Authenticator();
   /** Incremented whenever permissions may have changed, which invalidates the cached ones. */
-  private state = 0;
+  #state = 0;
   /** True until the store has received the rules from placement. All requests are rejected meanwhile. */
-  private isUnknown = false;
-  private readonly engine: Engine;
-  private readonly runtime: Runtime;
-  private readonly changed: () => void;
-  private expiry: TimerHandle | null = null;
+  #isUnknown = false;
+  readonly #engine: Engine;
+  readonly #runtime: Runtime;
+  readonly #changed: () => void;
+  #expiry: TimerHandle | null = null;
 
   /** The `changed` callback must close whatever open connections are no longer allowed to do. */
   constructor(engine: Engine, runtime: Runtime, changed: () => void) {
-    this.engine = engine;
-    this.runtime = runtime;
-    this.changed = changed;
+    this.#engine = engine;
+    this.#runtime = runtime;
+    this.#changed = changed;
   }
 
   /**
@@ -50,14 +50,14 @@ export class StoreAccess {
    * mean that authentication has never been enabled.
    */
   async load(mayHaveNone: boolean): Promise<void> {
-    const [row] = await this.engine.getMany([accessRulesKey]);
+    const [row] = await this.#engine.getMany([accessRulesKey]);
     if (row === null || row === undefined) {
-      this.isUnknown = mayHaveNone;
+      this.#isUnknown = mayHaveNone;
       return;
     }
     const rules = AccessRules.decode(row);
-    this.authenticator.take(rules);
-    this.reauthorize();
+    this.#authenticator.take(rules);
+    this.#reauthorize();
     this.version = rules.version;
   }
 
@@ -67,48 +67,48 @@ export class StoreAccess {
    */
   async update(rules: AccessRules): Promise<boolean> {
     // A deposed placement leader may still send older rules.
-    if (rules.version < this.authenticator.rules.version) return false;
-    const isNew = rules.version > this.authenticator.rules.version;
-    if (isNew || this.isUnknown) {
-      this.isUnknown = false;
-      this.authenticator.take(rules);
-      this.reauthorize();
+    if (rules.version < this.#authenticator.rules.version) return false;
+    const isNew = rules.version > this.#authenticator.rules.version;
+    if (isNew || this.#isUnknown) {
+      this.#isUnknown = false;
+      this.#authenticator.take(rules);
+      this.#reauthorize();
     }
     if (!isNew) return false;
-    const batch = this.engine.newBatch();
+    const batch = this.#engine.newBatch();
     batch.put(accessRulesKey, Buffer.from(AccessRules.encode(rules).finish()));
-    await this.engine.write(batch);
-    await this.engine.sync();
+    await this.#engine.write(batch);
+    await this.#engine.sync();
     this.version = Math.max(this.version, rules.version);
     return true;
   }
 
   admit(requester: Requester): Admission {
-    if (!this.authenticator.rules.required && !this.isUnknown) return everybody;
+    if (!this.#authenticator.rules.required && !this.#isUnknown) return everybody;
     const { admitted, identity, tokenHash = null } = requester;
-    if (admitted?.state === this.state) return admitted.admission;
-    const admission = this.isUnknown
+    if (admitted?.state === this.#state) return admitted.admission;
+    const admission = this.#isUnknown
       ? { error: serverIsBusy('access_rules', busyRetryAfterMs) }
-      : this.authenticator.admit({ identity, tokenHash }, this.runtime.wallMs());
-    requester.admitted = { state: this.state, admission };
+      : this.#authenticator.admit({ identity, tokenHash }, this.#runtime.wallMs());
+    requester.admitted = { state: this.#state, admission };
     return admission;
   }
 
   stop(): void {
-    this.expiry?.cancel();
+    this.#expiry?.cancel();
   }
 
   /**
    * Invalidates cached permissions now, and again when the next token expires, since its connections stay
    * open.
    */
-  private reauthorize(): void {
-    this.state++;
-    this.changed();
-    this.expiry?.cancel();
-    const nowMs = this.runtime.wallMs();
-    const next = this.authenticator.nextExpiryMs(nowMs);
+  #reauthorize(): void {
+    this.#state++;
+    this.#changed();
+    this.#expiry?.cancel();
+    const nowMs = this.#runtime.wallMs();
+    const next = this.#authenticator.nextExpiryMs(nowMs);
     if (next === Infinity) return;
-    this.expiry = this.runtime.after(Math.min(next - nowMs, tokenCheckMs), () => this.reauthorize());
+    this.#expiry = this.#runtime.after(Math.min(next - nowMs, tokenCheckMs), () => this.#reauthorize());
   }
 }

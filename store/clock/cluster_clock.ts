@@ -48,67 +48,68 @@ export class ClusterClock implements ClockExchange {
   readonly trusted: TrustedClock;
   /** The highest revision of this store's replicas, as of the last scan. */
   highestRevision = 0;
-  private readonly otherStoreIds: () => readonly number[] | null;
-  private readonly startedMs: number;
+  readonly #otherStoreIds: () => readonly number[] | null;
+  readonly #startedMs: number;
   /** By store id. The value is null for a store of cluster version 1, which sends no samples. */
-  private readonly peers = new Map<number, PeerClock | null>();
+  readonly #peers = new Map<number, PeerClock | null>();
   /** The last sample from each store, to be echoed. */
-  private readonly lastReceived = new Map<number, { sentMs: number; generation: number; atMs: number }>();
+  readonly #lastReceived = new Map<number, { sentMs: number; generation: number; atMs: number }>();
   /** The cluster time minus elapsedMs(), or null until it has been verified. */
-  private offsetMs: number | null = null;
+  #offsetMs: number | null = null;
   /** True if the offset goes back to a majority of three or more stores. */
-  private isConfirmed = false;
-  private highestOfPeers = 0;
-  private markVerified: () => void = () => undefined;
+  #isConfirmed = false;
+  #highestOfPeers = 0;
+  #markVerified: () => void = () => undefined;
   /** Resolves when the clock is verified for the first time. */
-  readonly firstVerified = new Promise<void>((resolve) => (this.markVerified = resolve));
+  readonly firstVerified = new Promise<void>((resolve) => (this.#markVerified = resolve));
 
   /** `otherStoreIds` returns null until placement has listed the stores for the first time. */
   constructor(runtime: Runtime, uptimeMs: () => number, otherStoreIds: () => readonly number[] | null) {
     this.trusted = new TrustedClock(runtime, uptimeMs);
-    this.otherStoreIds = otherStoreIds;
-    this.startedMs = this.trusted.elapsedMs();
+    this.#otherStoreIds = otherStoreIds;
+    this.#startedMs = this.trusted.elapsedMs();
   }
 
   /** False until enough stores have confirmed the time. Until then nowMs() must not decide any expiry. */
   get isVerified(): boolean {
-    return this.offsetMs !== null;
+    return this.#offsetMs !== null;
   }
 
   /** True once the clock has been unverified for longer than a normal start takes. */
   get isOverdue(): boolean {
-    return !this.isVerified && this.hasWaited;
+    return !this.isVerified && this.#hasWaited;
   }
 
   /**
    * The cluster time in milliseconds since the Unix epoch, or this store's own clock while it is unverified.
    */
   nowMs(): number {
-    return Math.round(this.trusted.elapsedMs() + (this.offsetMs ?? this.trusted.offsetMs));
+    return Math.round(this.trusted.elapsedMs() + (this.#offsetMs ?? this.trusted.offsetMs));
   }
 
   /** How far the wall clock is ahead of the cluster time; negative if it is behind. */
   get wallErrorMs(): number {
     const { offsetMs, deviationMs } = this.trusted;
-    return offsetMs + deviationMs - (this.offsetMs ?? offsetMs);
+    return offsetMs + deviationMs - (this.#offsetMs ?? offsetMs);
   }
 
   /** The highest revision of any store, as far as this store has heard. */
   get highestKnownRevision(): number {
-    return Math.max(this.highestRevision, this.highestOfPeers);
+    return Math.max(this.highestRevision, this.#highestOfPeers);
   }
 
   sample(toStoreId: number): ClockSample {
-    const { trusted, offsetMs, highestRevision } = this;
+    const { trusted, highestRevision } = this;
+    const offsetMs = this.#offsetMs;
     const elapsedMs = trusted.elapsedMs();
-    const last = this.lastReceived.get(toStoreId);
+    const last = this.#lastReceived.get(toStoreId);
     const heldMs = elapsedMs - (last?.atMs ?? -Infinity);
     return {
       timeMs: toWireMs(elapsedMs + trusted.offsetMs),
       generation: trusted.generation,
-      clusterTimeMs: this.isConfirmed && offsetMs !== null ? toWireMs(elapsedMs + offsetMs) : 0,
+      clusterTimeMs: this.#isConfirmed && offsetMs !== null ? toWireMs(elapsedMs + offsetMs) : 0,
       highestRevision,
-      sentMs: toWireMs(elapsedMs - this.startedMs),
+      sentMs: toWireMs(elapsedMs - this.#startedMs),
       echoMs: last !== undefined && heldMs <= echoAgeMsMax ? toWireMs(last.sentMs + heldMs) : 0,
       echoGeneration: last?.generation ?? 0,
     };
@@ -120,20 +121,20 @@ export class ClusterClock implements ClockExchange {
    * slowly.
    */
   receive(storeId: number, sample: ClockSample | undefined): void {
-    const peer = this.peers.get(storeId);
+    const peer = this.#peers.get(storeId);
     if (sample === undefined) {
-      this.peers.set(storeId, null);
+      this.#peers.set(storeId, null);
       if (peer !== null) this.update();
       return;
     }
-    this.highestOfPeers = Math.max(this.highestOfPeers, sample.highestRevision);
+    this.#highestOfPeers = Math.max(this.#highestOfPeers, sample.highestRevision);
     const heardAtMs = this.trusted.elapsedMs();
-    this.lastReceived.set(storeId, { sentMs: sample.sentMs, generation: sample.generation, atMs: heardAtMs });
+    this.#lastReceived.set(storeId, { sentMs: sample.sentMs, generation: sample.generation, atMs: heardAtMs });
     const isEchoed = sample.echoMs > 0 && sample.echoGeneration === this.trusted.generation;
-    if (!isEchoed || heardAtMs - this.startedMs - sample.echoMs > sampleRoundTripMsMax) return;
+    if (!isEchoed || heardAtMs - this.#startedMs - sample.echoMs > sampleRoundTripMsMax) return;
     const offsetMs = sample.timeMs - heardAtMs;
     if (peer?.sample.generation !== sample.generation) {
-      this.peers.set(storeId, { offsetMs, heardAtMs, sample });
+      this.#peers.set(storeId, { offsetMs, heardAtMs, sample });
       this.update();
       return;
     }
@@ -146,8 +147,8 @@ export class ClusterClock implements ClockExchange {
   /** Call it when the list of stores has changed. */
   storesChanged(removedIds: readonly number[]): void {
     for (const storeId of removedIds) {
-      this.peers.delete(storeId);
-      this.lastReceived.delete(storeId);
+      this.#peers.delete(storeId);
+      this.#lastReceived.delete(storeId);
     }
     this.update();
   }
@@ -158,48 +159,48 @@ export class ClusterClock implements ClockExchange {
     this.update();
     // The other stores confirm the jump: the wall clock was wrong and has been corrected.
     const hasJumped = Math.abs(this.trusted.deviationMs) > 2 * clockAgreementMs;
-    if (hasJumped && this.isConfirmed && Math.abs(this.wallErrorMs) <= clockAgreementMs) this.trusted.accept();
+    if (hasJumped && this.#isConfirmed && Math.abs(this.wallErrorMs) <= clockAgreementMs) this.trusted.accept();
   }
 
   /** Follows the wall clock because an operator says that it is right. Old samples would outvote it. */
   acceptWallClock(): void {
     this.trusted.accept();
-    this.peers.clear();
-    this.offsetMs = null;
-    this.isConfirmed = false;
+    this.#peers.clear();
+    this.#offsetMs = null;
+    this.#isConfirmed = false;
     this.update();
   }
 
   /** Recomputes the cluster time from the samples. */
   update(): void {
-    this.computeOffset();
-    if (this.isVerified) this.markVerified();
+    this.#computeOffset();
+    if (this.isVerified) this.#markVerified();
   }
 
-  private computeOffset(): void {
-    const listed = this.otherStoreIds();
-    const heard = [...this.peers.values()].filter((peer) => peer !== null);
-    const unheard = (listed ?? []).filter((storeId) => !this.peers.has(storeId)).length;
+  #computeOffset(): void {
+    const listed = this.#otherStoreIds();
+    const heard = [...this.#peers.values()].filter((peer) => peer !== null);
+    const unheard = (listed ?? []).filter((storeId) => !this.#peers.has(storeId)).length;
     const offsets = [this.trusted.offsetMs, ...heard.map((peer) => peer.offsetMs)].sort((a, b) => a - b);
     const voters = offsets.length + unheard;
     if (voters < storesForMajority) {
       // No majority can tell which clock is wrong. The slower one does less harm.
-      const hasHeardAll = (listed !== null && unheard === 0) || this.hasWaited;
+      const hasHeardAll = (listed !== null && unheard === 0) || this.#hasWaited;
       const adopted = listed === null ? confirmedOffset(heard) : null;
-      this.offsetMs = adopted ?? (hasHeardAll ? must(offsets[0], 'the own clock') : null);
-      this.isConfirmed = false;
+      this.#offsetMs = adopted ?? (hasHeardAll ? must(offsets[0], 'the own clock') : null);
+      this.#isConfirmed = false;
       return;
     }
     const wrongMax = (voters - 1) >> 1;
-    const assumed = this.hasWaited ? Math.min(wrongMax, wrongClocksAssumedMax) : wrongMax;
+    const assumed = this.#hasWaited ? Math.min(wrongMax, wrongClocksAssumedMax) : wrongMax;
     const agreed = unheard === 0 ? offsets[wrongMax] : agreedOffset(offsets, assumed);
     // Without a majority now, one that this store or a peer saw earlier still holds.
-    this.offsetMs = agreed ?? (this.isConfirmed ? this.offsetMs : confirmedOffset(heard));
-    this.isConfirmed = this.offsetMs !== null;
+    this.#offsetMs = agreed ?? (this.#isConfirmed ? this.#offsetMs : confirmedOffset(heard));
+    this.#isConfirmed = this.#offsetMs !== null;
   }
 
-  private get hasWaited(): boolean {
-    return this.trusted.elapsedMs() - this.startedMs >= clockQuorumWaitMs;
+  get #hasWaited(): boolean {
+    return this.trusted.elapsedMs() - this.#startedMs >= clockQuorumWaitMs;
   }
 }
 

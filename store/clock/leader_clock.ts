@@ -21,22 +21,22 @@ export interface TimeSource {
  * leader may have written entries whose lifetime began only then.
  */
 export class LeaderClock {
-  private readonly source: TimeSource;
+  readonly #source: TimeSource;
   /** The counted time minus the slowed monotonic clock. */
-  private baseMs = -Infinity;
-  private epoch = 0;
+  #baseMs = -Infinity;
+  #epoch = 0;
 
   constructor(source: TimeSource, shard: ShardClock) {
-    this.source = source;
-    this.count(shard);
+    this.#source = source;
+    this.#count(shard);
   }
 
   stamp(shard: ShardClock): EntryStamp {
-    const { clock, clusterVersion } = this.source;
+    const { clock, clusterVersion } = this.#source;
     const timeMs = clock.isVerified ? Math.max(0, clock.nowMs()) : 0;
     const version = Math.max(clusterVersion.current.active, shard.hasOwnTime ? shardTimeVersion : 1);
     if (version < shardTimeVersion) return plainStamp(timeMs);
-    const countedMs = this.count(shard);
+    const countedMs = this.#count(shard);
     const isAhead = countedMs > timeMs;
     return {
       timeMs,
@@ -52,11 +52,11 @@ export class LeaderClock {
     return Math.max(shard.timeMs, timeMs, shardTimeMs);
   }
 
-  private count(shard: ShardClock): number {
-    const slowedMs = (1 - slewRate) * this.source.runtime.nowMs();
-    if (shard.epoch !== this.epoch) this.baseMs = -Infinity;
-    this.epoch = shard.epoch;
-    this.baseMs = Math.max(this.baseMs, shard.timeMs - slowedMs);
-    return Math.floor(this.baseMs + slowedMs);
+  #count(shard: ShardClock): number {
+    const slowedMs = (1 - slewRate) * this.#source.runtime.nowMs();
+    if (shard.epoch !== this.#epoch) this.#baseMs = -Infinity;
+    this.#epoch = shard.epoch;
+    this.#baseMs = Math.max(this.#baseMs, shard.timeMs - slowedMs);
+    return Math.floor(this.#baseMs + slowedMs);
   }
 }

@@ -34,59 +34,59 @@ interface Preparation {
  * replica.
  */
 export class RepairPreparation implements RepairHost<ShardStateMachine> {
-  private readonly options: RepairPreparationOptions;
-  private readonly preparations = new WeakMap<ShardStateMachine, Preparation>();
-  private readonly running = new Set<Promise<void>>();
-  private readonly limit = pLimit(concurrentRepairsMax);
-  private isStopped = false;
+  readonly #options: RepairPreparationOptions;
+  readonly #preparations = new WeakMap<ShardStateMachine, Preparation>();
+  readonly #running = new Set<Promise<void>>();
+  readonly #limit = pLimit(concurrentRepairsMax);
+  #isStopped = false;
 
   constructor(options: RepairPreparationOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   isPrepared(machine: ShardStateMachine, timeMs: number): boolean {
     const { index } = machine.applied;
-    const known = this.preparations.get(machine);
+    const known = this.#preparations.get(machine);
     if (known?.index === index) return known.rows !== null;
     const preparation: Preparation = { index, rows: null };
-    this.preparations.set(machine, preparation);
-    const run = this.limit(() => this.prepare(machine, preparation, timeMs))
-      .catch(this.options.fatal)
-      .finally(() => this.running.delete(run));
-    this.running.add(run);
+    this.#preparations.set(machine, preparation);
+    const run = this.#limit(() => this.#prepare(machine, preparation, timeMs))
+      .catch(this.#options.fatal)
+      .finally(() => this.#running.delete(run));
+    this.#running.add(run);
     return false;
   }
 
   takeRows(machine: ShardStateMachine): readonly Row[] | null {
-    const rows = this.preparations.get(machine)?.rows ?? null;
-    this.preparations.delete(machine);
+    const rows = this.#preparations.get(machine)?.rows ?? null;
+    this.#preparations.delete(machine);
     return rows;
   }
 
   /** Resolves when the engine is no longer in use. */
   async stop(): Promise<void> {
-    this.isStopped = true;
-    await Promise.all(this.running);
+    this.#isStopped = true;
+    await Promise.all(this.#running);
   }
 
-  private async prepare(machine: ShardStateMachine, preparation: Preparation, timeMs: number): Promise<void> {
-    const { runtime, retryHeld, damaged } = this.options;
+  async #prepare(machine: ShardStateMachine, preparation: Preparation, timeMs: number): Promise<void> {
+    const { runtime, retryHeld, damaged } = this.#options;
     try {
-      preparation.rows = await this.scan(machine, preparation.index, timeMs);
+      preparation.rows = await this.#scan(machine, preparation.index, timeMs);
     } catch (error) {
       if (isDamage(error)) damaged(machine.shardId, machine.replicaId);
       else if (error instanceof EngineError && error.code === 'busy') await sleep(runtime, repairRetryMs);
       else throw error;
     }
-    const isCurrent = this.preparations.get(machine) === preparation;
-    if (isCurrent && preparation.rows === null) this.preparations.delete(machine);
-    if (!this.isStopped) retryHeld();
+    const isCurrent = this.#preparations.get(machine) === preparation;
+    if (isCurrent && preparation.rows === null) this.#preparations.delete(machine);
+    if (!this.#isStopped) retryHeld();
   }
 
   /** Returns null if the replica has moved on, for example because it received a snapshot. */
-  private async scan(machine: ShardStateMachine, index: number, timeMs: number): Promise<Row[] | null> {
-    const { engine, logger } = this.options;
-    const isWaiting = (): boolean => !this.isStopped && machine.hasRows && machine.applied.index === index;
+  async #scan(machine: ShardStateMachine, index: number, timeMs: number): Promise<Row[] | null> {
+    const { engine, logger } = this.#options;
+    const isWaiting = (): boolean => !this.#isStopped && machine.hasRows && machine.applied.index === index;
     const { start, end } = machine.shardKeys;
     const rows: Row[] = [];
     let bytes = 0;

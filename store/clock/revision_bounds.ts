@@ -4,14 +4,16 @@ import type { ClusterClock } from './cluster_clock.js';
 import type { TimeSource } from './leader_clock.js';
 import { revisionSlackMs } from './limits.js';
 
+type RevisionClock = Pick<ClusterClock, 'nowMs' | 'highestKnownRevision'>;
+
 /** Decides whether a revision in a request is plausible, so that a client cannot exhaust the revisions. */
 export class RevisionBounds {
-  private readonly clock: Pick<ClusterClock, 'nowMs' | 'highestKnownRevision'>;
-  private readonly version: TimeSource['clusterVersion'];
+  readonly #clock: RevisionClock;
+  readonly #version: TimeSource['clusterVersion'];
 
-  constructor(clock: RevisionBounds['clock'], version: TimeSource['clusterVersion']) {
-    this.clock = clock;
-    this.version = version;
+  constructor(clock: RevisionClock, version: TimeSource['clusterVersion']) {
+    this.#clock = clock;
+    this.#version = version;
   }
 
   /**
@@ -21,13 +23,13 @@ export class RevisionBounds {
    */
   allows(revision: number, aheadMs: number): boolean {
     if (revision === 0) return true;
-    const nowMs = this.clock.nowMs();
+    const nowMs = this.#clock.nowMs();
     if (revision <= (nowMs + aheadMs) * 1000) return true;
-    const highest = this.clock.highestKnownRevision;
+    const highest = this.#clock.highestKnownRevision;
     // The margin keeps a user from raising the highest revision step by step in a healthy cluster.
     const isInFuture = highest > (nowMs + nonAdminRevisionLeadMsMax + 1_000) * 1000;
     return (
-      isInFuture && this.version.current.active >= shardTimeVersion && revision <= highest + revisionSlackMs * 1000
+      isInFuture && this.#version.current.active >= shardTimeVersion && revision <= highest + revisionSlackMs * 1000
     );
   }
 }

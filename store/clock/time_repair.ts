@@ -27,72 +27,72 @@ interface TimeRepairOptions extends Pick<StoreParts, 'runtime' | 'logger'> {
  * Finds the shards led by this store whose time is ahead of the cluster time, and sets them back on request.
  */
 export class TimeRepair {
-  private readonly options: TimeRepairOptions;
+  readonly #options: TimeRepairOptions;
   /** Requests run one after the other. */
-  private readonly requests = pLimit(1);
-  private readonly shards = pLimit(concurrentRepairsMax);
-  private latestRepairId = 0;
-  private completedRepairId = 0;
-  private isStopped = false;
+  readonly #requests = pLimit(1);
+  readonly #shards = pLimit(concurrentRepairsMax);
+  #latestRepairId = 0;
+  #completedRepairId = 0;
+  #isStopped = false;
 
   constructor(options: TimeRepairOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   report(): ClockReport {
-    const { clock } = this.options;
-    const leads = this.shardsAhead(clockProblemMs).map((machine) => machine.leadMs());
+    const { clock } = this.#options;
+    const leads = this.#shardsAhead(clockProblemMs).map((machine) => machine.leadMs());
     const { deviationMs } = clock.trusted;
     return {
       jumpMs: Math.abs(deviationMs) > clockProblemMs ? Math.round(deviationMs) : 0,
       unverified: clock.isOverdue,
       shardsAhead: leads.length,
       leadMsMax: leads.reduce((most, leadMs) => Math.max(most, leadMs), 0),
-      repairId: this.completedRepairId,
+      repairId: this.#completedRepairId,
     };
   }
 
   /** Carries out placement's command. A request that is still waiting is replaced by a later one. */
   async run({ repairId, acceptClock }: RepairTime): Promise<void> {
-    const { clock, runtime, logger, reportNow } = this.options;
-    this.latestRepairId = repairId;
+    const { clock, runtime, logger, reportNow } = this.#options;
+    this.#latestRepairId = repairId;
     if (acceptClock) {
       logger.warn({ stepMs: Math.round(clock.trusted.deviationMs) }, 'accepting the wall clock on request');
       clock.acceptWallClock();
       await sleep(runtime, clockSettleMs);
     }
-    await this.requests(async () => {
-      if (repairId !== this.latestRepairId) return;
-      await this.shards.map(this.shardsAhead(clockAgreementMs), (machine) => this.repair(machine));
-      this.completedRepairId = repairId;
-      if (!this.isStopped) reportNow();
+    await this.#requests(async () => {
+      if (repairId !== this.#latestRepairId) return;
+      await this.#shards.map(this.#shardsAhead(clockAgreementMs), (machine) => this.#repair(machine));
+      this.#completedRepairId = repairId;
+      if (!this.#isStopped) reportNow();
     });
   }
 
   stop(): void {
-    this.isStopped = true;
+    this.#isStopped = true;
   }
 
-  private shardsAhead(byMs: number): ShardStateMachine[] {
-    return [...this.options.replicas.machines()].filter((machine) => this.isAhead(machine, byMs));
+  #shardsAhead(byMs: number): ShardStateMachine[] {
+    return [...this.#options.replicas.machines()].filter((machine) => this.#isAhead(machine, byMs));
   }
 
-  private isAhead(machine: ShardStateMachine, byMs: number): boolean {
-    const isLeader = this.options.replicas.group(machine.shardId)?.isLeader() === true;
-    return !this.isStopped && isLeader && machine.phase === 'normal' && machine.leadMs() > byMs;
+  #isAhead(machine: ShardStateMachine, byMs: number): boolean {
+    const isLeader = this.#options.replicas.group(machine.shardId)?.isLeader() === true;
+    return !this.#isStopped && isLeader && machine.phase === 'normal' && machine.leadMs() > byMs;
   }
 
   /**
    * A repair has no effect while a transaction holds locks, so new transactions are kept out until it is
    * done.
    */
-  private async repair(machine: ShardStateMachine): Promise<void> {
-    const { replicas, runtime, clock, logger } = this.options;
+  async #repair(machine: ShardStateMachine): Promise<void> {
+    const { replicas, runtime, clock, logger } = this.#options;
     const { shardId, timeEpoch } = machine;
     const leadMs = machine.leadMs();
     const deadlineMs = runtime.nowMs() + repairLockWaitMs;
     machine.isAwaitingRepair = true;
-    while (this.isAhead(machine, clockAgreementMs) && runtime.nowMs() < deadlineMs) {
+    while (this.#isAhead(machine, clockAgreementMs) && runtime.nowMs() < deadlineMs) {
       const group = replicas.group(shardId);
       if (group !== undefined && !machine.locks.hasLocks) {
         // An idle shard's time lags behind its leader's count, and a repair can only set it back.

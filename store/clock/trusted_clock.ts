@@ -16,44 +16,44 @@ export class TrustedClock {
   generation: number;
   /** nowMs() minus elapsedMs(). */
   offsetMs: number;
-  private readonly runtime: Runtime;
-  private readonly uptimeMs: () => number;
+  readonly #runtime: Runtime;
+  readonly #uptimeMs: () => number;
   /** The uptime minus the monotonic clock, at startup. */
-  private readonly uptimeOffsetMs: number;
-  private suspendedMs = 0;
+  readonly #uptimeOffsetMs: number;
+  #suspendedMs = 0;
   /** The wall clock minus the monotonic clock, at the last reading. */
-  private wallOffsetMs: number;
-  private slewedAtMs: number;
+  #wallOffsetMs: number;
+  #slewedAtMs: number;
 
   /** `uptimeMs` is a monotonic clock that includes the time in which the machine was suspended. */
   constructor(runtime: Runtime, uptimeMs: () => number) {
-    this.runtime = runtime;
-    this.uptimeMs = uptimeMs;
-    this.slewedAtMs = runtime.nowMs();
-    this.uptimeOffsetMs = uptimeMs() - this.slewedAtMs;
-    this.offsetMs = this.wallOffsetMs = this.readWallOffset();
+    this.#runtime = runtime;
+    this.#uptimeMs = uptimeMs;
+    this.#slewedAtMs = runtime.nowMs();
+    this.#uptimeOffsetMs = uptimeMs() - this.#slewedAtMs;
+    this.offsetMs = this.#wallOffsetMs = this.#readWallOffset();
     this.generation = Math.floor(runtime.random() * 2 ** 31);
   }
 
   /** Monotonic milliseconds that include suspensions. */
   elapsedMs(): number {
-    const nowMs = this.runtime.nowMs();
-    if (Math.abs(this.runtime.wallMs() - nowMs - this.wallOffsetMs) > clockJumpMsMin) this.examineJump();
-    return nowMs + this.suspendedMs;
+    const nowMs = this.#runtime.nowMs();
+    if (Math.abs(this.#runtime.wallMs() - nowMs - this.#wallOffsetMs) > clockJumpMsMin) this.#examineJump();
+    return nowMs + this.#suspendedMs;
   }
 
   /** How far the wall clock is ahead of this clock; negative if it is behind. */
   get deviationMs(): number {
-    return this.wallOffsetMs - this.suspendedMs - this.offsetMs;
+    return this.#wallOffsetMs - this.#suspendedMs - this.offsetMs;
   }
 
   /** Moves this clock toward the wall clock. Call it every `clockCheckMs`. */
   slew(): void {
-    const nowMs = this.runtime.nowMs();
+    const nowMs = this.#runtime.nowMs();
     // After a stall the adjustment must not be made up all at once.
-    const limitMs = slewRate * Math.min(nowMs - this.slewedAtMs, 2 * clockCheckMs);
-    this.slewedAtMs = nowMs;
-    this.examineJump();
+    const limitMs = slewRate * Math.min(nowMs - this.#slewedAtMs, 2 * clockCheckMs);
+    this.#slewedAtMs = nowMs;
+    this.#examineJump();
     const { deviationMs } = this;
     if (Math.abs(deviationMs) > slewDistanceMsMax) return;
     this.offsetMs += Math.max(-limitMs, Math.min(limitMs, deviationMs));
@@ -61,30 +61,30 @@ export class TrustedClock {
 
   /** Steps this clock to the wall clock. */
   accept(): void {
-    this.examineJump();
+    this.#examineJump();
     this.offsetMs += this.deviationMs;
     this.generation++;
   }
 
-  private examineJump(): void {
-    const wallOffsetMs = this.readWallOffset();
-    let jumpMs = wallOffsetMs - this.wallOffsetMs;
-    this.wallOffsetMs = wallOffsetMs;
+  #examineJump(): void {
+    const wallOffsetMs = this.#readWallOffset();
+    let jumpMs = wallOffsetMs - this.#wallOffsetMs;
+    this.#wallOffsetMs = wallOffsetMs;
     // The uptime is read first, so a delay between the two readings cannot look like a suspension.
-    const unaccountedMs = this.uptimeMs() - this.runtime.nowMs() - this.uptimeOffsetMs - this.suspendedMs;
+    const unaccountedMs = this.#uptimeMs() - this.#runtime.nowMs() - this.#uptimeOffsetMs - this.#suspendedMs;
     if (unaccountedMs > clockJumpMsMin) {
-      this.suspendedMs += unaccountedMs;
+      this.#suspendedMs += unaccountedMs;
       jumpMs -= unaccountedMs;
     }
     if (Math.abs(jumpMs) > clockJumpMsMin) this.jumps++;
   }
 
   /** Reads both clocks again if the process was descheduled in between, which would look like a jump. */
-  private readWallOffset(): number {
+  #readWallOffset(): number {
     for (;;) {
-      const beforeMs = this.runtime.nowMs();
-      const wallMs = this.runtime.wallMs();
-      if (this.runtime.nowMs() - beforeMs < clockJumpMsMin / 4) return wallMs - beforeMs;
+      const beforeMs = this.#runtime.nowMs();
+      const wallMs = this.#runtime.wallMs();
+      if (this.#runtime.nowMs() - beforeMs < clockJumpMsMin / 4) return wallMs - beforeMs;
     }
   }
 }

@@ -66,131 +66,131 @@ export type BatchTarget = Pick<KvService, 'checkTarget' | 'execute' | 'flush' | 
  * it stays blocked for the maximum operation timeout, or immediately if the client is not authenticated.
  */
 export class BatchStream implements Caller {
-  private readonly service: BatchTarget;
-  private readonly stream: ClientLink;
+  readonly #service: BatchTarget;
+  readonly #stream: ClientLink;
   readonly identity: Identity;
   readonly load = new Load();
   tokenHash: Buffer | null;
   admitted: NonNullable<Requester['admitted']> | null = null;
   /** Becomes null when the stream is closing. */
   watches: Map<number, OpenWatch> | null = new Map();
-  private results: Answer[] = [];
-  private resultBytes = 0;
-  private scheduled = false;
+  #results: Answer[] = [];
+  #resultBytes = 0;
+  #scheduled = false;
   /** True until a frame of the client has been accepted. */
-  private isUnauthenticated = true;
-  private blocked = false;
+  #isUnauthenticated = true;
+  #blocked = false;
   /** The timeout that runs while the connection is blocked. */
-  private readonly stallTimer: Due = {
+  readonly #stallTimer: Due = {
     ...notInWheel,
-    expire: () => this.end('the client does not read its responses'),
+    expire: () => this.#end('the client does not read its responses'),
   };
-  private paused = false;
-  private closed = false;
-  private ending = false;
+  #paused = false;
+  #closed = false;
+  #ending = false;
   /** The wire version of the results. It is 0 until the first frame arrives. */
-  private wireVersion = 0;
+  #wireVersion = 0;
   /** The version that response frames name. It stays 0 for a client that announced none. */
-  private confirmedVersion = 0;
+  #confirmedVersion = 0;
 
   constructor(service: BatchTarget, stream: ClientLink) {
-    this.service = service;
-    this.stream = stream;
+    this.#service = service;
+    this.#stream = stream;
     this.identity = stream.identity;
     this.tokenHash = stream.tokenHash ?? null;
   }
 
   /** Executes the operations of a frame. */
   frame(bytes: Buffer): void {
-    if (this.closed) return;
+    if (this.#closed) return;
     let request;
     try {
       request = decodeBatchRequest(bytes);
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
-      this.end(`malformed frame: ${error.message}`);
+      this.#end(`malformed frame: ${error.message}`);
       return;
     }
     if (request.token !== undefined) {
       this.tokenHash = hashOfToken(request.token);
       this.admitted = null;
     }
-    if (this.wireVersion === 0) {
-      this.wireVersion = negotiateWireVersion(request.wireVersion, request.clusterId);
-      if (request.wireVersion !== 0) this.confirmedVersion = this.wireVersion;
+    if (this.#wireVersion === 0) {
+      this.#wireVersion = negotiateWireVersion(request.wireVersion, request.clusterId);
+      if (request.wireVersion !== 0) this.#confirmedVersion = this.#wireVersion;
     }
-    const refusal = this.service.checkTarget(resolveClusterId(request.clusterId), request.storeId, this);
+    const refusal = this.#service.checkTarget(resolveClusterId(request.clusterId), request.storeId, this);
     if (refusal === null) {
-      this.isUnauthenticated = false;
-      this.stream.trust?.();
+      this.#isUnauthenticated = false;
+      this.#stream.trust?.();
     }
     const refused = refusal === null ? null : encodeErrorResult(refusal);
     for (const op of request.ops) {
-      if (op.kind === OpKind.watchMore) this.allow(op);
+      if (op.kind === OpKind.watchMore) this.#allow(op);
       else if (refused !== null) this.answer(op, ResultKind.error, refused);
-      else this.execute(op);
+      else this.#execute(op);
     }
-    this.service.flush();
+    this.#service.flush();
   }
 
-  private execute(op: WireOp): void {
-    const unsupported = this.wireVersion === valuesWireVersion ? checkVersion1Op(op.kind) : null;
+  #execute(op: WireOp): void {
+    const unsupported = this.#wireVersion === valuesWireVersion ? checkVersion1Op(op.kind) : null;
     const error = op.shardId === 0 ? invalidArgument('shard_id', 'MISSING') : unsupported;
-    if (error === null) this.service.execute(op, this);
+    if (error === null) this.#service.execute(op, this);
     else this.answer(op, ResultKind.error, encodeErrorResult(error));
   }
 
   /** Called when the connection accepts frames again. */
   drained(): void {
-    this.blocked = false;
-    this.service.deadlines.remove(this.stallTimer);
-    this.flush();
+    this.#blocked = false;
+    this.#service.deadlines.remove(this.#stallTimer);
+    this.#flush();
   }
 
   /** Called when the client stops sending. It still gets the responses to its outstanding operations. */
   clientEnded(): void {
-    this.ending = true;
-    this.endWatches();
-    this.maybeEnd();
+    this.#ending = true;
+    this.#endWatches();
+    this.#maybeEnd();
   }
 
   /** Called when the client disconnects. Later results are dropped. */
   close(): void {
-    this.closed = true;
-    this.service.deadlines.remove(this.stallTimer);
-    this.endWatches();
-    this.results = [];
-    this.resultBytes = 0;
-    this.releaseSent();
+    this.#closed = true;
+    this.#service.deadlines.remove(this.#stallTimer);
+    this.#endWatches();
+    this.#results = [];
+    this.#resultBytes = 0;
+    this.#releaseSent();
   }
 
   answer(op: Pick<WireOp, 'id'> & Partial<WireOp>, kind: ResultKind, body: Buffer, tail = noTail): void {
-    if (this.closed) return;
+    if (this.#closed) return;
     const { id } = op;
     const result =
-      this.wireVersion === valuesWireVersion
+      this.#wireVersion === valuesWireVersion
         ? { id, ...toVersion1Result(op.kind, kind, body), tail }
         : { id, kind, body, tail };
-    this.results.push(result);
+    this.#results.push(result);
     const bytes = sizeOf(result);
-    this.resultBytes += bytes;
-    this.service.holdAnswers(this.load, bytes);
-    if (!this.paused && this.resultBytes > streamReplyBytesMax) {
-      this.paused = true;
-      this.stream.pause();
+    this.#resultBytes += bytes;
+    this.#service.holdAnswers(this.load, bytes);
+    if (!this.#paused && this.#resultBytes > streamReplyBytesMax) {
+      this.#paused = true;
+      this.#stream.pause();
     }
-    if (this.scheduled || this.blocked) return;
-    this.scheduled = true;
+    if (this.#scheduled || this.#blocked) return;
+    this.#scheduled = true;
     // Flush after the current batch of completions. Waiting for the next tick would delay the results by a
     // turn.
     inMicrotask(() => {
-      this.scheduled = false;
-      this.flush();
+      this.#scheduled = false;
+      this.#flush();
     });
   }
 
   /** Grants credit to a watch or cancels it. An unknown watch has ended while the message was in flight. */
-  private allow(op: WireOp): void {
+  #allow(op: WireOp): void {
     const watch = this.watches?.get(op.id);
     if (watch === undefined) return;
     try {
@@ -207,95 +207,95 @@ export class BatchStream implements Caller {
     watch.end();
   }
 
-  private endWatches(): void {
+  #endWatches(): void {
     for (const watch of this.watches?.values() ?? []) watch.end();
     this.watches = null;
   }
 
-  private flush(): void {
-    if (this.closed) return;
-    while (this.results.length > 0 && !this.blocked) {
-      const results = this.takeFrame();
+  #flush(): void {
+    if (this.#closed) return;
+    while (this.#results.length > 0 && !this.#blocked) {
+      const results = this.#takeFrame();
       const { tail } = must(results.at(-1), 'a result');
-      this.blocked = !this.stream.write(encodeBatchResponse(results, bytesOf(tail), this.confirmedVersion), tail);
+      this.#blocked = !this.#stream.write(encodeBatchResponse(results, bytesOf(tail), this.#confirmedVersion), tail);
     }
-    if (!this.blocked) this.releaseSent();
-    else if (this.isUnauthenticated) this.stallTimer.expire();
-    else if (this.stallTimer.dueTick < 0) this.service.deadlines.add(this.stallTimer, opTimeoutMaxMs);
-    this.maybeEnd();
-    if (this.paused && this.resultBytes <= streamReplyBytesMax / 2) {
-      this.paused = false;
-      this.stream.resume();
+    if (!this.#blocked) this.#releaseSent();
+    else if (this.#isUnauthenticated) this.#stallTimer.expire();
+    else if (this.#stallTimer.dueTick < 0) this.#service.deadlines.add(this.#stallTimer, opTimeoutMaxMs);
+    this.#maybeEnd();
+    if (this.#paused && this.#resultBytes <= streamReplyBytesMax / 2) {
+      this.#paused = false;
+      this.#stream.resume();
     }
   }
 
   /** Releases the budget of the results that have been sent. Only the queued ones still count. */
-  private releaseSent(): void {
-    const left = this.load.answerBytes - this.resultBytes;
-    if (left > 0) this.service.holdAnswers(this.load, -left);
+  #releaseSent(): void {
+    const left = this.load.answerBytes - this.#resultBytes;
+    if (left > 0) this.#service.holdAnswers(this.load, -left);
   }
 
-  private maybeEnd(): void {
-    if (!this.ending || this.closed || this.load.ops > 0 || this.results.length > 0) return;
+  #maybeEnd(): void {
+    if (!this.#ending || this.#closed || this.load.ops > 0 || this.#results.length > 0) return;
     // There is no event for the connection having sent its last frame.
-    this.end(null);
+    this.#end(null);
   }
 
-  private end(problem: string | null): void {
+  #end(problem: string | null): void {
     this.close();
-    this.stream.end(problem);
+    this.#stream.end(problem);
   }
 
   /** Dequeues as many results as fit in one frame, and at least one. A result with a tail ends the frame. */
-  private takeFrame(): Answer[] {
+  #takeFrame(): Answer[] {
     let bytes = 0;
     let count = 0;
-    for (const result of this.results) {
+    for (const result of this.#results) {
       const size = sizeOf(result);
       if (count > 0 && (count >= replyResultsMax || bytes + size > replyBytesMax)) break;
       bytes += size;
       count++;
       if (result.tail !== noTail) break;
     }
-    this.resultBytes -= bytes;
-    return this.results.splice(0, count);
+    this.#resultBytes -= bytes;
+    return this.#results.splice(0, count);
   }
 }
 
 /** The clients that send the frames of Kv.Batch over TCP. Each connection is one batch stream. */
 export class ClientStreams {
-  private readonly service: BatchTarget;
-  private readonly max: number;
-  private readonly streams = new Set<BatchStream>();
+  readonly #service: BatchTarget;
+  readonly #max: number;
+  readonly #streams = new Set<BatchStream>();
 
   constructor(service: BatchTarget, max = clientStreamsMax) {
-    this.service = service;
-    this.max = max;
+    this.#service = service;
+    this.#max = max;
   }
 
   accept(stream: TcpStream, identity: Identity): void {
-    if (this.streams.size >= this.max) {
-      stream.destroy(`this store has reached its limit of ${this.max} client connections`);
+    if (this.#streams.size >= this.#max) {
+      stream.destroy(`this store has reached its limit of ${this.#max} client connections`);
       return;
     }
-    const batch: BatchStream = new BatchStream(this.service, {
+    const batch: BatchStream = new BatchStream(this.#service, {
       identity,
       write: (frame, tail) => stream.write(frame, tail),
       pause: () => stream.pause(),
       resume: () => stream.resume(),
       trust: () => stream.trust(),
       end: (problem) => {
-        this.streams.delete(batch);
+        this.#streams.delete(batch);
         if (problem === null) stream.end();
         else stream.destroy(problem);
       },
     });
-    this.streams.add(batch);
+    this.#streams.add(batch);
     stream.listen({
       frame: (bytes) => batch.frame(bytes),
       drained: () => batch.drained(),
       closed: () => {
-        this.streams.delete(batch);
+        this.#streams.delete(batch);
         batch.close();
       },
     });
@@ -303,7 +303,7 @@ export class ClientStreams {
 
   /** Closes each stream once its operations have completed, so that clients fail over immediately. */
   close(): void {
-    for (const batch of [...this.streams]) batch.clientEnded();
+    for (const batch of [...this.#streams]) batch.clientEnded();
   }
 }
 

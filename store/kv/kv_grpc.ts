@@ -43,18 +43,18 @@ interface Outcome<T> {
 
 /** Runs a unary call as a batch stream operation. Its header identifies the cluster, store and shard. */
 class UnaryCall {
-  private readonly service: KvService;
-  private readonly requester: Requester;
-  private readonly header: RequestHeader;
+  readonly #service: KvService;
+  readonly #requester: Requester;
+  readonly #header: RequestHeader;
 
   constructor(service: KvService, requester: Requester, header = RequestHeader.create()) {
-    this.service = service;
-    this.requester = requester;
-    this.header = header;
+    this.#service = service;
+    this.#requester = requester;
+    this.#header = header;
   }
 
   write(mutations: Mutation[], checks: Check[] = [], report = false): Promise<Outcome<WriteResult>> {
-    const { sessionId, sequence, ackedBelow, retry } = this.header;
+    const { sessionId, sequence, ackedBelow, retry } = this.#header;
     const command = { sessionId, sequence, ackedBelow, retry, mutations, checks, report };
     const body = encodeRare(WriteCommand, { ...command, partOf: [], transaction: undefined, after: 0 });
     const [first] = mutations;
@@ -64,11 +64,11 @@ class UnaryCall {
   }
 
   shardOf(userKey: Uint8Array): number {
-    return this.service.findShard(this.header.keyspaceId, viewOf(userKey));
+    return this.#service.findShard(this.#header.keyspaceId, viewOf(userKey));
   }
 
   shardFrom(encodedKey: Uint8Array, reverse = false): number {
-    return this.service.findShardOfEncoded(this.header.keyspaceId, viewOf(encodedKey), reverse);
+    return this.#service.findShardOfEncoded(this.#header.keyspaceId, viewOf(encodedKey), reverse);
   }
 
   async execute<T>(
@@ -77,7 +77,9 @@ class UnaryCall {
     findShard: () => number,
     decode: (body: Buffer) => T,
   ): Promise<Outcome<T>> {
-    const { service, requester: visitor, header } = this;
+    const service = this.#service;
+    const visitor = this.#requester;
+    const header = this.#header;
     const { clusterId, storeId, timeoutMs, consistency, allowForward } = header;
     const refusal =
       clusterId === 0 ? clusterMismatch(0, service.clusterId) : service.checkTarget(clusterId, storeId, visitor);

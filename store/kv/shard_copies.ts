@@ -40,27 +40,27 @@ interface Copy {
  * changes to the shard.
  */
 export class ShardCopies {
-  private readonly engine: Engine;
-  private readonly deadlines: DeadlineWheel;
-  private readonly copies = new Map<number, Copy>();
-  private opening = 0;
-  private lastId: number;
+  readonly #engine: Engine;
+  readonly #deadlines: DeadlineWheel;
+  readonly #copies = new Map<number, Copy>();
+  #opening = 0;
+  #lastId: number;
 
   /** `firstId` must differ for each process, so that a view id from before a restart is not accepted. */
   constructor(engine: Engine, deadlines: DeadlineWheel, firstId: number) {
-    this.engine = engine;
-    this.deadlines = deadlines;
-    this.lastId = firstId;
+    this.#engine = engine;
+    this.#deadlines = deadlines;
+    this.#lastId = firstId;
   }
 
   /** Serves one page. Rejects if the engine has failed. */
   async page(call: KvCall, op: CopyOp): Promise<void> {
-    const id = op.view === 0 ? await this.open(call.machine) : op.view;
+    const id = op.view === 0 ? await this.#open(call.machine) : op.view;
     if (id === null) {
       call.fail(serverIsBusy('copies', busyRetryAfterMs));
       return;
     }
-    const copy = this.copies.get(id);
+    const copy = this.#copies.get(id);
     if (copy?.shard.keyspaceId !== call.machine.shard.keyspaceId) {
       call.fail(failedPrecondition('VIEW_GONE', 'the view of this shard copy is closed: restart from the first page'));
       return;
@@ -75,7 +75,7 @@ export class ShardCopies {
     let next: Buffer | null = start;
     let isLast = false;
     // While a page is read, its view is not idle.
-    this.deadlines.remove(copy.idle);
+    this.#deadlines.remove(copy.idle);
     try {
       // Read in several smaller steps, so that other requests can use the storage thread in between.
       while (next !== null && bytes < copyPageBytesMax) {
@@ -92,9 +92,9 @@ export class ShardCopies {
       isLast = next === null && end.equals(keys.end);
     } finally {
       // Another attempt at the same page may have finished first, and may have closed the view.
-      this.deadlines.remove(copy.idle);
-      if (isLast) this.close(id);
-      else if (this.copies.has(id)) this.deadlines.add(copy.idle, copyIdleMs);
+      this.#deadlines.remove(copy.idle);
+      if (isLast) this.#close(id);
+      else if (this.#copies.has(id)) this.#deadlines.add(copy.idle, copyIdleMs);
     }
     const sha256 = hash.digest();
     const head = { view: isLast ? 0 : id, revision, resolved, nextKey: encodedKeyOf(next ?? end), entries, sha256 };
@@ -103,25 +103,25 @@ export class ShardCopies {
     call.settle(ResultKind.copy, encodeCopyPageHead(head, isKnown ? null : bytes), isKnown ? undefined : parts);
   }
 
-  private async open(machine: ShardStateMachine): Promise<number | null> {
-    if (this.copies.size + this.opening >= copiesMax) return null;
+  async #open(machine: ShardStateMachine): Promise<number | null> {
+    if (this.#copies.size + this.#opening >= copiesMax) return null;
     // The view includes everything that has been applied so far.
     const { shard, revision } = machine;
     const resolved = resolvedRevision(machine);
-    this.opening++;
+    this.#opening++;
     try {
-      const view = await this.engine.openView();
-      const id = ++this.lastId;
-      this.copies.set(id, { shard, revision, resolved, view, idle: { ...notInWheel, expire: () => this.close(id) } });
+      const view = await this.#engine.openView();
+      const id = ++this.#lastId;
+      this.#copies.set(id, { shard, revision, resolved, view, idle: { ...notInWheel, expire: () => this.#close(id) } });
       return id;
     } finally {
-      this.opening--;
+      this.#opening--;
     }
   }
 
-  private close(id: number): void {
-    const copy = this.copies.get(id);
-    this.copies.delete(id);
+  #close(id: number): void {
+    const copy = this.#copies.get(id);
+    this.#copies.delete(id);
     void copy?.view.close();
   }
 }

@@ -65,7 +65,7 @@ export class StoreAdmission {
     opsMax: storeOpsMax,
     growthOps: writeWindowGrowthOps,
   });
-  private readonly shards = new Map<number, Load>();
+  readonly #shards = new Map<number, Load>();
 
   /**
    * Whether a client may be sent another response. Its unread bytes must not exceed the free budget. `stream`
@@ -91,11 +91,11 @@ export class StoreAdmission {
   /** Admits an operation, or returns the limit that it hit. An idle shard always admits one operation. */
   admit(stream: Load | null, shardId: number, bodyBytes: number): BusyLimit | null {
     const bytes = bodyBytes + opOverheadBytes;
-    if (stream?.hasRoom(bytes, streamOpsMax, streamBytesMax) === false) return this.refuse('stream_in_flight');
-    if (!this.store.hasRoom(bytes, storeOpsMax, storeBytesMax)) return this.refuse('store_in_flight');
-    let shard = this.shards.get(shardId);
-    if (shard?.hasRoom(bytes, shardOpsMax, shardBytesMax) === false) return this.refuse('shard_in_flight');
-    if (shard === undefined) this.shards.set(shardId, (shard = new Load()));
+    if (stream?.hasRoom(bytes, streamOpsMax, streamBytesMax) === false) return this.#refuse('stream_in_flight');
+    if (!this.store.hasRoom(bytes, storeOpsMax, storeBytesMax)) return this.#refuse('store_in_flight');
+    let shard = this.#shards.get(shardId);
+    if (shard?.hasRoom(bytes, shardOpsMax, shardBytesMax) === false) return this.#refuse('shard_in_flight');
+    if (shard === undefined) this.#shards.set(shardId, (shard = new Load()));
     stream?.add(bytes);
     this.store.add(bytes);
     shard.add(bytes);
@@ -106,12 +106,12 @@ export class StoreAdmission {
     const bytes = bodyBytes + opOverheadBytes;
     stream?.remove(bytes);
     this.store.remove(bytes);
-    const shard = this.shards.get(shardId);
+    const shard = this.#shards.get(shardId);
     shard?.remove(bytes);
-    if (shard?.ops === 0) this.shards.delete(shardId);
+    if (shard?.ops === 0) this.#shards.delete(shardId);
   }
 
-  private refuse(limit: BusyLimit): BusyLimit {
+  #refuse(limit: BusyLimit): BusyLimit {
     this.refusals[limit]++;
     return limit;
   }

@@ -54,12 +54,12 @@ interface CommandHelpers {
  * succeeds if the store can tell that it is already done, and otherwise fails its epoch check.
  */
 export class CommandExecutor {
-  private readonly replicas: Replicas;
-  private readonly helpers: CommandHelpers;
+  readonly #replicas: Replicas;
+  readonly #helpers: CommandHelpers;
 
   constructor(replicas: Replicas, helpers: CommandHelpers) {
-    this.replicas = replicas;
-    this.helpers = helpers;
+    this.#replicas = replicas;
+    this.#helpers = helpers;
   }
 
   /** Resolves with null on success. Rejects only if the store itself has failed. */
@@ -68,30 +68,30 @@ export class CommandExecutor {
       return invalidArgument('command', 'UNKNOWN_COMMAND', 'this store does not support the command');
     switch (command.$case) {
       case 'createShards':
-        return this.replicas.create(command.value.shards, command.value.firstLeaders);
+        return this.#replicas.create(command.value.shards, command.value.firstLeaders);
       case 'destroyReplica':
-        return this.destroyReplica(command.value);
+        return this.#destroyReplica(command.value);
       case 'dropKeyspace':
-        await this.helpers.unwanted.dropKeyspace(command.value.keyspaceId, command.value.shardIds);
+        await this.#helpers.unwanted.dropKeyspace(command.value.keyspaceId, command.value.shardIds);
         return null;
       case 'surveyReplicas':
-        this.helpers.surveyed(this.helpers.recovery.survey(command.value.surveyId, command.value.deadStoreIds));
+        this.#helpers.surveyed(this.#helpers.recovery.survey(command.value.surveyId, command.value.deadStoreIds));
         return null;
       case 'repairTime':
-        await this.helpers.timeRepair.run(command.value);
+        await this.#helpers.timeRepair.run(command.value);
         return null;
       case 'forceReplica':
-        return this.helpers.recovery.force(command.value);
+        return this.#helpers.recovery.force(command.value);
       default:
-        return this.executeAsLeader(command);
+        return this.#executeAsLeader(command);
     }
   }
 
   /** Executes a command that is addressed to the leader of a shard. */
-  private async executeAsLeader(command: LeaderCommand): Promise<TypedError | null> {
+  async #executeAsLeader(command: LeaderCommand): Promise<TypedError | null> {
     const { shardId } = command.value;
-    const machine = this.replicas.machine(shardId);
-    const group = this.replicas.group(shardId);
+    const machine = this.#replicas.machine(shardId);
+    const group = this.#replicas.group(shardId);
     if (machine?.phase !== 'normal' || group === undefined) return shardNotFound(shardId);
     if (!group.isLeader()) return leaderError(machine, group);
     const led = { machine, group };
@@ -101,27 +101,27 @@ export class CommandExecutor {
       case 'transferLeader':
         return transferLeader(led, command.value);
       case 'splitShard':
-        return this.splitShard(led, command.value);
+        return this.#splitShard(led, command.value);
       case 'verifyShard': {
         const { checkId, bytesPerSecond } = command.value;
         return proposed(led, { $case: 'checksum', value: { checkId, bytesPerSecond } });
       }
       case 'mergeShard':
-        return this.mergeShard(led, command.value);
+        return this.#mergeShard(led, command.value);
       case 'cancelMerge':
-        return this.cancelMerge(led, command.value);
+        return this.#cancelMerge(led, command.value);
     }
   }
 
-  private async splitShard(led: Led, { shardId, epoch, splitKey, into }: SplitShard): Promise<TypedError | null> {
+  async #splitShard(led: Led, { shardId, epoch, splitKey, into }: SplitShard): Promise<TypedError | null> {
     const { machine } = led;
     const { shard } = machine;
     if (!sameEpoch(shard.epoch, epoch)) return epochNotMatch([shard]);
     let key;
     try {
-      key = splitKey.length > 0 ? Buffer.from(splitKey) : await middleKey(this.replicas.engine, shard);
+      key = splitKey.length > 0 ? Buffer.from(splitKey) : await middleKey(this.#replicas.engine, shard);
     } catch (error) {
-      return this.unreadable(machine, error);
+      return this.#unreadable(machine, error);
     }
     if (key === null) return failedPrecondition('TOO_FEW_KEYS', `shard ${shardId} has too few keys to be split`);
     if (!isSplitKey(shard, key))
@@ -137,34 +137,34 @@ export class CommandExecutor {
    * Returns the error for an unreadable shard. Corruption quarantines this replica without stopping the
    * store.
    */
-  private unreadable({ shardId, replicaId }: ShardStateMachine, error: unknown): TypedError {
+  #unreadable({ shardId, replicaId }: ShardStateMachine, error: unknown): TypedError {
     if (!(error instanceof EngineError)) throw error;
     const isLost = isDamage(error);
     if (!isLost && error.code !== 'busy' && error.code !== 'closed') throw error;
-    if (isLost) this.replicas.damaged(shardId, replicaId);
+    if (isLost) this.#replicas.damaged(shardId, replicaId);
     return failedPrecondition('SHARD_UNREADABLE', `the rows of shard ${shardId} cannot be read: ${error.message}`);
   }
 
-  private async destroyReplica({ shardId, replicaId, epoch }: DestroyReplica): Promise<TypedError | null> {
-    const held = this.replicas.machineHeld(shardId, replicaId)?.shard;
+  async #destroyReplica({ shardId, replicaId, epoch }: DestroyReplica): Promise<TypedError | null> {
+    const held = this.#replicas.machineHeld(shardId, replicaId)?.shard;
     if (held === undefined) return null;
     if (epochOf(held).confVer > (epoch?.confVer ?? 0)) return epochNotMatch([held]);
-    const done = await this.replicas.destroy(shardId, replicaId);
+    const done = await this.#replicas.destroy(shardId, replicaId);
     return done ? null : failedPrecondition('REPLICA_BUSY', `replica ${replicaId} cannot be destroyed right now`);
   }
 
   /** Starts a merge. merge_driver.ts completes it. */
-  private async mergeShard(led: Led, { shardId, epoch, targetShardId }: MergeShard): Promise<TypedError | null> {
+  async #mergeShard(led: Led, { shardId, epoch, targetShardId }: MergeShard): Promise<TypedError | null> {
     const { machine, group } = led;
     if (!sameEpoch(machine.shard.epoch, epoch)) return epochNotMatch([machine.shard]);
-    const target = this.replicas.machine(targetShardId);
+    const target = this.#replicas.machine(targetShardId);
     if (target?.phase !== 'normal')
       return failedPrecondition('MERGE_NO_TARGET', `this store has no shard ${targetShardId}`);
     const refusal = mergeRefusal(machine.shard, target.shard);
     if (refusal !== null)
       return failedPrecondition(mergeReasons[refusal], `shard ${shardId} cannot be merged into shard ${targetShardId}`);
     // The merged shard gets the later time, which would expire the entries of the other one early.
-    if (!this.replicas.time.clock.isVerified) {
+    if (!this.#replicas.time.clock.isVerified) {
       return failedPrecondition('CLOCK_UNVERIFIED', 'the store cannot merge shards until it has verified its clock');
     }
     const ahead = [machine, target].find((one) => one.leadMs() > clockAgreementMs);
@@ -177,7 +177,7 @@ export class CommandExecutor {
   }
 
   /** Aborts a merge as described in merge_rules.ts (INV-46). merge_driver.ts aborts one that has started. */
-  private async cancelMerge(led: Led, { epoch }: CancelMerge): Promise<TypedError | null> {
+  async #cancelMerge(led: Led, { epoch }: CancelMerge): Promise<TypedError | null> {
     const { machine } = led;
     const { version } = epochOf(machine.shard);
     const asked = epoch?.version ?? 0;
@@ -185,7 +185,7 @@ export class CommandExecutor {
       // The merge raised the version by one. Any later merge has a higher one, because ending this merge
       // raised the version, too.
       if (version !== asked && version !== asked + 1) return epochNotMatch([machine.shard]);
-      this.helpers.merges.cancel(machine);
+      this.#helpers.merges.cancel(machine);
       return null;
     }
     // The merge has already completed or been aborted.

@@ -26,34 +26,34 @@ export class KnownAddresses {
   membersVersion = 0;
   /** The newest member list, which may not be durable yet. */
   memberList: MemberList | undefined;
-  private readonly options: KnownAddressesOptions;
-  private readonly stores = new Map<number, string>();
-  private isListed = false;
+  readonly #options: KnownAddressesOptions;
+  readonly #stores = new Map<number, string>();
+  #isListed = false;
   /** Stores whose address another store has taken. Usually that is the same machine with a new disk. */
-  private readonly replaced = new Set<number>();
+  readonly #replaced = new Set<number>();
 
   constructor(options: KnownAddressesOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   /** The ids of the other stores; null until placement has listed them for the first time. */
   otherStoreIds(): number[] | null {
-    return this.isListed ? [...this.stores.keys()].filter((storeId) => !this.replaced.has(storeId)) : null;
+    return this.#isListed ? [...this.#stores.keys()].filter((storeId) => !this.#replaced.has(storeId)) : null;
   }
 
   async load(): Promise<void> {
-    const [members = null, stores = null] = await this.options.engine.getMany([membersKey, storesKey]);
+    const [members = null, stores = null] = await this.#options.engine.getMany([membersKey, storesKey]);
     if (members !== null) {
       const list = MemberList.decode(members);
-      this.options.members.learn(list);
+      this.#options.members.learn(list);
       this.memberList = list;
       this.membersVersion = list.version;
     }
     if (stores === null) return;
-    this.isListed = true;
+    this.#isListed = true;
     for (const [storeId, address, isReplaced] of JSON.parse(stores.toString()) as SavedStore[]) {
-      this.set(storeId, address);
-      if (isReplaced === true) this.replaced.add(storeId);
+      this.#set(storeId, address);
+      if (isReplaced === true) this.#replaced.add(storeId);
     }
   }
 
@@ -62,7 +62,7 @@ export class KnownAddresses {
    * cannot be written.
    */
   async updateMembers(list: MemberList): Promise<boolean> {
-    const { engine, members } = this.options;
+    const { engine, members } = this.#options;
     if (list.version <= members.version) return false;
     members.learn(list);
     this.memberList = list;
@@ -75,38 +75,38 @@ export class KnownAddresses {
 
   /** Updates the addresses of stores. Rejects only if the engine has failed. */
   async updateStores(stores: readonly Store[]): Promise<void> {
-    let changed = !this.isListed;
-    this.isListed = true;
+    let changed = !this.#isListed;
+    this.#isListed = true;
     for (const { storeId, address, state } of stores) {
       const isReplaced = address === '' && state !== StoreState.TOMBSTONE;
-      changed ||= isReplaced !== this.replaced.has(storeId);
-      if (isReplaced) this.replaced.add(storeId);
-      else this.replaced.delete(storeId);
-      if (storeId === this.options.storeId) this.options.registration.recorded(address);
-      else if (state !== StoreState.TOMBSTONE) changed = (address !== '' && this.set(storeId, address)) || changed;
-      else if (this.stores.delete(storeId)) {
-        this.options.transport.removePeer(storeId);
+      changed ||= isReplaced !== this.#replaced.has(storeId);
+      if (isReplaced) this.#replaced.add(storeId);
+      else this.#replaced.delete(storeId);
+      if (storeId === this.#options.storeId) this.#options.registration.recorded(address);
+      else if (state !== StoreState.TOMBSTONE) changed = (address !== '' && this.#set(storeId, address)) || changed;
+      else if (this.#stores.delete(storeId)) {
+        this.#options.transport.removePeer(storeId);
         changed = true;
       }
     }
     const gone = stores.filter(({ address, state }) => address === '' || state === StoreState.TOMBSTONE);
-    this.options.storesChanged(gone.map(({ storeId }) => storeId));
+    this.#options.storesChanged(gone.map(({ storeId }) => storeId));
     if (!changed) return;
-    const batch = this.options.engine.newBatch();
-    const saved = [...this.stores].map(([storeId, address]): SavedStore => [
+    const batch = this.#options.engine.newBatch();
+    const saved = [...this.#stores].map(([storeId, address]): SavedStore => [
       storeId,
       address,
-      this.replaced.has(storeId),
+      this.#replaced.has(storeId),
     ]);
     batch.put(storesKey, Buffer.from(JSON.stringify(saved)));
-    await this.options.engine.write(batch);
+    await this.#options.engine.write(batch);
   }
 
-  private set(storeId: number, address: string): boolean {
-    if (this.stores.get(storeId) === address) return false;
-    this.stores.set(storeId, address);
-    this.options.logger.debug({ peer: storeId, address }, 'a peer store has a new address');
-    this.options.transport.setPeer(storeId, address);
+  #set(storeId: number, address: string): boolean {
+    if (this.#stores.get(storeId) === address) return false;
+    this.#stores.set(storeId, address);
+    this.#options.logger.debug({ peer: storeId, address }, 'a peer store has a new address');
+    this.#options.transport.setPeer(storeId, address);
     return true;
   }
 }

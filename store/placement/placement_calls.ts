@@ -25,13 +25,13 @@ const limits = { timeoutMs: placementCallTimeoutMs };
 export class PlacementCalls extends MemberRotation {
   /** The newest generation of the placement group that this store knows. Earlier ones are ignored. */
   generation = 0;
-  private readonly runtime: Runtime;
-  private readonly foreignLoggedAtMs = new Map<string, number>();
-  private failures = 0;
+  readonly #runtime: Runtime;
+  readonly #foreignLoggedAtMs = new Map<string, number>();
+  #failures = 0;
 
   constructor(addresses: readonly string[], runtime: Runtime) {
     super(addresses);
-    this.runtime = runtime;
+    this.#runtime = runtime;
   }
 
   override learn(list: MemberList): void {
@@ -41,7 +41,7 @@ export class PlacementCalls extends MemberRotation {
 
   /** Resets the backoff. The current member stays selected. */
   succeeded(): void {
-    this.failures = 0;
+    this.#failures = 0;
   }
 
   /**
@@ -52,9 +52,9 @@ export class PlacementCalls extends MemberRotation {
   failed(address: string, leader = ''): number {
     this.leave(address);
     if (leader !== '' && leader !== address) this.redirect(leader);
-    this.failures++;
-    const rounds = Math.floor(this.failures / this.addresses.length);
-    return backoffMs(rounds, placementDelays, this.runtime.random());
+    this.#failures++;
+    const rounds = Math.floor(this.#failures / this.addresses.length);
+    return backoffMs(rounds, placementDelays, this.#runtime.random());
   }
 
   /**
@@ -81,9 +81,9 @@ export class PlacementCalls extends MemberRotation {
     // The other cluster has no id yet.
     const isNew = detail?.$case === 'failedPrecondition' && detail.value.reason === 'NOT_BOOTSTRAPPED';
     if (detail?.$case !== 'clusterMismatch' && !isNew) return false;
-    const nowMs = this.runtime.nowMs();
-    if (nowMs - (this.foreignLoggedAtMs.get(address) ?? -Infinity) < foreignPlacementLogMs) return true;
-    this.foreignLoggedAtMs.set(address, nowMs);
+    const nowMs = this.#runtime.nowMs();
+    if (nowMs - (this.#foreignLoggedAtMs.get(address) ?? -Infinity) < foreignPlacementLogMs) return true;
+    this.#foreignLoggedAtMs.set(address, nowMs);
     logger.error(
       { address, problem: message },
       'this placement address belongs to another cluster; the store keeps serving: correct `placement` or, ' +
@@ -101,41 +101,41 @@ export type PlacementConnector = Pick<RpcPlacementConnector, keyof RpcPlacementC
  * reached or does not answer in time. Typed errors are in the responses.
  */
 export class RpcPlacementConnector {
-  private readonly channels = new Map<string, RpcChannel>();
-  private readonly dial: Dial;
+  readonly #channels = new Map<string, RpcChannel>();
+  readonly #dial: Dial;
 
   constructor(dial: Dial) {
-    this.dial = dial;
+    this.#dial = dial;
   }
 
   /** A successful response always has a cluster version, even if the member is too old to report one. */
   async bootstrap(address: string): Promise<BootstrapResponse> {
-    const channel = this.channel(address);
+    const channel = this.#channel(address);
     const response = await channel.unary(PlacementService.bootstrap, {}, limits);
     if (response.error !== undefined || response.clusterVersion !== undefined) return response;
     return { ...response, clusterVersion: await probeUnreportedVersion(channel, placementCallTimeoutMs) };
   }
 
   registerStore(address: string, request: RegisterStoreRequest): Promise<RegisterStoreResponse> {
-    return this.channel(address).unary(PlacementService.registerStore, request, limits);
+    return this.#channel(address).unary(PlacementService.registerStore, request, limits);
   }
 
   getShardById(address: string, request: GetShardByIdRequest): Promise<GetShardByIdResponse> {
-    return this.channel(address).unary(PlacementService.getShardById, request, limits);
+    return this.#channel(address).unary(PlacementService.getShardById, request, limits);
   }
 
   openSession(address: string, handlers: StreamHandlers<StoreSessionResponse>): RpcStream<StoreSessionRequest> {
-    return this.channel(address).duplex(PlacementService.storeSession, handlers);
+    return this.#channel(address).duplex(PlacementService.storeSession, handlers);
   }
 
   close(): void {
-    for (const channel of this.channels.values()) channel.close();
-    this.channels.clear();
+    for (const channel of this.#channels.values()) channel.close();
+    this.#channels.clear();
   }
 
-  private channel(address: string): RpcChannel {
-    const channel = this.channels.get(address) ?? this.dial(address);
-    this.channels.set(address, channel);
+  #channel(address: string): RpcChannel {
+    const channel = this.#channels.get(address) ?? this.#dial(address);
+    this.#channels.set(address, channel);
     return channel;
   }
 }

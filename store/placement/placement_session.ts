@@ -49,180 +49,181 @@ interface PlacementSessionOptions extends Pick<
 export class PlacementSession {
   /** True once the leader has responded. A connection attempt can take seconds if packets are lost. */
   connected = false;
-  private readonly options: PlacementSessionOptions;
-  private line: RpcStream<StoreSessionRequest> | null = null;
-  private results: CommandResult[] = [];
-  private checksums: ReplicaChecksum[] = [];
-  private timers: TimerHandle[] = [];
-  private flushTimer: TimerHandle | null = null;
-  private retryTimer: TimerHandle | null = null;
+  readonly #options: PlacementSessionOptions;
+  #line: RpcStream<StoreSessionRequest> | null = null;
+  #results: CommandResult[] = [];
+  #checksums: ReplicaChecksum[] = [];
+  #timers: TimerHandle[] = [];
+  #flushTimer: TimerHandle | null = null;
+  #retryTimer: TimerHandle | null = null;
 
   constructor(options: PlacementSessionOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   start(): void {
-    const { runtime, reports, reportIntervalMs } = this.options;
-    this.timers = [
+    const { runtime, reports, reportIntervalMs } = this.#options;
+    this.#timers = [
       runtime.every(reportIntervalMs, () => {
         reports.checkProgress();
         this.reportNow();
-        this.scheduleFlush();
+        this.#scheduleFlush();
       }),
       runtime.every(catchUpCheckMs, () => {
         reports.checkCatchingUp();
-        this.scheduleFlush();
+        this.#scheduleFlush();
       }),
     ];
-    this.connect(this.options.members.present);
+    this.#connect(this.#options.members.present);
   }
 
   /** Sends the store's report without waiting for the next interval. */
   reportNow(): void {
-    this.send({ store: this.options.storeReport() });
+    this.#send({ store: this.#options.storeReport() });
   }
 
   /** Schedules a report about a shard that has changed. */
   shardChanged(shardId: number): void {
-    this.options.reports.changed(shardId);
-    this.scheduleFlush();
+    this.#options.reports.changed(shardId);
+    this.#scheduleFlush();
   }
 
   /** Queues a checksum that placement requested, possibly in an earlier session. */
   checksumTaken(report: ReplicaChecksum): void {
-    if (this.checksums.length >= checksumReportsMax) {
-      const dropped = this.checksums.shift();
-      this.options.logger.warn({ shardId: dropped?.shardId }, 'dropped a checksum: placement is unreachable');
+    if (this.#checksums.length >= checksumReportsMax) {
+      const dropped = this.#checksums.shift();
+      this.#options.logger.warn({ shardId: dropped?.shardId }, 'dropped a checksum: placement is unreachable');
     }
-    this.checksums.push(report);
-    this.scheduleFlush();
+    this.#checksums.push(report);
+    this.#scheduleFlush();
   }
 
   /** Sends the parts of a replica survey. If the session fails, the administrator must repeat the request. */
   replicasSurveyed(parts: readonly ReplicaSurvey[]): void {
     // Send one frame of earlier changes first, regardless of the number of parts.
-    this.flush();
-    for (const survey of parts) this.send({ surveys: [survey] });
+    this.#flush();
+    for (const survey of parts) this.#send({ surveys: [survey] });
   }
 
   stop(): void {
-    for (const timer of this.timers) timer.cancel();
-    this.flushTimer?.cancel();
-    this.retryTimer?.cancel();
-    this.hangUp();
+    for (const timer of this.#timers) timer.cancel();
+    this.#flushTimer?.cancel();
+    this.#retryTimer?.cancel();
+    this.#hangUp();
   }
 
-  private hangUp(): void {
+  #hangUp(): void {
     this.connected = false;
-    this.line?.cancel();
-    this.line = null;
+    this.#line?.cancel();
+    this.#line = null;
   }
 
-  private connect(address: string): void {
-    const { connector, reports } = this.options;
-    this.line = connector.openSession(address, {
-      frame: (response) => this.receive(address, response),
-      closed: (reason) => this.ended(address, reason),
+  #connect(address: string): void {
+    const { connector, reports } = this.#options;
+    this.#line = connector.openSession(address, {
+      frame: (response) => this.#receive(address, response),
+      closed: (reason) => this.#ended(address, reason),
     });
     reports.reset();
-    this.send({ store: this.options.storeReport(), held: reports.held() });
-    this.flush();
+    this.#send({ store: this.#options.storeReport(), held: reports.held() });
+    this.#flush();
   }
 
   /** Schedules a reconnect. `leader` is the address to try next, if the member named one. */
-  private ended(address: string, reason: string, leader = ''): void {
-    const { members, logger, runtime } = this.options;
-    this.hangUp();
+  #ended(address: string, reason: string, leader = ''): void {
+    const { members, logger, runtime } = this.#options;
+    this.#hangUp();
     logger.debug({ address, reason, leader }, 'the placement session ended');
     const pauseMs = members.failed(address, leader);
     // Choose now, because other calls may rotate back to the failed member during the pause.
     const next = members.present;
-    this.retryTimer = runtime.after(pauseMs, () => this.connect(next));
+    this.#retryTimer = runtime.after(pauseMs, () => this.#connect(next));
   }
 
-  private receive(address: string, response: StoreSessionResponse): void {
-    const { members, addresses, access, fatal } = this.options;
+  #receive(address: string, response: StoreSessionResponse): void {
+    const { members, addresses, access, fatal } = this.#options;
     if (response.error !== undefined) {
-      this.refused(address, response.error);
+      this.#refused(address, response.error);
       return;
     }
     if (response.leaderAddress !== '') {
-      this.ended(address, 'the member is not the leader', response.leaderAddress);
+      this.#ended(address, 'the member is not the leader', response.leaderAddress);
       return;
     }
     // The first frame has the member list. The store may have been fenced since it opened the session.
     if (response.memberList !== undefined && (response.memberList.generation ?? 0) < members.generation) {
-      this.ended(address, 'the member belongs to a group that a recovery has replaced');
+      this.#ended(address, 'the member belongs to a group that a recovery has replaced');
       return;
     }
     this.connected = true;
     members.succeeded();
     try {
       const { clusterVersion } = response;
-      if (clusterVersion !== undefined && this.options.clusterVersion.update(clusterVersion)) this.reportNow();
+      if (clusterVersion !== undefined && this.#options.clusterVersion.update(clusterVersion)) this.reportNow();
     } catch (error) {
       fatal(error);
       return;
     }
     // The catalog is written first, so that it is never older than the access rules or the replicas.
-    if (response.catalog !== undefined) this.options.catalog.update(response.catalog).catch(fatal);
-    if (response.memberList !== undefined) this.reportOnceKept(addresses.updateMembers(response.memberList));
-    if (response.access !== undefined) this.reportOnceKept(access.update(response.access));
+    if (response.catalog !== undefined) this.#options.catalog.update(response.catalog).catch(fatal);
+    if (response.memberList !== undefined) this.#reportOnceKept(addresses.updateMembers(response.memberList));
+    if (response.access !== undefined) this.#reportOnceKept(access.update(response.access));
     if (response.stores.length > 0) addresses.updateStores(response.stores).catch(fatal);
-    for (const command of response.commands) this.run(command);
+    for (const command of response.commands) this.#run(command);
   }
 
   /** Reports as soon as a change is durable, because the request that made the change waits for this. */
-  private reportOnceKept(change: Promise<boolean>): void {
+  #reportOnceKept(change: Promise<boolean>): void {
     change.then((isNew) => {
       if (isNew) this.reportNow();
-    }, this.options.fatal);
+    }, this.#options.fatal);
   }
 
-  private refused(address: string, error: TypedError): void {
-    const { members, logger, registration } = this.options;
+  #refused(address: string, error: TypedError): void {
+    const { members, logger, registration } = this.#options;
     // A recovery that ran without this store may not know it.
     if (error.detail?.$case === 'storeNotFound') registration.recorded('');
     if (!members.isForeign(address, error, logger)) {
       logger.warn({ address, error: error.message }, 'the placement service refused a frame');
     }
-    this.ended(address, error.message);
+    this.#ended(address, error.message);
   }
 
-  private run(command: StoreCommand): void {
-    const { executor, logger, fatal } = this.options;
+  #run(command: StoreCommand): void {
+    const { executor, logger, fatal } = this.#options;
     const { commandId } = command;
     logger.debug({ commandId, kind: command.command?.$case }, 'command from placement');
     executor.execute(command).then((error) => {
       if (error === null) return;
       logger.info({ commandId, kind: command.command?.$case, error: error.message }, 'a placement command failed');
-      this.results.push({ commandId, error });
-      this.scheduleFlush();
+      this.#results.push({ commandId, error });
+      this.#scheduleFlush();
     }, fatal);
   }
 
-  private scheduleFlush(): void {
-    const isIdle = this.results.length === 0 && this.checksums.length === 0 && !this.options.reports.pending;
-    if (isIdle || this.flushTimer !== null || this.line === null) return;
-    this.flushTimer = this.options.runtime.after(reportDelayMs, () => {
-      this.flushTimer = null;
-      this.flush();
+  #scheduleFlush(): void {
+    const isIdle = this.#results.length === 0 && this.#checksums.length === 0 && !this.#options.reports.pending;
+    if (isIdle || this.#flushTimer !== null || this.#line === null) return;
+    this.#flushTimer = this.#options.runtime.after(reportDelayMs, () => {
+      this.#flushTimer = null;
+      this.#flush();
     });
   }
 
-  private flush(): void {
-    if (this.line === null) return;
-    const { results, checksums } = this;
-    this.results = [];
-    this.checksums = [];
-    const { shards, noLongerLed } = this.options.reports.take(sessionFrameShardsMax);
+  #flush(): void {
+    if (this.#line === null) return;
+    const results = this.#results;
+    const checksums = this.#checksums;
+    this.#results = [];
+    this.#checksums = [];
+    const { shards, noLongerLed } = this.#options.reports.take(sessionFrameShardsMax);
     const count = shards.length + noLongerLed.length + results.length + checksums.length;
-    if (count > 0) this.send({ shards, noLongerLed, results, checksums });
-    this.scheduleFlush();
+    if (count > 0) this.#send({ shards, noLongerLed, results, checksums });
+    this.#scheduleFlush();
   }
 
-  private send(part: Partial<StoreSessionRequest>): void {
-    const { clusterId, storeId, members } = this.options;
-    this.line?.write({ ...StoreSessionRequest.create(), ...part, clusterId, storeId, generation: members.generation });
+  #send(part: Partial<StoreSessionRequest>): void {
+    const { clusterId, storeId, members } = this.#options;
+    this.#line?.write({ ...StoreSessionRequest.create(), ...part, clusterId, storeId, generation: members.generation });
   }
 }

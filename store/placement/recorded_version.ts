@@ -2,17 +2,17 @@ import { type ClusterVersion, supportedVersions, versionConflict } from '../../s
 
 /** The cluster version as this store has recorded it in its data directory. */
 export class RecordedVersion {
-  private version: ClusterVersion;
-  private readonly save: (version: ClusterVersion) => void;
+  #version: ClusterVersion;
+  readonly #save: (version: ClusterVersion) => void;
 
   /** `save` must make the version durable before it returns. */
   constructor(version: ClusterVersion, save: (version: ClusterVersion) => void) {
-    this.version = version;
-    this.save = save;
+    this.#version = version;
+    this.#save = save;
   }
 
   get current(): ClusterVersion {
-    return this.version;
+    return this.#version;
   }
 
   /**
@@ -21,13 +21,13 @@ export class RecordedVersion {
    * @throws Error if this binary does not support the version, or the version cannot be saved.
    */
   update(announced: ClusterVersion): boolean {
-    const active = Math.max(this.version.active, announced.active);
-    const required = Math.max(this.version.required, announced.required);
-    if (active === this.version.active && required === this.version.required) return false;
+    const active = Math.max(this.#version.active, announced.active);
+    const required = Math.max(this.#version.required, announced.required);
+    if (active === this.#version.active && required === this.#version.required) return false;
     const conflict = versionConflict('this store', supportedVersions, { active, required });
     if (conflict !== null) throw new Error(conflict);
-    this.save({ active, required });
-    this.version = { active, required };
+    this.#save({ active, required });
+    this.#version = { active, required };
     return true;
   }
 }

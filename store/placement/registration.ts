@@ -53,40 +53,40 @@ interface RegistrationOptions {
  *   one. An unresponsive store loses its address if another store registers with it.
  */
 export class Registration {
-  private readonly options: RegistrationOptions;
-  private reporting = false;
-  private stopped = false;
-  private retry: TimerHandle | null = null;
+  readonly #options: RegistrationOptions;
+  #reporting = false;
+  #stopped = false;
+  #retry: TimerHandle | null = null;
 
   constructor(options: RegistrationOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   /** host:port that clients and other stores dial. */
   get address(): string {
-    return this.options.store().address;
+    return this.#options.store().address;
   }
 
   /** Requests the ids of a new store, and retries indefinitely. @throws PlacementRefusal */
   async waitForIds(): Promise<{ clusterId: number; storeId: number; clusterVersion: ClusterVersion }> {
-    const { connector } = this.options;
-    const { clusterId, clusterVersion = initialClusterVersion } = await this.ask((member) =>
+    const { connector } = this.#options;
+    const { clusterId, clusterVersion = initialClusterVersion } = await this.#ask((member) =>
       connector.bootstrap(member),
     );
     // Placement checks this as well, unless it is too old to know about versions.
     const conflict = versionConflict('this store', supportedVersions, clusterVersion);
     if (conflict !== null) throw new PlacementRefusal(failedPrecondition('VERSION_UNSUPPORTED', conflict));
-    const { storeId } = await this.register({ clusterId });
+    const { storeId } = await this.#register({ clusterId });
     return { clusterId, storeId, clusterVersion };
   }
 
   /** Reports this store's address to placement, unless a report is in flight. */
   reportAddress(): void {
-    if (this.reporting || this.stopped) return;
-    this.reporting = true;
-    this.register({}).then(
-      () => (this.reporting = false),
-      (error: unknown) => this.failed(error),
+    if (this.#reporting || this.#stopped) return;
+    this.#reporting = true;
+    this.#register({}).then(
+      () => (this.#reporting = false),
+      (error: unknown) => this.#failed(error),
     );
   }
 
@@ -96,13 +96,13 @@ export class Registration {
   }
 
   stop(): void {
-    this.stopped = true;
-    this.retry?.cancel();
+    this.#stopped = true;
+    this.#retry?.cancel();
   }
 
-  private failed(error: unknown): void {
-    const { runtime, logger, refused } = this.options;
-    if (this.stopped) return;
+  #failed(error: unknown): void {
+    const { runtime, logger, refused } = this.#options;
+    if (this.#stopped) return;
     if (!(error instanceof PlacementRefusal)) throw error;
     const { detail } = error.typed;
     if (detail?.$case !== 'failedPrecondition' || detail.value.reason !== 'ADDRESS_TAKEN') {
@@ -111,24 +111,22 @@ export class Registration {
     }
     // Keep serving connected clients. The other store with this address may be the misconfigured one.
     logger.error({ address: this.address, reason: error.message }, 'clients and other stores cannot find this store');
-    this.retry = runtime.after(addressTakenRetryMs, () => {
-      this.reporting = false;
+    this.#retry = runtime.after(addressTakenRetryMs, () => {
+      this.#reporting = false;
       this.reportAddress();
     });
   }
 
-  private register(change: Partial<RegisterStoreRequest>): Promise<RegisterStoreResponse> {
-    const { connector, store, members } = this.options;
-    return this.ask((member) =>
+  #register(change: Partial<RegisterStoreRequest>): Promise<RegisterStoreResponse> {
+    const { connector, store, members } = this.#options;
+    return this.#ask((member) =>
       connector.registerStore(member, { ...store(), ...change, supportedVersions, generation: members.generation }),
     );
   }
 
   /** Asks one member after another until one answers. @throws PlacementRefusal */
-  private async ask<T extends { readonly error: TypedError | undefined }>(
-    call: (address: string) => Promise<T>,
-  ): Promise<T> {
-    const { runtime, logger, members } = this.options;
+  async #ask<T extends { readonly error: TypedError | undefined }>(call: (address: string) => Promise<T>): Promise<T> {
+    const { runtime, logger, members } = this.#options;
     let next = members.present;
     for (let warned = false; ; warned = true) {
       const address = next;
@@ -144,7 +142,7 @@ export class Registration {
         const passes = detail !== undefined && passing.has(detail.$case);
         // A new store has no data to keep serving, and starts over with the cluster that it was configured
         // for.
-        const maySkip = this.reporting || !members.isNamed(address);
+        const maySkip = this.#reporting || !members.isNamed(address);
         if (!passes && !(maySkip && members.isForeign(address, response.error, logger)))
           throw new PlacementRefusal(response.error);
         problem = message;
@@ -157,7 +155,7 @@ export class Registration {
       // Choose now, because other calls may rotate back to the failed member during the pause.
       next = members.present;
       await sleep(runtime, pauseMs);
-      if (this.stopped) throw new Error('the store is stopping');
+      if (this.#stopped) throw new Error('the store is stopping');
       const known = { address, problem, members: members.addresses };
       if (!warned) logger.warn(known, 'placement does not answer yet: retrying');
     }

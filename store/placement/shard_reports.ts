@@ -53,11 +53,11 @@ const none: ShardLoad = Object.freeze({ readsPerS: 0, writesPerS: 0 });
  * averages. An operation only increments a counter, and the counters are sampled periodically.
  */
 export class ShardLoads {
-  private readonly runtime: Pick<Runtime, 'nowMs'>;
-  private readonly seen = new Map<number, SeenCounts>();
+  readonly #runtime: Pick<Runtime, 'nowMs'>;
+  readonly #seen = new Map<number, SeenCounts>();
 
   constructor(runtime: Pick<Runtime, 'nowMs'>) {
-    this.runtime = runtime;
+    this.#runtime = runtime;
   }
 
   /** Reads one shard's counters. */
@@ -66,12 +66,12 @@ export class ShardLoads {
     readsTaken,
     writesTaken,
   }: Pick<ShardStateMachine, 'shardId' | 'readsTaken' | 'writesTaken'>): void {
-    const nowMs = this.runtime.nowMs();
-    const seen = this.seen.get(shardId);
+    const nowMs = this.#runtime.nowMs();
+    const seen = this.#seen.get(shardId);
     if (seen === undefined) {
       // The first sample is only a baseline, because the period of the earlier operations is unknown.
       const fresh = { reads: readsTaken, writes: writesTaken, atMs: nowMs, ...none, reportedPerS: 0 };
-      if (readsTaken + writesTaken > 0) this.seen.set(shardId, fresh);
+      if (readsTaken + writesTaken > 0) this.#seen.set(shardId, fresh);
       return;
     }
     const elapsedMs = nowMs - seen.atMs;
@@ -86,7 +86,7 @@ export class ShardLoads {
 
   /** True when the load differs enough from the reported one to be reported again. */
   hasChanged(shardId: number): boolean {
-    const seen = this.seen.get(shardId);
+    const seen = this.#seen.get(shardId);
     if (seen === undefined) return false;
     const perS = seen.readsPerS + seen.writesPerS;
     return (
@@ -96,7 +96,7 @@ export class ShardLoads {
 
   /** The load to report now. */
   report(shardId: number): ShardLoad {
-    const seen = this.seen.get(shardId);
+    const seen = this.#seen.get(shardId);
     if (seen === undefined) return none;
     const { readsPerS, writesPerS } = seen;
     seen.reportedPerS = readsPerS + writesPerS;
@@ -105,12 +105,12 @@ export class ShardLoads {
 
   /** Called when this store no longer leads the shard. */
   forget(shardId: number): void {
-    this.seen.delete(shardId);
+    this.#seen.delete(shardId);
   }
 
   /** The number of tracked shards, which are those that this store leads and that have had an operation. */
   get size(): number {
-    return this.seen.size;
+    return this.#seen.size;
   }
 }
 
@@ -120,94 +120,95 @@ export class ShardLoads {
  * but never trigger a report.
  */
 export class ShardReports {
-  private readonly replicas: Replicas;
-  private readonly runtime: Pick<Runtime, 'nowMs'>;
-  private readonly dirty = new Set<number>();
+  readonly #replicas: Replicas;
+  readonly #runtime: Pick<Runtime, 'nowMs'>;
+  readonly #dirty = new Set<number>();
   /** What was reported last, by shard. */
-  private readonly reported = new Map<number, { readonly print: string; readonly size: ShardSize | undefined }>();
+  readonly #reported = new Map<number, { readonly print: string; readonly size: ShardSize | undefined }>();
   /** Shards that this session has not mentioned yet. Placement may still list this store as their leader. */
-  private readonly unmentioned = new Set<number>();
-  private readonly sizes = new Map<number, ShardSize>();
-  private readonly loads: ShardLoads;
+  readonly #unmentioned = new Set<number>();
+  readonly #sizes = new Map<number, ShardSize>();
+  readonly #loads: ShardLoads;
   /** When each unresponsive replica fell silent, by shard and replica. */
-  private readonly silent = new Map<number, Map<number, number>>();
-  private cursor: IterableIterator<ShardStateMachine> | null = null;
+  readonly #silent = new Map<number, Map<number, number>>();
+  #cursor: IterableIterator<ShardStateMachine> | null = null;
   /** Shards that were reported with a lagging replica. A move waits for the report that it has caught up. */
-  private readonly catchingUp = new Set<number>();
+  readonly #catchingUp = new Set<number>();
 
   constructor(replicas: Replicas, runtime: Pick<Runtime, 'nowMs'>) {
-    this.replicas = replicas;
-    this.runtime = runtime;
-    this.loads = new ShardLoads(runtime);
+    this.#replicas = replicas;
+    this.#runtime = runtime;
+    this.#loads = new ShardLoads(runtime);
   }
 
   /** True when there may be something to report. */
   get pending(): boolean {
-    return this.dirty.size > 0;
+    return this.#dirty.size > 0;
   }
 
   changed(shardId: number): void {
-    this.dirty.add(shardId);
+    this.#dirty.add(shardId);
   }
 
   setSize(shardId: number, size: ShardSize): void {
-    this.sizes.set(shardId, size);
-    const known = this.reported.get(shardId)?.size;
-    if (known === undefined || changedMuch(known, size)) this.dirty.add(shardId);
+    this.#sizes.set(shardId, size);
+    const known = this.#reported.get(shardId)?.size;
+    if (known === undefined || changedMuch(known, size)) this.#dirty.add(shardId);
   }
 
   /** Called for a new session, in which every shard that this store leads must be reported again. */
   reset(): void {
-    this.reported.clear();
+    this.#reported.clear();
     for (const { shardId } of this.held()) {
-      this.dirty.add(shardId);
-      this.unmentioned.add(shardId);
+      this.#dirty.add(shardId);
+      this.#unmentioned.add(shardId);
     }
   }
 
   /** All replicas on disk, for the first frames of a session. */
   held(): HeldReplica[] {
-    return [...this.replicas.machines(), ...this.replicas.quarantined()].map(heldReplica);
+    return [...this.#replicas.machines(), ...this.#replicas.quarantined()].map(heldReplica);
   }
 
   /** The replicas that lost data, up to the limit per report. The others follow once these are replaced. */
   quarantined(): HeldReplica[] {
-    const lost = [...this.replicas.quarantined()].map(heldReplica);
-    const early = [...this.replicas.destroyedTooEarly()].map((one) => ({ ...one, epoch: undefined, keyspaceId: 0 }));
+    const lost = [...this.#replicas.quarantined()].map(heldReplica);
+    const early = [...this.#replicas.destroyedTooEarly()].map((one) => ({ ...one, epoch: undefined, keyspaceId: 0 }));
     return [...lost, ...early].slice(0, quarantinedReportedMax);
   }
 
   /** Checks the progress and load of the next slice of led shards, and marks those that need a report. */
   checkProgress(): void {
-    this.cursor ??= this.replicas.machines();
+    this.#cursor ??= this.#replicas.machines();
     for (let looked = 0; looked < progressShardsMax; looked++) {
-      const next = this.cursor.next();
+      const next = this.#cursor.next();
       if (next.done === true) {
-        this.cursor = null;
+        this.#cursor = null;
         return;
       }
       const { shardId } = next.value;
-      const group = this.replicas.group(shardId);
+      const group = this.#replicas.group(shardId);
       if (group?.isLeader() !== true) continue;
-      this.loads.sample(next.value);
+      this.#loads.sample(next.value);
       const hasPendingUpdates =
-        this.loads.hasChanged(shardId) ||
-        this.reported.get(shardId)?.print !== fingerprint(this.report(next.value, group));
-      if (hasPendingUpdates) this.dirty.add(shardId);
+        this.#loads.hasChanged(shardId) ||
+        this.#reported.get(shardId)?.print !== fingerprint(this.#report(next.value, group));
+      if (hasPendingUpdates) this.#dirty.add(shardId);
     }
   }
 
   /** Checks the progress of the shards that had a lagging replica. It is cheap when there are none. */
   checkCatchingUp(): void {
-    let left = Math.min(this.catchingUp.size, catchingUpShardsMax);
-    for (const shardId of this.catchingUp) {
+    let left = Math.min(this.#catchingUp.size, catchingUpShardsMax);
+    for (const shardId of this.#catchingUp) {
       if (left-- === 0) break;
-      this.catchingUp.delete(shardId);
-      const machine = this.replicas.machine(shardId);
-      const group = this.replicas.group(shardId);
+      this.#catchingUp.delete(shardId);
+      const machine = this.#replicas.machine(shardId);
+      const group = this.#replicas.group(shardId);
       if (machine === undefined || group?.isLeader() !== true) continue;
-      if (this.reported.get(shardId)?.print === fingerprint(this.report(machine, group))) this.catchingUp.add(shardId);
-      else this.dirty.add(shardId);
+      if (this.#reported.get(shardId)?.print === fingerprint(this.#report(machine, group)))
+        this.#catchingUp.add(shardId);
+      else this.#dirty.add(shardId);
     }
   }
 
@@ -215,11 +216,11 @@ export class ShardReports {
   take(limit: number): Pick<StoreSessionRequest, 'shards' | 'noLongerLed'> {
     const delta: ReturnType<ShardReports['take']> = { shards: [], noLongerLed: [] };
     const unsettled: number[] = [];
-    for (const shardId of this.dirty) {
+    for (const shardId of this.#dirty) {
       if (delta.shards.length + delta.noLongerLed.length >= limit) break;
-      this.dirty.delete(shardId);
-      const machine = this.replicas.machine(shardId);
-      const group = this.replicas.group(shardId);
+      this.#dirty.delete(shardId);
+      const machine = this.#replicas.machine(shardId);
+      const group = this.#replicas.group(shardId);
       if (machine?.phase === 'normal' && group?.isLeader() === true) {
         // Placement destroys replicas that are no longer listed, so it must not learn of a configuration that
         // a power failure could undo.
@@ -227,37 +228,37 @@ export class ShardReports {
           unsettled.push(shardId);
           continue;
         }
-        const report = this.report(machine, group);
+        const report = this.#report(machine, group);
         const print = fingerprint(report);
-        const size = this.sizes.get(shardId);
-        const known = this.reported.get(shardId);
+        const size = this.#sizes.get(shardId);
+        const known = this.#reported.get(shardId);
         const resized = size !== undefined && (known?.size === undefined || changedMuch(known.size, size));
-        if (known?.print === print && !resized && !this.loads.hasChanged(shardId)) continue;
-        this.reported.set(shardId, { print, size });
-        this.unmentioned.delete(shardId);
-        if (report.progress.some((p) => p.pending)) this.catchingUp.add(shardId);
-        else this.catchingUp.delete(shardId);
-        delta.shards.push({ ...report, ...this.loads.report(shardId) });
+        if (known?.print === print && !resized && !this.#loads.hasChanged(shardId)) continue;
+        this.#reported.set(shardId, { print, size });
+        this.#unmentioned.delete(shardId);
+        if (report.progress.some((p) => p.pending)) this.#catchingUp.add(shardId);
+        else this.#catchingUp.delete(shardId);
+        delta.shards.push({ ...report, ...this.#loads.report(shardId) });
       } else {
         // The size will be out of date by the time this store leads the shard again.
-        this.sizes.delete(shardId);
-        this.silent.delete(shardId);
-        this.loads.forget(shardId);
-        if (this.reported.delete(shardId) || this.unmentioned.delete(shardId)) delta.noLongerLed.push(shardId);
+        this.#sizes.delete(shardId);
+        this.#silent.delete(shardId);
+        this.#loads.forget(shardId);
+        if (this.#reported.delete(shardId) || this.#unmentioned.delete(shardId)) delta.noLongerLed.push(shardId);
       }
     }
-    for (const shardId of unsettled) this.dirty.add(shardId);
+    for (const shardId of unsettled) this.#dirty.add(shardId);
     return delta;
   }
 
-  private report(machine: ShardStateMachine, group: Group): ShardReport {
+  #report(machine: ShardStateMachine, group: Group): ShardReport {
     const status = group.status();
-    const size = this.sizes.get(machine.shardId);
+    const size = this.#sizes.get(machine.shardId);
     return {
       shard: machine.shard,
       leaderReplicaId: machine.replicaId,
       term: status.term,
-      progress: this.listProgress(status),
+      progress: this.#listProgress(status),
       approximateBytes: size?.bytes ?? 0,
       approximateKeys: size?.keys ?? 0,
       sizeKnown: size !== undefined,
@@ -266,10 +267,10 @@ export class ShardReports {
     };
   }
 
-  private listProgress(status: GroupStatus): ReplicaProgress[] {
+  #listProgress(status: GroupStatus): ReplicaProgress[] {
     return status.progress.map(({ replicaId, match, state, recentActive }) => ({
       replicaId,
-      down: this.silenceMs(status.groupId, replicaId, recentActive || replicaId === status.replicaId) >= replicaDownMs,
+      down: this.#silenceMs(status.groupId, replicaId, recentActive || replicaId === status.replicaId) >= replicaDownMs,
       pending: match === 0 || state === 'snapshot' || status.lastIndex - match > pendingEntries,
       matchIndex: match,
     }));
@@ -279,17 +280,17 @@ export class ShardReports {
    * Returns how long a replica has been silent, in milliseconds. The Raft core resets its activity flags once
    * per election timeout, so only sustained silence is meaningful.
    */
-  private silenceMs(shardId: number, replicaId: number, active: boolean): number {
-    const silent = this.silent.get(shardId);
+  #silenceMs(shardId: number, replicaId: number, active: boolean): number {
+    const silent = this.#silent.get(shardId);
     if (active) {
       silent?.delete(replicaId);
-      if (silent?.size === 0) this.silent.delete(shardId);
+      if (silent?.size === 0) this.#silent.delete(shardId);
       return 0;
     }
-    const nowMs = this.runtime.nowMs();
+    const nowMs = this.#runtime.nowMs();
     const sinceMs = silent?.get(replicaId);
     if (sinceMs !== undefined) return nowMs - sinceMs;
-    if (silent === undefined) this.silent.set(shardId, new Map([[replicaId, nowMs]]));
+    if (silent === undefined) this.#silent.set(shardId, new Map([[replicaId, nowMs]]));
     else silent.set(replicaId, nowMs);
     return 0;
   }

@@ -10,48 +10,48 @@ type IndexedRange = Pick<Shard, 'shardId' | 'keyspaceId' | 'startKey' | 'endKey'
  * holds a key and the shards that overlap a range. Ranges of one keyspace never overlap on a store (INV-41).
  */
 export class HeldRanges {
-  private readonly keyspaces = new Map<number, IndexedRange[]>();
-  private readonly byShard = new Map<number, IndexedRange>();
+  readonly #keyspaces = new Map<number, IndexedRange[]>();
+  readonly #byShard = new Map<number, IndexedRange>();
 
   /** Adds a shard's range, or replaces the one that the shard had. */
   set(range: IndexedRange): void {
     this.delete(range.shardId);
-    const list = this.keyspaces.get(range.keyspaceId) ?? [];
-    this.keyspaces.set(range.keyspaceId, list);
+    const list = this.#keyspaces.get(range.keyspaceId) ?? [];
+    this.#keyspaces.set(range.keyspaceId, list);
     list.splice(firstAtOrAfter(list, range.startKey), 0, range);
-    this.byShard.set(range.shardId, range);
+    this.#byShard.set(range.shardId, range);
   }
 
   delete(shardId: number): void {
-    const range = this.byShard.get(shardId);
+    const range = this.#byShard.get(shardId);
     if (range === undefined) return;
-    this.byShard.delete(shardId);
-    const list = this.keyspaces.get(range.keyspaceId) ?? [];
+    this.#byShard.delete(shardId);
+    const list = this.#keyspaces.get(range.keyspaceId) ?? [];
     list.splice(list.indexOf(range, firstAtOrAfter(list, range.startKey)), 1);
-    if (list.length === 0) this.keyspaces.delete(range.keyspaceId);
+    if (list.length === 0) this.#keyspaces.delete(range.keyspaceId);
   }
 
   /** The shard that holds an encoded key, or undefined. */
   find(keyspaceId: number, key: Uint8Array): IndexedRange | undefined {
-    const list = this.keyspaces.get(keyspaceId) ?? [];
+    const list = this.#keyspaces.get(keyspaceId) ?? [];
     const range = list[firstAfter(list, key) - 1];
     return range !== undefined && inRange(key, range.startKey, range.endKey) ? range : undefined;
   }
 
   /** The last shard here that begins before a key; an empty key is the end of the keyspace. */
   below(keyspaceId: number, endKey: Uint8Array): IndexedRange | undefined {
-    const list = this.keyspaces.get(keyspaceId) ?? [];
+    const list = this.#keyspaces.get(keyspaceId) ?? [];
     return endKey.length === 0 ? list.at(-1) : list[firstAtOrAfter(list, endKey) - 1];
   }
 
   /** Returns any shard of a keyspace, for reading the properties that all of them share. */
   anyOf(keyspaceId: number): IndexedRange | undefined {
-    return this.keyspaces.get(keyspaceId)?.[0];
+    return this.#keyspaces.get(keyspaceId)?.[0];
   }
 
   /** The shards whose range shares a key with [start, end), in key order, at most `limit`. */
   overlapping(keyspaceId: number, start: Uint8Array, end: Uint8Array, limit: number): IndexedRange[] {
-    const list = this.keyspaces.get(keyspaceId) ?? [];
+    const list = this.#keyspaces.get(keyspaceId) ?? [];
     // The first one may end before the range begins.
     const from = Math.max(0, firstAfter(list, start) - 1);
     const near = list.slice(from, from + limit + 1);

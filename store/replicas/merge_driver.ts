@@ -46,49 +46,49 @@ interface Watched {
 }
 
 export class MergeDriver {
-  private readonly options: MergeDriverOptions;
-  private readonly watched = new Map<number, Watched>();
+  readonly #options: MergeDriverOptions;
+  readonly #watched = new Map<number, Watched>();
 
   constructor(options: MergeDriverOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   /** Aborts the merge of a source that this store leads, unless the target commits it first. */
   cancel(machine: ShardStateMachine): void {
     const into = machine.shard.merge?.into;
     if (into === undefined) return;
-    this.watch(machine, into).cancelledSinceMs ??= this.options.runtime.nowMs();
+    this.#watch(machine, into).cancelledSinceMs ??= this.#options.runtime.nowMs();
     this.look();
   }
 
   /** Advances all merges. Called periodically. */
   look(): void {
-    const { replicas } = this.options;
-    this.options.multi.retryHeld();
-    for (const [shardId, { machine }] of this.watched) {
-      if (!machine.isMerging || replicas.group(shardId)?.isLeader() !== true) this.watched.delete(shardId);
+    const { replicas } = this.#options;
+    this.#options.multi.retryHeld();
+    for (const [shardId, { machine }] of this.#watched) {
+      if (!machine.isMerging || replicas.group(shardId)?.isLeader() !== true) this.#watched.delete(shardId);
     }
     for (const machine of replicas.merges.sources()) {
       const group = replicas.group(machine.shardId);
       const into = machine.shard.merge?.into;
       if (into === undefined || machine.phase !== 'normal' || group?.isLeader() !== true) continue;
-      this.drive(this.watch(machine, into), into, group);
+      this.#drive(this.#watch(machine, into), into, group);
     }
   }
 
-  private watch(machine: ShardStateMachine, { index }: MergingInto): Watched {
-    const known = this.watched.get(machine.shardId);
+  #watch(machine: ShardStateMachine, { index }: MergingInto): Watched {
+    const known = this.#watched.get(machine.shardId);
     if (known?.machine === machine && known.index === index) return known;
-    const sinceMs = this.options.runtime.nowMs();
+    const sinceMs = this.#options.runtime.nowMs();
     const fresh = { machine, index, sinceMs, cancelledSinceMs: null, proposing: false, transferredAtMs: -Infinity };
-    this.watched.set(machine.shardId, fresh);
+    this.#watched.set(machine.shardId, fresh);
     return fresh;
   }
 
-  private drive(source: Watched, into: MergingInto, group: Group): void {
+  #drive(source: Watched, into: MergingInto, group: Group): void {
     if (source.proposing) return;
     const { machine } = source;
-    const { replicas, logger } = this.options;
+    const { replicas, logger } = this.#options;
     const target = replicas.merges.stateOfTarget(into.shardId);
     const outcome = target === undefined ? 'unseen' : findMergeOutcome(machine.shardId, into, target);
     switch (outcome) {
@@ -97,22 +97,22 @@ export class MergeDriver {
           { shardId: machine.shardId, into: into.shardId },
           'a merge was rolled back: its source shard is serving again',
         );
-        this.propose(source, group, { $case: 'rollbackMerge', value: { epoch: machine.shard.epoch } });
+        this.#propose(source, group, { $case: 'rollbackMerge', value: { epoch: machine.shard.epoch } });
         return;
       case 'open':
-        this.push(source, into, group);
+        this.#push(source, into, group);
         return;
       case 'unseen':
       // Either this replica is about to be destroyed, or only another store knows the outcome of the merge.
       case 'merged':
       case 'forgotten':
-        if (this.ageMs(source) > mergeBlindMs) this.handOver(source, group, chooseTransferTarget(group.status()));
+        if (this.#ageMs(source) > mergeBlindMs) this.#handOver(source, group, chooseTransferTarget(group.status()));
     }
   }
 
   /** Advances a merge whose target is at the expected epoch or an older one. */
-  private push(source: Watched, into: MergingInto, group: Group): void {
-    const { replicas } = this.options;
+  #push(source: Watched, into: MergingInto, group: Group): void {
+    const { replicas } = this.#options;
     const { machine } = source;
     const target = replicas.machine(into.shardId);
     const targetGroup = replicas.group(into.shardId);
@@ -124,18 +124,18 @@ export class MergeDriver {
       const storeId = target.hostOf(targetGroup.leaderId());
       const there = replicaOn(machine.shard, storeId);
       if (there === undefined || storeId === replicas.storeId) return;
-      if (hasLastEntry(there) && this.mayLeadElsewhere(source)) this.handOver(source, group, there.replicaId);
-      else this.handOver(source, targetGroup, target.replicaId);
+      if (hasLastEntry(there) && this.#mayLeadElsewhere(source)) this.#handOver(source, group, there.replicaId);
+      else this.#handOver(source, targetGroup, target.replicaId);
       return;
     }
     if (!sameEpoch(target.shard.epoch, into.epoch)) return;
     const isCancelled = source.cancelledSinceMs !== null;
     if (!isCancelled && machine.shard.replicas.every(hasLastEntry)) {
-      this.propose(source, targetGroup, { $case: 'commitMerge', value: { source: machine.shard } });
-    } else if (isCancelled || this.ageMs(source) > mergeRollbackAfterMs) {
+      this.#propose(source, targetGroup, { $case: 'commitMerge', value: { source: machine.shard } });
+    } else if (isCancelled || this.#ageMs(source) > mergeRollbackAfterMs) {
       const reason = isCancelled ? 'placement cancelled it' : 'some replicas did not receive its last entry in time';
-      this.options.logger[isCancelled ? 'info' : 'warn']({ shardId: machine.shardId, reason }, 'aborting a merge');
-      this.propose(source, targetGroup, { $case: 'forbidMerge', value: { epoch: into.epoch } });
+      this.#options.logger[isCancelled ? 'info' : 'warn']({ shardId: machine.shardId, reason }, 'aborting a merge');
+      this.#propose(source, targetGroup, { $case: 'forbidMerge', value: { epoch: into.epoch } });
     }
   }
 
@@ -147,30 +147,30 @@ export class MergeDriver {
    * - If the merge was cancelled, this store first tries to abort it, because the next leader would complete
    *   the merge before it learns of the cancellation.
    */
-  private mayLeadElsewhere(source: Watched): boolean {
+  #mayLeadElsewhere(source: Watched): boolean {
     const { cancelledSinceMs } = source;
-    if (cancelledSinceMs === null) return this.ageMs(source) <= 2 * mergeRollbackAfterMs;
-    return this.options.runtime.nowMs() - cancelledSinceMs > 2 * mergeRollbackAfterMs;
+    if (cancelledSinceMs === null) return this.#ageMs(source) <= 2 * mergeRollbackAfterMs;
+    return this.#options.runtime.nowMs() - cancelledSinceMs > 2 * mergeRollbackAfterMs;
   }
 
-  private propose(source: Watched, group: Group, command: NonNullable<AdminCommand['command']>): void {
+  #propose(source: Watched, group: Group, command: NonNullable<AdminCommand['command']>): void {
     source.proposing = true;
     const { shardId } = source.machine;
     proposeAdmin(group, command, ({ status }) => {
       // The next check reads the outcome from the descriptors.
       source.proposing = false;
-      this.options.logger.debug({ shardId, kind: command.$case, status }, 'proposed a merge step');
+      this.#options.logger.debug({ shardId, kind: command.$case, status }, 'proposed a merge step');
     });
   }
 
-  private handOver(source: Watched, group: Group, toReplicaId: number | null): void {
-    const nowMs = this.options.runtime.nowMs();
+  #handOver(source: Watched, group: Group, toReplicaId: number | null): void {
+    const nowMs = this.#options.runtime.nowMs();
     if (toReplicaId === null || nowMs - source.transferredAtMs < mergeBlindMs) return;
     source.transferredAtMs = nowMs;
     group.transferLeader(toReplicaId);
   }
 
-  private ageMs(source: Watched): number {
-    return this.options.runtime.nowMs() - source.sinceMs;
+  #ageMs(source: Watched): number {
+    return this.#options.runtime.nowMs() - source.sinceMs;
   }
 }

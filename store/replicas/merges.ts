@@ -31,22 +31,22 @@ interface MergeReplicas {
 
 /** Coordinates the source and target replicas of merges on one store (merge_rules.ts, INV-46). */
 export class Merges implements MergeHost<ShardStateMachine> {
-  private readonly replicas: MergeReplicas;
+  readonly #replicas: MergeReplicas;
   /** The ids of the source shards that are waiting for their merge. */
-  private readonly waiting = new Set<number>();
+  readonly #waiting = new Set<number>();
 
   constructor(replicas: MergeReplicas) {
-    this.replicas = replicas;
+    this.#replicas = replicas;
   }
 
   /** Called when a replica is created, is destroyed or gets a new descriptor. */
   replicaChanged(machine: ShardStateMachine): void {
-    if (machine.isMerging && machine.phase !== 'removed') this.waiting.add(machine.shardId);
-    else this.waiting.delete(machine.shardId);
+    if (machine.isMerging && machine.phase !== 'removed') this.#waiting.add(machine.shardId);
+    else this.#waiting.delete(machine.shardId);
   }
 
   sources(): ShardStateMachine[] {
-    return [...this.waiting].flatMap((shardId) => this.replicas.machine(shardId) ?? []);
+    return [...this.#waiting].flatMap((shardId) => this.#replicas.machine(shardId) ?? []);
   }
 
   /**
@@ -54,9 +54,9 @@ export class Merges implements MergeHost<ShardStateMachine> {
    * the target has itself been merged, that of the shard that absorbed it.
    */
   stateOfTarget(shardId: number): Shard | undefined {
-    const machine = this.replicas.machine(shardId);
+    const machine = this.#replicas.machine(shardId);
     if (machine !== undefined) return machine.phase === 'normal' ? machine.shard : undefined;
-    for (const other of this.replicas.machines()) {
+    for (const other of this.#replicas.machines()) {
       if (other.phase === 'normal' && hasMerged(other.shard, shardId)) return other.shard;
     }
     return undefined;
@@ -64,7 +64,7 @@ export class Merges implements MergeHost<ShardStateMachine> {
 
   /** True while a source waits for a local target to decide the merge. Its data must not change meanwhile. */
   awaitsTarget(shardId: number): boolean {
-    const machine = this.replicas.machine(shardId);
+    const machine = this.#replicas.machine(shardId);
     const into = machine?.phase === 'normal' ? machine.shard.merge?.into : undefined;
     const target = into === undefined ? undefined : this.stateOfTarget(into.shardId);
     return into !== undefined && target !== undefined && findMergeOutcome(shardId, into, target) === 'open';
@@ -72,52 +72,52 @@ export class Merges implements MergeHost<ShardStateMachine> {
 
   /** True if the other replica was merged into `shard`, so that installing the snapshot destroys it. */
   endsWithSnapshotOf(shard: Shard, otherId: number): boolean {
-    return hasMerged(shard, otherId) && this.replicas.held(otherId)?.machine?.phase !== 'installing';
+    return hasMerged(shard, otherId) && this.#replicas.held(otherId)?.machine?.phase !== 'installing';
   }
 
   readiness(source: Shard, into: MergingInto): Readiness {
-    const own = replicaOn(source, this.replicas.storeId);
-    const held = this.replicas.held(source.shardId);
+    const own = replicaOn(source, this.#replicas.storeId);
+    const held = this.#replicas.held(source.shardId);
     if (own === undefined || held?.replicaId !== own.replicaId) return 'never';
     if (held.kind === 'reserved') return 'later';
     const { machine } = held;
     if (machine === undefined || machine.phase === 'removed' || machine.phase === 'uninitialized') return 'never';
     if (machine.phase !== 'installing' && machine.applied.index >= into.index) return 'alone';
     if (held.kind === 'quarantined') return 'never';
-    this.replicas.group(source.shardId)?.learnCommit(into.index, into.term);
+    this.#replicas.group(source.shardId)?.learnCommit(into.index, into.term);
     return 'later';
   }
 
   takeSource(source: Shard, into: MergingInto): ShardStateMachine {
-    const machine = this.replicas.held(source.shardId)?.machine;
+    const machine = this.#replicas.held(source.shardId)?.machine;
     const waits = machine?.phase === 'normal' && machine.shard.merge?.into?.index === into.index;
     assert(
       machine !== undefined && waits,
       `INV-46: shard ${source.shardId} stays on this store until it is merged into its target`,
     );
-    this.replicas.retire(machine);
+    this.#replicas.retire(machine);
     return machine;
   }
 
   done(targetShardId: number, source: ShardStateMachine): void {
     // The target's range has changed.
-    this.replicas.group(targetShardId)?.voidLease();
-    const synced = this.replicas.engine.sync();
-    synced.then(() => this.replicas.forget(source)).catch(this.replicas.fail);
+    this.#replicas.group(targetShardId)?.voidLease();
+    const synced = this.#replicas.engine.sync();
+    synced.then(() => this.#replicas.forget(source)).catch(this.#replicas.fail);
   }
 
   takeMerged(shard: Shard): readonly ShardStateMachine[] {
     const taken: ShardStateMachine[] = [];
     for (const { shardId } of mergedOf(shard)) {
-      const machine = this.replicas.held(shardId)?.machine;
+      const machine = this.#replicas.held(shardId)?.machine;
       if (machine?.phase !== 'normal' && machine?.phase !== 'leaving') continue;
-      this.replicas.retire(machine);
+      this.#replicas.retire(machine);
       taken.push(machine);
     }
     return taken;
   }
 
   installed(taken: readonly ShardStateMachine[]): void {
-    Promise.all(taken.map((machine) => this.replicas.forget(machine))).catch(this.replicas.fail);
+    Promise.all(taken.map((machine) => this.#replicas.forget(machine))).catch(this.#replicas.fail);
   }
 }

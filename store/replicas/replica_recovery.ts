@@ -55,26 +55,26 @@ interface ReplicaRecoveryOptions extends Pick<StoreParts, 'raftLog' | 'runtime' 
 }
 
 export class ReplicaRecovery {
-  private readonly options: ReplicaRecoveryOptions;
+  readonly #options: ReplicaRecoveryOptions;
   /** Shards that are being recovered. A command may be delivered twice. */
-  private readonly forcing = new Set<number>();
+  readonly #forcing = new Set<number>();
 
   constructor(options: ReplicaRecoveryOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   /** Lists, in parts, the local replicas of shards that have no leader or have a member on a dead store. */
   survey(surveyId: number, deadStoreIds: readonly number[]): ReplicaSurvey[] {
-    const { replicas } = this.options;
+    const { replicas } = this.#options;
     const found: SurveyedReplica[] = [];
     for (const machine of replicas.machines()) {
       const group = replicas.group(machine.shardId);
       const leaderless = group === undefined || group.leaderId() === 0;
       if (leaderless || deadStoreIds.some((id) => replicaOn(machine.shard, id) !== undefined)) {
-        found.push(this.surveyed(machine, machine.phase !== 'normal' || group === undefined));
+        found.push(this.#surveyed(machine, machine.phase !== 'normal' || group === undefined));
       }
     }
-    for (const machine of replicas.quarantined()) found.push(this.surveyed(machine, true));
+    for (const machine of replicas.quarantined()) found.push(this.#surveyed(machine, true));
     const parts: ReplicaSurvey[] = [];
     for (let at = 0; at === 0 || at < found.length; at += surveyPartMax) {
       const part = found.slice(at, at + surveyPartMax);
@@ -83,8 +83,8 @@ export class ReplicaRecovery {
     return parts;
   }
 
-  private surveyed({ shardId, replicaId, shard, applied }: ShardStateMachine, unusable: boolean): SurveyedReplica {
-    const log = this.options.raftLog.group(shardId);
+  #surveyed({ shardId, replicaId, shard, applied }: ShardStateMachine, unusable: boolean): SurveyedReplica {
+    const log = this.#options.raftLog.group(shardId);
     const lastIndex = log?.lastIndex() ?? 0;
     const lastTerm = log?.term(lastIndex) ?? 0;
     const hard = log?.hardState;
@@ -103,30 +103,30 @@ export class ReplicaRecovery {
   /** Resolves with null if this replica is now the only member, or already has that epoch or a later one. */
   async force(wanted: ForceReplica): Promise<TypedError | null> {
     const { shardId } = wanted;
-    if (this.forcing.has(shardId)) return failedPrecondition('FORCE_UNDER_WAY');
-    this.forcing.add(shardId);
+    if (this.#forcing.has(shardId)) return failedPrecondition('FORCE_UNDER_WAY');
+    this.#forcing.add(shardId);
     try {
-      return await this.forceOnce(wanted);
+      return await this.#forceOnce(wanted);
     } finally {
-      this.forcing.delete(shardId);
+      this.#forcing.delete(shardId);
     }
   }
 
-  private async forceOnce({ shardId, replicaId, epoch, term }: ForceReplica): Promise<TypedError | null> {
-    const machine = this.options.replicas.machine(shardId);
-    const log = this.options.raftLog.group(shardId);
+  async #forceOnce({ shardId, replicaId, epoch, term }: ForceReplica): Promise<TypedError | null> {
+    const machine = this.#options.replicas.machine(shardId);
+    const log = this.#options.raftLog.group(shardId);
     if (machine?.replicaId !== replicaId || epoch === undefined || log === undefined) return shardNotFound(shardId);
     if (epochOf(machine.shard).confVer >= epoch.confVer) return null;
-    const blocker = this.blocker(machine, log, term) ?? (await this.applyAll(machine, log));
+    const blocker = this.#blocker(machine, log, term) ?? (await this.#applyAll(machine, log));
     if (blocker !== null) return failedPrecondition(blocker, `replica ${replicaId} of shard ${shardId}: ${blocker}`);
     const { version } = epochOf(machine.shard);
     if (version > epoch.version) return failedPrecondition('FORCE_VERSION', 'its log contained a split or a merge');
-    await this.forceSoleVoter(machine, log.lastIndex() + 1, term, { ...epoch });
+    await this.#forceSoleVoter(machine, log.lastIndex() + 1, term, { ...epoch });
     return null;
   }
 
-  private blocker(machine: ShardStateMachine, log: GroupLog, term: number): string | null {
-    const group = this.options.replicas.group(machine.shardId);
+  #blocker(machine: ShardStateMachine, log: GroupLog, term: number): string | null {
+    const group = this.#options.replicas.group(machine.shardId);
     if (machine.phase !== 'normal' || group === undefined) return 'FORCE_NOT_RUNNING';
     // A shard with a leader needs no recovery.
     if (group.leaderId() !== 0) return 'FORCE_HAS_LEADER';
@@ -135,8 +135,8 @@ export class ReplicaRecovery {
   }
 
   /** Applies the rest of the log. Returns the reason for a failure, or null. */
-  private async applyAll(machine: ShardStateMachine, log: GroupLog): Promise<string | null> {
-    const { runtime, replicas } = this.options;
+  async #applyAll(machine: ShardStateMachine, log: GroupLog): Promise<string | null> {
+    const { runtime, replicas } = this.#options;
     const lastIndex = log.lastIndex();
     const lastTerm = log.term(lastIndex);
     if (typeof lastTerm !== 'number') return 'FORCE_LOG_UNAVAILABLE';
@@ -152,8 +152,8 @@ export class ReplicaRecovery {
     return machine.phase === 'normal' && !machine.isMerging ? null : 'FORCE_NOT_RUNNING';
   }
 
-  private async forceSoleVoter(machine: ShardStateMachine, index: number, term: number, epoch: Epoch): Promise<void> {
-    const { replicas, multi, logger } = this.options;
+  async #forceSoleVoter(machine: ShardStateMachine, index: number, term: number, epoch: Epoch): Promise<void> {
+    const { replicas, multi, logger } = this.#options;
     const { shardId, replicaId } = machine;
     const alone = { replicaId, storeId: replicas.storeId, role: ReplicaRole.VOTER };
     // The list of merged shards is kept. blocker() and applyAll() have checked that no merge is in progress.

@@ -49,14 +49,14 @@ type ReplicaEntry =
 class ReplicaEntries {
   /** All but the tombstones. */
   readonly present = new Map<number, ReplicaEntry>();
-  private readonly gone = new Map<number, ReplicaEntry>();
+  readonly #gone = new Map<number, ReplicaEntry>();
 
   get(shardId: number): ReplicaEntry | undefined {
-    return this.present.get(shardId) ?? this.gone.get(shardId);
+    return this.present.get(shardId) ?? this.#gone.get(shardId);
   }
 
   set(shardId: number, entry: ReplicaEntry): void {
-    const [to, from] = entry.kind === 'tombstone' ? [this.gone, this.present] : [this.present, this.gone];
+    const [to, from] = entry.kind === 'tombstone' ? [this.#gone, this.present] : [this.present, this.#gone];
     from.delete(shardId);
     to.set(shardId, entry);
   }
@@ -117,56 +117,56 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly takeChecksum: (request: ChecksumRequest) => void;
   readonly locksChanged: (shardId: number) => void;
   readonly historyChanged: (shardId: number) => void;
-  private readonly multi: MultiRaft;
-  private readonly options: ReplicasOptions;
-  private readonly entries = new ReplicaEntries();
+  readonly #multi: MultiRaft;
+  readonly #options: ReplicasOptions;
+  readonly #entries = new ReplicaEntries();
   /** Destroyed replicas to which a leader still sends messages, with the time of the last one. */
-  private readonly addressed = new Map<number, { readonly replicaId: number; readonly atMs: number }>();
+  readonly #addressed = new Map<number, { readonly replicaId: number; readonly atMs: number }>();
   /**
    * Ranges reserved for incoming snapshots (INV-41), by shard. A claim lasts from the offer until the
    * installation begins and the range moves to `ranges`. It expires if the transfer never completes.
    */
-  private readonly claims = new Map<number, { readonly range: Shard; readonly untilMs: number }>();
+  readonly #claims = new Map<number, { readonly range: Shard; readonly untilMs: number }>();
   /** Replicas that are being created for a leader's first message, until their records are synced. */
-  private arrivals: Arrival[] = [];
+  #arrivals: Arrival[] = [];
 
   constructor(options: ReplicasOptions) {
-    this.options = options;
+    this.#options = options;
     this.storeId = options.storeId;
     this.engine = options.engine;
     this.fail = options.fatal;
     this.takeChecksum = options.checksumWanted;
     this.locksChanged = options.locksChanged;
     this.historyChanged = options.historyChanged;
-    this.multi = options.multi;
+    this.#multi = options.multi;
     this.repairs = options.repairs;
     this.time = options.time;
   }
 
   /** All running replicas. */
   *machines(): IterableIterator<ShardStateMachine> {
-    for (const entry of this.entries.present.values()) if (entry.kind === 'running') yield entry.machine;
+    for (const entry of this.#entries.present.values()) if (entry.kind === 'running') yield entry.machine;
   }
 
   machine(shardId: number): ShardStateMachine | undefined {
-    const entry = this.entries.get(shardId);
+    const entry = this.#entries.get(shardId);
     return entry?.kind === 'running' ? entry.machine : undefined;
   }
 
   /** The running peer; undefined while it is being started. */
   group(shardId: number): Group | undefined {
-    return this.multi.group(shardId);
+    return this.#multi.group(shardId);
   }
 
   /** Yields replicas that have had no leader for `forMs`, are quarantined, or know that they were removed. */
   *leaderless(forMs: number): IterableIterator<ReplicaIds> {
-    const before = this.options.runtime.nowMs() - forMs;
+    const before = this.#options.runtime.nowMs() - forMs;
     const isLost = (entry: ReplicaEntry): boolean => {
       if (entry.kind !== 'running') return entry.kind === 'quarantined';
       const { phase } = entry.machine;
       return phase === 'leaving' || (phase !== 'removed' && (entry.leaderlessSinceMs ?? Infinity) <= before);
     };
-    for (const [shardId, entry] of this.entries.present)
+    for (const [shardId, entry] of this.#entries.present)
       if (isLost(entry)) yield { shardId, replicaId: entry.replicaId };
   }
 
@@ -178,7 +178,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
 
   /** Replicas that lost data to corruption. */
   *quarantined(): IterableIterator<ShardStateMachine> {
-    for (const entry of this.entries.present.values()) if (entry.kind === 'quarantined') yield entry.machine;
+    for (const entry of this.#entries.present.values()) if (entry.kind === 'quarantined') yield entry.machine;
   }
 
   get quarantinedCount(): number {
@@ -187,33 +187,38 @@ export class Replicas implements ShardHost<ShardStateMachine> {
 
   /** Destroyed replicas to which a leader still sends messages. Placement must replace them. */
   *destroyedTooEarly(): IterableIterator<ReplicaIds> {
-    const since = this.options.runtime.nowMs() - destroyedTooEarlyMs;
-    for (const [shardId, { replicaId, atMs }] of this.addressed) {
-      if (atMs >= since && !this.entries.present.has(shardId)) yield { shardId, replicaId };
-      else this.addressed.delete(shardId);
+    const since = this.#options.runtime.nowMs() - destroyedTooEarlyMs;
+    for (const [shardId, { replicaId, atMs }] of this.#addressed) {
+      if (atMs >= since && !this.#entries.present.has(shardId)) yield { shardId, replicaId };
+      else this.#addressed.delete(shardId);
     }
   }
 
   /** Notes a tombstone found on disk. */
   addTombstone(shardId: number, replicaId: number): void {
-    this.entries.set(shardId, { kind: 'tombstone', replicaId });
+    this.#entries.set(shardId, { kind: 'tombstone', replicaId });
   }
 
   /** Starts the peer of a replica whose record is in the engine. */
   async start(machine: ShardStateMachine, extra: Pick<GroupSpec, 'bootstrap' | 'campaign'> = {}): Promise<void> {
     const { shardId, replicaId } = machine;
-    this.entries.set(shardId, { kind: 'running', replicaId, machine, leaderlessSinceMs: this.options.runtime.nowMs() });
+    this.#entries.set(shardId, {
+      kind: 'running',
+      replicaId,
+      machine,
+      leaderlessSinceMs: this.#options.runtime.nowMs(),
+    });
     if (machine.phase !== 'uninitialized') this.ranges.set(machine.shard);
     this.merges.replicaChanged(machine);
     const { applied, shard } = machine;
     try {
       const spec = { groupId: shardId, replicaId, stateMachine: machine, applied, confState: confStateOf(shard) };
-      await this.multi.addGroup({ ...spec, ...extra });
+      await this.#multi.addGroup({ ...spec, ...extra });
     } catch (error) {
       if (!(error instanceof ReplicaDataLostError)) throw error;
       this.quarantine(shardId, replicaId, error.message);
     }
-    this.options.changed(shardId);
+    this.#options.changed(shardId);
   }
 
   /** Quarantines a replica whose rows are corrupt, in the same way as one whose log is corrupt. */
@@ -224,24 +229,24 @@ export class Replicas implements ShardHost<ShardStateMachine> {
 
   /** Quarantines a replica that lost data until placement replaces it. Its peer has already stopped. */
   quarantine(shardId: number, replicaId: number, reason: string): void {
-    const entry = this.entries.get(shardId);
+    const entry = this.#entries.get(shardId);
     // A replica that was removed from its group is about to be dropped with its log.
     if (entry?.kind !== 'running' || entry.replicaId !== replicaId || entry.machine.phase === 'removed') return;
-    this.setQuarantined(entry.machine, reason);
+    this.#setQuarantined(entry.machine, reason);
   }
 
   /** Adds a replica found on disk that cannot be started, because its data is lost. */
   addQuarantined(machine: ShardStateMachine, reason: string): void {
     this.ranges.set(machine.shard);
-    this.setQuarantined(machine, reason);
+    this.#setQuarantined(machine, reason);
   }
 
-  private setQuarantined(machine: ShardStateMachine, reason: string): void {
+  #setQuarantined(machine: ShardStateMachine, reason: string): void {
     const { shardId, replicaId } = machine;
-    const { logger } = this.options;
+    const { logger } = this.#options;
     logger.error({ shardId, replicaId, reason }, 'a replica lost data; it is quarantined until it is replaced');
-    this.entries.set(shardId, { kind: 'quarantined', replicaId, machine });
-    this.options.changed(shardId);
+    this.#entries.set(shardId, { kind: 'quarantined', replicaId, machine });
+    this.#options.changed(shardId);
   }
 
   /** Creates and starts the initial replicas of new shards, unless they exist. Returns the first failure. */
@@ -251,7 +256,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     const batch = this.engine.newBatch();
     for (const [at, shard] of shards.entries()) {
       const replicaId = replicaOn(shard, this.storeId)?.replicaId ?? 0;
-      const reason = replicaId === 0 ? 'NOT_A_MEMBER' : this.blocker(shard, replicaId);
+      const reason = replicaId === 0 ? 'NOT_A_MEMBER' : this.#blocker(shard, replicaId);
       if (reason === 'PRESENT') continue;
       if (reason !== null) {
         failure ??= failedPrecondition(reason, `shard ${shard.shardId}: ${reason}`);
@@ -274,14 +279,14 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     return failure;
   }
 
-  private blocker(shard: Shard, replicaId: number): string | null {
+  #blocker(shard: Shard, replicaId: number): string | null {
     const taken = this.ranges.overlapping(shard.keyspaceId, shard.startKey, shard.endKey, 1);
-    return this.occupant(shard.shardId, replicaId) ?? (taken.length > 0 ? 'RANGE_OVERLAP' : null);
+    return this.#occupant(shard.shardId, replicaId) ?? (taken.length > 0 ? 'RANGE_OVERLAP' : null);
   }
 
   /** Returns what prevents creating this replica, or null. An uninitialized replica can be replaced. */
-  private occupant(shardId: number, replicaId: number): 'REPLICA_GONE' | 'OTHER_REPLICA' | 'PRESENT' | null {
-    const entry = this.entries.get(shardId);
+  #occupant(shardId: number, replicaId: number): 'REPLICA_GONE' | 'OTHER_REPLICA' | 'PRESENT' | null {
+    const entry = this.#entries.get(shardId);
     if (entry === undefined) return null;
     if (entry.kind === 'tombstone') return entry.replicaId >= replicaId ? 'REPLICA_GONE' : null;
     if (entry.replicaId !== replicaId) return 'OTHER_REPLICA';
@@ -290,10 +295,10 @@ export class Replicas implements ShardHost<ShardStateMachine> {
 
   /** Reserves a shard for a new replica, which replaces any uninitialized one when it starts. */
   reserve(shardId: number, replicaId: number): void {
-    const entry = this.entries.get(shardId);
+    const entry = this.#entries.get(shardId);
     if (entry?.kind === 'running') entry.machine.markRemoved();
-    this.arrivals = this.arrivals.filter((arrival) => arrival.machine.shardId !== shardId);
-    this.entries.set(shardId, { kind: 'reserved', replicaId });
+    this.#arrivals = this.#arrivals.filter((arrival) => arrival.machine.shardId !== shardId);
+    this.#entries.set(shardId, { kind: 'reserved', replicaId });
   }
 
   /**
@@ -303,7 +308,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     const machine = this.machineHeld(shardId, replicaId);
     // A snapshot installation would keep writing. The caller retries later.
     if (machine === undefined || machine.phase === 'removed' || machine.phase === 'installing') return false;
-    this.options.logger.info({ shardId, replicaId }, 'destroying a replica that is no longer a member');
+    this.#options.logger.info({ shardId, replicaId }, 'destroying a replica that is no longer a member');
     await this.end([machine]);
     return true;
   }
@@ -335,14 +340,14 @@ export class Replicas implements ShardHost<ShardStateMachine> {
 
   /** Drops the log of a replica whose tombstone is durable. */
   async forget({ shardId, replicaId }: ShardStateMachine): Promise<void> {
-    await this.multi.removeGroup(shardId);
-    this.entries.set(shardId, { kind: 'tombstone', replicaId });
-    this.claims.delete(shardId);
-    this.options.changed(shardId);
+    await this.#multi.removeGroup(shardId);
+    this.#entries.set(shardId, { kind: 'tombstone', replicaId });
+    this.#claims.delete(shardId);
+    this.#options.changed(shardId);
   }
 
   held(shardId: number): HeldState | undefined {
-    return this.entries.get(shardId);
+    return this.#entries.get(shardId);
   }
 
   // Calls from the shards' state machines.
@@ -350,7 +355,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   reserveChild(shardId: number, replicaId: number): boolean {
     // Messages from other replicas of the new shard may have arrived before the split was applied. In that
     // case an uninitialized replica exists already.
-    if (this.occupant(shardId, replicaId) !== null) return false;
+    if (this.#occupant(shardId, replicaId) !== null) return false;
     this.reserve(shardId, replicaId);
     return true;
   }
@@ -377,23 +382,23 @@ export class Replicas implements ShardHost<ShardStateMachine> {
       this.ranges.delete(machine.shardId);
     } else {
       this.ranges.set(machine.shard);
-      this.claims.delete(machine.shardId);
+      this.#claims.delete(machine.shardId);
     }
     this.merges.replicaChanged(machine);
     if (machine.isMerging) {
       this.group(machine.shardId)?.voidLease();
       // A target on this store may have waited for this replica.
-      this.multi.retryHeld();
+      this.#multi.retryHeld();
     }
-    this.options.changed(machine.shardId);
+    this.#options.changed(machine.shardId);
   }
 
   leaderChanged(machine: ShardStateMachine, leaderId: number): void {
-    const entry = this.entries.get(machine.shardId);
+    const entry = this.#entries.get(machine.shardId);
     if (entry?.kind !== 'running' || entry.machine !== machine) return;
     if (leaderId !== 0) entry.leaderlessSinceMs = null;
-    else entry.leaderlessSinceMs ??= this.options.runtime.nowMs();
-    this.options.changed(machine.shardId);
+    else entry.leaderlessSinceMs ??= this.#options.runtime.nowMs();
+    this.#options.changed(machine.shardId);
   }
 
   // Calls from the host.
@@ -405,11 +410,11 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   unknownGroup(fromHost: number, groupId: number, message: Message): void {
     const fromLeader =
       message.type === MsgType.MsgApp || message.type === MsgType.MsgHeartbeat || message.type === MsgType.MsgSnap;
-    const present = this.entries.get(groupId);
+    const present = this.#entries.get(groupId);
     if (!fromLeader || message.to === 0 || (present?.replicaId ?? 0) > message.to) return;
     if (present?.replicaId === message.to) {
       if (present.kind === 'tombstone') {
-        this.addressed.set(groupId, { replicaId: present.replicaId, atMs: this.options.runtime.nowMs() });
+        this.#addressed.set(groupId, { replicaId: present.replicaId, atMs: this.#options.runtime.nowMs() });
       }
       return;
     }
@@ -419,23 +424,23 @@ export class Replicas implements ShardHost<ShardStateMachine> {
       return;
     }
     const entry: ReplicaEntry = { kind: 'arriving', replicaId: message.to };
-    this.entries.set(groupId, entry);
+    this.#entries.set(groupId, entry);
     const shard = Shard.fromPartial({ shardId: groupId });
     const state = { replicaId: message.to, shard, applied: { index: 0, term: 0 }, sessions: new SessionTable() };
     const machine = new ShardStateMachine(this, { ...state, phase: 'uninitialized' });
-    if (this.arrivals.length === 0) this.options.runtime.nextTurn(() => void this.admitArrivals().catch(this.fail));
-    this.arrivals.push({ machine, fromHost, entry });
+    if (this.#arrivals.length === 0) this.#options.runtime.nextTurn(() => void this.#admitArrivals().catch(this.fail));
+    this.#arrivals.push({ machine, fromHost, entry });
   }
 
   /** Creates all replicas that were requested in one turn, with one batch and one sync. */
-  private async admitArrivals(): Promise<void> {
-    const { arrivals } = this;
-    this.arrivals = [];
+  async #admitArrivals(): Promise<void> {
+    const arrivals = this.#arrivals;
+    this.#arrivals = [];
     if (arrivals.length === 0) return;
     const batch = this.engine.newBatch();
     for (const { machine, fromHost } of arrivals) {
       const { shardId, replicaId, shard } = machine;
-      this.options.logger.info(
+      this.#options.logger.info(
         { shardId, replicaId, fromHost },
         'creating a replica at the request of a leader on another store',
       );
@@ -446,7 +451,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     for (const { machine, entry } of arrivals) {
       // If the entry has changed, a split has created the replica meanwhile, and its record overwrote this
       // one.
-      if (this.entries.get(machine.shardId) === entry) await this.start(machine);
+      if (this.#entries.get(machine.shardId) === entry) await this.start(machine);
     }
   }
 
@@ -457,22 +462,22 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     const others = this.ranges
       .overlapping(shard.keyspaceId, shard.startKey, shard.endKey, 2 + mergedShardsMax)
       .filter((range) => range.shardId !== groupId && !this.merges.endsWithSnapshotOf(shard, range.shardId));
-    if (others.length === 0 && this.claim(groupId, shard)) return true;
-    const { logger } = this.options;
+    if (others.length === 0 && this.#claim(groupId, shard)) return true;
+    const { logger } = this.#options;
     const overlaps = others.map((range) => range.shardId);
     logger.info({ shardId: groupId, overlaps }, 'a snapshot must wait: its range overlaps another replica');
     return false;
   }
 
   /** Reserves a range for a snapshot. Returns false if another shard has reserved part of it. */
-  private claim(shardId: number, range: Shard): boolean {
-    const nowMs = this.options.runtime.nowMs();
-    for (const [other, { range: taken, untilMs }] of this.claims) {
-      if (untilMs <= nowMs) this.claims.delete(other);
+  #claim(shardId: number, range: Shard): boolean {
+    const nowMs = this.#options.runtime.nowMs();
+    for (const [other, { range: taken, untilMs }] of this.#claims) {
+      if (untilMs <= nowMs) this.#claims.delete(other);
       else if (other === shardId || taken.keyspaceId !== range.keyspaceId) continue;
       else if (rangesOverlap(taken.startKey, taken.endKey, range.startKey, range.endKey)) return false;
     }
-    this.claims.set(shardId, { range, untilMs: nowMs + snapshotClaimMs });
+    this.#claims.set(shardId, { range, untilMs: nowMs + snapshotClaimMs });
     return true;
   }
 

@@ -34,45 +34,46 @@ interface UnwantedReplicasOptions extends Pick<StoreParts, 'clusterId' | 'member
  * is reported.
  */
 export class UnwantedReplicas {
-  private readonly options: UnwantedReplicasOptions;
+  readonly #options: UnwantedReplicasOptions;
   /** Shards with a query to placement in flight. */
-  private readonly asking = new Set<number>();
+  readonly #asking = new Set<number>();
   /** The ids of the shards of each dropped keyspace. */
-  private readonly dropped = new Map<number, ReadonlySet<number>>();
-  private ending: Promise<void> = Promise.resolve();
+  readonly #dropped = new Map<number, ReadonlySet<number>>();
+  #ending: Promise<void> = Promise.resolve();
 
   constructor(options: UnwantedReplicasOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   /** Queries placement about leaderless replicas. Called periodically. */
   look(): void {
-    for (const { shardId, replicaId } of this.options.replicas.leaderless(staleReplicaMs)) this.ask(shardId, replicaId);
+    for (const { shardId, replicaId } of this.#options.replicas.leaderless(staleReplicaMs))
+      this.ask(shardId, replicaId);
   }
 
   /** Destroys any remaining replicas of dropped keyspaces. Called periodically. */
   checkDroppedKeyspaces(): void {
-    if (this.dropped.size > 0) this.endDropped().catch(this.options.fatal);
+    if (this.#dropped.size > 0) this.#endDropped().catch(this.#options.fatal);
   }
 
   /** Asks placement whether a replica is still a member. With too many queries in flight, it does nothing. */
   ask(shardId: number, replicaId: number): void {
-    if (this.asking.has(shardId) || this.asking.size >= staleQuestionsMax) return;
-    this.asking.add(shardId);
-    this.check(shardId, replicaId)
-      .catch(this.options.fatal)
-      .finally(() => this.asking.delete(shardId));
+    if (this.#asking.has(shardId) || this.#asking.size >= staleQuestionsMax) return;
+    this.#asking.add(shardId);
+    this.#check(shardId, replicaId)
+      .catch(this.#options.fatal)
+      .finally(() => this.#asking.delete(shardId));
   }
 
   dropKeyspace(keyspaceId: number, shardIds: readonly number[]): Promise<void> {
-    this.dropped.set(keyspaceId, new Set([...(this.dropped.get(keyspaceId) ?? []), ...shardIds]));
-    const [oldest] = this.dropped.keys();
-    if (this.dropped.size > droppedKeyspacesMax && oldest !== undefined) this.dropped.delete(oldest);
-    return this.endDropped();
+    this.#dropped.set(keyspaceId, new Set([...(this.#dropped.get(keyspaceId) ?? []), ...shardIds]));
+    const [oldest] = this.#dropped.keys();
+    if (this.#dropped.size > droppedKeyspacesMax && oldest !== undefined) this.#dropped.delete(oldest);
+    return this.#endDropped();
   }
 
-  private async check(shardId: number, replicaId: number): Promise<void> {
-    const { clusterId, replicas, members, connector, logger } = this.options;
+  async #check(shardId: number, replicaId: number): Promise<void> {
+    const { clusterId, replicas, members, connector, logger } = this.#options;
     let shard;
     let wasDropped;
     try {
@@ -87,16 +88,16 @@ export class UnwantedReplicas {
     }
     const own = replicas.machineHeld(shardId, replicaId)?.shard;
     if (own === undefined) return;
-    if (wasDropped || (shard !== undefined && this.isGone(own, replicaId, shard))) {
+    if (wasDropped || (shard !== undefined && this.#isGone(own, replicaId, shard))) {
       await replicas.destroy(shardId, replicaId);
     }
   }
 
   /** Whether a replica is obsolete, given the shard that placement has on record for its keys. */
-  private isGone(own: Shard, replicaId: number, known: Shard): boolean {
+  #isGone(own: Shard, replicaId: number, known: Shard): boolean {
     const isMemberOf = ({ replicas }: Shard): boolean => replicas.some((r) => r.replicaId === replicaId);
     if (isMemberOf(known)) return false;
-    if (known.shardId !== own.shardId) return this.wasMerged(own, known);
+    if (known.shardId !== own.shardId) return this.#wasMerged(own, known);
     // Placement learns of a configuration only when it is durable on a majority of its voters, so this
     // replica's vote is no longer needed.
     const knowsItself = own.replicas.length > 0 && !isMemberOf(own);
@@ -108,28 +109,28 @@ export class UnwantedReplicas {
    * True if the shard was merged into another one, that is, another shard has its keys at a later version and
    * placement does not know its id. The replica must stay while a local target may still absorb it.
    */
-  private wasMerged(own: Shard, holder: Shard): boolean {
-    const { replicas } = this.options;
+  #wasMerged(own: Shard, holder: Shard): boolean {
+    const { replicas } = this.#options;
     if (epochOf(holder).version <= epochOf(own).version || replicas.merges.awaitsTarget(own.shardId)) return false;
     const here = replicas.machine(holder.shardId);
     return here === undefined || epochOf(here.shard).version >= epochOf(holder).version;
   }
 
   /** Runs after the previous one has ended, so that no replica is destroyed twice. */
-  private endDropped(): Promise<void> {
-    this.ending = this.ending.then(async () => {
-      const { replicas, logger } = this.options;
-      const gone = [...replicas.machines(), ...replicas.quarantined()].filter((machine) => this.wasDropped(machine));
+  #endDropped(): Promise<void> {
+    this.#ending = this.#ending.then(async () => {
+      const { replicas, logger } = this.#options;
+      const gone = [...replicas.machines(), ...replicas.quarantined()].filter((machine) => this.#wasDropped(machine));
       if (gone.length === 0) return;
       logger.info({ replicas: gone.length }, 'destroying replicas of a keyspace that was dropped');
       await replicas.end(gone);
     });
-    return this.ending;
+    return this.#ending;
   }
 
-  private wasDropped({ phase, shard }: ShardStateMachine): boolean {
+  #wasDropped({ phase, shard }: ShardStateMachine): boolean {
     if (phase === 'removed' || phase === 'installing') return false;
-    if (phase !== 'uninitialized') return this.dropped.has(shard.keyspaceId);
-    return [...this.dropped.values()].some((shardIds) => shardIds.has(shard.shardId));
+    if (phase !== 'uninitialized') return this.#dropped.has(shard.keyspaceId);
+    return [...this.#dropped.values()].some((shardIds) => shardIds.has(shard.shardId));
   }
 }

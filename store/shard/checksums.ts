@@ -46,48 +46,51 @@ interface ChecksumsOptions extends Pick<StoreParts, 'engine' | 'runtime' | 'logg
  * - Above checksumsInFlightMax, a command fails instead of waiting, because its state cannot be read later.
  */
 export class Checksums {
-  private readonly options: ChecksumsOptions;
-  private readonly running = new Set<Promise<void>>();
-  private readonly wakers = new Set<() => void>();
+  readonly #options: ChecksumsOptions;
+  readonly #running = new Set<Promise<void>>();
+  readonly #wakers = new Set<() => void>();
   /** Time on the monotonic clock at which the rate allows the next page. */
-  private paidUntilMs = 0;
-  private stopped = false;
-  private finished = 0;
-  private failed = 0;
-  private bytesRead = 0;
+  #paidUntilMs = 0;
+  #stopped = false;
+  #finished = 0;
+  #failed = 0;
+  #bytesRead = 0;
 
   constructor(options: ChecksumsOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   get stats(): { running: number; finished: number; failed: number; bytesRead: number } {
-    const { running, finished, failed, bytesRead } = this;
+    const running = this.#running;
+    const finished = this.#finished;
+    const failed = this.#failed;
+    const bytesRead = this.#bytesRead;
     return { running: running.size, finished, failed, bytesRead };
   }
 
   /** Called while the command's batch is being built: the view opened here shows the state before it. */
   take(request: ChecksumRequest): void {
-    if (this.stopped) return;
+    if (this.#stopped) return;
     if (request.changes === null) {
-      this.fail(request, 'the replica was restored from a snapshot during the request');
-    } else if (this.running.size >= checksumsInFlightMax) {
-      this.fail(request, `the store is already computing ${checksumsInFlightMax} checksums`);
+      this.#fail(request, 'the replica was restored from a snapshot during the request');
+    } else if (this.#running.size >= checksumsInFlightMax) {
+      this.#fail(request, `the store is already computing ${checksumsInFlightMax} checksums`);
     } else {
-      const run: Promise<void> = this.run(request, request.changes, this.options.engine.openView()).finally(() =>
-        this.running.delete(run),
+      const run: Promise<void> = this.#run(request, request.changes, this.#options.engine.openView()).finally(() =>
+        this.#running.delete(run),
       );
-      this.running.add(run);
+      this.#running.add(run);
     }
   }
 
   /** Cancels the running checksums; resolves when all views are closed. */
   async stop(): Promise<void> {
-    this.stopped = true;
-    for (const wake of this.wakers) wake();
-    await Promise.all(this.running);
+    this.#stopped = true;
+    for (const wake of this.#wakers) wake();
+    await Promise.all(this.#running);
   }
 
-  private async run(request: ChecksumRequest, changes: RowChanges, opening: Promise<EngineView>): Promise<void> {
+  async #run(request: ChecksumRequest, changes: RowChanges, opening: Promise<EngineView>): Promise<void> {
     const { checkId, replicaId, index, bytesPerSecond } = request;
     const { shardId } = request.shard;
     try {
@@ -97,43 +100,43 @@ export class Checksums {
         const found = record === null ? 0 : decodeReplicaRecord(record).appliedIndex;
         if (found !== changes.baseIndex)
           throw new Error(`the engine is at index ${found}, the replica was at ${changes.baseIndex}`);
-        const sum = await sumShard(view, request, changes, (bytes) => this.pace(bytes, bytesPerSecond));
-        this.finished++;
-        if (!this.stopped) this.options.report({ checkId, shardId, replicaId, index, ...sum, failure: '' });
+        const sum = await sumShard(view, request, changes, (bytes) => this.#pace(bytes, bytesPerSecond));
+        this.#finished++;
+        if (!this.#stopped) this.#options.report({ checkId, shardId, replicaId, index, ...sum, failure: '' });
       } finally {
         await view.close();
       }
     } catch (error) {
       // A failure of the whole engine reaches the store through the engine's own failure callback.
-      if (!this.stopped) this.fail(request, error instanceof Error ? error.message : String(error));
-      if (isDamage(error)) this.options.damaged(shardId, replicaId);
+      if (!this.#stopped) this.#fail(request, error instanceof Error ? error.message : String(error));
+      if (isDamage(error)) this.#options.damaged(shardId, replicaId);
     }
   }
 
   /** Called after each page with what was read; resolves when the next page may be read. */
-  private async pace(bytes: number, bytesPerSecond: number): Promise<void> {
-    const { runtime } = this.options;
-    this.bytesRead += bytes;
+  async #pace(bytes: number, bytesPerSecond: number): Promise<void> {
+    const { runtime } = this.#options;
+    this.#bytesRead += bytes;
     const costMs = (bytes * 1_000) / Math.max(bytesPerSecond, scrubBytesPerSecondMin);
-    this.paidUntilMs = Math.max(this.paidUntilMs, runtime.nowMs()) + costMs;
-    const delayMs = this.paidUntilMs - runtime.nowMs();
+    this.#paidUntilMs = Math.max(this.#paidUntilMs, runtime.nowMs()) + costMs;
+    const delayMs = this.#paidUntilMs - runtime.nowMs();
     await new Promise<void>((resolve) => {
       const wake = (): void => {
         timer.cancel();
-        this.wakers.delete(wake);
+        this.#wakers.delete(wake);
         resolve();
       };
       const timer = runtime.after(delayMs, wake);
-      this.wakers.add(wake);
+      this.#wakers.add(wake);
     });
-    if (this.stopped) throw new Error('the store is stopping');
+    if (this.#stopped) throw new Error('the store is stopping');
   }
 
-  private fail({ checkId, shard, replicaId, index }: ChecksumRequest, failure: string): void {
-    this.failed++;
+  #fail({ checkId, shard, replicaId, index }: ChecksumRequest, failure: string): void {
+    this.#failed++;
     const { shardId } = shard;
-    this.options.logger.warn({ shardId, replicaId, index, failure }, 'the checksum of a replica failed');
-    this.options.report({ ...ReplicaChecksum.create(), checkId, shardId, replicaId, index, failure });
+    this.#options.logger.warn({ shardId, replicaId, index, failure }, 'the checksum of a replica failed');
+    this.#options.report({ ...ReplicaChecksum.create(), checkId, shardId, replicaId, index, failure });
   }
 }
 
@@ -152,14 +155,14 @@ interface RowChange {
 export class RowChanges implements ChangeListener {
   /** The shard's applied index before the batch. */
   readonly baseIndex: number;
-  private readonly byKey: Map<string, RowChange>;
+  readonly #byKey: Map<string, RowChange>;
   /** Deleted ranges. The changes in byKey came later. */
-  private readonly cleared: RowRange[];
+  readonly #cleared: RowRange[];
 
   constructor(baseIndex: number, byKey = new Map<string, RowChange>(), cleared: RowRange[] = []) {
     this.baseIndex = baseIndex;
-    this.byKey = byKey;
-    this.cleared = cleared;
+    this.#byKey = byKey;
+    this.#cleared = cleared;
   }
 
   changed(change: AppliedChange): void {
@@ -170,28 +173,28 @@ export class RowChanges implements ChangeListener {
 
   note(key: Buffer, value: Buffer | null): void {
     // latin1 maps distinct byte strings to distinct JavaScript strings.
-    this.byKey.set(key.toString('latin1'), { key, value });
+    this.#byKey.set(key.toString('latin1'), { key, value });
   }
 
   /** [start, end) was deleted. */
   noteRange(start: Buffer, end: Buffer): void {
-    for (const [name, { key }] of this.byKey) if (inRange(key, start, end)) this.byKey.delete(name);
-    this.cleared.push({ start, end });
+    for (const [name, { key }] of this.#byKey) if (inRange(key, start, end)) this.#byKey.delete(name);
+    this.#cleared.push({ start, end });
   }
 
   /** True when the view's row with this key was deleted with a range. */
   hides(key: Buffer): boolean {
-    return this.cleared.some(({ start, end }) => inRange(key, start, end));
+    return this.#cleared.some(({ start, end }) => inRange(key, start, end));
   }
 
   /** A copy that later notes do not change. */
   copy(): RowChanges {
-    return new RowChanges(this.baseIndex, new Map(this.byKey), [...this.cleared]);
+    return new RowChanges(this.baseIndex, new Map(this.#byKey), [...this.#cleared]);
   }
 
   /** The changes in [start, end), in ascending order. */
   within(start: Buffer, end: Buffer): RowChange[] {
-    const found = [...this.byKey.values()].filter(({ key }) => inRange(key, start, end));
+    const found = [...this.#byKey.values()].filter(({ key }) => inRange(key, start, end));
     return found.sort((a, b) => Buffer.compare(a.key, b.key));
   }
 }

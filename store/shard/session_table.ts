@@ -91,22 +91,22 @@ const blank = { ...SessionRecord.create(), reports: [] } satisfies SessionRecord
 
 export class SessionTable {
   /** In the order of lastIndex: the least recently used first. */
-  private sessions = noSessions;
+  #sessions = noSessions;
   /** The id of the most recently used session, or 0 if it is unknown. */
-  private newest = 0;
+  #newest = 0;
   /** Sessions whose rows must be written, or null if there are none. */
-  private dirty: Set<number> | null = null;
-  private readonly limits: Readonly<typeof defaultLimits>;
+  #dirty: Set<number> | null = null;
+  readonly #limits: Readonly<typeof defaultLimits>;
   /** Null until the table has had a session. */
-  private owners: SessionOwners | null = null;
+  #owners: SessionOwners | null = null;
   /** The highest expired id of each user. Null until a session has expired. */
-  private expired: SessionOwners | null = null;
-  private shardClock = new ShardClock();
-  private hasExpiry = false;
-  private shardHistory: ShardHistory | null = null;
+  #expired: SessionOwners | null = null;
+  #shardClock = new ShardClock();
+  #hasExpiry = false;
+  #shardHistory: ShardHistory | null = null;
 
   constructor(limits: Readonly<typeof defaultLimits> = defaultLimits) {
-    this.limits = limits;
+    this.#limits = limits;
   }
 
   /** A table from its rows, in any order. */
@@ -118,12 +118,12 @@ export class SessionTable {
     const sorted = [...rows].sort((a, b) => a[1].lastIndex - b[1].lastIndex || a[0] - b[0]);
     for (const [sessionId, record] of sorted) {
       if (sessionId === tableRecordId) {
-        if (record.droppedUpTo.length > 0) table.owners = new SessionOwners(record.droppedUpTo);
-        if (record.expiredUpTo.length > 0) table.expired = new SessionOwners(record.expiredUpTo);
-        table.shardClock = new ShardClock(record);
-        table.hasExpiry = record.mayExpire;
-      } else if (sessionId === historyRecordId) table.shardHistory = record.history ?? null;
-      else table.begin(sessionId, record);
+        if (record.droppedUpTo.length > 0) table.#owners = new SessionOwners(record.droppedUpTo);
+        if (record.expiredUpTo.length > 0) table.#expired = new SessionOwners(record.expiredUpTo);
+        table.#shardClock = new ShardClock(record);
+        table.#hasExpiry = record.mayExpire;
+      } else if (sessionId === historyRecordId) table.#shardHistory = record.history ?? null;
+      else table.#begin(sessionId, record);
     }
     return table;
   }
@@ -131,46 +131,47 @@ export class SessionTable {
   /** Copies the table for the new shard of a split. All sessions get `firstIndex` as their last use. */
   copyFor(firstIndex: number): SessionTable {
     const rows = [...this.rows()].map(([id, row]) => [id, { ...row, lastIndex: firstIndex }] as const);
-    return SessionTable.load(rows, this.limits);
+    return SessionTable.load(rows, this.#limits);
   }
 
   /** The shard's clock. Call clockChanged() after changing it. */
   get clock(): ShardClock {
-    return this.shardClock;
+    return this.#shardClock;
   }
 
   clockChanged(): void {
-    this.changed(tableRecordId);
+    this.#changed(tableRecordId);
   }
 
   /** The state of the shard's change log, or null if it keeps none (store/history/shard_history.ts). */
   get history(): ShardHistory | null {
-    return this.shardHistory;
+    return this.#shardHistory;
   }
 
   setHistory(history: ShardHistory | null): void {
-    if (history === this.shardHistory) return;
-    this.shardHistory = history;
-    this.changed(historyRecordId);
+    if (history === this.#shardHistory) return;
+    this.#shardHistory = history;
+    this.#changed(historyRecordId);
   }
 
   /** Whether the shard has ever had an entry with an expiry. */
   get mayExpire(): boolean {
-    return this.hasExpiry;
+    return this.#hasExpiry;
   }
 
   noteExpiry(): void {
-    if (this.hasExpiry) return;
-    this.hasExpiry = true;
-    this.changed(tableRecordId);
+    if (this.#hasExpiry) return;
+    this.#hasExpiry = true;
+    this.#changed(tableRecordId);
   }
 
   /** Decides whether to apply a write. Session id 0 means no session, and such writes are always applied. */
   deduplicate({ sessionId, sequence, retry, isRecent = false, partOf }: SessionWrite): WriteVerdict {
     if (sessionId === 0) return 'apply';
-    const session = this.sessions.get(sessionId);
+    const session = this.#sessions.get(sessionId);
     if (session === undefined) {
-      const mayBeForgotten = retry && (this.mayHaveDropped(sessionId) || (!isRecent && this.mayHaveExpired(sessionId)));
+      const mayBeForgotten =
+        retry && (this.#mayHaveDropped(sessionId) || (!isRecent && this.#mayHaveExpired(sessionId)));
       return mayBeForgotten ? 'expired' : 'apply';
     }
     const mayHaveForgotten = session.droppedBefore || (!isRecent && session.expiredBefore === true);
@@ -183,7 +184,7 @@ export class SessionTable {
 
   /** Returns the result of the first attempt of a write that deduplicate() found to be a duplicate. */
   toAppliedWrite({ sessionId, sequence, partOf }: SessionWrite): AppliedWrite {
-    const session = must(this.sessions.get(sessionId), 'the session of a duplicate');
+    const session = must(this.#sessions.get(sessionId), 'the session of a duplicate');
     for (const one of [sequence, ...partOf]) {
       const at = findIndex(session.applied, one);
       if (session.applied[at] !== one) continue;
@@ -197,69 +198,69 @@ export class SessionTable {
   record(write: SessionWrite, index: number, outcome: AppliedWrite | null): void {
     const { sessionId } = write;
     if (sessionId === 0) return;
-    let session = this.sessions.get(sessionId);
+    let session = this.#sessions.get(sessionId);
     if (session === undefined) {
-      const droppedBefore = this.mayHaveDropped(sessionId);
-      const expiredBefore = this.mayHaveExpired(sessionId) || undefined;
-      session = this.begin(sessionId, { ...blank, lastIndex: index, droppedBefore, expiredBefore });
+      const droppedBefore = this.#mayHaveDropped(sessionId);
+      const expiredBefore = this.#mayHaveExpired(sessionId) || undefined;
+      session = this.#begin(sessionId, { ...blank, lastIndex: index, droppedBefore, expiredBefore });
     } else {
       assert(index >= session.lastIndex, 'log indexes of one shard do not go back');
-      if (sessionId !== this.newest) {
-        this.sessions.delete(sessionId);
-        this.put(sessionId, session);
+      if (sessionId !== this.#newest) {
+        this.#sessions.delete(sessionId);
+        this.#put(sessionId, session);
       }
     }
     session.lastIndex = index;
     raiseFloor(session, write.ackedBelow);
-    for (const whole of write.partOf) this.note(session, session.refused, whole);
-    if (outcome === null) this.note(session, session.refused, write.sequence);
-    else this.noteApplied(session, write.sequence, outcome);
-    this.changed(sessionId);
-    if (this.sessions.size > this.limits.sessions) this.evict();
+    for (const whole of write.partOf) this.#note(session, session.refused, whole);
+    if (outcome === null) this.#note(session, session.refused, write.sequence);
+    else this.#noteApplied(session, write.sequence, outcome);
+    this.#changed(sessionId);
+    if (this.#sessions.size > this.#limits.sessions) this.#evict();
   }
 
   /** The log index at which the least recently used session was last used, or null if there is none. */
   get oldestUse(): number | null {
-    const [oldest] = this.sessions.values();
+    const [oldest] = this.#sessions.values();
     return oldest?.lastIndex ?? null;
   }
 
   /** Drops the sessions that have not been used after a log index. */
   expire(lastIndex: number): void {
-    for (const [sessionId, session] of this.sessions) {
+    for (const [sessionId, session] of this.#sessions) {
       if (session.lastIndex > lastIndex) return;
-      this.sessions.delete(sessionId);
-      if (sessionId === this.newest) this.newest = 0;
-      this.owners?.remove(sessionId);
-      (this.expired ??= new SessionOwners()).noteDropped(sessionId);
-      this.changed(sessionId);
-      this.changed(tableRecordId);
+      this.#sessions.delete(sessionId);
+      if (sessionId === this.#newest) this.#newest = 0;
+      this.#owners?.remove(sessionId);
+      (this.#expired ??= new SessionOwners()).noteDropped(sessionId);
+      this.#changed(sessionId);
+      this.#changed(tableRecordId);
     }
-    this.sessions = noSessions;
+    this.#sessions = noSessions;
   }
 
-  private mayHaveExpired(sessionId: number): boolean {
-    return this.expired?.mayHaveDropped(sessionId) ?? false;
+  #mayHaveExpired(sessionId: number): boolean {
+    return this.#expired?.mayHaveDropped(sessionId) ?? false;
   }
 
-  private noteApplied(session: Session, sequence: number, { revision, findings }: AppliedWrite): void {
+  #noteApplied(session: Session, sequence: number, { revision, findings }: AppliedWrite): void {
     if (sequence < session.ackedBelow) return;
     insert(session.revisions, findIndex(session.applied, sequence), revision);
     if (findings.length > 0) session.reports = added(session.reports, { sequence, findings: copiesOf(findings) });
-    this.note(session, session.applied, sequence);
+    this.#note(session, session.applied, sequence);
     if (findings.length > 0) boundReports(session);
   }
 
-  private note(session: Session, list: number[], sequence: number): void {
+  #note(session: Session, list: number[], sequence: number): void {
     if (sequence < session.ackedBelow) return;
     const at = findIndex(list, sequence);
     if (list[at] !== sequence) insert(list, at, sequence);
-    const surplus = list.length - this.limits.sequences;
+    const surplus = list.length - this.#limits.sequences;
     if (surplus > 0) raiseFloor(session, (list[surplus - 1] ?? 0) + 1);
   }
 
   /** Adds a session. It copies the lists of the record, because decoded arrays have spare capacity. */
-  private begin(sessionId: number, record: SessionRecord): Session {
+  #begin(sessionId: number, record: SessionRecord): Session {
     const { ackedBelow, lastIndex, droppedBefore, reports } = record;
     const session: Session = {
       ackedBelow,
@@ -271,74 +272,74 @@ export class SessionTable {
       droppedBefore,
       expiredBefore: record.expiredBefore,
     };
-    if (this.sessions === noSessions) this.sessions = new Map();
-    (this.owners ??= new SessionOwners()).add(sessionId);
-    this.put(sessionId, session);
+    if (this.#sessions === noSessions) this.#sessions = new Map();
+    (this.#owners ??= new SessionOwners()).add(sessionId);
+    this.#put(sessionId, session);
     return session;
   }
 
-  private put(sessionId: number, session: Session): void {
-    this.sessions.set(sessionId, session);
-    this.newest = sessionId;
+  #put(sessionId: number, session: Session): void {
+    this.#sessions.set(sessionId, session);
+    this.#newest = sessionId;
   }
 
-  private changed(sessionId: number): void {
-    this.dirty ??= new Set();
-    this.dirty.add(sessionId);
+  #changed(sessionId: number): void {
+    this.#dirty ??= new Set();
+    this.#dirty.add(sessionId);
   }
 
   /** The rows that changed since the last call. Encode them before the table changes. */
   takeChanges(): SessionChange[] {
     const changes: SessionChange[] = [];
-    for (const sessionId of this.dirty ?? []) {
-      const session = this.sessions.get(sessionId);
+    for (const sessionId of this.#dirty ?? []) {
+      const session = this.#sessions.get(sessionId);
       let record = session === undefined ? null : toRecord(session);
-      if (sessionId === historyRecordId) record = this.historyRecord();
-      changes.push([sessionId, sessionId === tableRecordId ? this.ownRecord() : record]);
+      if (sessionId === historyRecordId) record = this.#historyRecord();
+      changes.push([sessionId, sessionId === tableRecordId ? this.#ownRecord() : record]);
     }
-    this.dirty = null;
+    this.#dirty = null;
     return changes;
   }
 
   *rows(): IterableIterator<[sessionId: number, record: SessionRecord]> {
-    const own = this.ownRecord();
-    if (own.clock > 0 || own.droppedUpTo.length > 0 || this.expired !== null) yield [tableRecordId, own];
-    for (const [sessionId, session] of this.sessions) yield [sessionId, toRecord(session)];
-    const history = this.historyRecord();
+    const own = this.#ownRecord();
+    if (own.clock > 0 || own.droppedUpTo.length > 0 || this.#expired !== null) yield [tableRecordId, own];
+    for (const [sessionId, session] of this.#sessions) yield [sessionId, toRecord(session)];
+    const history = this.#historyRecord();
     if (history !== null) yield [historyRecordId, history];
   }
 
-  private historyRecord(): SessionRecord | null {
-    return this.shardHistory === null ? null : { ...blank, history: this.shardHistory };
+  #historyRecord(): SessionRecord | null {
+    return this.#shardHistory === null ? null : { ...blank, history: this.#shardHistory };
   }
 
-  private ownRecord(): SessionRecord {
-    const expiredUpTo = this.expired?.droppedIds();
-    return tableRecord(this.owners?.droppedIds() ?? [], this.shardClock.toRecord(), this.hasExpiry, expiredUpTo);
+  #ownRecord(): SessionRecord {
+    const expiredUpTo = this.#expired?.droppedIds();
+    return tableRecord(this.#owners?.droppedIds() ?? [], this.#shardClock.toRecord(), this.#hasExpiry, expiredUpTo);
   }
 
-  private mayHaveDropped(sessionId: number): boolean {
-    return this.owners?.mayHaveDropped(sessionId) ?? false;
+  #mayHaveDropped(sessionId: number): boolean {
+    return this.#owners?.mayHaveDropped(sessionId) ?? false;
   }
 
   /** Evicts the least recently used session of the user with the most sessions. The lowest id breaks ties. */
-  private evict(): void {
-    const owners = must(this.owners, 'the owner of a session');
+  #evict(): void {
+    const owners = must(this.#owners, 'the owner of a session');
     const mayGo = owners.mayGo();
     let oldest = 0;
     let oldestIndex = 0;
-    for (const [sessionId, session] of this.sessions) {
+    for (const [sessionId, session] of this.#sessions) {
       if (!mayGo(sessionId)) continue;
       if (oldest === 0) oldestIndex = session.lastIndex;
       if (session.lastIndex > oldestIndex) break;
       if (oldest === 0 || sessionId < oldest) oldest = sessionId;
     }
-    this.sessions.delete(oldest);
-    if (oldest === this.newest) this.newest = 0;
+    this.#sessions.delete(oldest);
+    if (oldest === this.#newest) this.#newest = 0;
     owners.remove(oldest);
     owners.noteDropped(oldest);
-    this.changed(oldest);
-    this.changed(tableRecordId);
+    this.#changed(oldest);
+    this.#changed(tableRecordId);
   }
 }
 
@@ -347,9 +348,9 @@ export class SessionTable {
  * many sessions or invents ids cannot evict the sessions of others.
  */
 export class SessionOwners {
-  private readonly sessions = new Map<number, number>();
+  readonly #sessions = new Map<number, number>();
   /** The highest id of the dropped sessions of each user. */
-  private readonly droppedUpTo = new Map<number, number>();
+  readonly #droppedUpTo = new Map<number, number>();
 
   /** `dropped` lists the ids of evicted sessions. */
   constructor(dropped: readonly number[] = []) {
@@ -358,34 +359,34 @@ export class SessionOwners {
 
   add(sessionId: number): void {
     const owner = ownerOf(sessionId);
-    this.sessions.set(owner, (this.sessions.get(owner) ?? 0) + 1);
+    this.#sessions.set(owner, (this.#sessions.get(owner) ?? 0) + 1);
   }
 
   remove(sessionId: number): void {
     const owner = ownerOf(sessionId);
-    const left = (this.sessions.get(owner) ?? 0) - 1;
-    if (left > 0) this.sessions.set(owner, left);
-    else this.sessions.delete(owner);
+    const left = (this.#sessions.get(owner) ?? 0) - 1;
+    if (left > 0) this.#sessions.set(owner, left);
+    else this.#sessions.delete(owner);
   }
 
   noteDropped(sessionId: number): void {
-    if (!this.mayHaveDropped(sessionId)) this.droppedUpTo.set(ownerOf(sessionId), sessionId);
+    if (!this.mayHaveDropped(sessionId)) this.#droppedUpTo.set(ownerOf(sessionId), sessionId);
   }
 
   /** A user's session ids increase, so the highest evicted id is an upper bound for all evicted ones. */
   mayHaveDropped(sessionId: number): boolean {
-    return sessionId <= (this.droppedUpTo.get(ownerOf(sessionId)) ?? 0);
+    return sessionId <= (this.#droppedUpTo.get(ownerOf(sessionId)) ?? 0);
   }
 
   /** Returns the highest evicted id of each user, in ascending order. */
   droppedIds(): number[] {
-    return [...this.droppedUpTo.values()].sort((a, b) => a - b);
+    return [...this.#droppedUpTo.values()].sort((a, b) => a - b);
   }
 
   /** Returns a predicate for the sessions that may be evicted: those of the users with the most sessions. */
   mayGo(): (sessionId: number) => boolean {
-    const most = Math.max(...this.sessions.values());
-    return (sessionId) => this.sessions.get(ownerOf(sessionId)) === most;
+    const most = Math.max(...this.#sessions.values());
+    return (sessionId) => this.#sessions.get(ownerOf(sessionId)) === most;
   }
 }
 

@@ -32,20 +32,20 @@ export class ShardClock implements ShardInstant {
   /** The number of repairs. A stamp that a leader computed before a repair must not undo it. */
   epoch: number;
   /** Zero while the revision is also the time. */
-  private ownTimeMs: number;
+  #ownTimeMs: number;
 
   constructor({ clock, timeMs, timeEpoch }: ClockRecord = initialClock) {
     this.revision = clock;
-    this.ownTimeMs = timeMs;
+    this.#ownTimeMs = timeMs;
     this.epoch = timeEpoch;
   }
 
   get hasOwnTime(): boolean {
-    return this.ownTimeMs > 0;
+    return this.#ownTimeMs > 0;
   }
 
   get timeUs(): number {
-    return this.ownTimeMs > 0 ? this.ownTimeMs * 1000 : this.revision;
+    return this.#ownTimeMs > 0 ? this.#ownTimeMs * 1000 : this.revision;
   }
 
   get timeMs(): number {
@@ -56,9 +56,9 @@ export class ShardClock implements ShardInstant {
   tick(stamp: EntryStamp): void {
     if (this.hasOwnTime || stamp.clusterVersion >= shardTimeVersion) {
       const countedMs = stamp.timeEpoch === this.epoch ? stamp.shardTimeMs : 0;
-      this.ownTimeMs = Math.max(1, this.timeMs, stamp.timeMs, countedMs);
+      this.#ownTimeMs = Math.max(1, this.timeMs, stamp.timeMs, countedMs);
     }
-    this.revision = Math.max(this.revision + 1, stamp.timeMs * 1000, this.ownTimeMs * 1000);
+    this.revision = Math.max(this.revision + 1, stamp.timeMs * 1000, this.#ownTimeMs * 1000);
   }
 
   /** Raises the revision above one of another shard. */
@@ -69,13 +69,13 @@ export class ShardClock implements ShardInstant {
   /** Sets the time back. The caller must have deleted every entry that has expired, or it would return. */
   setBack(timeMs: number): void {
     assert(timeMs > 0 && timeMs < this.timeMs, 'a repair sets the time back');
-    this.ownTimeMs = timeMs;
+    this.#ownTimeMs = timeMs;
     this.revision++;
     this.epoch++;
   }
 
   toRecord(): ClockRecord {
-    return { clock: this.revision, timeMs: this.ownTimeMs, timeEpoch: this.epoch };
+    return { clock: this.revision, timeMs: this.#ownTimeMs, timeEpoch: this.epoch };
   }
 }
 

@@ -65,9 +65,9 @@ export class StoreWatch {
   /** The undelivered bytes that are charged to the store's limit for this watch. */
   countedBytes = 0;
   bytes = 0;
-  private mustRead = false;
+  #mustRead = false;
   /** Pending changes by engine key. Null when there are none, because most watches are idle. */
-  private changes: Map<string, Change> | null = null;
+  #changes: Map<string, Change> | null = null;
 
   constructor(id: number, shardId: number, caller: Caller, rights: Rights | null, target: Target) {
     this.id = id;
@@ -78,48 +78,48 @@ export class StoreWatch {
   }
 
   get hasPendingUpdates(): boolean {
-    return this.mustRead || this.changes !== null;
+    return this.#mustRead || this.#changes !== null;
   }
 
   note(name: string, change: Change): void {
     // The client will see this change when it rereads the range.
-    if (this.mustRead) return;
-    this.changes ??= new Map();
-    const before = this.changes.get(name);
+    if (this.#mustRead) return;
+    this.#changes ??= new Map();
+    const before = this.#changes.get(name);
     if (before !== undefined) {
       this.bytes -= sizeOf(before);
       // Move the key to the end, so that changes are delivered in revision order.
-      this.changes.delete(name);
+      this.#changes.delete(name);
     }
-    this.changes.set(name, change);
+    this.#changes.set(name, change);
     this.bytes += sizeOf(change);
-    if (this.bytes > watchedBytesMax && this.changes.size > 1) this.readAgain();
+    if (this.bytes > watchedBytesMax && this.#changes.size > 1) this.readAgain();
   }
 
   /** Drops the changes: the client has to read its keys again. */
   readAgain(): void {
-    this.mustRead = true;
-    this.changes = null;
+    this.#mustRead = true;
+    this.#changes = null;
     this.bytes = 0;
   }
 
   /** Returns the next result. `clock` is the shard's current revision. */
   take(clock: number): Buffer {
-    if (this.mustRead || this.changes === null) {
-      this.mustRead = false;
+    if (this.#mustRead || this.#changes === null) {
+      this.#mustRead = false;
       return encodeWatchResult({ changes: [], sinceRevision: clock });
     }
     const taken: Change[] = [];
     let bytes = 0;
-    for (const [name, change] of this.changes) {
+    for (const [name, change] of this.#changes) {
       const size = sizeOf(change);
       if (taken.length > 0 && bytes + size > watchResultBytesMax) break;
       taken.push(change);
       bytes += size;
-      this.changes.delete(name);
+      this.#changes.delete(name);
     }
     this.bytes -= bytes;
-    if (this.changes.size === 0) this.changes = null;
+    if (this.#changes.size === 0) this.#changes = null;
     const [only] = taken;
     if (only === undefined || taken.length > 1) return encodeWatchResult({ changes: taken, sinceRevision: 0 });
     return (only.alone ??= encodeWatchResult({ changes: taken, sinceRevision: 0 }));
@@ -141,31 +141,31 @@ export class ShardWatches implements ChangeListener {
   readonly machine: ShardStateMachine;
   /** The version of the shard's epoch. The shard's range does not change while it is current. */
   readonly version: number;
-  private readonly byKey: Index = new Map();
+  readonly #byKey: Index = new Map();
   /** By the length of the prefix, then by the prefix. */
-  private readonly byPrefix = new Map<number, Index>();
-  private readonly markPending: (watch: StoreWatch) => void;
+  readonly #byPrefix = new Map<number, Index>();
+  readonly #markPending: (watch: StoreWatch) => void;
 
   constructor(machine: ShardStateMachine, version: number, markPending: (watch: StoreWatch) => void) {
     this.machine = machine;
     this.version = version;
-    this.markPending = markPending;
+    this.#markPending = markPending;
   }
 
   get isEmpty(): boolean {
-    return this.byKey.size + this.byPrefix.size === 0;
+    return this.#byKey.size + this.#byPrefix.size === 0;
   }
 
   *all(): IterableIterator<StoreWatch> {
-    for (const index of [this.byKey, ...this.byPrefix.values()]) {
+    for (const index of [this.#byKey, ...this.#byPrefix.values()]) {
       for (const watches of index.values()) yield* watches;
     }
   }
 
   add(watch: StoreWatch): void {
     const { isKey, common } = watch.target;
-    let index = isKey ? this.byKey : this.byPrefix.get(common.length);
-    if (index === undefined) this.byPrefix.set(common.length, (index = new Map<string, Set<StoreWatch>>()));
+    let index = isKey ? this.#byKey : this.#byPrefix.get(common.length);
+    if (index === undefined) this.#byPrefix.set(common.length, (index = new Map<string, Set<StoreWatch>>()));
     const watches = index.get(common);
     if (watches === undefined) index.set(common, new Set([watch]));
     else watches.add(watch);
@@ -173,48 +173,48 @@ export class ShardWatches implements ChangeListener {
 
   delete(watch: StoreWatch): void {
     const { isKey, common } = watch.target;
-    const index = isKey ? this.byKey : this.byPrefix.get(common.length);
+    const index = isKey ? this.#byKey : this.#byPrefix.get(common.length);
     const watches = index?.get(common);
     watches?.delete(watch);
     if (watches?.size === 0) index?.delete(common);
-    if (!isKey && index?.size === 0) this.byPrefix.delete(common.length);
+    if (!isKey && index?.size === 0) this.#byPrefix.delete(common.length);
   }
 
   changed(change: AppliedChange): void {
     if (change.kind === 'internal') return;
     const { revision } = change;
-    if (change.kind === 'deleteRange') this.rangeDeleted(change.start, change.end);
-    else if (change.kind !== 'set') this.notify(change.key, () => encodeTombstone(change.kind, revision));
+    if (change.kind === 'deleteRange') this.#rangeDeleted(change.start, change.end);
+    else if (change.kind !== 'set') this.#notify(change.key, () => encodeTombstone(change.kind, revision));
     else {
       const { key, head, value } = change;
       const { clock } = this.machine.sessions;
       // Report the expiry now. The clock may not advance before the sweep, and watchers would then ignore it.
       if (isExpired(head, clock.hasOwnTime ? clock.timeUs : revision))
-        this.notify(key, () => encodeTombstone('expire', revision));
+        this.#notify(key, () => encodeTombstone('expire', revision));
       // Otherwise only the expiry has changed, which watchers are not notified of.
-      else if (revisionOf(head) === revision) this.notify(key, () => Buffer.concat([head, value]));
+      else if (revisionOf(head) === revision) this.#notify(key, () => Buffer.concat([head, value]));
     }
   }
 
-  private rangeDeleted(start: Buffer, end: Buffer): void {
+  #rangeDeleted(start: Buffer, end: Buffer): void {
     for (const watch of this.all()) {
       if (watch.target.start.compare(end) >= 0 || watch.target.end.compare(start) <= 0) continue;
       watch.readAgain();
-      this.markPending(watch);
+      this.#markPending(watch);
     }
   }
 
-  private notify(key: Buffer, rowOf: () => Buffer): void {
+  #notify(key: Buffer, rowOf: () => Buffer): void {
     const name = key.toString('latin1');
     const { shardKeys } = this.machine;
     let change: Change | null = null;
     const notifyOne = (watch: StoreWatch): void => {
       change ??= { key: shardKeys.userKey(key), row: rowOf(), alone: null };
       watch.note(name, change);
-      this.markPending(watch);
+      this.#markPending(watch);
     };
-    this.byKey.get(name)?.forEach(notifyOne);
-    for (const [length, index] of this.byPrefix) {
+    this.#byKey.get(name)?.forEach(notifyOne);
+    for (const [length, index] of this.#byPrefix) {
       index.get(name.slice(0, length))?.forEach((watch) => {
         const { start, end, filter } = watch.target;
         const isWithin = key.compare(start) >= 0 && key.compare(end) < 0;

@@ -36,23 +36,23 @@ import { ShardWatches, parseTarget, StoreWatch } from './watch.js';
  * - An idle watch costs only memory and has no timers. The changes of one turn are sent together.
  */
 export class Watches {
-  private readonly replicas: Replicas;
-  private readonly access: StoreAccess;
-  private readonly admission: StoreAdmission;
-  private readonly shards = new Map<number, ShardWatches>();
-  private due: StoreWatch[] = [];
+  readonly #replicas: Replicas;
+  readonly #access: StoreAccess;
+  readonly #admission: StoreAdmission;
+  readonly #shards = new Map<number, ShardWatches>();
+  #due: StoreWatch[] = [];
   /** Watches with pending changes whose clients have too many unread responses. */
-  private readonly parked = new Set<StoreWatch>();
-  private countedBytes = 0;
+  readonly #parked = new Set<StoreWatch>();
+  #countedBytes = 0;
   /** Open watches. */
   count = 0;
   /** Tests lower these limits. */
   readonly limits = { watches: watchesMax, bytes: watchedBytesTotalMax };
 
   constructor(replicas: Replicas, access: StoreAccess, admission: StoreAdmission) {
-    this.replicas = replicas;
-    this.access = access;
-    this.admission = admission;
+    this.#replicas = replicas;
+    this.#access = access;
+    this.#admission = admission;
   }
 
   /** Opens a watch that has its read index. `version` and `rights` are those with which it was admitted. */
@@ -60,43 +60,43 @@ export class Watches {
     const { op, caller, machine } = call;
     const target = parseTarget(machine.shardKeys, scan);
     const busy = this.count >= this.limits.watches ? serverIsBusy('watches', busyRetryAfterMs) : null;
-    const denial = this.access.admit(caller).rights === rights ? null : rightsChanged();
+    const denial = this.#access.admit(caller).rights === rights ? null : rightsChanged();
     const twice = caller.watches?.has(op.id) === true ? invalidArgument('id', 'IN_USE') : null;
-    const refusal = this.findRejection(machine, version) ?? busy ?? denial ?? twice;
+    const refusal = this.#findRejection(machine, version) ?? busy ?? denial ?? twice;
     // If the caller has no watch list, its stream is closing.
     if (refusal !== null || target === null || !caller.watches) {
       call.fail(refusal ?? epochNotMatch([machine.shard]));
       return;
     }
     const watch = new StoreWatch(op.id, machine.shardId, caller, rights, target);
-    this.of(machine, version).add(watch);
+    this.#of(machine, version).add(watch);
     this.count++;
     caller.watches.set(watch.id, {
       allow: (results) => {
         watch.allowed += results;
-        this.markPending(watch);
+        this.#markPending(watch);
       },
-      end: () => this.end(watch),
+      end: () => this.#end(watch),
     });
     call.settle(ResultKind.watch, encodeWatchResult({ changes: [], sinceRevision: machine.revision }));
   }
 
   /** Resumes the parked watches after clients have read responses. */
   resume(): void {
-    if (this.parked.size === 0) return;
-    const parked = [...this.parked];
-    this.parked.clear();
-    for (const watch of parked) this.send(watch);
+    if (this.#parked.size === 0) return;
+    const parked = [...this.#parked];
+    this.#parked.clear();
+    for (const watch of parked) this.#send(watch);
   }
 
   /** Closes the watches that a shard can no longer serve after its descriptor, leader or replica changed. */
   shardChanged(shardId: number): void {
-    const watches = this.shards.get(shardId);
+    const watches = this.#shards.get(shardId);
     if (watches === undefined) return;
-    const refusal = this.findRejection(watches.machine, watches.version);
+    const refusal = this.#findRejection(watches.machine, watches.version);
     if (refusal === null) return;
     const body = encodeErrorResult(refusal);
-    for (const watch of [...watches.all()]) this.endWith(watch, body);
+    for (const watch of [...watches.all()]) this.#endWith(watch, body);
   }
 
   /**
@@ -104,84 +104,84 @@ export class Watches {
    */
   accessChanged(): void {
     const body = encodeErrorResult(rightsChanged());
-    for (const watch of [...this.shards.values()].flatMap((watches) => [...watches.all()])) {
-      if (this.access.admit(watch.caller).rights !== watch.rights) this.endWith(watch, body);
+    for (const watch of [...this.#shards.values()].flatMap((watches) => [...watches.all()])) {
+      if (this.#access.admit(watch.caller).rights !== watch.rights) this.#endWith(watch, body);
     }
   }
 
-  private endWith(watch: StoreWatch, error: Buffer): void {
-    this.end(watch);
+  #endWith(watch: StoreWatch, error: Buffer): void {
+    this.#end(watch);
     watch.caller.watches?.delete(watch.id);
     watch.caller.answer(watch, ResultKind.error, error);
   }
 
   /** Returns the error if a shard can no longer serve its watches, or null. */
-  private findRejection(machine: ShardStateMachine, version: number): TypedError | null {
+  #findRejection(machine: ShardStateMachine, version: number): TypedError | null {
     const { shardId, shard, phase } = machine;
-    if (this.replicas.machine(shardId) !== machine || phase !== 'normal') return shardNotFound(shardId);
+    if (this.#replicas.machine(shardId) !== machine || phase !== 'normal') return shardNotFound(shardId);
     if (epochOf(shard).version !== version || machine.isMerging) return epochNotMatch([shard]);
-    const group = this.replicas.group(shardId);
+    const group = this.#replicas.group(shardId);
     return group?.isLeader() === true ? null : leaderError(machine, group);
   }
 
-  private of(machine: ShardStateMachine, version: number): ShardWatches {
+  #of(machine: ShardStateMachine, version: number): ShardWatches {
     const { shardId } = machine;
-    const known = this.shards.get(shardId);
+    const known = this.#shards.get(shardId);
     if (known?.machine === machine) return known;
     // Close the watches of a replica that has been replaced.
     this.shardChanged(shardId);
-    const watches = new ShardWatches(machine, version, (watch) => this.markPending(watch));
-    this.shards.set(shardId, watches);
+    const watches = new ShardWatches(machine, version, (watch) => this.#markPending(watch));
+    this.#shards.set(shardId, watches);
     machine.changes.subscribe(watches);
     return watches;
   }
 
-  private end(watch: StoreWatch): void {
-    const watches = must(this.shards.get(watch.shardId), 'an open watch is in the list of its shard');
+  #end(watch: StoreWatch): void {
+    const watches = must(this.#shards.get(watch.shardId), 'an open watch is in the list of its shard');
     watches.delete(watch);
     this.count--;
-    this.parked.delete(watch);
-    this.countedBytes -= watch.countedBytes;
+    this.#parked.delete(watch);
+    this.#countedBytes -= watch.countedBytes;
     watch.countedBytes = 0;
     watch.allowed = 0;
     // Drop the pending changes.
     watch.readAgain();
     if (!watches.isEmpty) return;
-    this.shards.delete(watch.shardId);
+    this.#shards.delete(watch.shardId);
     watches.machine.changes.unsubscribe(watches);
   }
 
-  private markPending(watch: StoreWatch): void {
+  #markPending(watch: StoreWatch): void {
     if (watch.isDue) return;
     watch.isDue = true;
     // Flush after the current apply batch, so that events share frames with its responses.
-    if (this.due.length === 0) inMicrotask(() => this.sendAll());
-    this.due.push(watch);
+    if (this.#due.length === 0) inMicrotask(() => this.#sendAll());
+    this.#due.push(watch);
   }
 
-  private sendAll(): void {
-    const { due } = this;
-    this.due = [];
+  #sendAll(): void {
+    const due = this.#due;
+    this.#due = [];
     for (const watch of due) {
       watch.isDue = false;
-      this.send(watch);
+      this.#send(watch);
     }
   }
 
   /** Sends as many results as the client has credit for, and accounts for the rest. */
-  private send(watch: StoreWatch): void {
-    const machine = this.shards.get(watch.shardId)?.machine;
+  #send(watch: StoreWatch): void {
+    const machine = this.#shards.get(watch.shardId)?.machine;
     if (machine === undefined) return;
     while (watch.allowed > 0 && watch.hasPendingUpdates) {
-      if (!this.admission.hasRoomFor(watch.caller.load)) {
-        this.parked.add(watch);
+      if (!this.#admission.hasRoomFor(watch.caller.load)) {
+        this.#parked.add(watch);
         break;
       }
       watch.allowed--;
       watch.caller.answer(watch, ResultKind.watch, watch.take(machine.revision));
     }
-    if (this.countedBytes - watch.countedBytes + watch.bytes > this.limits.bytes) watch.readAgain();
-    this.countedBytes += watch.bytes - watch.countedBytes;
+    if (this.#countedBytes - watch.countedBytes + watch.bytes > this.limits.bytes) watch.readAgain();
+    this.#countedBytes += watch.bytes - watch.countedBytes;
     watch.countedBytes = watch.bytes;
   }
 }

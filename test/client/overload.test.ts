@@ -39,17 +39,17 @@ class World {
   readonly tookMs: number[] = [];
   slowestMs = 0;
   lastError: SkerryError | null = null;
-  private readonly routers: readonly Router[];
-  private readonly gathered: Sent[] = [];
-  private submitted = 0;
+  readonly #routers: readonly Router[];
+  readonly #gathered: Sent[] = [];
+  #submitted = 0;
 
   constructor(clients = 1) {
-    this.routers = Array.from({ length: clients }, () => this.newRouter());
+    this.#routers = Array.from({ length: clients }, () => this.#newRouter());
   }
 
-  private newRouter(): Router {
+  #newRouter(): Router {
     const port = {
-      send: (_storeId: number, operation: Operation): void => void this.gathered.push({ router, operation }),
+      send: (_storeId: number, operation: Operation): void => void this.#gathered.push({ router, operation }),
       connect: (): void => undefined,
       withdraw: (): void => undefined,
       lockConflict: () => undefined,
@@ -78,7 +78,7 @@ class World {
     return router;
   }
 
-  write(timeoutMs: number, key = `k${this.submitted}`): void {
+  write(timeoutMs: number, key = `k${this.#submitted}`): void {
     const beganMs = this.nowMs;
     const ended = (outcome: string): void => {
       if (outcome === 'done') this.tookMs.push(this.nowMs - beganMs);
@@ -95,7 +95,7 @@ class World {
         ended(error.code);
       },
     };
-    const router = must(this.routers[this.submitted++ % this.routers.length], 'the next client');
+    const router = must(this.#routers[this.#submitted++ % this.#routers.length], 'the next client');
     router.submit(new WriteOperation(init, noKeys, [{ kind: 'delete', key: init.key }], () => ended('done')));
   }
 
@@ -105,7 +105,7 @@ class World {
 
   /** Writes the operations that were queued in this tick to the store. */
   flush(): Sent[] {
-    const gathered = this.gathered.splice(0);
+    const gathered = this.#gathered.splice(0);
     const written = gathered.filter(({ router, operation }) => router.prepare(operation, 1, this.nowMs));
     this.sent += written.length;
     return written;
@@ -133,7 +133,7 @@ class World {
 
   pass(): void {
     this.nowMs++;
-    for (const router of this.routers) router.advance(this.nowMs);
+    for (const router of this.#routers) router.advance(this.nowMs);
   }
 }
 

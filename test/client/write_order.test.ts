@@ -48,38 +48,38 @@ class World {
   /** The number of writes that were applied as followers in a run. */
   followers = 0;
   readonly wrong: string[] = [];
-  private readonly prng: Prng;
-  private readonly router: Router;
-  private readonly shards = new Map<number, HeldShard>();
-  private readonly latest = new Map<string, number>();
+  readonly #prng: Prng;
+  readonly #router: Router;
+  readonly #shards = new Map<number, HeldShard>();
+  readonly #latest = new Map<string, number>();
   /** The revision of each applied write, keyed by key and call number, as in 'k1=7'. */
-  private readonly effects = new Map<string, number>();
-  private revision = 0;
+  readonly #effects = new Map<string, number>();
+  #revision = 0;
   /** The writes that the client reported as not applied. */
-  private readonly refused = new Set<string>();
-  private readonly live: Operation[] = [];
-  private gathered: { readonly storeId: number; readonly operation: Operation }[] = [];
-  private network: Attempt[] = [];
+  readonly #refused = new Set<string>();
+  readonly #live: Operation[] = [];
+  #gathered: { readonly storeId: number; readonly operation: Operation }[] = [];
+  #network: Attempt[] = [];
   /** The share of writes that go to one key, where they form runs. */
-  private readonly hotShare: number;
-  private nextShardId = 2;
-  private isLookingUp = false;
-  private hasWeather = true;
+  readonly #hotShare: number;
+  #nextShardId = 2;
+  #isLookingUp = false;
+  #hasWeather = true;
 
   constructor(seed: number) {
-    this.prng = new Prng(seed);
-    this.hotShare = this.prng.chance(0.5) ? 0.8 : 0;
+    this.#prng = new Prng(seed);
+    this.#hotShare = this.#prng.chance(0.5) ? 0.8 : 0;
     const port = {
-      send: (storeId: number, operation: Operation): void => void this.gathered.push({ storeId, operation }),
+      send: (storeId: number, operation: Operation): void => void this.#gathered.push({ storeId, operation }),
       connect: (): void => undefined,
       withdraw: (): void => undefined,
       lockConflict: () => undefined,
-      lookUp: (): void => void (this.isLookingUp = true),
+      lookUp: (): void => void (this.#isLookingUp = true),
       openSession: (): void => undefined,
       nextTurn: (fn: () => void): void => fn(),
     };
-    const runtime = { nowMs: () => this.nowMs, random: () => this.prng.random() };
-    this.router = new Router(Keyspace.create({ keyspaceId: 1 }), runtime, port, {
+    const runtime = { nowMs: () => this.nowMs, random: () => this.#prng.random() };
+    this.#router = new Router(Keyspace.create({ keyspaceId: 1 }), runtime, port, {
       inFlightOps: 64,
       inFlightBytes: 1e9,
       waitingBytes: 1e9,
@@ -94,67 +94,67 @@ class World {
       endKey: Buffer.alloc(0),
       merge: undefined,
     };
-    this.shards.set(1, { shard: whole, sessions: new SessionTable(), index: 0 });
-    this.publish();
-    this.router.sessionOpened(1);
+    this.#shards.set(1, { shard: whole, sessions: new SessionTable(), index: 0 });
+    this.#publish();
+    this.#router.sessionOpened(1);
   }
 
   /** Takes a random step of the client, the network or the cluster. */
   step(): void {
-    const { prng } = this;
+    const prng = this.#prng;
     const dice = prng.int(0, 99);
-    if (dice < 25) this.call(prng.int(20, 3_000));
-    else if (dice < 45) this.flush();
-    else if (dice < 80) this.deliver();
-    else if (dice < 92) this.pass(prng.int(1, 60));
+    if (dice < 25) this.#call(prng.int(20, 3_000));
+    else if (dice < 45) this.#flush();
+    else if (dice < 80) this.#deliver();
+    else if (dice < 92) this.#pass(prng.int(1, 60));
     else if (dice < 95)
-      this.router.abort(must(this.live[prng.int(0, this.live.length - 1)] ?? this.call(100), 'one'), 0);
-    else if (dice < 98) this.publish();
-    else if (prng.chance(0.5)) this.split();
-    else this.merge();
+      this.#router.abort(must(this.#live[prng.int(0, this.#live.length - 1)] ?? this.#call(100), 'one'), 0);
+    else if (dice < 98) this.#publish();
+    else if (prng.chance(0.5)) this.#split();
+    else this.#merge();
   }
 
   /** Stops injecting errors. All outstanding writes must then finish, and every key must be writable. */
   settle(): void {
-    this.hasWeather = false;
-    for (let i = 0; i < keyCount; i++) this.call(60_000);
+    this.#hasWeather = false;
+    for (let i = 0; i < keyCount; i++) this.#call(60_000);
     for (let i = 0; i < 10_000 && this.settled < this.calls; i++) {
-      this.publish();
-      this.flush();
-      while (this.network.length > 0) this.deliver();
-      this.pass(10);
+      this.#publish();
+      this.#flush();
+      while (this.#network.length > 0) this.#deliver();
+      this.#pass(10);
     }
   }
 
   /** Checks that the outcome that the client reports for a write or a part is true. */
-  private check(keys: readonly Buffer[], number: number, error: SkerryError | null, revision: number): void {
+  #check(keys: readonly Buffer[], number: number, error: SkerryError | null, revision: number): void {
     for (const key of keys.map((one) => one.toString())) {
       const effect = `${key}=${number}`;
       if (error === null) {
-        if (this.effects.get(effect) !== revision) this.wrong.push(`${effect} was not applied at ${revision}`);
+        if (this.#effects.get(effect) !== revision) this.wrong.push(`${effect} was not applied at ${revision}`);
       } else if (!isOpen(error)) {
-        if (this.effects.has(effect)) this.wrong.push(`${effect} took effect, and ended as ${error.code}`);
-        this.refused.add(effect);
+        if (this.#effects.has(effect)) this.wrong.push(`${effect} took effect, and ended as ${error.code}`);
+        this.#refused.add(effect);
       }
     }
   }
 
   /** Writes one key, or several that need not lie in one shard. */
-  private call(timeoutMs: number): Operation {
+  #call(timeoutMs: number): Operation {
     const number = ++this.calls;
-    const first = this.prng.chance(this.hotShare) ? 0 : this.prng.int(0, keyCount - 1);
-    const count = this.prng.chance(0.7 + this.hotShare / 3) ? 1 : this.prng.int(2, keyCount);
+    const first = this.#prng.chance(this.#hotShare) ? 0 : this.#prng.int(0, keyCount - 1);
+    const count = this.#prng.chance(0.7 + this.#hotShare / 3) ? 1 : this.#prng.int(2, keyCount);
     const keys = Array.from({ length: count }, (_, i) => Buffer.from(`k${(first + i) % keyCount}`));
-    const operation = this.write(keys, number, this.nowMs + timeoutMs, () => this.settled++);
-    this.live.push(operation);
-    this.router.submit(operation);
+    const operation = this.#write(keys, number, this.nowMs + timeoutMs, () => this.settled++);
+    this.#live.push(operation);
+    this.#router.submit(operation);
     return operation;
   }
 
-  private write(keys: readonly Buffer[], number: number, deadlineMs: number, ended: () => void): WriteOperation {
+  #write(keys: readonly Buffer[], number: number, deadlineMs: number, ended: () => void): WriteOperation {
     const [key, ...moreKeys] = keys;
     const end = (error: SkerryError | null, revision = 0): void => {
-      this.check(keys, number, error, revision);
+      this.#check(keys, number, error, revision);
       ended();
     };
     const init = { key: must(key, 'a key'), consistency: 0, deadlineMs, bytes: 10, reject: end };
@@ -167,7 +167,7 @@ class World {
         if (--left === 0) ended();
       };
       return groups.map((group) =>
-        this.write(
+        this.#write(
           group.map((i) => must(keys[i], 'a key of the group')),
           number,
           deadlineMs,
@@ -178,26 +178,27 @@ class World {
     return operation;
   }
 
-  private flush(): void {
-    for (const { storeId, operation } of this.gathered.splice(0)) {
-      if (operation.storeId !== storeId || !this.router.prepare(operation, 1, this.nowMs)) continue;
+  #flush(): void {
+    for (const { storeId, operation } of this.#gathered.splice(0)) {
+      if (operation.storeId !== storeId || !this.#router.prepare(operation, 1, this.nowMs)) continue;
       const { shardId, version, body } = operation;
       // One of the stores simulates an older release, which ignores the followers of a run.
       const following = operation instanceof WriteOperation && storeId !== 3 ? operation.followingWrites : [];
       const commands = [body, ...(following ?? [])].map((one) => decodeWriteCommand(Buffer.from(one)));
-      this.network.push({ operation, shardId, version, commands });
+      this.#network.push({ operation, shardId, version, commands });
     }
   }
 
   /** Picks a random attempt, and delivers or fails it. */
-  private deliver(): void {
-    const { prng, router } = this;
-    const [attempt] = this.network.splice(prng.int(0, Math.max(0, this.network.length - 1)), 1);
+  #deliver(): void {
+    const prng = this.#prng;
+    const router = this.#router;
+    const [attempt] = this.#network.splice(prng.int(0, Math.max(0, this.#network.length - 1)), 1);
     if (attempt === undefined) return;
     const { operation, shardId } = attempt;
-    const dice = this.hasWeather ? prng.int(0, 99) : 0;
+    const dice = this.#hasWeather ? prng.int(0, 99) : 0;
     if (dice < 50) {
-      const result = this.apply(attempt);
+      const result = this.#apply(attempt);
       if (Buffer.isBuffer(result)) router.answered(operation, ResultKind.write, result);
       else router.answered(operation, ResultKind.error, encodeErrorResult(result));
     } else if (dice < 60) {
@@ -209,18 +210,18 @@ class World {
     } else {
       // The response is lost, or the attempt is delayed or dropped.
       const fate = prng.int(0, 2);
-      if (fate === 0) this.apply(attempt);
-      if (fate === 1) this.network.push(attempt);
+      if (fate === 0) this.#apply(attempt);
+      if (fate === 1) this.#network.push(attempt);
       if (prng.chance(0.5)) router.failed(operation, 'connectionLost', 'lost');
       else router.answered(operation, ResultKind.error, encodeErrorResult(undetermined(shardId, prng.int(0, 3))));
     }
   }
 
   /** Applies an attempt as a shard's state machine does. */
-  private apply({ shardId, version, commands }: Attempt): TypedError | Buffer {
-    const held = this.shards.get(shardId);
-    if (version !== held?.shard.epoch?.version) return epochNotMatch([...this.shards.values()].map((h) => h.shard));
-    const [revision = 0, ...rest] = commands.map((command) => this.applyCommand(held, command));
+  #apply({ shardId, version, commands }: Attempt): TypedError | Buffer {
+    const held = this.#shards.get(shardId);
+    if (version !== held?.shard.epoch?.version) return epochNotMatch([...this.#shards.values()].map((h) => h.shard));
+    const [revision = 0, ...rest] = commands.map((command) => this.#applyCommand(held, command));
     if (revision === 0) return sessionExpired(1);
     const followingRevisions = rest.includes(0) ? rest.slice(0, rest.indexOf(0)) : rest;
     this.followers += followingRevisions.length;
@@ -235,71 +236,71 @@ class World {
   }
 
   /** Returns the revision, or 0 if the sequence has expired. */
-  private applyCommand(held: HeldShard, command: WriteCommand): number {
+  #applyCommand(held: HeldShard, command: WriteCommand): number {
     const { sessions } = held;
     const verdict = sessions.deduplicate(command);
     if (verdict === 'duplicate') return sessions.toAppliedWrite(command).revision;
     if (verdict !== 'apply') return 0;
-    const revision = ++this.revision;
+    const revision = ++this.#revision;
     sessions.record(command, ++held.index, { revision, findings: [] });
     for (const mutation of command.mutations) {
       const key = mutation.key.toString();
       const number = mutation.kind === 'set' ? Number(mutation.value.toString()) : 0;
-      const before = this.latest.get(key) ?? 0;
+      const before = this.#latest.get(key) ?? 0;
       if (number <= before) this.wrong.push(`${key}: ${number} after ${before}`);
       const effect = `${key}=${number}`;
-      if (this.refused.has(effect)) this.wrong.push(`${effect} takes effect after all`);
-      this.effects.set(effect, revision);
-      this.latest.set(key, number);
+      if (this.#refused.has(effect)) this.wrong.push(`${effect} takes effect after all`);
+      this.#effects.set(effect, revision);
+      this.#latest.set(key, number);
     }
     return revision;
   }
 
-  private pass(ms: number): void {
+  #pass(ms: number): void {
     this.nowMs += ms;
-    this.router.advance(this.nowMs);
+    this.#router.advance(this.nowMs);
   }
 
   /** Delivers the current routes, whether or not a lookup is pending. */
-  private publish(): void {
-    const routes = [...this.shards.values()].map(({ shard }) => {
-      const storeId = this.prng.int(1, 3);
+  #publish(): void {
+    const routes = [...this.#shards.values()].map(({ shard }) => {
+      const storeId = this.#prng.int(1, 3);
       return { ...ShardRoute.create(), shard, leaderReplicaId: storeId, leaderStoreId: storeId, term: 1 };
     });
-    if (!this.isLookingUp) this.router.applyRoutes(routes);
+    if (!this.#isLookingUp) this.#router.applyRoutes(routes);
     else {
-      this.isLookingUp = false;
-      this.router.lookUpDone(routes);
+      this.#isLookingUp = false;
+      this.#router.lookUpDone(routes);
     }
   }
 
-  private split(): void {
-    const at = Buffer.from(`k${this.prng.int(1, keyCount - 1)}`);
-    for (const held of this.shards.values()) {
+  #split(): void {
+    const at = Buffer.from(`k${this.#prng.int(1, keyCount - 1)}`);
+    for (const held of this.#shards.values()) {
       const { shard } = held;
       if (at.equals(shard.startKey) || !inRange(at, shard.startKey, shard.endKey)) continue;
       const epoch = { confVer: 1, version: must(shard.epoch, 'an epoch').version + 1 };
-      const shardId = this.nextShardId++;
+      const shardId = this.#nextShardId++;
       const sessions = held.sessions.copyFor(0);
-      this.shards.set(shardId, { shard: { ...shard, shardId, epoch, startKey: at }, sessions, index: 0 });
+      this.#shards.set(shardId, { shard: { ...shard, shardId, epoch, startKey: at }, sessions, index: 0 });
       held.shard = { ...shard, epoch, endKey: at };
       return;
     }
   }
 
   /** Merges a shard with its left or right neighbor. */
-  private merge(): void {
-    const ordered = [...this.shards.values()].sort((a, b) => Buffer.compare(a.shard.startKey, b.shard.startKey));
-    const at = this.prng.int(1, Math.max(1, ordered.length - 1));
+  #merge(): void {
+    const ordered = [...this.#shards.values()].sort((a, b) => Buffer.compare(a.shard.startKey, b.shard.startKey));
+    const at = this.#prng.int(1, Math.max(1, ordered.length - 1));
     const [below, above] = ordered.slice(at - 1, at + 1);
     if (below === undefined || above === undefined) return;
-    const [target, source] = this.prng.chance(0.5) ? [below, above] : [above, below];
+    const [target, source] = this.#prng.chance(0.5) ? [below, above] : [above, below];
     const versions = [below, above].map(({ shard }) => must(shard.epoch, 'an epoch').version);
     const epoch = { confVer: 1, version: Math.max(...versions) + 1 };
     const rows = mergeSessions(target.sessions.rows(), source.sessions.rows(), ++target.index);
     target.sessions = SessionTable.load(rows);
     target.shard = { ...target.shard, epoch, startKey: below.shard.startKey, endKey: above.shard.endKey };
-    this.shards.delete(source.shard.shardId);
+    this.#shards.delete(source.shard.shardId);
   }
 }
 

@@ -37,21 +37,21 @@ async function audit(client: SkerryClient): Promise<bigint> {
 class Teller {
   transfers = 0;
   undetermined = 0;
-  private readonly prng: Prng;
-  private readonly client: SkerryClient;
+  readonly #prng: Prng;
+  readonly #client: SkerryClient;
 
   constructor(client: SkerryClient, seed: number) {
-    this.client = client;
-    this.prng = new Prng(seed);
+    this.#client = client;
+    this.#prng = new Prng(seed);
   }
 
   async work(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      const from = this.prng.int(0, accounts - 1);
-      const to = (from + this.prng.int(1, accounts - 1)) % accounts;
-      const sum = BigInt(this.prng.int(1, 50));
+      const from = this.#prng.int(0, accounts - 1);
+      const to = (from + this.#prng.int(1, accounts - 1)) % accounts;
+      const sum = BigInt(this.#prng.int(1, 50));
       try {
-        await this.transfer(accountOf(from), accountOf(to), sum);
+        await this.#transfer(accountOf(from), accountOf(to), sum);
         this.transfers++;
       } catch (error) {
         // The total must be preserved whether or not the transfer committed.
@@ -62,15 +62,15 @@ class Teller {
   }
 
   /** Half of the transfers read the balance first. */
-  private async transfer(from: string, to: string, sum: bigint): Promise<void> {
+  async #transfer(from: string, to: string, sum: bigint): Promise<void> {
     const mutations = [add(from, -sum), add(to, sum)];
-    if (this.prng.chance(0.5)) {
-      await this.client.write({ mutations });
+    if (this.#prng.chance(0.5)) {
+      await this.#client.write({ mutations });
       return;
     }
-    const entry = await this.client.getEntry(from);
+    const entry = await this.#client.getEntry(from);
     if ((entry?.value.readBigInt64BE() ?? 0n) < sum) return;
-    await this.client.write({ checks: [{ key: from, revision: entry?.revision ?? 0 }], mutations });
+    await this.#client.write({ checks: [{ key: from, revision: entry?.revision ?? 0 }], mutations });
   }
 }
 

@@ -21,40 +21,40 @@ function valueOf(n: number): string {
  * each round also checks the writes of all earlier rounds.
  */
 export class KillLoad {
-  private readonly placement: string;
-  private readonly registersOfWriter: readonly (readonly Register[])[];
-  private loops: Promise<void>[] = [];
-  private client: SkerryClient | null = null;
-  private ending: AbortController = new AbortController();
+  readonly #placement: string;
+  readonly #registersOfWriter: readonly (readonly Register[])[];
+  #loops: Promise<void>[] = [];
+  #client: SkerryClient | null = null;
+  #ending: AbortController = new AbortController();
   /** The total number of acknowledged writes. */
   acked = 0;
 
   constructor(placement: string, writers: number, registersPerWriter: number) {
-    this.placement = placement;
-    this.registersOfWriter = Array.from({ length: writers }, (_, writer) =>
+    this.#placement = placement;
+    this.#registersOfWriter = Array.from({ length: writers }, (_, writer) =>
       Array.from({ length: registersPerWriter }, (_, i) => ({ key: `kill/${writer}/${i}`, acked: 0, invoked: 0 })),
     );
   }
 
   async start(): Promise<void> {
-    this.ending = new AbortController();
-    this.client = await SkerryClient.connect({ placement: this.placement, connectTimeoutMs: 60_000 });
-    const { client } = this;
-    const { signal } = this.ending;
+    this.#ending = new AbortController();
+    this.#client = await SkerryClient.connect({ placement: this.#placement, connectTimeoutMs: 60_000 });
+    const client = this.#client;
+    const { signal } = this.#ending;
     const ended = (): boolean => signal.aborted;
-    this.loops = this.registersOfWriter.map((registers) => this.write(client, registers, ended));
+    this.#loops = this.#registersOfWriter.map((registers) => this.#write(client, registers, ended));
   }
 
   /**
    * Waits until all writers have stopped. Call it in the same tick as the kill, before any writer can fail.
    */
   async stop(): Promise<void> {
-    this.ending.abort();
-    this.client?.close();
-    await Promise.all(this.loops);
+    this.#ending.abort();
+    this.#client?.close();
+    await Promise.all(this.#loops);
   }
 
-  private async write(client: SkerryClient, registers: readonly Register[], ended: () => boolean): Promise<void> {
+  async #write(client: SkerryClient, registers: readonly Register[], ended: () => boolean): Promise<void> {
     for (let turn = 0; !ended(); turn++) {
       const register = registers[turn % registers.length];
       if (register === undefined) return;
@@ -73,10 +73,10 @@ export class KillLoad {
 
   /** Reads every register and returns a description of each lost or invented write. */
   async violations(): Promise<string[]> {
-    const client = await SkerryClient.connect({ placement: this.placement, connectTimeoutMs: 60_000 });
+    const client = await SkerryClient.connect({ placement: this.#placement, connectTimeoutMs: 60_000 });
     try {
       const found: string[] = [];
-      const registers = this.registersOfWriter.flat();
+      const registers = this.#registersOfWriter.flat();
       for (let at = 0; at < registers.length; at += 1024) {
         const page = registers.slice(at, at + 1024);
         const values = await client.batchGet(

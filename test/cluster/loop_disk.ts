@@ -96,18 +96,18 @@ function areAllThreadsStopped(pid: number): boolean {
  */
 export class LoopDisk {
   readonly path: string;
-  private readonly root: string;
-  private readonly image: string;
-  private readonly program: readonly [string, ...string[]];
-  private mounted = false;
-  private readonly onExit = (): void => this.destroy();
+  readonly #root: string;
+  readonly #image: string;
+  readonly #program: readonly [string, ...string[]];
+  #mounted = false;
+  readonly #onExit = (): void => this.destroy();
 
   private constructor(root: string, program: readonly [string, ...string[]]) {
-    this.root = root;
+    this.#root = root;
     this.path = join(root, 'mounted');
-    this.image = join(root, 'image');
-    this.program = program;
-    process.once('exit', this.onExit);
+    this.#image = join(root, 'image');
+    this.#program = program;
+    process.once('exit', this.#onExit);
   }
 
   /** @throws NoLoopDiskError without root, loop devices or the required tools */
@@ -118,10 +118,10 @@ export class LoopDisk {
     const disk = new LoopDisk(mkdtempSync(join(tmpdir(), 'skerry-disk-')), ioctlProgram());
     try {
       mkdirSync(disk.path);
-      writeFileSync(disk.image, '');
-      truncateSync(disk.image, bytes);
-      run('mkfs.ext4', '-q', disk.image);
-      disk.mount();
+      writeFileSync(disk.#image, '');
+      truncateSync(disk.#image, bytes);
+      run('mkfs.ext4', '-q', disk.#image);
+      disk.#mount();
     } catch (error) {
       disk.destroy();
       throw new NoLoopDiskError('an image file cannot be mounted', { cause: error });
@@ -131,7 +131,7 @@ export class LoopDisk {
 
   /** Kills the writers, possibly in the middle of a sync, and discards everything that was not synced. */
   cutPower(writers: readonly number[]): void {
-    this.shutDown(writers);
+    this.#shutDown(writers);
   }
 
   /** Discards everything that was not synced. The writers keep running, and their writes and syncs fail. */
@@ -139,39 +139,39 @@ export class LoopDisk {
     signalAll(writers, 'SIGSTOP');
     try {
       await eventually('the writers have stopped', () => writers.every(areAllThreadsStopped) || null);
-      this.shutDown([]);
+      this.#shutDown([]);
     } finally {
       signalAll(writers, 'SIGCONT');
     }
   }
 
-  private shutDown(pidsToKill: readonly number[]): void {
-    const [command, ...args] = this.program;
+  #shutDown(pidsToKill: readonly number[]): void {
+    const [command, ...args] = this.#program;
     run(command, ...args, this.path, ...[shutdownRequest, noLogFlush, ...checked(pidsToKill)].map(String));
   }
 
   /** Remounts the disk. No process may have a file open on it. */
   restorePower(): void {
     run('umount', this.path);
-    this.mounted = false;
-    this.mount();
+    this.#mounted = false;
+    this.#mount();
   }
 
   /** Idempotent. */
   destroy(): void {
-    process.removeListener('exit', this.onExit);
+    process.removeListener('exit', this.#onExit);
     // Unmount lazily, so that open files cannot prevent the cleanup.
-    if (this.mounted) run('umount', '--lazy', this.path);
-    this.mounted = false;
-    rmSync(this.root, { recursive: true, force: true });
+    if (this.#mounted) run('umount', '--lazy', this.path);
+    this.#mounted = false;
+    rmSync(this.#root, { recursive: true, force: true });
   }
 
   /**
    * Unmounting also releases the loop device. `commit=300` stops ext4 from flushing its journal every five
    * seconds.
    */
-  private mount(): void {
-    run('mount', '-t', 'ext4', '-o', 'loop,commit=300', this.image, this.path);
-    this.mounted = true;
+  #mount(): void {
+    run('mount', '-t', 'ext4', '-o', 'loop,commit=300', this.#image, this.path);
+    this.#mounted = true;
   }
 }

@@ -8,10 +8,10 @@ import { loadFileDescriptorSetFromBuffer, loadSync } from '@grpc/proto-loader';
  * reflection and builds its calls from them.
  */
 export class ReflectionClient {
-  private readonly client: Client;
+  readonly #client: Client;
 
   private constructor(client: Client) {
-    this.client = client;
+    this.#client = client;
   }
 
   static async connect(address: string, serviceName: string): Promise<ReflectionClient> {
@@ -29,7 +29,7 @@ export class ReflectionClient {
   call(method: string, request: object): Promise<Record<string, unknown>> {
     return new Promise((resolve, reject) => {
       const deadline = new Date(Date.now() + 15_000);
-      invoke(this.client, method, [
+      invoke(this.#client, method, [
         request,
         { deadline },
         (error: Error | null, reply: Record<string, unknown>) => (error === null ? resolve(reply) : reject(error)),
@@ -38,7 +38,7 @@ export class ReflectionClient {
   }
 
   close(): void {
-    this.client.close();
+    this.#client.close();
   }
 }
 

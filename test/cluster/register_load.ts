@@ -39,26 +39,26 @@ export interface LoadReport {
  * Wing 1990, section 3).
  */
 export class RegisterLoad {
-  private readonly client: SkerryClient;
-  private readonly timeoutMs: number;
-  private readonly pauseMs: number;
-  private readonly registers: Register[];
-  private readonly failures = new Map<string, number>();
-  private readonly violations: string[] = [];
-  private stopping = false;
-  private writes = 0;
-  private reads = 0;
-  private lastAckAt = performance.now();
-  private longestGapMs = 0;
-  private gapMs = 0;
-  private readonly loops: Promise<void>[] = [];
-  private waiters: { target: number; done: () => void }[] = [];
+  readonly #client: SkerryClient;
+  readonly #timeoutMs: number;
+  readonly #pauseMs: number;
+  readonly #registers: Register[];
+  readonly #failures = new Map<string, number>();
+  readonly #violations: string[] = [];
+  #stopping = false;
+  #writes = 0;
+  #reads = 0;
+  #lastAckAt = performance.now();
+  #longestGapMs = 0;
+  #gapMs = 0;
+  readonly #loops: Promise<void>[] = [];
+  #waiters: { target: number; done: () => void }[] = [];
 
   constructor(client: SkerryClient, prefix: string, count: number, options: LoadOptions = {}) {
-    this.client = client;
-    this.timeoutMs = options.timeoutMs ?? 20_000;
-    this.pauseMs = options.pauseMs ?? 0;
-    this.registers = Array.from({ length: count }, (_, i) => ({
+    this.#client = client;
+    this.#timeoutMs = options.timeoutMs ?? 20_000;
+    this.#pauseMs = options.pauseMs ?? 0;
+    this.#registers = Array.from({ length: count }, (_, i) => ({
       key: `${prefix}/${i}`,
       invoked: 0,
       acked: 0,
@@ -67,100 +67,104 @@ export class RegisterLoad {
   }
 
   start(): void {
-    this.lastAckAt = performance.now();
-    for (const register of this.registers) this.loops.push(this.writeLoop(register), this.readLoop(register));
+    this.#lastAckAt = performance.now();
+    for (const register of this.#registers) this.#loops.push(this.#writeLoop(register), this.#readLoop(register));
   }
 
   /** Resolves once `more` further writes were acknowledged. */
   ackedMore(more: number): Promise<void> {
-    return new Promise((done) => this.waiters.push({ target: this.writes + more, done }));
+    return new Promise((done) => this.#waiters.push({ target: this.#writes + more, done }));
   }
 
   /** Stops the load and reads every register once more. */
   async stop(): Promise<LoadReport> {
-    this.stopping = true;
-    await Promise.all(this.loops);
-    await this.verify(this.client);
+    this.#stopping = true;
+    await Promise.all(this.#loops);
+    await this.verify(this.#client);
     return this.report();
   }
 
   report(): LoadReport {
-    const { writes, reads, failures, violations, longestGapMs } = this;
+    const writes = this.#writes;
+    const reads = this.#reads;
+    const failures = this.#failures;
+    const violations = this.#violations;
+    const longestGapMs = this.#longestGapMs;
     return { writes, reads, failures, violations, longestGapMs };
   }
 
   /** Returns the longest period without an acknowledged write since the previous call. */
   takeGapMs(): number {
-    const gapMs = Math.max(this.gapMs, performance.now() - this.lastAckAt);
-    this.gapMs = 0;
+    const gapMs = Math.max(this.#gapMs, performance.now() - this.#lastAckAt);
+    this.#gapMs = 0;
     return gapMs;
   }
 
   /** Reads every register through the given client and checks the results. */
   async verify(client: SkerryClient): Promise<void> {
-    for (const register of this.registers) await this.readOnce(register, client);
+    for (const register of this.#registers) await this.#readOnce(register, client);
   }
 
-  private async writeLoop(register: Register): Promise<void> {
-    while (!this.stopping) {
+  async #writeLoop(register: Register): Promise<void> {
+    while (!this.#stopping) {
       const value = register.invoked + 1;
       register.invoked = value;
       try {
-        await this.client.set(register.key, String(value), { timeoutMs: this.timeoutMs });
+        await this.#client.set(register.key, String(value), { timeoutMs: this.#timeoutMs });
         register.acked = value;
-        this.noteAck();
-        await this.rest();
+        this.#noteAck();
+        await this.#rest();
       } catch (error) {
-        this.noteFailure(error);
+        this.#noteFailure(error);
         // The outcome is unknown and the write may still be applied after a later one, so this writer stops.
         return;
       }
     }
   }
 
-  private async readLoop(register: Register): Promise<void> {
-    while (!this.stopping) {
+  async #readLoop(register: Register): Promise<void> {
+    while (!this.#stopping) {
       try {
-        await this.readOnce(register, this.client);
-        this.reads++;
-        await this.rest();
+        await this.#readOnce(register, this.#client);
+        this.#reads++;
+        await this.#rest();
       } catch (error) {
-        this.noteFailure(error);
+        this.#noteFailure(error);
         // A closed client fails every call immediately, so there is nothing more to check.
         if (error instanceof SkerryError && error.code === 'CLIENT_CLOSED') return;
       }
     }
   }
 
-  private async readOnce(register: Register, client: SkerryClient): Promise<void> {
+  async #readOnce(register: Register, client: SkerryClient): Promise<void> {
     const atLeast = Math.max(register.acked, register.seen);
-    const answer = await client.get(register.key, { timeoutMs: this.timeoutMs });
+    const answer = await client.get(register.key, { timeoutMs: this.#timeoutMs });
     const value = answer === null ? 0 : Number(answer.toString());
     if (value < atLeast || value > register.invoked) {
-      this.violations.push(`${register.key}: read ${value}, expected ${atLeast} to ${register.invoked}`);
+      this.#violations.push(`${register.key}: read ${value}, expected ${atLeast} to ${register.invoked}`);
     }
     register.seen = Math.max(register.seen, value);
   }
 
-  private async rest(): Promise<void> {
-    if (this.pauseMs > 0) await new Promise((resolve) => setTimeout(resolve, this.pauseMs));
+  async #rest(): Promise<void> {
+    if (this.#pauseMs > 0) await new Promise((resolve) => setTimeout(resolve, this.#pauseMs));
   }
 
-  private noteAck(): void {
-    this.writes++;
+  #noteAck(): void {
+    this.#writes++;
     const now = performance.now();
-    const gapMs = now - this.lastAckAt;
-    this.gapMs = Math.max(this.gapMs, gapMs);
-    this.longestGapMs = Math.max(this.longestGapMs, gapMs);
-    this.lastAckAt = now;
-    const due = this.waiters.filter((waiter) => waiter.target <= this.writes);
+    const gapMs = now - this.#lastAckAt;
+    this.#gapMs = Math.max(this.#gapMs, gapMs);
+    this.#longestGapMs = Math.max(this.#longestGapMs, gapMs);
+    this.#lastAckAt = now;
+    const due = this.#waiters.filter((waiter) => waiter.target <= this.#writes);
     if (due.length === 0) return;
-    this.waiters = this.waiters.filter((waiter) => waiter.target > this.writes);
+    this.#waiters = this.#waiters.filter((waiter) => waiter.target > this.#writes);
     for (const waiter of due) waiter.done();
   }
 
-  private noteFailure(error: unknown): void {
+  #noteFailure(error: unknown): void {
     const code = error instanceof SkerryError ? error.code : `not a SkerryError: ${String(error)}`;
-    this.failures.set(code, (this.failures.get(code) ?? 0) + 1);
+    this.#failures.set(code, (this.#failures.get(code) ?? 0) + 1);
   }
 }

@@ -15,16 +15,16 @@ const keys = Array.from({ length: 60 }, (_, at) => `key-${String(at).padStart(2,
 class Follower {
   readonly state = new Map<string, string>();
   readonly problems: string[] = [];
-  private readonly revisions = new Map<string, number>();
+  readonly #revisions = new Map<string, number>();
 
   async run(changes: AsyncIterable<readonly KeyChange[]>): Promise<void> {
-    for await (const list of changes) for (const change of list) this.learn(change);
+    for await (const list of changes) for (const change of list) this.#learn(change);
   }
 
-  private learn(change: KeyChange): void {
+  #learn(change: KeyChange): void {
     const key = change.key.toString();
-    if (change.revision <= (this.revisions.get(key) ?? -1)) this.problems.push(`${key} went back`);
-    this.revisions.set(key, change.revision);
+    if (change.revision <= (this.#revisions.get(key) ?? -1)) this.problems.push(`${key} went back`);
+    this.#revisions.set(key, change.revision);
     if (change.type === 'set') this.state.set(key, change.value.toString());
     else this.state.delete(key);
   }

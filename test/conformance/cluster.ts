@@ -19,7 +19,7 @@ export class Cluster {
   readonly nodes: ScriptNode[] = [];
   readonly output = new Output();
   readonly invariants = new Invariants();
-  private network: Message[] = [];
+  #network: Message[] = [];
 
   add(options: NodeOptions): void {
     const node = new ScriptNode(this.nodes.length + 1, options);
@@ -31,9 +31,9 @@ export class Cluster {
     return must(this.nodes[id - 1], `node ${String(id)}`);
   }
 
-  private enqueue(node: ScriptNode, m: Message): void {
+  #enqueue(node: ScriptNode, m: Message): void {
     this.invariants.sends(node, m);
-    this.network.push(m);
+    this.#network.push(m);
   }
 
   processReady(node: ScriptNode): void {
@@ -48,13 +48,13 @@ export class Cluster {
     for (const m of ready.messages) {
       if (m.to === appendThread) node.appendQueue.push(m);
       else if (m.to === applyThread) node.applyQueue.push(m);
-      else this.enqueue(node, m);
+      else this.#enqueue(node, m);
     }
     if (!node.async) core.advance();
   }
 
   processAppendThread(node: ScriptNode): void {
-    this.processStorageMessage(node, node.appendQueue.shift(), 'no append work to perform', (m) => {
+    this.#processStorageMessage(node, node.appendQueue.shift(), 'no append work to perform', (m) => {
       const hardState = { term: m.term, vote: m.vote, commit: m.commit };
       const empty = m.term === 0 && m.vote === 0 && m.commit === 0;
       node.persist(empty ? null : hardState, m.entries, m.snapshot);
@@ -62,15 +62,12 @@ export class Cluster {
   }
 
   processApplyThread(node: ScriptNode): void {
-    this.processStorageMessage(node, node.applyQueue.shift(), 'no apply work to perform', (m) => node.apply(m.entries));
+    this.#processStorageMessage(node, node.applyQueue.shift(), 'no apply work to perform', (m) =>
+      node.apply(m.entries),
+    );
   }
 
-  private processStorageMessage(
-    node: ScriptNode,
-    m: Letter | undefined,
-    nothing: string,
-    work: (m: Message) => void,
-  ): void {
+  #processStorageMessage(node: ScriptNode, m: Letter | undefined, nothing: string, work: (m: Message) => void): void {
     if (m === undefined) {
       this.output.write(nothing);
       return;
@@ -79,18 +76,18 @@ export class Cluster {
     work(m);
     this.output.write('Responses:\n');
     for (const response of m.responses ?? []) this.output.write(`${messageText(response)}\n`);
-    for (const response of m.responses ?? []) this.enqueue(node, response);
+    for (const response of m.responses ?? []) this.#enqueue(node, response);
   }
 
   /** Delivers or drops the messages in flight to one node. Returns the number of messages handled. */
   deliver(to: number, drop: boolean, type: MsgType | null): number {
     const taken: Message[] = [];
     const left: Message[] = [];
-    for (const m of this.network) {
+    for (const m of this.#network) {
       const wanted = m.to === to && (type === null || m.type === type) && !(drop && isLocal(m));
       (wanted ? taken : left).push(m);
     }
-    this.network = left;
+    this.#network = left;
     for (const m of taken) {
       this.output.write(`${drop ? 'dropped: ' : ''}${messageText(m)}\n`);
       if (drop) continue;
@@ -107,7 +104,7 @@ export class Cluster {
     const m = newMessage(MsgType.MsgSnap, from, to);
     m.term = node.core.term;
     m.snapshot = node.storage.snapshot();
-    this.enqueue(node, m);
+    this.#enqueue(node, m);
     this.output.write(messageText(m));
   }
 
@@ -119,7 +116,7 @@ export class Cluster {
         busy = true;
         this.section(`> ${String(node.id)} handling Ready`, () => this.processReady(node));
       }
-      for (const node of nodes.filter((n) => this.network.some((m) => m.to === n.id))) {
+      for (const node of nodes.filter((n) => this.#network.some((m) => m.to === n.id))) {
         busy = true;
         this.section(`> ${String(node.id)} receiving messages`, () => void this.deliver(node.id, false, null));
       }

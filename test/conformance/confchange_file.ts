@@ -20,30 +20,30 @@ const errorTexts: Readonly<Record<ChangeError, string>> = {
 
 /** The state that the directives of one file build up. */
 export class ConfChangeFile {
-  private conf: ConfState = emptyConfState;
-  private readonly peers = new PeerTable({ maxInflightMsgs: 10, maxInflightBytes: Infinity }, emptyConfState, 0);
-  private last = 0;
+  #conf: ConfState = emptyConfState;
+  readonly #peers = new PeerTable({ maxInflightMsgs: 10, maxInflightBytes: Infinity }, emptyConfState, 0);
+  #last = 0;
 
   run(d: Directive): string {
-    const outcome = this.change(d);
-    const next = Math.max(this.last, 1);
-    this.last++;
+    const outcome = this.#change(d);
+    const next = Math.max(this.#last, 1);
+    this.#last++;
     if (!outcome.ok) return errorTexts[outcome.error];
-    this.conf = outcome.conf;
-    this.peers.reconfigure(outcome.conf, outcome.kept, next, 0);
-    const table = this.peers.all.map((peer) => `${String(peer.id)}: ${progressText(buildPeerStatus(peer))}\n`);
-    return `${configurationText(this.conf)}\n${table.join('')}`;
+    this.#conf = outcome.conf;
+    this.#peers.reconfigure(outcome.conf, outcome.kept, next, 0);
+    const table = this.#peers.all.map((peer) => `${String(peer.id)}: ${progressText(buildPeerStatus(peer))}\n`);
+    return `${configurationText(this.#conf)}\n${table.join('')}`;
   }
 
-  private change(d: Directive): ChangeOutcome {
+  #change(d: Directive): ChangeOutcome {
     const operations = parseOperations(d.input);
     switch (d.command) {
       case 'simple':
-        return simpleChange(this.conf, operations);
+        return simpleChange(this.#conf, operations);
       case 'enter-joint':
-        return enterJoint(this.conf, d.args.find((a) => a.key === 'autoleave')?.values[0] === 'true', operations);
+        return enterJoint(this.#conf, d.args.find((a) => a.key === 'autoleave')?.values[0] === 'true', operations);
       case 'leave-joint':
-        return leaveJointChange(this.conf);
+        return leaveJointChange(this.#conf);
       default:
         throw new Error(`unknown command ${d.command}`);
     }

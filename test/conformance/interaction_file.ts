@@ -16,15 +16,15 @@ import { entryText, progressText, roleText } from './text.js';
 class CommandError extends Error {}
 
 export class InteractionFile {
-  private readonly cluster = new Cluster();
+  readonly #cluster = new Cluster();
 
   /** Runs a directive and checks the invariants. Throws if one is violated or the directive is invalid. */
   run(d: Directive): string {
-    const { cluster } = this;
+    const cluster = this.#cluster;
     cluster.output.reset();
     let error: string | null = null;
     try {
-      this.execute(d);
+      this.#execute(d);
     } catch (e) {
       if (!(e instanceof CommandError || e instanceof ScriptStorageError)) throw e;
       error = e.message;
@@ -33,10 +33,10 @@ export class InteractionFile {
     return cluster.output.result(error);
   }
 
-  private execute(d: Directive): void {
+  #execute(d: Directive): void {
     const command = commands.get(d.command);
     if (command === undefined) throw new Error(`unknown command ${d.command}`);
-    command(this.cluster, d);
+    command(this.#cluster, d);
   }
 }
 

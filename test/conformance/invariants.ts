@@ -11,24 +11,24 @@ function check(condition: boolean, what: string): void {
 
 /** Checks the invariants of every correct run (FORMAT.md section 11), regardless of the expected output. */
 export class Invariants {
-  private readonly leaders = new Map<number, number>();
-  private readonly votes = new Map<string, number>();
-  private readonly applied = new Map<number, Entry>();
-  private readonly commits = new Map<number, number>();
+  readonly #leaders = new Map<number, number>();
+  readonly #votes = new Map<string, number>();
+  readonly #applied = new Map<number, Entry>();
+  readonly #commits = new Map<number, number>();
   /** For each node, the entries that it has handed to storage, as a map from index to term. */
-  private readonly written = new Map<number, Map<number, number>>();
+  readonly #written = new Map<number, Map<number, number>>();
 
   applies(node: ScriptNode, entry: Entry): void {
-    const before = this.applied.get(entry.index);
+    const before = this.#applied.get(entry.index);
     if (before !== undefined)
       check(sameEntry(before, entry), `nodes apply different entries at ${String(entry.index)}`);
-    else this.applied.set(entry.index, entry);
+    else this.#applied.set(entry.index, entry);
     check(entry.index <= node.core.commit, 'only committed entries are applied');
   }
 
   handsOut(node: ScriptNode, entries: readonly Entry[], snapshot: SnapshotMeta | null): void {
-    const terms = this.written.get(node.id) ?? new Map<number, number>();
-    this.written.set(node.id, terms);
+    const terms = this.#written.get(node.id) ?? new Map<number, number>();
+    this.#written.set(node.id, terms);
     if (snapshot !== null) terms.clear();
     const [first] = entries;
     if (first === undefined) return;
@@ -47,39 +47,39 @@ export class Invariants {
       const durable = stored !== null && (stored.term > m.term || (stored.term === m.term && stored.vote === m.to));
       check(durable, `the vote of ${String(node.id)} leaves before it is stored`);
       const key = `${String(node.id)} in term ${String(m.term)}`;
-      check((this.votes.get(key) ?? m.to) === m.to, `one vote of ${key}`);
-      this.votes.set(key, m.to);
+      check((this.#votes.get(key) ?? m.to) === m.to, `one vote of ${key}`);
+      this.#votes.set(key, m.to);
     }
   }
 
   afterDirective(nodes: readonly ScriptNode[]): void {
     for (const node of nodes) {
-      this.checkLeader(node);
-      this.checkCommit(node);
-      this.checkStable(node);
+      this.#checkLeader(node);
+      this.#checkCommit(node);
+      this.#checkStable(node);
     }
     nodes.forEach((a, i) => {
       for (const b of nodes.slice(i + 1)) checkLogsMatch(a, b);
     });
   }
 
-  private checkLeader(node: ScriptNode): void {
+  #checkLeader(node: ScriptNode): void {
     const { role, term, id } = node.core;
     if (role !== 'leader') return;
-    check((this.leaders.get(term) ?? id) === id, `one leader in term ${String(term)}`);
-    this.leaders.set(term, id);
+    check((this.#leaders.get(term) ?? id) === id, `one leader in term ${String(term)}`);
+    this.#leaders.set(term, id);
   }
 
-  private checkCommit(node: ScriptNode): void {
+  #checkCommit(node: ScriptNode): void {
     const { commit, lastIndex, id } = node.core;
-    check(commit >= (this.commits.get(id) ?? 0), `commit of ${String(id)} moves back`);
+    check(commit >= (this.#commits.get(id) ?? 0), `commit of ${String(id)} moves back`);
     check(commit <= lastIndex, `commit of ${String(id)} is in its log`);
-    this.commits.set(id, commit);
+    this.#commits.set(id, commit);
   }
 
-  private checkStable(node: ScriptNode): void {
+  #checkStable(node: ScriptNode): void {
     const { stableIndex } = node.core.status();
-    const terms = this.written.get(node.id) ?? new Map<number, number>();
+    const terms = this.#written.get(node.id) ?? new Map<number, number>();
     for (const [index, term] of terms) {
       if (index < node.storage.firstIndex() || index > stableIndex) continue;
       check(node.storage.term(index) === term, `entry ${String(index)} of ${String(node.id)} is not stable`);

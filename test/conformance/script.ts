@@ -30,23 +30,23 @@ export function parseScript(text: string): Directive[] {
 }
 
 class Lines {
-  private readonly lines: readonly string[];
-  private at = 0;
+  readonly #lines: readonly string[];
+  #at = 0;
 
   constructor(text: string) {
-    this.lines = (text.endsWith('\n') ? text.slice(0, -1) : text).split('\n');
+    this.#lines = (text.endsWith('\n') ? text.slice(0, -1) : text).split('\n');
   }
 
   get number(): number {
-    return this.at;
+    return this.#at;
   }
 
   peek(): string | undefined {
-    return this.lines[this.at];
+    return this.#lines[this.#at];
   }
 
   next(): string | undefined {
-    return this.lines[this.at++];
+    return this.#lines[this.#at++];
   }
 }
 

@@ -8,7 +8,7 @@ export class ScriptStorageError extends Error {}
 export class ScriptStorage extends MemoryRaftStorage {
   /** The snapshots that the state machine could be restored from. Followers are sent the last one. */
   readonly history: SnapshotMeta[];
-  private snapshotIndex = 0;
+  #snapshotIndex = 0;
 
   constructor(bootstrap: SnapshotMeta | null) {
     super(emptyConfState);
@@ -21,10 +21,10 @@ export class ScriptStorage extends MemoryRaftStorage {
   }
 
   override reset(snapshot: SnapshotMeta): void {
-    if (snapshot.index <= this.snapshotIndex) {
+    if (snapshot.index <= this.#snapshotIndex) {
       throw new ScriptStorageError('requested index is older than the existing snapshot');
     }
-    this.snapshotIndex = snapshot.index;
+    this.#snapshotIndex = snapshot.index;
     super.reset(snapshot);
   }
 

@@ -23,38 +23,38 @@ class Graveyard implements IteratorBinding {
   readonly stretches = new EmptySpans();
   /** The number of deleted rows that iterators have skipped. */
   passed = 0;
-  private readonly alive: boolean[];
-  private readonly iterators = new Map<RawIterator, { at: number; readonly end: number; readonly step: number }>();
+  readonly #alive: boolean[];
+  readonly #iterators = new Map<RawIterator, { at: number; readonly end: number; readonly step: number }>();
 
   constructor(count: number) {
-    this.alive = new Array<boolean>(count).fill(true);
+    this.#alive = new Array<boolean>(count).fill(true);
   }
 
   put(i: number): void {
-    this.alive[i] = true;
+    this.#alive[i] = true;
     this.stretches.notePut(keyOf(i));
   }
 
   delete(i: number): void {
-    this.alive[i] = false;
+    this.#alive[i] = false;
     this.stretches.noteDelete(keyOf(i));
   }
 
   isAlive(i: number): boolean {
-    return this.alive[i] === true;
+    return this.#alive[i] === true;
   }
 
   iterator_init(_db: Database, { gte, lt, reverse }: IteratorOptions): RawIterator {
-    const low = this.firstFrom(must(gte, 'a bound'));
-    const high = this.firstFrom(must(lt, 'a bound'));
+    const low = this.#firstFrom(must(gte, 'a bound'));
+    const high = this.#firstFrom(must(lt, 'a bound'));
     const iterator = Object.freeze({}) as RawIterator;
-    this.iterators.set(iterator, reverse ? { at: high - 1, end: low - 1, step: -1 } : { at: low, end: high, step: 1 });
+    this.#iterators.set(iterator, reverse ? { at: high - 1, end: low - 1, step: -1 } : { at: low, end: high, step: 1 });
     return iterator;
   }
 
   iterator_nextv_sync(iterator: RawIterator): { rows: Buffer[]; finished: boolean } {
-    const place = must(this.iterators.get(iterator), 'an open iterator');
-    for (; place.at !== place.end && this.alive[place.at] !== true; place.at += place.step) this.passed++;
+    const place = must(this.#iterators.get(iterator), 'an open iterator');
+    for (; place.at !== place.end && this.#alive[place.at] !== true; place.at += place.step) this.passed++;
     if (place.at === place.end) return { rows: [], finished: true };
     const key = keyOf(place.at);
     place.at += place.step;
@@ -62,12 +62,12 @@ class Graveyard implements IteratorBinding {
   }
 
   iterator_close(iterator: RawIterator): void {
-    this.iterators.delete(iterator);
+    this.#iterators.delete(iterator);
   }
 
-  private firstFrom(key: Buffer): number {
+  #firstFrom(key: Buffer): number {
     let low = 0;
-    let high = this.alive.length;
+    let high = this.#alive.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
       if (Buffer.compare(keyOf(middle), key) < 0) low = middle + 1;

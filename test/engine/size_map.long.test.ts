@@ -14,7 +14,7 @@ class Rows {
   counted = 0;
 
   constructor() {
-    this.sizes = new SizeMap((start, end, slices) => this.count(start, end, slices));
+    this.sizes = new SizeMap((start, end, slices) => this.#count(start, end, slices));
   }
 
   put(key: string, valueBytes: number): void {
@@ -46,7 +46,7 @@ class Rows {
     }
   }
 
-  private count(start: Buffer, end: Buffer, slices: number): CountedSlice {
+  #count(start: Buffer, end: Buffer, slices: number): CountedSlice {
     const page = this.map.page({
       start,
       end,

@@ -74,13 +74,13 @@ class CountingDatabase {
   runningFlushes = 0;
   freeBytes = 1 << 30;
   readonly applier = { largeRanges: 0 };
-  private readonly reclaimer = new SpaceReclaimer(
+  readonly #reclaimer = new SpaceReclaimer(
     {
       batch_init: () => handle as RawBatch,
       batch_clear: () => undefined,
       batch_put: (_batch, _key, value) => void (this.buffered += value.length),
-      batch_write: () => this.flushIfFull(),
-      db_get_property: (_db, name) => String(this.property(name)),
+      batch_write: () => this.#flushIfFull(),
+      db_get_property: (_db, name) => String(this.#property(name)),
     },
     handle as Database,
     this.applier,
@@ -90,11 +90,11 @@ class CountingDatabase {
   /** Runs one reclaim request and returns the number of flushes that it forced. */
   reclaim(scarce: boolean): number {
     const before = this.pushes;
-    while (this.reclaimer.step(scarce));
+    while (this.#reclaimer.step(scarce));
     return this.pushes - before;
   }
 
-  private flushIfFull(): void {
+  #flushIfFull(): void {
     if (this.buffered < 64 << 20) return;
     this.buffered = 0;
     this.deletes = 0;
@@ -102,7 +102,7 @@ class CountingDatabase {
     this.pushes++;
   }
 
-  private property(name: string): number {
+  #property(name: string): number {
     if (name === 'rocksdb.cur-size-active-mem-table') return this.buffered;
     if (name === 'rocksdb.num-deletes-active-mem-table') return this.deletes;
     if (name === 'rocksdb.num-files-at-level0') return this.level0;

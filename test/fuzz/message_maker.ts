@@ -27,20 +27,20 @@ const texts = ['', 'a', 'a', 'b', 'c', 'default', '\0', '\xff\xff', 'host:1', 'a
  * from small sets, so that requests interact with the effects of earlier ones.
  */
 export class MessageMaker {
-  private readonly prng: Prng;
+  readonly #prng: Prng;
   /**
    * Valid values, by field name, for the fields that a request needs to pass validation. They are always set.
    */
-  private readonly known: Readonly<Record<string, readonly (number | string)[]>>;
+  readonly #known: Readonly<Record<string, readonly (number | string)[]>>;
 
   constructor(prng: Prng, known: Readonly<Record<string, readonly (number | string)[]>> = {}) {
-    this.prng = prng;
+    this.#prng = prng;
     // Counters have eight bytes.
-    this.known = { operand: ['12345678'], ...known };
+    this.#known = { operand: ['12345678'], ...known };
   }
 
   pick<T>(choices: readonly T[]): T {
-    return must(choices[this.prng.int(0, choices.length - 1)], 'a choice');
+    return must(choices[this.#prng.int(0, choices.length - 1)], 'a choice');
   }
 
   key(): Buffer {
@@ -60,15 +60,15 @@ export class MessageMaker {
     const { field: fields } = must(types[`skerry.v1.${type}`], type).type as { readonly field: readonly Field[] };
     const writer = new BinaryWriter();
     for (const field of fields) {
-      const isKnown = field.name in this.known;
+      const isKnown = field.name in this.#known;
       const count = isKnown ? 1 : this.pick(field.label === 'LABEL_REPEATED' ? [0, 1, 1, 2, 3] : [0, 1, 1]);
-      for (let left = depth < depthMax ? count : 0; left > 0; left--) this.write(writer, field, depth);
+      for (let left = depth < depthMax ? count : 0; left > 0; left--) this.#write(writer, field, depth);
     }
     return Buffer.from(writer.finish());
   }
 
-  private write(writer: BinaryWriter, { name, number, type, typeName }: Field, depth: number): void {
-    const known = this.known[name];
+  #write(writer: BinaryWriter, { name, number, type, typeName }: Field, depth: number): void {
+    const known = this.#known[name];
     const tag = number << 3;
     if (type === 'TYPE_MESSAGE') {
       const nested = this.message(must(typeName.split('.').at(-1), 'a type'), depth + 1);

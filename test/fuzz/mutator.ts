@@ -21,20 +21,20 @@ interface Field {
 
 /** Mutates valid inputs. The results reach deeper into a decoder than random bytes would. */
 export class Mutator {
-  private readonly prng: Prng;
+  readonly #prng: Prng;
 
   constructor(prng: Prng) {
-    this.prng = prng;
+    this.#prng = prng;
   }
 
   pick<T>(choices: readonly [T, ...T[]]): T {
-    return choices[this.prng.int(0, choices.length - 1)] ?? choices[0];
+    return choices[this.#prng.int(0, choices.length - 1)] ?? choices[0];
   }
 
   /** Returns a copy with up to four random mutations, which may splice in bytes from `other`. */
   bytes(sample: Buffer, other: Buffer): Buffer {
     let bytes: Buffer = Buffer.from(sample);
-    for (let left = this.prng.int(1, 4); left > 0; left--) bytes = this.change(bytes, other);
+    for (let left = this.#prng.int(1, 4); left > 0; left--) bytes = this.#change(bytes, other);
     return bytes;
   }
 
@@ -45,21 +45,21 @@ export class Mutator {
   message(sample: Buffer, other: Buffer, depth = 0): Buffer {
     const fields = fieldsOf(sample);
     if (fields === null || fields.length === 0 || depth > depthMax) return this.bytes(sample, other);
-    const field = fields[this.prng.int(0, fields.length - 1)] ?? fields[0];
+    const field = fields[this.#prng.int(0, fields.length - 1)] ?? fields[0];
     if (field === undefined) return sample;
     const { start, valueAt, end, hasLength } = field;
     const [before, whole, after] = [sample.subarray(0, start), sample.subarray(start, end), sample.subarray(end)];
-    switch (this.prng.int(0, hasLength ? 9 : 4)) {
+    switch (this.#prng.int(0, hasLength ? 9 : 4)) {
       case 0:
         return Buffer.concat([before, after]);
       case 1:
         return Buffer.concat([before, whole, whole, after]);
       case 2:
-        return Buffer.concat([before, this.field(depth), whole, after]);
+        return Buffer.concat([before, this.#field(depth), whole, after]);
       case 3:
-        return Buffer.concat([before, this.tag(), sample.subarray(start + 1, end), after]);
+        return Buffer.concat([before, this.#tag(), sample.subarray(start + 1, end), after]);
       case 4:
-        return Buffer.concat([before, sample.subarray(start, start + 1), this.varint(), after]);
+        return Buffer.concat([before, sample.subarray(start, start + 1), this.#varint(), after]);
       default: {
         const value = this.message(sample.subarray(valueAt, end), other, depth + 1);
         return Buffer.concat([before, sample.subarray(start, start + 1), lengthOf(value), value, after]);
@@ -67,10 +67,10 @@ export class Mutator {
     }
   }
 
-  private change(bytes: Buffer, other: Buffer): Buffer {
-    const at = this.prng.int(0, bytes.length);
-    const span = this.prng.int(1, 16);
-    switch (this.prng.int(0, 8)) {
+  #change(bytes: Buffer, other: Buffer): Buffer {
+    const at = this.#prng.int(0, bytes.length);
+    const span = this.#prng.int(1, 16);
+    switch (this.#prng.int(0, 8)) {
       case 0:
         return bytes.subarray(0, at);
       case 1:
@@ -78,11 +78,11 @@ export class Mutator {
       case 2:
         return Buffer.concat([bytes.subarray(0, at), bytes.subarray(Math.max(0, at - span))]);
       case 3: {
-        const from = this.prng.int(0, other.length);
+        const from = this.#prng.int(0, other.length);
         return Buffer.concat([bytes.subarray(0, at), other.subarray(from, from + span), bytes.subarray(at)]);
       }
       case 4:
-        return Buffer.concat([bytes.subarray(0, at), this.varint(), bytes.subarray(at + 1)]);
+        return Buffer.concat([bytes.subarray(0, at), this.#varint(), bytes.subarray(at + 1)]);
       case 5:
         if (at + 4 <= bytes.length) bytes.writeUInt32BE(this.pick(edges), at);
         return bytes;
@@ -90,27 +90,27 @@ export class Mutator {
         if (at + 4 <= bytes.length) bytes.writeUInt32LE(this.pick(edges), at);
         return bytes;
       case 7:
-        if (at < bytes.length) bytes[at] = (bytes[at] ?? 0) ^ (1 << this.prng.int(0, 7));
+        if (at < bytes.length) bytes[at] = (bytes[at] ?? 0) ^ (1 << this.#prng.int(0, 7));
         return bytes;
       default:
-        if (at < bytes.length) bytes[at] = this.prng.nextU32() & 0xff;
+        if (at < bytes.length) bytes[at] = this.#prng.nextU32() & 0xff;
         return bytes;
     }
   }
 
-  private varint(): Buffer {
-    return varintEdges[this.prng.int(0, varintEdges.length - 1)] ?? Buffer.alloc(1);
+  #varint(): Buffer {
+    return varintEdges[this.#prng.int(0, varintEdges.length - 1)] ?? Buffer.alloc(1);
   }
 
-  private tag(): Buffer {
-    return Buffer.of((this.prng.int(0, 15) << 3) | this.prng.int(0, 5));
+  #tag(): Buffer {
+    return Buffer.of((this.#prng.int(0, 15) << 3) | this.#prng.int(0, 5));
   }
 
   /** Generates a random field. */
-  private field(depth: number): Buffer {
-    const number = this.prng.int(1, 15) << 3;
-    if (this.prng.chance(0.5)) return Buffer.concat([Buffer.of(number), this.varint()]);
-    const value = depth < depthMax && this.prng.chance(0.5) ? this.field(depth + 1) : Buffer.from('abc');
+  #field(depth: number): Buffer {
+    const number = this.#prng.int(1, 15) << 3;
+    if (this.#prng.chance(0.5)) return Buffer.concat([Buffer.of(number), this.#varint()]);
+    const value = depth < depthMax && this.#prng.chance(0.5) ? this.#field(depth + 1) : Buffer.from('abc');
     return Buffer.concat([Buffer.of(number | 2), lengthOf(value), value]);
   }
 }

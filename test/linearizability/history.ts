@@ -50,30 +50,30 @@ export type Verdict =
 
 /** Collects a history. */
 export class HistoryRecorder {
-  private readonly operations = new Map<number, Operation>();
-  private lastId = 0;
+  readonly #operations = new Map<number, Operation>();
+  #lastId = 0;
 
   /** Records an invocation and returns its id. The outcome is unknown until `end` is called. */
   begin(client: number, key: string, call: Call, atTime: number): number {
-    const id = ++this.lastId;
-    this.operations.set(id, { id, client, key, call, answer: null, invokeAt: atTime, returnAt: null });
+    const id = ++this.#lastId;
+    this.#operations.set(id, { id, client, key, call, answer: null, invokeAt: atTime, returnAt: null });
     return id;
   }
 
   /** Records the response of an operation. */
   end(id: number, answer: Answer, atTime: number): void {
-    const operation = must(this.operations.get(id), `operation ${id}`);
+    const operation = must(this.#operations.get(id), `operation ${id}`);
     assert(operation.answer === null, () => `operation ${id} was answered twice`);
-    this.operations.set(id, { ...operation, answer, returnAt: atTime });
+    this.#operations.set(id, { ...operation, answer, returnAt: atTime });
   }
 
   /** Leaves out an operation that certainly had and will have no effect. */
   leaveOut(id: number): void {
-    assert(this.operations.delete(id), () => `operation ${id} is unknown`);
+    assert(this.#operations.delete(id), () => `operation ${id} is unknown`);
   }
 
   history(): readonly Operation[] {
-    return [...this.operations.values()];
+    return [...this.#operations.values()];
   }
 }
 

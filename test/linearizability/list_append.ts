@@ -120,37 +120,37 @@ function addRealTime(transactions: readonly Transaction[], graph: Graph): void {
 }
 
 class Graph {
-  private readonly edges: Edge[][];
+  readonly #edges: Edge[][];
 
   constructor(nodes: number) {
-    this.edges = Array.from({ length: nodes }, () => []);
+    this.#edges = Array.from({ length: nodes }, () => []);
   }
 
   node(): number {
-    return this.edges.push([]) - 1;
+    return this.#edges.push([]) - 1;
   }
 
   /** Adds an edge, unless a node is undefined or both nodes are the same. */
   add(from: number | undefined, to: number | undefined, why: string): void {
-    if (from !== undefined && to !== undefined && from !== to) this.edges[from]?.push({ to, why });
+    if (from !== undefined && to !== undefined && from !== to) this.#edges[from]?.push({ to, why });
   }
 
   /** Returns any cycle, or null if the graph is acyclic. */
   cycle(): readonly { readonly from: number; readonly edge: Edge }[] | null {
-    const state = new Uint8Array(this.edges.length);
-    for (const start of this.edges.keys()) {
+    const state = new Uint8Array(this.#edges.length);
+    for (const start of this.#edges.keys()) {
       if (state[start] !== 0) continue;
       const path: { from: number; next: number }[] = [{ from: start, next: 0 }];
       state[start] = 1;
       for (let top = path.at(-1); top !== undefined; top = path.at(-1)) {
-        const edge = this.edges[top.from]?.[top.next++];
+        const edge = this.#edges[top.from]?.[top.next++];
         if (edge === undefined) {
           state[top.from] = 2;
           path.pop();
         } else if (state[edge.to] === 1) {
           const begin = path.findIndex(({ from }) => from === edge.to);
           return path.slice(begin).flatMap(({ from, next }) => {
-            const taken = this.edges[from]?.[next - 1];
+            const taken = this.#edges[from]?.[next - 1];
             return taken === undefined ? [] : [{ from, edge: taken }];
           });
         } else if (state[edge.to] === 0) {

@@ -33,8 +33,8 @@ interface OpenClass {
 export type Chain = readonly number[];
 
 export class OpenWrites {
-  private readonly classes: OpenClass[] = [];
-  private readonly byLeaves = new Map<number, number[]>();
+  readonly #classes: OpenClass[] = [];
+  readonly #byLeaves = new Map<number, number[]>();
 
   constructor(open: readonly Step[]) {
     const byEffect = new Map<string, OpenClass>();
@@ -47,10 +47,10 @@ export class OpenWrites {
       }
       const added: OpenClass = { needs: step.needs, leaves: step.leaves, steps: [step], used: 0 };
       byEffect.set(name, added);
-      const sameLeaves = this.byLeaves.get(step.leaves);
-      if (sameLeaves === undefined) this.byLeaves.set(step.leaves, [this.classes.length]);
-      else sameLeaves.push(this.classes.length);
-      this.classes.push(added);
+      const sameLeaves = this.#byLeaves.get(step.leaves);
+      if (sameLeaves === undefined) this.#byLeaves.set(step.leaves, [this.#classes.length]);
+      else sameLeaves.push(this.#classes.length);
+      this.#classes.push(added);
     }
   }
 
@@ -61,9 +61,9 @@ export class OpenWrites {
   chainsTo(needs: number, state: number, time: number, limit: number): Chain[] {
     const found: Chain[] = [];
     const search = (target: number, later: readonly number[], passed: readonly number[]): void => {
-      for (const index of this.byLeaves.get(target) ?? []) {
+      for (const index of this.#byLeaves.get(target) ?? []) {
         if (found.length >= limit) return;
-        const candidate = this.classes[index];
+        const candidate = this.#classes[index];
         const next = candidate?.steps[candidate.used];
         if (candidate === undefined || next === undefined || next.operation.invokeAt > time) continue;
         const chain = [index, ...later];
@@ -71,7 +71,7 @@ export class OpenWrites {
         else if (!passed.includes(candidate.needs)) search(candidate.needs, chain, [...passed, candidate.needs]);
       }
     };
-    const targets = needs === needsSomeValue ? [...this.byLeaves.keys()].filter((to) => to !== noValue) : [needs];
+    const targets = needs === needsSomeValue ? [...this.#byLeaves.keys()].filter((to) => to !== noValue) : [needs];
     for (const target of targets) search(target, [], [target]);
     return found;
   }
@@ -79,7 +79,7 @@ export class OpenWrites {
   /** Marks the next write of each class of a chain as used; returns them. */
   use(chain: Chain): Step[] {
     return chain.flatMap((index) => {
-      const used = this.classes[index];
+      const used = this.#classes[index];
       const step = used?.steps[used.used];
       if (used === undefined || step === undefined) return [];
       used.used++;
@@ -89,13 +89,13 @@ export class OpenWrites {
 
   unuse(chain: Chain): void {
     for (const index of chain) {
-      const used = this.classes[index];
+      const used = this.#classes[index];
       if (used !== undefined) used.used--;
     }
   }
 
   /** Appends the usage count of each class to a configuration key. */
   appendTo(numbers: number[]): void {
-    for (const [index, { used }] of this.classes.entries()) if (used > 0) numbers.push(index, used);
+    for (const [index, { used }] of this.#classes.entries()) if (used > 0) numbers.push(index, used);
   }
 }

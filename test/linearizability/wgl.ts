@@ -68,164 +68,166 @@ interface Deepest {
 
 class Search {
   states = 0;
-  private readonly steps: readonly Step[];
-  private readonly open: OpenWrites;
-  private readonly valueOf: RegisterSteps['valueOf'];
-  private readonly statesMax: number;
-  private readonly returnAt: readonly number[];
+  readonly #steps: readonly Step[];
+  readonly #open: OpenWrites;
+  readonly #valueOf: RegisterSteps['valueOf'];
+  readonly #statesMax: number;
+  readonly #returnAt: readonly number[];
   /** Remaining steps as a doubly linked list; slot `steps.length` is its head and its end. */
-  private readonly next: number[];
-  private readonly previous: number[];
-  private readonly visited = new Set<string>();
-  private readonly frames: Frame[] = [];
-  private readonly path: (readonly Step[])[] = [];
+  readonly #next: number[];
+  readonly #previous: number[];
+  readonly #visited = new Set<string>();
+  readonly #frames: Frame[] = [];
+  readonly #path: (readonly Step[])[] = [];
   /**
    * For each value, the number of remaining completed steps that need it, and the number of remaining steps,
    * including open ones, that write it.
    */
-  private readonly needed: number[] = [];
-  private readonly supplied: number[] = [];
-  private deepest: Deepest = { placed: -1, path: [], state: noValue, blocked: [], waiting: [] };
+  readonly #needed: number[] = [];
+  readonly #supplied: number[] = [];
+  #deepest: Deepest = { placed: -1, path: [], state: noValue, blocked: [], waiting: [] };
 
   constructor({ answered, open, valueOf }: RegisterSteps, statesMax: number) {
-    this.steps = answered;
-    this.open = new OpenWrites(open);
-    this.valueOf = valueOf;
-    this.statesMax = statesMax;
+    this.#steps = answered;
+    this.#open = new OpenWrites(open);
+    this.#valueOf = valueOf;
+    this.#statesMax = statesMax;
     const end = answered.length;
-    for (const step of answered) this.count(step, 1);
-    for (const step of open) this.countSupply(step, 1);
-    this.returnAt = answered.map(({ operation }) => must(operation.returnAt, 'returnAt'));
-    this.next = Array.from({ length: end + 1 }, (_, i) => (i === end ? 0 : i + 1));
-    this.previous = Array.from({ length: end + 1 }, (_, i) => (i === 0 ? end : i - 1));
+    for (const step of answered) this.#count(step, 1);
+    for (const step of open) this.#countSupply(step, 1);
+    this.#returnAt = answered.map(({ operation }) => must(operation.returnAt, 'returnAt'));
+    this.#next = Array.from({ length: end + 1 }, (_, i) => (i === end ? 0 : i + 1));
+    this.#previous = Array.from({ length: end + 1 }, (_, i) => (i === 0 ? end : i - 1));
   }
 
   run(): 'linearizable' | 'not linearizable' | 'gave up' {
-    if (this.steps.length === 0) return 'linearizable';
-    this.enter(noValue, -1);
-    for (let frame = this.frames.at(-1); frame !== undefined; frame = this.frames.at(-1)) {
-      if (this.states > this.statesMax) return 'gave up';
+    if (this.#steps.length === 0) return 'linearizable';
+    this.#enter(noValue, -1);
+    for (let frame = this.#frames.at(-1); frame !== undefined; frame = this.#frames.at(-1)) {
+      if (this.states > this.#statesMax) return 'gave up';
       const before = frame.moves[frame.cursor - 1];
-      if (before !== undefined) this.undo(before);
+      if (before !== undefined) this.#undo(before);
       const move = frame.moves[frame.cursor];
       if (move === undefined) {
-        this.frames.pop();
+        this.#frames.pop();
         continue;
       }
       frame.cursor++;
-      const step = this.take(move);
-      if (this.path.length === this.steps.length) return 'linearizable';
-      const state = step.leaves === leavesAsIs ? this.stateFor(step, move, frame.state) : step.leaves;
-      this.enter(state, Math.max(frame.highest, move.index));
+      const step = this.#take(move);
+      if (this.#path.length === this.#steps.length) return 'linearizable';
+      const state = step.leaves === leavesAsIs ? this.#stateFor(step, move, frame.state) : step.leaves;
+      this.#enter(state, Math.max(frame.highest, move.index));
     }
     return 'not linearizable';
   }
 
   /** Returns the state that a read-only step observed, which is the result of the chain before it. */
-  private stateFor(step: Step, move: Move, state: number): number {
+  #stateFor(step: Step, move: Move, state: number): number {
     if (move.chain.length === 0) return state;
-    return must(this.path.at(-1)?.at(-2), `the open write before ${describeOperation(step.operation)}`).leaves;
+    return must(this.#path.at(-1)?.at(-2), `the open write before ${describeOperation(step.operation)}`).leaves;
   }
 
-  private take({ index, chain }: Move): Step {
-    const { next, previous } = this;
-    const step = must(this.steps[index], 'step');
+  #take({ index, chain }: Move): Step {
+    const next = this.#next;
+    const previous = this.#previous;
+    const step = must(this.#steps[index], 'step');
     const [before, after] = [must(previous[index], 'previous'), must(next[index], 'next')];
     next[before] = after;
     previous[after] = before;
-    this.count(step, -1);
-    const used = this.open.use(chain);
-    for (const open of used) this.countSupply(open, -1);
-    this.path.push([...used, step]);
+    this.#count(step, -1);
+    const used = this.#open.use(chain);
+    for (const open of used) this.#countSupply(open, -1);
+    this.#path.push([...used, step]);
     return step;
   }
 
-  private undo({ index, chain }: Move): void {
-    const { next, previous } = this;
+  #undo({ index, chain }: Move): void {
+    const next = this.#next;
+    const previous = this.#previous;
     next[must(previous[index], 'previous')] = index;
     previous[must(next[index], 'next')] = index;
-    this.open.unuse(chain);
-    const undone = must(this.path.pop(), 'path');
+    this.#open.unuse(chain);
+    const undone = must(this.#path.pop(), 'path');
     for (const step of undone) {
-      if (step.operation.answer === null) this.countSupply(step, 1);
-      else this.count(step, 1);
+      if (step.operation.answer === null) this.#countSupply(step, 1);
+      else this.#count(step, 1);
     }
   }
 
-  private count(step: Step, change: number): void {
-    if (step.needs >= noValue) this.needed[step.needs] = (this.needed[step.needs] ?? 0) + change;
-    this.countSupply(step, change);
+  #count(step: Step, change: number): void {
+    if (step.needs >= noValue) this.#needed[step.needs] = (this.#needed[step.needs] ?? 0) + change;
+    this.#countSupply(step, change);
   }
 
-  private countSupply({ leaves }: Step, change: number): void {
-    if (leaves !== leavesAsIs) this.supplied[leaves] = (this.supplied[leaves] ?? 0) + change;
+  #countSupply({ leaves }: Step, change: number): void {
+    if (leaves !== leavesAsIs) this.#supplied[leaves] = (this.#supplied[leaves] ?? 0) + change;
   }
 
   /** Enters the configuration at the end of the current path. It has no moves if it was already visited. */
-  private enter(state: number, highest: number): void {
-    const name = this.configuration(state, highest);
-    if (this.visited.has(name)) {
-      this.frames.push({ state, highest, moves: [], cursor: 0 });
+  #enter(state: number, highest: number): void {
+    const name = this.#configuration(state, highest);
+    if (this.#visited.has(name)) {
+      this.#frames.push({ state, highest, moves: [], cursor: 0 });
       return;
     }
-    this.visited.add(name);
+    this.#visited.add(name);
     this.states++;
-    const candidates = this.candidates();
-    if (this.path.length > this.deepest.placed) this.noteDeepest(candidates, state);
-    this.frames.push({ state, highest, moves: this.moves(candidates, state), cursor: 0 });
+    const candidates = this.#candidates();
+    if (this.#path.length > this.#deepest.placed) this.#noteDeepest(candidates, state);
+    this.#frames.push({ state, highest, moves: this.#moves(candidates, state), cursor: 0 });
   }
 
-  private noteDeepest(candidates: readonly number[], state: number): void {
-    const blocked = candidates.map((index) => must(this.steps[index], 'step'));
+  #noteDeepest(candidates: readonly number[], state: number): void {
+    const blocked = candidates.map((index) => must(this.#steps[index], 'step'));
     const waiting: Step[] = [];
-    if ((this.needed[state] ?? 0) > 0 && (this.supplied[state] ?? 0) === 0) {
-      for (let i = this.first(); i !== this.steps.length && waiting.length < shownWaitingOperations;) {
-        const step = must(this.steps[i], 'step');
+    if ((this.#needed[state] ?? 0) > 0 && (this.#supplied[state] ?? 0) === 0) {
+      for (let i = this.#first(); i !== this.#steps.length && waiting.length < shownWaitingOperations;) {
+        const step = must(this.#steps[i], 'step');
         if (step.needs === state) waiting.push(step);
-        i = must(this.next[i], 'next');
+        i = must(this.#next[i], 'next');
       }
     }
-    const path = this.path.slice(-shownPrefixOperations).flat();
-    this.deepest = { placed: this.path.length, path, state, blocked, waiting };
+    const path = this.#path.slice(-shownPrefixOperations).flat();
+    this.#deepest = { placed: this.#path.length, path, state, blocked, waiting };
   }
 
-  private configuration(state: number, highest: number): string {
+  #configuration(state: number, highest: number): string {
     const numbers = [state, highest];
-    for (let i = this.first(); i < highest; i = must(this.next[i], 'next')) numbers.push(i);
+    for (let i = this.#first(); i < highest; i = must(this.#next[i], 'next')) numbers.push(i);
     numbers.push(-1);
-    this.open.appendTo(numbers);
+    this.#open.appendTo(numbers);
     return numbers.join();
   }
 
-  private first(): number {
-    return must(this.next[this.steps.length], 'first');
+  #first(): number {
+    return must(this.#next[this.#steps.length], 'first');
   }
 
   /** The remaining steps that no other remaining one precedes. */
-  private candidates(): number[] {
+  #candidates(): number[] {
     const found: number[] = [];
     let earliestReturn = Infinity;
-    for (let i = this.first(); i !== this.steps.length; i = must(this.next[i], 'next')) {
-      if (must(this.steps[i], 'step').operation.invokeAt > earliestReturn) break;
-      earliestReturn = Math.min(earliestReturn, must(this.returnAt[i], 'returnAt'));
+    for (let i = this.#first(); i !== this.#steps.length; i = must(this.#next[i], 'next')) {
+      if (must(this.#steps[i], 'step').operation.invokeAt > earliestReturn) break;
+      earliestReturn = Math.min(earliestReturn, must(this.#returnAt[i], 'returnAt'));
       found.push(i);
     }
-    const byReturn = (a: number, b: number): number => must(this.returnAt[a], 'a') - must(this.returnAt[b], 'b');
+    const byReturn = (a: number, b: number): number => must(this.#returnAt[a], 'a') - must(this.#returnAt[b], 'b');
     return found.sort((a, b) => byReturn(a, b) || a - b);
   }
 
   /** Candidates are in order of return, so the first one's return bounds what may take effect now. */
-  private moves(candidates: readonly number[], state: number): Move[] {
-    const now = must(this.returnAt[must(candidates[0], 'candidate')], 'returnAt');
+  #moves(candidates: readonly number[], state: number): Move[] {
+    const now = must(this.#returnAt[must(candidates[0], 'candidate')], 'returnAt');
     const needing: Move[] = [];
     const blind: Move[] = [];
     const chained: Move[] = [];
-    const needed = (this.supplied[state] ?? 0) > 0 ? 0 : (this.needed[state] ?? 0);
+    const needed = (this.#supplied[state] ?? 0) > 0 ? 0 : (this.#needed[state] ?? 0);
     for (const index of candidates) {
-      const { needs, leaves } = must(this.steps[index], 'step');
+      const { needs, leaves } = must(this.#steps[index], 'step');
       if (!isSatisfied(needs, state)) {
         if (needed > 0) continue;
-        for (const chain of this.open.chainsTo(needs, state, now, this.statesMax)) chained.push({ index, chain });
+        for (const chain of this.#open.chainsTo(needs, state, now, this.#statesMax)) chained.push({ index, chain });
       } else if (leaves === leavesAsIs) {
         return [{ index, chain: [] }];
       } else if (leaves === state || needed <= (needs === state ? 1 : 0)) {
@@ -237,14 +239,14 @@ class Search {
   }
 
   describeDeepest(): string {
-    const { placed, path, state, blocked, waiting } = this.deepest;
+    const { placed, path, state, blocked, waiting } = this.#deepest;
     assert(placed >= 0, 'describes a search that ran');
-    const value = this.valueOf(state);
+    const value = this.#valueOf(state);
     const open = path.filter(({ operation }) => operation.answer === null).length;
     const line = ({ operation }: Step): string => `  ${describeOperation(operation)}`;
     const more = blocked.length - shownBlockedOperations;
     return [
-      `${placed} of ${this.steps.length} answered operations can be put in order; the last ones of the longest such order` +
+      `${placed} of ${this.#steps.length} answered operations can be put in order; the last ones of the longest such order` +
         (open === 0 ? ':' : ` (${open} of them unanswered writes):`),
       ...path.map(line),
       `then the register holds ${value === undefined ? 'a value that nothing reads' : describeValue(value)}, and none of these can be next:`,

@@ -65,17 +65,17 @@ export class Cluster {
   readonly clock = new VirtualClock();
   readonly hosts = new Map<number, TestHost>();
   readonly network: MemoryNetwork;
-  private readonly settings: ClusterOptions;
-  private readonly disks = new Map<number, MemoryDisk>();
-  private readonly engines = new Map<number, MemoryEngine>();
-  private readonly prng: Prng;
-  private incarnation = 0;
+  readonly #settings: ClusterOptions;
+  readonly #disks = new Map<number, MemoryDisk>();
+  readonly #engines = new Map<number, MemoryEngine>();
+  readonly #prng: Prng;
+  #incarnation = 0;
 
   private constructor(settings: ClusterOptions) {
-    this.settings = settings;
-    this.prng = new Prng(settings.seed ?? 1);
+    this.#settings = settings;
+    this.#prng = new Prng(settings.seed ?? 1);
     this.network = new MemoryNetwork({
-      runtime: this.newRuntime(),
+      runtime: this.#newRuntime(),
       deliver: (hostId, receive) => {
         const host = this.hosts.get(hostId);
         if (host === undefined) receive();
@@ -97,7 +97,7 @@ export class Cluster {
 
   /** Starts a host from its existing disk and engine. */
   async startHost(hostId: number, before?: (host: TestHost) => void): Promise<TestHost> {
-    return this.clock.resolve(this.openHost(hostId, before));
+    return this.clock.resolve(this.#openHost(hostId, before));
   }
 
   /** Shuts a host down cleanly. */
@@ -106,7 +106,7 @@ export class Cluster {
     this.hosts.delete(hostId);
     await this.clock.resolve(host.multiRaft.close());
     await this.clock.resolve(host.engine.close());
-    this.engines.set(hostId, host.engine.reopen());
+    this.#engines.set(hostId, host.engine.reopen());
   }
 
   /** Simulates a power failure, which may lose unsynced writes. */
@@ -115,11 +115,11 @@ export class Cluster {
     this.hosts.delete(hostId);
     host.runtime.kill();
     this.network.unlisten(`host-${String(hostId)}`, hostId);
-    for (const other of this.disks.keys()) if (other !== hostId) this.network.disconnect(hostId, other);
+    for (const other of this.#disks.keys()) if (other !== hostId) this.network.disconnect(hostId, other);
     host.disk.powerCut();
-    this.engines.set(
+    this.#engines.set(
       hostId,
-      host.engine.crash(() => this.prng.random()),
+      host.engine.crash(() => this.#prng.random()),
     );
     await this.clock.settle();
   }
@@ -225,23 +225,23 @@ export class Cluster {
     for (const host of this.hosts.values()) await this.clock.resolve(host.multiRaft.close());
   }
 
-  private newRuntime(rate = 1): VirtualRuntime {
-    return new VirtualRuntime(this.clock, this.prng.nextU32(), { rate, offsetMs: 0 });
+  #newRuntime(rate = 1): VirtualRuntime {
+    return new VirtualRuntime(this.clock, this.#prng.nextU32(), { rate, offsetMs: 0 });
   }
 
-  private diskOf(hostId: number): MemoryDisk {
-    const disk = this.disks.get(hostId) ?? new MemoryDisk({ prng: new Prng(this.prng.nextU32()) });
-    this.disks.set(hostId, disk);
+  #diskOf(hostId: number): MemoryDisk {
+    const disk = this.#disks.get(hostId) ?? new MemoryDisk({ prng: new Prng(this.#prng.nextU32()) });
+    this.#disks.set(hostId, disk);
     return disk;
   }
 
-  private async openHost(hostId: number, before?: (host: TestHost) => void): Promise<TestHost> {
-    const runtime = this.newRuntime(this.settings.clockRates?.[hostId]);
-    const disk = this.diskOf(hostId);
-    const engine = this.engines.get(hostId) ?? new MemoryEngine();
-    const store = this.settings.cached === true ? new CachedEngine(engine, cacheBytesMin) : engine;
+  async #openHost(hostId: number, before?: (host: TestHost) => void): Promise<TestHost> {
+    const runtime = this.#newRuntime(this.#settings.clockRates?.[hostId]);
+    const disk = this.#diskOf(hostId);
+    const engine = this.#engines.get(hostId) ?? new MemoryEngine();
+    const store = this.#settings.cached === true ? new CachedEngine(engine, cacheBytesMin) : engine;
     const fatals: Error[] = [];
-    const { logCacheBytes, logBytesHardMax = {} } = this.settings;
+    const { logCacheBytes, logBytesHardMax = {} } = this.#settings;
     const hardMax = logBytesHardMax[hostId];
     const log = await openRaftLog({
       disk,
@@ -250,12 +250,12 @@ export class Cluster {
       logger: silentLogger,
       onFatal: (error) => void fatals.push(error),
       // Keep segments small, because the in-memory disk copies a file on every write.
-      segmentBytes: this.settings.segmentBytes ?? 128 * 1024,
+      segmentBytes: this.#settings.segmentBytes ?? 128 * 1024,
       ...(logCacheBytes === undefined ? {} : { cacheBytesMax: logCacheBytes }),
       ...(hardMax === undefined ? {} : { logBytesHardMax: hardMax, logBytesMax: hardMax / 4 }),
     });
     const writes: (readonly LogRecord[])[] = [];
-    const transport = this.transportOf(hostId, runtime);
+    const transport = this.#transportOf(hostId, runtime);
     const host: TestHost = {
       hostId,
       runtime,
@@ -273,8 +273,8 @@ export class Cluster {
         transport,
         disk,
         stagingDirectory: '/staging',
-        callbacks: this.callbacksOf(() => host),
-        options: this.settings.options ?? {},
+        callbacks: this.#callbacksOf(() => host),
+        options: this.#settings.options ?? {},
       }),
       machines: new Map(),
       writes,
@@ -285,16 +285,16 @@ export class Cluster {
     before?.(host);
     for (const record of await readRecords(engine)) await this.addReplica(host, record);
     host.multiRaft.start();
-    this.connect(host);
+    this.#connect(host);
     this.hosts.set(hostId, host);
     return host;
   }
 
-  private transportOf(hostId: number, runtime: VirtualRuntime): MemoryTransport {
+  #transportOf(hostId: number, runtime: VirtualRuntime): MemoryTransport {
     return new MemoryTransport({
       hostId,
       clusterId: 1,
-      incarnation: ++this.incarnation,
+      incarnation: ++this.#incarnation,
       runtime,
       logger: silentLogger,
       network: this.network,
@@ -302,19 +302,19 @@ export class Cluster {
     });
   }
 
-  private connect(host: TestHost): void {
+  #connect(host: TestHost): void {
     for (const other of this.hosts.values()) {
       if (other.hostId === host.hostId) continue;
       other.transport.setPeer(host.hostId, `host-${String(host.hostId)}`);
     }
     for (let id = 1; id <= 9; id++) {
-      if (id !== host.hostId && (this.hosts.has(id) || this.disks.has(id))) {
+      if (id !== host.hostId && (this.hosts.has(id) || this.#disks.has(id))) {
         host.transport.setPeer(id, `host-${String(id)}`);
       }
     }
   }
 
-  private callbacksOf(host: () => TestHost): HostCallbacks {
+  #callbacksOf(host: () => TestHost): HostCallbacks {
     return {
       unknownGroup: (fromHost, groupId, message) => {
         const custom = host().callbacks.unknownGroup;

@@ -141,7 +141,7 @@ export class ToyStateMachine implements StateMachine {
   finishBatch(ctx: ApplyContext): void {
     if (this.takenOut) return;
     this.batches++;
-    this.writeRecord(ctx.batch);
+    this.#writeRecord(ctx.batch);
   }
 
   hostOf(replicaId: number): number {
@@ -185,7 +185,7 @@ export class ToyStateMachine implements StateMachine {
     }
     const hosts = JSON.parse(descriptor.toString()) as Record<number, number>;
     this.record = { ...this.record, ...meta, hosts };
-    this.writeRecord(batch);
+    this.#writeRecord(batch);
     await this.engine.write(batch);
     await this.engine.sync();
     this.installs++;
@@ -201,7 +201,7 @@ export class ToyStateMachine implements StateMachine {
     return value?.toString() ?? null;
   }
 
-  private writeRecord(batch: ReturnType<Engine['newBatch']>): void {
+  #writeRecord(batch: ReturnType<Engine['newBatch']>): void {
     batch.put(recordKey(this.record.groupId), Buffer.from(JSON.stringify(this.record)));
   }
 }

@@ -256,7 +256,7 @@ const placementFaults: readonly Mutant[] = [
     edits: [
       {
         file: 'placement/group/placement_member.ts',
-        find: 'this.newerList = list;',
+        find: 'this.#newerList = list;',
         replace: '',
       },
     ],

@@ -40,30 +40,30 @@ export type TestOutcome =
  * stripped without being checked, so that each mutant's process starts quickly.
  */
 export class Workspace {
-  private readonly root: string;
+  readonly #root: string;
   /** The sources as of the start of the run, so that later edits do not affect it. */
-  private readonly sources: ReadonlyMap<string, string>;
+  readonly #sources: ReadonlyMap<string, string>;
 
   private constructor(root: string, sources: ReadonlyMap<string, string>) {
-    this.root = root;
-    this.sources = sources;
+    this.#root = root;
+    this.#sources = sources;
   }
 
   static fresh(): Workspace {
     const files = folders.flatMap(typescriptFiles);
     const workspace = new Workspace(newRoot(), new Map(files.map((file) => [file, readFileSync(file, 'utf8')])));
-    for (const [file, text] of workspace.sources) workspace.write(file, text);
+    for (const [file, text] of workspace.#sources) workspace.#write(file, text);
     return workspace;
   }
 
   copy(): Workspace {
     const root = newRoot();
-    for (const folder of folders) cpSync(join(this.root, folder), join(root, folder), { recursive: true });
-    return new Workspace(root, this.sources);
+    for (const folder of folders) cpSync(join(this.#root, folder), join(root, folder), { recursive: true });
+    return new Workspace(root, this.#sources);
   }
 
-  private write(file: string, text: string): void {
-    const path = join(this.root, file.replace(/\.ts$/, '.js'));
+  #write(file: string, text: string): void {
+    const path = join(this.#root, file.replace(/\.ts$/, '.js'));
     mkdirSync(dirname(path), { recursive: true });
     const compilerOptions = {
       module: ts.ModuleKind.ESNext,
@@ -77,25 +77,25 @@ export class Workspace {
   apply(edits: readonly Edit[]): () => void {
     const mutated = new Map<string, string>();
     for (const edit of edits) {
-      const before = mutated.get(edit.file) ?? this.sources.get(edit.file);
+      const before = mutated.get(edit.file) ?? this.#sources.get(edit.file);
       if (before === undefined) throw new Error(`there is no ${edit.file}`);
       const result = applyEdit(before, edit);
       if ('problem' in result) throw new Error(result.problem);
       mutated.set(edit.file, result.text);
     }
-    for (const [file, text] of mutated) this.write(file, text);
+    for (const [file, text] of mutated) this.#write(file, text);
     return () => {
-      for (const file of mutated.keys()) this.write(file, this.sources.get(file) ?? '');
+      for (const file of mutated.keys()) this.#write(file, this.#sources.get(file) ?? '');
     };
   }
 
   /** Runs test files, named as in `killedBy`, in one process that exits at the first failure. */
   runTests(names: readonly string[]): Promise<TestOutcome> {
-    const entry = join(this.root, 'entry.js');
+    const entry = join(this.#root, 'entry.js');
     writeFileSync(entry, names.map((name) => `await import('./test/${name}.test.js');\n`).join(''));
     return new Promise((settle, fail) => {
       const child = spawn(process.execPath, [`--max-old-space-size=${String(heapMaxMib)}`, entry], {
-        cwd: this.root,
+        cwd: this.#root,
         env: { ...process.env, TAP_BAIL: '1', TAP_TIMEOUT: '0' },
         stdio: ['ignore', 'pipe', 'pipe'],
       });
@@ -119,7 +119,7 @@ export class Workspace {
   }
 
   remove(): void {
-    rmSync(this.root, { recursive: true, force: true });
+    rmSync(this.#root, { recursive: true, force: true });
   }
 }
 

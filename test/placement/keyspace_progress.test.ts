@@ -21,11 +21,11 @@ class Creation {
   readonly progress: KeyspaceProgress;
   readonly completed: number[] = [];
   /** The shards in create commands since the last call of takeNamed(), by store. */
-  private named = new Map<number, number[]>();
+  #named = new Map<number, number[]>();
 
   constructor(shards: number) {
     const storeIds = ['a', 'b', 'c'].map((address) =>
-      this.apply({
+      this.#apply({
         kind: 'registerStore',
         storeId: 0,
         address,
@@ -36,23 +36,23 @@ class Creation {
       }),
     );
     const keyspace = { name: 'k', partitioning: Partitioning.HASH, replicaCount: 3, initialShards: shards };
-    const keyspaceId = this.apply({ kind: 'createKeyspace', ...keyspace });
+    const keyspaceId = this.#apply({ kind: 'createKeyspace', ...keyspace });
     const starts = hashSplitKeys(shards);
     const plans = starts.map((startKey, i) => ({ startKey, endKey: starts[i + 1] ?? Buffer.alloc(0), storeIds }));
-    this.apply({ kind: 'addShards', keyspaceId, shards: plans });
+    this.#apply({ kind: 'addShards', keyspaceId, shards: plans });
     this.progress = new KeyspaceProgress({
       view: this.view,
       send: (storeId, command) => {
         assert(command.$case === 'createShards', 'it only tells stores to create');
-        const list = this.named.get(storeId) ?? [];
+        const list = this.#named.get(storeId) ?? [];
         list.push(...command.value.shards.map((shard) => shard.shardId));
-        this.named.set(storeId, list);
+        this.#named.set(storeId, list);
       },
       complete: (id) => this.completed.push(id),
     });
   }
 
-  private apply(command: Parameters<ClusterState['apply']>[0]): number {
+  #apply(command: Parameters<ClusterState['apply']>[0]): number {
     const outcome = this.state.apply(command);
     assert(outcome.ok, 'the state takes it');
     return outcome.value;
@@ -60,15 +60,15 @@ class Creation {
 
   /** Returns the shards that the stores were told to create, which are the same for all three. */
   takeNamed(): number[] {
-    const [first = [], ...others] = [...this.named.values()];
+    const [first = [], ...others] = [...this.#named.values()];
     for (const other of others) assert(other.join() === first.join(), 'every store is told the same');
-    this.named = new Map();
+    this.#named = new Map();
     return first;
   }
 
   takeNamedTo(storeId: number): number[] {
-    const list = this.named.get(storeId) ?? [];
-    this.named = new Map();
+    const list = this.#named.get(storeId) ?? [];
+    this.#named = new Map();
     return list;
   }
 

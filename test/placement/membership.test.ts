@@ -252,90 +252,92 @@ t.test('all members are replaced one after the other while a client writes, and 
 
 /** Adds and removes members at random during power cuts and packet loss, while a client keeps writing. */
 class Turmoil {
-  private readonly group: PlacementGroup;
-  private readonly prng: Prng;
-  private readonly acked: string[] = [];
+  readonly #group: PlacementGroup;
+  readonly #prng: Prng;
+  readonly #acked: string[] = [];
   /** The machines whose addition is not known to have succeeded. */
-  private pending: PlacementMachine[] = [];
+  #pending: PlacementMachine[] = [];
 
   constructor(group: PlacementGroup, prng: Prng) {
-    this.group = group;
-    this.prng = prng;
+    this.#group = group;
+    this.#prng = prng;
     group.onUnexpected = (error) => {
       if (!error.message.includes('nobody has added')) throw error;
     };
   }
 
   async step(name: string): Promise<void> {
-    const { group, prng } = this;
+    const group = this.#group;
+    const prng = this.#prng;
     const { clock } = group;
-    const running = Promise.all([this.write(name), this.change(prng.int(0, 9))]);
+    const running = Promise.all([this.#write(name), this.#change(prng.int(0, 9))]);
     await clock.advance(prng.int(50, 1_500));
-    this.bootAll();
+    this.#bootAll();
     await clock.resolve(running);
   }
 
   /** Stops injecting faults, and waits until the group matches its records. */
   async converge(): Promise<void> {
-    const { group } = this;
+    const group = this.#group;
     group.net.calm();
-    this.bootAll();
-    for (let round = 0; this.pending.length > 0; round++) {
+    this.#bootAll();
+    for (let round = 0; this.#pending.length > 0; round++) {
       if (round > 20) throw new Error('additions do not get through');
-      const again = this.pending.splice(0);
-      for (const machine of again) await group.clock.resolve(this.add(machine));
+      const again = this.#pending.splice(0);
+      for (const machine of again) await group.clock.resolve(this.#add(machine));
     }
     try {
-      await group.clock.until(() => this.isInOrder(), 'the group is as its records say', 120_000);
+      await group.clock.until(() => this.#isInOrder(), 'the group is as its records say', 120_000);
     } catch (error) {
-      throw new Error(this.describe(), { cause: error });
+      throw new Error(this.#describe(), { cause: error });
     }
   }
 
   /** Keys that a member lacks although their writes were acknowledged. */
   lost(): string[] {
-    return this.group.running.flatMap((machine) => {
-      const { metadata } = this.group.memberOf(machine).state;
-      return this.acked.filter((key) => metadata.get(key) === undefined);
+    return this.#group.running.flatMap((machine) => {
+      const { metadata } = this.#group.memberOf(machine).state;
+      return this.#acked.filter((key) => metadata.get(key) === undefined);
     });
   }
 
   get ackedCount(): number {
-    return this.acked.length;
+    return this.#acked.length;
   }
 
-  private stays(): PlacementMachine[] {
-    return this.group.machines.filter((m) => !m.wasRemoved && !this.pending.includes(m));
+  #stays(): PlacementMachine[] {
+    return this.#group.machines.filter((m) => !m.wasRemoved && !this.#pending.includes(m));
   }
 
-  private bootAll(): void {
-    for (const machine of this.stays()) if (machine.state === 'down') machine.boot();
+  #bootAll(): void {
+    for (const machine of this.#stays()) if (machine.state === 'down') machine.boot();
   }
 
-  private async change(draw: number): Promise<void> {
-    const { group, prng } = this;
-    const stays = this.stays();
+  async #change(draw: number): Promise<void> {
+    const group = this.#group;
+    const prng = this.#prng;
+    const stays = this.#stays();
     const victim = must(stays[prng.int(0, stays.length - 1)], 'a machine');
-    if (draw <= 1 && group.machines.length < 9) await this.add(group.newMachine());
-    else if (draw <= 3 && victim.memberId !== 0) await this.remove(victim);
+    if (draw <= 1 && group.machines.length < 9) await this.#add(group.newMachine());
+    else if (draw <= 3 && victim.memberId !== 0) await this.#remove(victim);
     else if (draw <= 6 && victim.state !== 'down') victim.powerCut();
   }
 
-  private async add(machine: PlacementMachine): Promise<void> {
-    this.pending.push(machine);
-    const added = await this.attempt((admin) => admin.addMember(machine.name));
+  async #add(machine: PlacementMachine): Promise<void> {
+    this.#pending.push(machine);
+    const added = await this.#attempt((admin) => admin.addMember(machine.name));
     if (!added) return;
-    this.pending = this.pending.filter((m) => m !== machine);
+    this.#pending = this.#pending.filter((m) => m !== machine);
     machine.boot();
   }
 
-  private async remove(machine: PlacementMachine): Promise<void> {
-    await this.attempt((admin) => admin.removeMember(machine.memberId));
+  async #remove(machine: PlacementMachine): Promise<void> {
+    await this.#attempt((admin) => admin.removeMember(machine.memberId));
   }
 
-  private async attempt(act: (admin: AdminClient) => Promise<unknown>): Promise<boolean> {
+  async #attempt(act: (admin: AdminClient) => Promise<unknown>): Promise<boolean> {
     try {
-      const admin = await AdminClient.connect(this.options());
+      const admin = await AdminClient.connect(this.#options());
       await act(admin).finally(() => admin.close());
       return true;
     } catch (error) {
@@ -344,23 +346,23 @@ class Turmoil {
     }
   }
 
-  private async write(key: string): Promise<void> {
+  async #write(key: string): Promise<void> {
     try {
-      const meta = await MetaClient.connect(this.options());
+      const meta = await MetaClient.connect(this.#options());
       await meta.set(key, key).finally(() => meta.close());
-      this.acked.push(key);
+      this.#acked.push(key);
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
     }
   }
 
   /** Lists all machines, because the initial members may all have been removed. */
-  private options() {
-    return { ...this.group.clientOptions(), placement: this.group.machines.map((m) => m.name), timeoutMs: 2_000 };
+  #options() {
+    return { ...this.#group.clientOptions(), placement: this.#group.machines.map((m) => m.name), timeoutMs: 2_000 };
   }
 
-  private describe(): string {
-    const lines = this.group.machines.map(({ name, memberId, state, wasRemoved, member }) => {
+  #describe(): string {
+    const lines = this.#group.machines.map(({ name, memberId, state, wasRemoved, member }) => {
       const head = `${name} ${memberId} ${state}${wasRemoved ? ' removed' : ''}`;
       if (member === null) return head;
       const { role, term, leaderId, confState, applied, commit } = member.groupStatus();
@@ -373,8 +375,8 @@ class Turmoil {
     return `the group is not as its records say:\n${lines.join('\n')}`;
   }
 
-  private isInOrder(): boolean {
-    const { group } = this;
+  #isInOrder(): boolean {
+    const group = this.#group;
     const running = group.running;
     const ids = running.map((m) => m.memberId).sort((a, b) => a - b);
     const lastIndex = Math.max(...running.map((m) => group.memberOf(m).groupStatus().lastIndex));

@@ -5,16 +5,16 @@ import { connect, type Socket } from 'node:net';
  * example, `*2 $1 a :7` is an array of a string and an integer.
  */
 export class WireClient {
-  private readonly socket: Socket;
-  private received = '';
-  private readonly waiting: ((reply: string) => void)[] = [];
-  private readonly unread: string[] = [];
+  readonly #socket: Socket;
+  #received = '';
+  readonly #waiting: ((reply: string) => void)[] = [];
+  readonly #unread: string[] = [];
 
   constructor(port: number) {
-    this.socket = connect({ port, host: '127.0.0.1', noDelay: true });
-    this.socket.on('data', (chunk) => this.read(chunk));
+    this.#socket = connect({ port, host: '127.0.0.1', noDelay: true });
+    this.#socket.on('data', (chunk) => this.#read(chunk));
     // A test that waits for a missing reply fails by its timeout.
-    this.socket.on('error', () => undefined);
+    this.#socket.on('error', () => undefined);
   }
 
   /** Sends a command and waits for its reply. */
@@ -30,36 +30,36 @@ export class WireClient {
 
   /** Sends raw text. */
   write(text: string): void {
-    this.socket.write(text);
+    this.#socket.write(text);
   }
 
   /** Closes the sending side of the connection. */
   end(): void {
-    this.socket.end();
+    this.#socket.end();
   }
 
   /** Returns the next unread reply or message. */
   next(): Promise<string> {
-    const reply = this.unread.shift();
-    return reply === undefined ? new Promise((resolve) => this.waiting.push(resolve)) : Promise.resolve(reply);
+    const reply = this.#unread.shift();
+    return reply === undefined ? new Promise((resolve) => this.#waiting.push(resolve)) : Promise.resolve(reply);
   }
 
   /** Stops reading from the socket. */
   pause(): void {
-    this.socket.pause();
+    this.#socket.pause();
   }
 
   close(): void {
-    this.socket.destroy();
+    this.#socket.destroy();
   }
 
-  private read(chunk: Buffer): void {
-    this.received += chunk.toString('latin1');
-    for (let end = endOf(this.received, 0); end !== null; end = endOf(this.received, 0)) {
-      const reply = this.received.slice(0, end).trimEnd().replaceAll('\r\n', ' ');
-      this.received = this.received.slice(end);
-      const taker = this.waiting.shift();
-      if (taker === undefined) this.unread.push(reply);
+  #read(chunk: Buffer): void {
+    this.#received += chunk.toString('latin1');
+    for (let end = endOf(this.#received, 0); end !== null; end = endOf(this.#received, 0)) {
+      const reply = this.#received.slice(0, end).trimEnd().replaceAll('\r\n', ' ');
+      this.#received = this.#received.slice(end);
+      const taker = this.#waiting.shift();
+      if (taker === undefined) this.#unread.push(reply);
       else taker(reply);
     }
   }

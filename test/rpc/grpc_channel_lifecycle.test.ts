@@ -21,21 +21,21 @@ import { echoMethod } from './answering_worker.js';
 /** The channel uses real sockets, but its timers fire only when the test advances them. */
 class ManualTimers implements Pick<Runtime, 'nextTurn' | 'after'> {
   readonly pending = new Set<{ readonly dueMs: number; readonly fn: () => void }>();
-  private nowMs = 0;
+  #nowMs = 0;
 
   nextTurn(fn: () => void): void {
     setImmediate(fn);
   }
 
   after(delayMs: number, fn: () => void): { cancel(): void } {
-    const timer = { dueMs: this.nowMs + delayMs, fn };
+    const timer = { dueMs: this.#nowMs + delayMs, fn };
     this.pending.add(timer);
     return { cancel: () => void this.pending.delete(timer) };
   }
 
   advance(ms: number): void {
-    this.nowMs += ms;
-    for (const timer of [...this.pending]) if (timer.dueMs <= this.nowMs && this.pending.delete(timer)) timer.fn();
+    this.#nowMs += ms;
+    for (const timer of [...this.pending]) if (timer.dueMs <= this.#nowMs && this.pending.delete(timer)) timer.fn();
   }
 }
 

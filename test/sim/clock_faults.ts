@@ -16,46 +16,47 @@ const sampleDelayMs = 200;
  * correct.
  */
 export class ClockFaults {
-  private readonly cluster: SimCluster;
-  private readonly plan: Plan;
-  private readonly prng: Prng;
-  private readonly faulty: readonly StoreMachine[];
+  readonly #cluster: SimCluster;
+  readonly #plan: Plan;
+  readonly #prng: Prng;
+  readonly #faulty: readonly StoreMachine[];
   /** The accumulated simultaneous clock jumps of each process. */
-  private readonly jumped = new WeakMap<object, number>();
+  readonly #jumped = new WeakMap<object, number>();
 
   constructor(cluster: SimCluster, plan: Plan) {
-    this.cluster = cluster;
-    this.plan = plan;
-    this.prng = new Prng(plan.clockSeed + 1);
+    this.#cluster = cluster;
+    this.#plan = plan;
+    this.#prng = new Prng(plan.clockSeed + 1);
     // Two of five are a minority only while no store leaves the cluster.
     const keepsStores = plan.rates.drain + plan.rates.loseDisk + plan.rates.flipBit === 0;
     const count = plan.stores >= 5 && keepsStores ? 2 : 1;
-    const first = this.prng.int(0, plan.stores - count);
-    this.faulty = plan.clockFault === 'minority' ? cluster.stores.slice(first, first + count) : [];
+    const first = this.#prng.int(0, plan.stores - count);
+    this.#faulty = plan.clockFault === 'minority' ? cluster.stores.slice(first, first + count) : [];
   }
 
   /** Call it before the first store starts. */
   begin(): void {
-    for (const machine of this.faulty) if (this.prng.chance(0.5)) machine.setClockError(this.drawError(1));
+    for (const machine of this.#faulty) if (this.#prng.chance(0.5)) machine.setClockError(this.#drawError(1));
   }
 
   step(): boolean {
-    const { cluster, prng } = this;
-    switch (this.plan.clockFault) {
+    const cluster = this.#cluster;
+    const prng = this.#prng;
+    switch (this.#plan.clockFault) {
       case 'none':
         return false;
       case 'minority': {
         // Sometimes both stores get the same error, so that they confirm each other.
-        const errorMs = prng.chance(0.2) ? 0 : this.drawError(1);
-        for (const machine of this.faulty) if (prng.chance(0.7)) machine.setClockError(errorMs);
+        const errorMs = prng.chance(0.2) ? 0 : this.#drawError(1);
+        for (const machine of this.#faulty) if (prng.chance(0.7)) machine.setClockError(errorMs);
         return true;
       }
       case 'allJump': {
-        const errorMs = prng.chance(0.3) ? 0 : this.drawError(2 * minuteMs);
+        const errorMs = prng.chance(0.3) ? 0 : this.#drawError(2 * minuteMs);
         for (const { runtime, state } of cluster.stores) {
           if (runtime === null || state !== 'running') continue;
-          runtime.stepWall(errorMs - (this.jumped.get(runtime) ?? 0));
-          this.jumped.set(runtime, errorMs);
+          runtime.stepWall(errorMs - (this.#jumped.get(runtime) ?? 0));
+          this.#jumped.set(runtime, errorMs);
         }
         cluster.around.note(`all clocks jump to an error of ${errorMs} ms`);
         return true;
@@ -73,22 +74,22 @@ export class ClockFaults {
   }
 
   get trueTimeMs(): number {
-    return this.cluster.clock.wallOriginMs + this.cluster.clock.nowMs;
+    return this.#cluster.clock.wallOriginMs + this.#cluster.clock.nowMs;
   }
 
   /**
    * The allowed difference between cluster time and true time, given the drift of the correct clocks so far.
    */
   get slackMs(): number {
-    const { clockDrift, clockFault } = this.plan;
+    const { clockDrift, clockFault } = this.#plan;
     const rate = 2 * clockDrift + (clockFault === 'smallSteps' ? slewRate : 0);
-    return clockAgreementMs + sampleDelayMs + rate * this.cluster.clock.nowMs;
+    return clockAgreementMs + sampleDelayMs + rate * this.#cluster.clock.nowMs;
   }
 
   /** No shard's time is ahead of the true time, and every verified store knows the true time. */
   observe(): void {
     const { trueTimeMs, slackMs } = this;
-    for (const { machine, store } of this.cluster.running()) {
+    for (const { machine, store } of this.#cluster.running()) {
       if (machine.runtime?.isPaused !== false) continue;
       const errorMs = store.clock.nowMs() - trueTimeMs;
       if (store.clock.isVerified && Math.abs(errorMs) > slackMs) {
@@ -102,8 +103,8 @@ export class ClockFaults {
   }
 
   /** Every order of magnitude is equally likely, in both directions. */
-  private drawError(leastMs: number): number {
-    const errorMs = Math.round(leastMs * (errorMsMax / leastMs) ** this.prng.random());
-    return this.prng.chance(0.5) ? errorMs : -errorMs;
+  #drawError(leastMs: number): number {
+    const errorMs = Math.round(leastMs * (errorMsMax / leastMs) ** this.#prng.random());
+    return this.#prng.chance(0.5) ? errorMs : -errorMs;
   }
 }

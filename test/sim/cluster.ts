@@ -17,8 +17,8 @@ import { supportedVersions } from '../../src/base/cluster_version.js';
 
 /** All machines of a simulated cluster, with checks of the cluster's overall state. */
 export class SimCluster extends MachineCluster {
-  private readonly placementPrng = new Prng(this.prng.nextU32());
-  private strangers = 0;
+  readonly #placementPrng = new Prng(this.prng.nextU32());
+  #strangers = 0;
   /** How often placement has been recovered. */
   placementRecoveries = 0;
 
@@ -30,7 +30,7 @@ export class SimCluster extends MachineCluster {
   /** Creates a machine for another placement member without starting it. */
   newPlacement(): PlacementMachine {
     const name = `placement-${this.placements.length + 1}:1`;
-    const machine = new PlacementMachine(name, this.around, this.placementPrng.nextU32());
+    const machine = new PlacementMachine(name, this.around, this.#placementPrng.nextU32());
     machine.joinAddresses = () => this.placementToAsk().filter((address) => address !== name);
     this.placements.push(machine);
     return machine;
@@ -76,7 +76,7 @@ export class SimCluster extends MachineCluster {
     if (leader === null || machine === undefined) return 'nobody to ask';
     const connector = new RpcPlacementConnector(this.net.rpc.dial('stranger', this.adminRuntime));
     const { clusterId } = leader.state;
-    const directoryId = `stranger-${++this.strangers}`;
+    const directoryId = `stranger-${++this.#strangers}`;
     const store = { clusterId, storeId: 0, address, labels: [], version: 'sim', engine: 'memory', directoryId };
     try {
       const { error } = await connector.registerStore(machine.name, { ...store, supportedVersions });
@@ -114,7 +114,7 @@ export class SimCluster extends MachineCluster {
   disorder(): string | null {
     const leader = this.placementLeader();
     if (leader === null) return 'placement has no leader';
-    const problem = this.placementDisorder(leader);
+    const problem = this.#placementDisorder(leader);
     if (problem !== null) return problem;
     for (const { name, store, storeId } of this.stores) {
       if (store === null) return `${name} is down`;
@@ -126,7 +126,7 @@ export class SimCluster extends MachineCluster {
       for (const { shardId } of store.replicas.machines()) held.set(`${machine.storeId}/${shardId}`, 1);
     }
     for (const shard of this.shards()) {
-      const problem = this.shardDisorder(shard);
+      const problem = this.#shardDisorder(shard);
       if (problem !== null) return `shard ${shard.shardId}: ${problem}`;
       for (const { storeId } of shard.replicas) held.delete(`${storeId}/${shard.shardId}`);
     }
@@ -141,7 +141,7 @@ export class SimCluster extends MachineCluster {
   /**
    * Checks that the placement voters are exactly the members on the machines, and that all have caught up.
    */
-  private placementDisorder(leader: PlacementMember): string | null {
+  #placementDisorder(leader: PlacementMember): string | null {
     const { commit, confState } = leader.groupStatus();
     const { voters, learners, votersOutgoing } = confState;
     if (leader.memberChange !== null || learners.length + votersOutgoing.length > 0) return 'placement members change';
@@ -159,7 +159,7 @@ export class SimCluster extends MachineCluster {
   describe(): string {
     const lines: string[] = [];
     for (const shard of this.shards()) {
-      const problem = this.shardDisorder(shard);
+      const problem = this.#shardDisorder(shard);
       if (problem === null) continue;
       lines.push(`shard ${shard.shardId}: ${problem}; placement: ${describeShard(shard)}`);
       for (const { machine, store } of this.running()) {
@@ -202,7 +202,7 @@ export class SimCluster extends MachineCluster {
     return lines.join('\n');
   }
 
-  private shardDisorder(shard: Shard): string | null {
+  #shardDisorder(shard: Shard): string | null {
     if (shard.merge?.into !== undefined) return 'a merge is under way';
     // Manually moving a leftover learner makes it an intended learner.
     const wanted = this.placementLeader()?.state.targets.get(shard.shardId)?.learnerStoreIds ?? [];

@@ -43,18 +43,18 @@ interface Known {
  * - Eventually every replica removes the entry.
  */
 export class ExpiringKeys {
-  private readonly cluster: SimCluster;
-  private readonly keys: readonly Known[];
-  private readonly prng: Prng;
-  private readonly clocks: ClockFaults;
-  private stopped = false;
-  private clients = 0;
+  readonly #cluster: SimCluster;
+  readonly #keys: readonly Known[];
+  readonly #prng: Prng;
+  readonly #clocks: ClockFaults;
+  #stopped = false;
+  #clients = 0;
 
   constructor(cluster: SimCluster, plan: Plan, clocks: ClockFaults) {
-    this.clocks = clocks;
-    this.cluster = cluster;
-    this.prng = new Prng(plan.expiringSeed);
-    this.keys = Array.from({ length: plan.expiring }, (_, at) => ({
+    this.#clocks = clocks;
+    this.#cluster = cluster;
+    this.#prng = new Prng(plan.expiringSeed);
+    this.#keys = Array.from({ length: plan.expiring }, (_, at) => ({
       key: `brief-${at}`,
       goneUpTo: 0,
       revision: 0,
@@ -65,36 +65,36 @@ export class ExpiringKeys {
   }
 
   get running(): number {
-    return this.clients;
+    return this.#clients;
   }
 
   start(): void {
-    const { around } = this.cluster;
-    for (const [at, own] of this.keys.entries()) {
+    const { around } = this.#cluster;
+    for (const [at, own] of this.#keys.entries()) {
       const number = firstNumber + at;
-      const client = new SimClient(`renewer-${number}`, number, around, this.prng.nextU32());
-      this.clients++;
-      this.run(client, own).catch((error: unknown) => around.unexpected(error as Error));
+      const client = new SimClient(`renewer-${number}`, number, around, this.#prng.nextU32());
+      this.#clients++;
+      this.#run(client, own).catch((error: unknown) => around.unexpected(error as Error));
     }
   }
 
   stop(): void {
-    this.stopped = true;
+    this.#stopped = true;
   }
 
   /** Waits until everything has expired and is removed. */
   async check(): Promise<void> {
-    if (this.keys.length === 0) return;
-    const { clock } = this.cluster;
+    if (this.#keys.length === 0) return;
+    const { clock } = this.#cluster;
     const until = clock.nowMs + removalMs;
-    for (let left = this.leftover(); left !== null; left = this.leftover()) {
+    for (let left = this.#leftover(); left !== null; left = this.#leftover()) {
       if (clock.nowMs >= until) throw new LivenessError(`what has expired is not removed: ${left}`);
       await clock.advance(500);
     }
   }
 
-  private leftover(): string | null {
-    for (const { machine, store } of this.cluster.running()) {
+  #leftover(): string | null {
+    for (const { machine, store } of this.#cluster.running()) {
       store.replicas.engine.writeHeld();
       const count = (range: { start: Buffer; end: Buffer }, isLeft: (row: Buffer) => boolean): number =>
         machine.engine.contents
@@ -110,23 +110,23 @@ export class ExpiringKeys {
     return null;
   }
 
-  private async run(client: SimClient, own: Known): Promise<void> {
+  async #run(client: SimClient, own: Known): Promise<void> {
     const skerry = await client.connect();
     const { prng } = client;
-    while (!this.stopped) {
+    while (!this.#stopped) {
       const dice = prng.random();
-      if (dice < 0.15) await this.write(skerry, own, prng.int(lifeMs.least, lifeMs.most));
-      else if (dice < 0.5) await this.renew(skerry, own, prng.int(lifeMs.least, lifeMs.most));
-      else await this.read(client, skerry, must(this.keys[prng.int(0, this.keys.length - 1)], 'a key'));
+      if (dice < 0.15) await this.#write(skerry, own, prng.int(lifeMs.least, lifeMs.most));
+      else if (dice < 0.5) await this.#renew(skerry, own, prng.int(lifeMs.least, lifeMs.most));
+      else await this.#read(client, skerry, must(this.#keys[prng.int(0, this.#keys.length - 1)], 'a key'));
       await client.pause(prng.random() * pauseMs);
     }
     client.kill();
-    this.clients--;
+    this.#clients--;
   }
 
-  private async write(skerry: SkerryClient, own: Known, expireInMs: number): Promise<void> {
+  async #write(skerry: SkerryClient, own: Known, expireInMs: number): Promise<void> {
     begin(own);
-    const sentMs = this.clocks.trueTimeMs;
+    const sentMs = this.#clocks.trueTimeMs;
     const mutation = { type: 'set', key: own.key, value: `${own.writes}`, expireInMs } as const;
     const answer = await givenUp(skerry.write({ mutations: [mutation], report: true }));
     if (answer === 'givenUp' || !answer.ok) return;
@@ -135,49 +135,49 @@ export class ExpiringKeys {
     // An earlier write that timed out can no longer be applied.
     own.isOpen = false;
     own.expiresAtMs = findings[0]?.expiresAtMs ?? Math.floor(revision / 1000) + expireInMs;
-    const { trueTimeMs, slackMs } = this.clocks;
+    const { trueTimeMs, slackMs } = this.#clocks;
     const beganMs = own.expiresAtMs - expireInMs;
     if (beganMs < sentMs - slackMs || beganMs > trueTimeMs + slackMs) {
       throw new SafetyError(`the lifetime of ${own.key} begins at ${beganMs}, and it was written at ${sentMs}`);
     }
-    this.cluster.around.note(`${own.key} at ${revision} expires at ${own.expiresAtMs}`);
+    this.#cluster.around.note(`${own.key} at ${revision} expires at ${own.expiresAtMs}`);
   }
 
-  private async renew(skerry: SkerryClient, own: Known, expireInMs: number): Promise<void> {
+  async #renew(skerry: SkerryClient, own: Known, expireInMs: number): Promise<void> {
     begin(own);
     const mutation = { type: 'touch', key: own.key, expireInMs } as const;
     own.isOpen = (await givenUp(skerry.write({ mutations: [mutation] }))) === 'givenUp';
-    this.cluster.around.note(`${own.key} is renewed for ${expireInMs}`);
+    this.#cluster.around.note(`${own.key} is renewed for ${expireInMs}`);
   }
 
   /**
    * Identifies the running stores if all have verified their clocks. An unverified leader expires entries
    * late.
    */
-  private verifiedStores(): string | null {
-    const running = this.cluster.running();
+  #verifiedStores(): string | null {
+    const running = this.#cluster.running();
     if (!running.every(({ store }) => store.clock.isVerified)) return null;
     return running.map(({ store }) => store.clock.trusted.generation).join();
   }
 
-  private async read(client: SimClient, skerry: SkerryClient, known: Known): Promise<void> {
+  async #read(client: SimClient, skerry: SkerryClient, known: Known): Promise<void> {
     const { goneUpTo, revision, expiresAtMs, isOpen, writes } = known;
     const isFollowers = client.prng.chance(0.2);
-    const earliestMs = this.clocks.trueTimeMs - this.clocks.slackMs;
-    const stores = this.verifiedStores();
+    const earliestMs = this.#clocks.trueTimeMs - this.#clocks.slackMs;
+    const stores = this.#verifiedStores();
     const entry = await givenUp(skerry.getEntry(known.key, isFollowers ? { consistency: 'follower' } : {}));
     if (entry === 'givenUp') return;
-    this.cluster.around.note(`${client.name} ${known.key} -> ${entry?.revision ?? 'gone'}`);
+    this.#cluster.around.note(`${client.name} ${known.key} -> ${entry?.revision ?? 'gone'}`);
     if (entry === null) {
       known.goneUpTo = Math.max(known.goneUpTo, revision);
-      const { trueTimeMs, slackMs } = this.clocks;
+      const { trueTimeMs, slackMs } = this.#clocks;
       if (writes === known.writes && expiresAtMs !== null && trueTimeMs + slackMs < expiresAtMs) {
         throw new SafetyError(`${known.key} is gone at ${trueTimeMs}, and expires at ${expiresAtMs}`);
       }
       return;
     }
     if (entry.revision <= goneUpTo) throw new SafetyError(`${known.key} came back with revision ${entry.revision}`);
-    if (!isFollowers && stores !== null && stores === this.verifiedStores() && isPast(entry, earliestMs)) {
+    if (!isFollowers && stores !== null && stores === this.#verifiedStores() && isPast(entry, earliestMs)) {
       throw new SafetyError(`${known.key} is there at ${earliestMs}, and expired at ${entry.expiresAtMs}`);
     }
     known.goneUpTo = Math.max(known.goneUpTo, entry.revision - 1);

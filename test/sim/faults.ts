@@ -18,79 +18,79 @@ const lateKeyspacesMax = 2;
 /** Injects faults and administrative changes. Each step makes one random draw per kind. */
 export class Faults {
   readonly counts = new Map<FaultName, number>();
-  private readonly cluster: SimCluster;
-  private readonly plan: Plan;
-  private readonly workload: Workload;
-  private readonly prng: Prng;
+  readonly #cluster: SimCluster;
+  readonly #plan: Plan;
+  readonly #workload: Workload;
+  readonly #prng: Prng;
   /** The random source that is used only for merges (plan.ts). */
-  private readonly mergePrng: Prng;
-  private readonly cancelPrng: Prng;
-  private readonly keyspacePrng: Prng;
-  private readonly addressPrng: Prng;
-  private lateKeyspaces = 0;
-  private readonly sleepPrng: Prng;
-  private readonly clockPrng: Prng;
-  private readonly clocks: ClockFaults;
+  readonly #mergePrng: Prng;
+  readonly #cancelPrng: Prng;
+  readonly #keyspacePrng: Prng;
+  readonly #addressPrng: Prng;
+  #lateKeyspaces = 0;
+  readonly #sleepPrng: Prng;
+  readonly #clockPrng: Prng;
+  readonly #clocks: ClockFaults;
   /** The operators whose cancellation has been requested. */
-  private readonly givenUp = new Set<number>();
-  private readonly placement: PlacementChanges;
-  private admin: AdminClient | null = null;
+  readonly #givenUp = new Set<number>();
+  readonly #placement: PlacementChanges;
+  #admin: AdminClient | null = null;
   /** The number of placement membership changes when the admin client last connected. */
-  private adminAsOf = 0;
-  private over = false;
+  #adminAsOf = 0;
+  #over = false;
 
   constructor(cluster: SimCluster, plan: Plan, workload: Workload, clocks: ClockFaults, prng: Prng) {
-    this.clocks = clocks;
-    this.cluster = cluster;
-    this.plan = plan;
-    this.workload = workload;
-    this.prng = prng;
-    this.mergePrng = new Prng(plan.mergeSeed);
-    this.cancelPrng = new Prng(plan.cancelSeed);
-    this.keyspacePrng = new Prng(plan.keyspaceSeed);
-    this.addressPrng = new Prng(plan.addressSeed);
-    this.sleepPrng = new Prng(plan.sleepSeed);
-    this.clockPrng = new Prng(plan.clockSeed);
-    this.placement = new PlacementChanges(cluster, plan.placementSeed);
+    this.#clocks = clocks;
+    this.#cluster = cluster;
+    this.#plan = plan;
+    this.#workload = workload;
+    this.#prng = prng;
+    this.#mergePrng = new Prng(plan.mergeSeed);
+    this.#cancelPrng = new Prng(plan.cancelSeed);
+    this.#keyspacePrng = new Prng(plan.keyspaceSeed);
+    this.#addressPrng = new Prng(plan.addressSeed);
+    this.#sleepPrng = new Prng(plan.sleepSeed);
+    this.#clockPrng = new Prng(plan.clockSeed);
+    this.#placement = new PlacementChanges(cluster, plan.placementSeed);
   }
 
   async begin(): Promise<void> {
-    await this.cluster.clock.resolve(this.connected());
+    await this.#cluster.clock.resolve(this.#connected());
   }
 
   /** Returns the admin client, reconnecting it after membership changes as an administrator would. */
-  private async connected(): Promise<AdminClient> {
-    const agreed = this.placement.agreed + this.cluster.placementRecoveries;
-    if (this.admin !== null && this.adminAsOf === agreed) return this.admin;
-    const admin = await this.cluster.admin();
-    this.admin?.close();
-    this.admin = admin;
-    this.adminAsOf = agreed;
+  async #connected(): Promise<AdminClient> {
+    const agreed = this.#placement.agreed + this.#cluster.placementRecoveries;
+    if (this.#admin !== null && this.#adminAsOf === agreed) return this.#admin;
+    const admin = await this.#cluster.admin();
+    this.#admin?.close();
+    this.#admin = admin;
+    this.#adminAsOf = agreed;
     return admin;
   }
 
   step(): void {
     for (const name of faultNames) {
-      if (!this.drawOf(name).chance(this.plan.rates[name])) continue;
+      if (!this.#drawOf(name).chance(this.#plan.rates[name])) continue;
       if (this[name]()) this.counts.set(name, (this.counts.get(name) ?? 0) + 1);
     }
   }
 
-  private drawOf(name: FaultName): Pick<Prng, 'chance'> {
-    if (name === 'merge') return this.mergePrng;
-    if (name === 'cancelMerge') return this.cancelPrng;
-    if (name === 'createKeyspace') return this.keyspacePrng;
-    if (name === 'copyAddress') return this.addressPrng;
-    if (name === 'sleep') return this.sleepPrng;
-    if (name === 'stepClock') return this.clockPrng;
-    return isPlacementFault(name) ? this.placement : this.prng;
+  #drawOf(name: FaultName): Pick<Prng, 'chance'> {
+    if (name === 'merge') return this.#mergePrng;
+    if (name === 'cancelMerge') return this.#cancelPrng;
+    if (name === 'createKeyspace') return this.#keyspacePrng;
+    if (name === 'copyAddress') return this.#addressPrng;
+    if (name === 'sleep') return this.#sleepPrng;
+    if (name === 'stepClock') return this.#clockPrng;
+    return isPlacementFault(name) ? this.#placement : this.#prng;
   }
 
   /** Stops injecting faults and repairs the failures as an administrator would. */
   async end(): Promise<void> {
-    this.over = true;
-    const { net, machines, stores } = this.cluster;
-    this.note('the faults end');
+    this.#over = true;
+    const { net, machines, stores } = this.#cluster;
+    this.#note('the faults end');
     net.healAll();
     net.calm();
     for (const machine of machines) {
@@ -100,131 +100,132 @@ export class Faults {
       machine.resume();
       machine.boot();
     }
-    for (const { storeId } of stores) if (storeId !== 0) await this.undrain(storeId);
+    for (const { storeId } of stores) if (storeId !== 0) await this.#undrain(storeId);
   }
 
   // Network faults.
 
-  private weather(): boolean {
-    const { prng, cluster } = this;
+  weather(): boolean {
+    const prng = this.#prng;
+    const cluster = this.#cluster;
     const delayMs = [0.5, 5, 50][prng.int(0, 2)] ?? 0.5;
     const loss = prng.chance(0.5) ? 0.2 * prng.random() : 0;
     cluster.net.setWeather(delayMs, loss);
-    this.note(`weather: up to ${delayMs} ms, ${(loss * 100).toFixed(1)}% lost`);
+    this.#note(`weather: up to ${delayMs} ms, ${(loss * 100).toFixed(1)}% lost`);
     return true;
   }
 
-  private isolate(): boolean {
-    const { machines, net } = this.cluster;
-    const { name } = this.anyOf(machines);
+  isolate(): boolean {
+    const { machines, net } = this.#cluster;
+    const { name } = this.#anyOf(machines);
     for (const other of machines) {
       if (other.name === name) continue;
       net.cut(name, other.name);
       net.cut(other.name, name);
     }
-    this.note(`${name} is isolated`);
+    this.#note(`${name} is isolated`);
     return true;
   }
 
-  private cutOneWay(): boolean {
-    const { machines, net } = this.cluster;
-    const [from, to] = [this.anyOf(machines), this.anyOf(machines)];
+  cutOneWay(): boolean {
+    const { machines, net } = this.#cluster;
+    const [from, to] = [this.#anyOf(machines), this.#anyOf(machines)];
     if (from === to) return false;
     net.cut(from.name, to.name);
-    this.note(`nothing passes from ${from.name} to ${to.name}`);
+    this.#note(`nothing passes from ${from.name} to ${to.name}`);
     return true;
   }
 
   /** Creates a partial partition between two machines that can both still reach all others. */
-  private cutPair(): boolean {
-    const { machines, net } = this.cluster;
-    const [a, b] = [this.anyOf(machines), this.anyOf(machines)];
+  cutPair(): boolean {
+    const { machines, net } = this.#cluster;
+    const [a, b] = [this.#anyOf(machines), this.#anyOf(machines)];
     if (a === b) return false;
     net.cut(a.name, b.name);
     net.cut(b.name, a.name);
-    this.note(`${a.name} and ${b.name} are cut off from each other`);
+    this.#note(`${a.name} and ${b.name} are cut off from each other`);
     return true;
   }
 
-  private heal(): boolean {
-    if (this.cluster.net.cutCount === 0) return false;
-    this.cluster.net.healAll();
-    this.note('the network heals');
+  heal(): boolean {
+    if (this.#cluster.net.cutCount === 0) return false;
+    this.#cluster.net.healAll();
+    this.#note('the network heals');
     return true;
   }
 
   // Machine faults.
 
-  private powerCut(): boolean {
-    const machine = this.anyOf(this.cluster.machines);
+  powerCut(): boolean {
+    const machine = this.#anyOf(this.#cluster.machines);
     if (machine.state === 'down') return false;
     machine.powerCut();
-    this.later(this.prng.int(10, 4_000), () => machine.boot());
+    this.#later(this.#prng.int(10, 4_000), () => machine.boot());
     return true;
   }
 
   /** Cuts the power of all stores simultaneously, so that unsynced data is lost everywhere. */
-  private outage(): boolean {
-    const up = this.cluster.stores.filter((machine) => machine.state !== 'down');
+  outage(): boolean {
+    const up = this.#cluster.stores.filter((machine) => machine.state !== 'down');
     for (const machine of up) {
       machine.powerCut();
-      this.later(this.prng.int(10, 2_000), () => machine.boot());
+      this.#later(this.#prng.int(10, 2_000), () => machine.boot());
     }
     return up.length > 0;
   }
 
-  private kill(): boolean {
-    const machine = this.anyOf(this.cluster.machines);
+  kill(): boolean {
+    const machine = this.#anyOf(this.#cluster.machines);
     if (machine.state === 'down') return false;
     machine.kill();
-    this.later(this.prng.int(10, 2_000), () => machine.boot());
+    this.#later(this.#prng.int(10, 2_000), () => machine.boot());
     return true;
   }
 
-  private pause(): boolean {
-    const machine = this.anyOf(this.cluster.machines);
+  pause(): boolean {
+    const machine = this.#anyOf(this.#cluster.machines);
     if (machine.state !== 'running') return false;
     machine.pause();
-    this.later(this.prng.chance(0.5) ? this.prng.int(50, 800) : this.prng.int(800, 5_000), () => machine.resume());
+    this.#later(this.#prng.chance(0.5) ? this.#prng.int(50, 800) : this.#prng.int(800, 5_000), () => machine.resume());
     return true;
   }
 
   /** Suspends a machine, including its monotonic clock. */
-  private sleep(): boolean {
-    const machine = this.anyOf(this.cluster.machines, this.sleepPrng);
+  sleep(): boolean {
+    const machine = this.#anyOf(this.#cluster.machines, this.#sleepPrng);
     if (machine.state !== 'running') return false;
     machine.sleep();
-    this.later(this.sleepPrng.int(300, 5_000), () => machine.resume());
+    this.#later(this.#sleepPrng.int(300, 5_000), () => machine.resume());
     return true;
   }
 
-  private stepClock(): boolean {
-    return this.clocks.step();
+  stepClock(): boolean {
+    return this.#clocks.step();
   }
 
-  private slowSync(): boolean {
-    const machine = this.anyOf(this.cluster.machines);
-    machine.slowSyncMs = [30, 300, 2_000][this.prng.int(0, 2)] ?? 30;
-    this.note(`syncs of ${machine.name} take ${machine.slowSyncMs} ms and more`);
-    this.later(this.prng.int(500, 6_000), () => (machine.slowSyncMs = 0));
+  slowSync(): boolean {
+    const machine = this.#anyOf(this.#cluster.machines);
+    machine.slowSyncMs = [30, 300, 2_000][this.#prng.int(0, 2)] ?? 30;
+    this.#note(`syncs of ${machine.name} take ${machine.slowSyncMs} ms and more`);
+    this.#later(this.#prng.int(500, 6_000), () => (machine.slowSyncMs = 0));
     return true;
   }
 
-  private failSync(): boolean {
-    const machine = this.anyOf(this.cluster.machines);
+  failSync(): boolean {
+    const machine = this.#anyOf(this.#cluster.machines);
     if (machine.state !== 'running') return false;
-    this.note(`the next sync of ${machine.name} fails`);
+    this.#note(`the next sync of ${machine.name} fails`);
     machine.failNextSync();
     return true;
   }
 
-  private fullDisk(): boolean {
-    const machine = this.anyOf(this.cluster.stores);
+  fullDisk(): boolean {
+    const machine = this.#anyOf(this.#cluster.stores);
     if (machine.state !== 'running') return false;
     machine.excuses.add('fullDisk');
     machine.disk.totalBytes = machine.disk.usedBytes() + Math.floor(diskReserveBytes / 2);
-    this.note(`the disk of ${machine.name} is full`);
-    this.later(this.prng.int(2_000, 10_000), () => {
+    this.#note(`the disk of ${machine.name} is full`);
+    this.#later(this.#prng.int(2_000, 10_000), () => {
       machine.disk.totalBytes = diskBytes;
       machine.excuses.delete('fullDisk');
     });
@@ -232,73 +233,73 @@ export class Faults {
   }
 
   /** Flips a bit in the Raft log of a stopped store. */
-  private flipBit(): boolean {
-    const machine = this.anyOf(this.cluster.stores);
-    if (machine.state !== 'running' || !mayLoseOne(this.cluster)) return false;
+  flipBit(): boolean {
+    const machine = this.#anyOf(this.#cluster.stores);
+    if (machine.state !== 'running' || !mayLoseOne(this.#cluster)) return false;
     machine.powerCut();
     machine.excuses.add('damage');
-    void flipBit(machine.disk, this.prng).then((where) => {
+    void flipBit(machine.disk, this.#prng).then((where) => {
       if (where === null) machine.excuses.delete('damage');
-      else this.note(`a bit of ${machine.name} flips: ${where}`);
-      this.later(this.prng.int(10, 2_000), () => machine.boot());
+      else this.#note(`a bit of ${machine.name} flips: ${where}`);
+      this.#later(this.#prng.int(10, 2_000), () => machine.boot());
     });
     return true;
   }
 
-  private loseDisk(): boolean {
-    const machine = this.anyOf(this.cluster.stores);
-    if (machine.state === 'booting' || !mayLoseOne(this.cluster)) return false;
+  loseDisk(): boolean {
+    const machine = this.#anyOf(this.#cluster.stores);
+    if (machine.state === 'booting' || !mayLoseOne(this.#cluster)) return false;
     machine.loseDisk();
     // No other disk may fail until these replicas are rebuilt. mayLoseOne() detects that they are missing.
-    this.later(this.prng.int(10, 2_000), () => machine.boot());
+    this.#later(this.#prng.int(10, 2_000), () => machine.boot());
     return true;
   }
 
   // Placement members.
 
-  private addMember(): boolean {
-    return this.placement.add();
+  addMember(): boolean {
+    return this.#placement.add();
   }
 
-  private removeMember(): boolean {
-    return this.placement.remove();
+  removeMember(): boolean {
+    return this.#placement.remove();
   }
 
-  private killPlacementLeader(): boolean {
-    const machine = this.placement.killLeader();
-    if (machine !== null) this.later(this.placement.restartMs(), () => machine.boot());
+  killPlacementLeader(): boolean {
+    const machine = this.#placement.killLeader();
+    if (machine !== null) this.#later(this.#placement.restartMs(), () => machine.boot());
     return machine !== null;
   }
 
   /** Starts a new store with a copy of another store's configuration, and stops it once that is detected. */
-  private copyAddress(): boolean {
-    const { stores } = this.cluster;
-    const machine = stores[this.addressPrng.int(0, stores.length - 1)];
+  copyAddress(): boolean {
+    const { stores } = this.#cluster;
+    const machine = stores[this.#addressPrng.int(0, stores.length - 1)];
     if (machine === undefined || machine.storeId === 0) return false;
     const { name } = machine;
-    this.note(`a new store comes with the address of ${name}`);
-    this.cluster.registerStranger(name).then(
-      (problem) => this.note(`the store with the address of ${name}: ${problem ?? 'is registered'}`),
-      (error: unknown) => this.cluster.around.unexpected(error instanceof Error ? error : new Error(String(error))),
+    this.#note(`a new store comes with the address of ${name}`);
+    this.#cluster.registerStranger(name).then(
+      (problem) => this.#note(`the store with the address of ${name}: ${problem ?? 'is registered'}`),
+      (error: unknown) => this.#cluster.around.unexpected(error instanceof Error ? error : new Error(String(error))),
     );
     return true;
   }
 
   // Clients.
 
-  private killClient(): boolean {
-    this.workload.killClient();
+  killClient(): boolean {
+    this.#workload.killClient();
     return true;
   }
 
   // Administrative requests.
 
-  private transferLeader(): boolean {
-    const shard = this.anyShard();
+  transferLeader(): boolean {
+    const shard = this.#anyShard();
     if (shard === null) return false;
-    const { storeId } = this.anyOf(shard.replicas);
+    const { storeId } = this.#anyOf(shard.replicas);
     const { shardId } = shard;
-    this.ask(`leader of shard ${shardId} to store ${storeId}`, (admin) =>
+    this.#ask(`leader of shard ${shardId} to store ${storeId}`, (admin) =>
       admin.transferLeader({ shardId, storeId, wait: false }),
     );
     return true;
@@ -308,17 +309,17 @@ export class Faults {
    * Creates a keyspace that receives no writes. Its shards have higher ids than the others, and are moved,
    * split and merged in the same way.
    */
-  private createKeyspace(): boolean {
-    if (this.lateKeyspaces === lateKeyspacesMax) return false;
-    const name = `late-${++this.lateKeyspaces}`;
-    const shards = this.keyspacePrng.int(1, 2);
-    this.ask(`keyspace ${name}`, (admin) => admin.createKeyspace(name, { shards, replicas: 3, wait: false }));
+  createKeyspace(): boolean {
+    if (this.#lateKeyspaces === lateKeyspacesMax) return false;
+    const name = `late-${++this.#lateKeyspaces}`;
+    const shards = this.#keyspacePrng.int(1, 2);
+    this.#ask(`keyspace ${name}`, (admin) => admin.createKeyspace(name, { shards, replicas: 3, wait: false }));
     return true;
   }
 
-  private split(): boolean {
-    const shard = this.anyShard();
-    if (shard === null || this.cluster.shards().length >= 12) return false;
+  split(): boolean {
+    const shard = this.#anyShard();
+    if (shard === null || this.#cluster.shards().length >= 12) return false;
     const low = shard.startKey.length === 0 ? 0 : Buffer.from(shard.startKey).readUInt16BE(0);
     const high = shard.endKey.length === 0 ? 65_536 : Buffer.from(shard.endKey).readUInt16BE(0);
     const token = Math.floor((low + high) / 8) * 4;
@@ -326,13 +327,13 @@ export class Faults {
     const splitKey = Buffer.alloc(2);
     splitKey.writeUInt16BE(token, 0);
     const { shardId } = shard;
-    this.ask(`split of shard ${shardId} at ${token}`, (admin) => admin.splitShard({ shardId, splitKey, wait: false }));
+    this.#ask(`split of shard ${shardId} at ${token}`, (admin) => admin.splitShard({ shardId, splitKey, wait: false }));
     return true;
   }
 
   /** Merges two adjacent shards that are on the same stores, if there are any. */
-  private merge(): boolean {
-    const shards = this.cluster.shards();
+  merge(): boolean {
+    const shards = this.#cluster.shards();
     const storesOf = ({ replicas }: (typeof shards)[number]): string =>
       replicas
         .map((r) => r.storeId)
@@ -345,113 +346,113 @@ export class Faults {
         ? [[left.shardId, right.shardId] as const]
         : [];
     });
-    const pair = pairs[this.mergePrng.int(0, Math.max(0, pairs.length - 1))];
+    const pair = pairs[this.#mergePrng.int(0, Math.max(0, pairs.length - 1))];
     if (pair === undefined) return false;
-    const [shardId, targetShardId] = this.mergePrng.chance(0.5) ? pair : [pair[1], pair[0]];
-    this.ask(`merge of shard ${shardId} into ${targetShardId}`, (admin) =>
+    const [shardId, targetShardId] = this.#mergePrng.chance(0.5) ? pair : [pair[1], pair[0]];
+    this.#ask(`merge of shard ${shardId} into ${targetShardId}`, (admin) =>
       admin.mergeShards({ shardId, targetShardId, wait: false }),
     );
     return true;
   }
 
   /** Cancels a merge, usually at about the time when its stores execute it. */
-  private cancelMerge(): boolean {
-    const running = this.cluster.placementLeader()?.leading?.planner.table.running() ?? [];
-    const merge = [...running].find(({ operatorId, plan }) => isMerge(plan) && !this.givenUp.has(operatorId));
+  cancelMerge(): boolean {
+    const running = this.#cluster.placementLeader()?.leading?.planner.table.running() ?? [];
+    const merge = [...running].find(({ operatorId, plan }) => isMerge(plan) && !this.#givenUp.has(operatorId));
     if (merge === undefined) return false;
     const { operatorId, plan } = merge;
-    this.givenUp.add(operatorId);
+    this.#givenUp.add(operatorId);
     const cancel = (): void =>
-      this.ask(`end of operator ${operatorId}, the merge of shard ${plan.shardId}`, (admin) =>
+      this.#ask(`end of operator ${operatorId}, the merge of shard ${plan.shardId}`, (admin) =>
         admin.cancelOperator(operatorId, false),
       );
-    const delayMs = this.cancelPrng.int(0, 120);
-    if (this.cancelPrng.chance(0.3)) this.later(delayMs, cancel);
-    else this.whenBegun(plan.shardId, 500, () => this.later(delayMs, cancel));
+    const delayMs = this.#cancelPrng.int(0, 120);
+    if (this.#cancelPrng.chance(0.3)) this.#later(delayMs, cancel);
+    else this.#whenBegun(plan.shardId, 500, () => this.#later(delayMs, cancel));
     return true;
   }
 
   /** Polls every 10 ms, at most `looks` times. */
-  private whenBegun(shardId: number, looks: number, fn: () => void): void {
-    const waits = this.cluster.running().some(({ store }) => store.replicas.machine(shardId)?.isMerging === true);
+  #whenBegun(shardId: number, looks: number, fn: () => void): void {
+    const waits = this.#cluster.running().some(({ store }) => store.replicas.machine(shardId)?.isMerging === true);
     if (waits) fn();
-    else if (looks > 0) this.later(10, () => this.whenBegun(shardId, looks - 1, fn));
+    else if (looks > 0) this.#later(10, () => this.#whenBegun(shardId, looks - 1, fn));
   }
 
-  private moveReplica(): boolean {
-    const shard = this.anyShard();
+  moveReplica(): boolean {
+    const shard = this.#anyShard();
     if (shard === null) return false;
-    const from = this.anyOf(shard.replicas.filter((r) => r.role === ReplicaRole.VOTER)).storeId;
-    const free = this.cluster.stores
+    const from = this.#anyOf(shard.replicas.filter((r) => r.role === ReplicaRole.VOTER)).storeId;
+    const free = this.#cluster.stores
       .map((m) => m.storeId)
       .filter((id) => !shard.replicas.some((r) => r.storeId === id));
-    const to = free[this.prng.int(0, Math.max(0, free.length - 1))];
+    const to = free[this.#prng.int(0, Math.max(0, free.length - 1))];
     if (to === undefined || to === 0) return false;
     const { shardId } = shard;
-    this.ask(`replica of shard ${shardId} from store ${from} to ${to}`, (admin) =>
+    this.#ask(`replica of shard ${shardId} from store ${from} to ${to}`, (admin) =>
       admin.moveReplica({ shardId, fromStoreId: from, toStoreId: to, wait: false }),
     );
     return true;
   }
 
   /** Drains one store at a time, and cancels the drain later. */
-  private drain(): boolean {
-    const { storeId } = this.anyOf(this.cluster.stores);
-    if (storeId === 0 || this.cluster.stores.length < 4) return false;
-    this.ask(`drain of store ${storeId}`, (admin) => admin.drainStore(storeId));
-    this.later(this.prng.int(2_000, 8_000), () => {
-      this.ask(`end of the drain of store ${storeId}`, (admin) => admin.drainStore(storeId, true));
+  drain(): boolean {
+    const { storeId } = this.#anyOf(this.#cluster.stores);
+    if (storeId === 0 || this.#cluster.stores.length < 4) return false;
+    this.#ask(`drain of store ${storeId}`, (admin) => admin.drainStore(storeId));
+    this.#later(this.#prng.int(2_000, 8_000), () => {
+      this.#ask(`end of the drain of store ${storeId}`, (admin) => admin.drainStore(storeId, true));
     });
     return true;
   }
 
-  private async undrain(storeId: number): Promise<void> {
-    const until = this.cluster.clock.nowMs + 60_000;
+  async #undrain(storeId: number): Promise<void> {
+    const until = this.#cluster.clock.nowMs + 60_000;
     for (;;) {
       try {
-        await this.cluster.clock.resolve(this.connected().then((admin) => admin.drainStore(storeId, true)));
+        await this.#cluster.clock.resolve(this.#connected().then((admin) => admin.drainStore(storeId, true)));
         return;
       } catch (error) {
         // A completed drain has removed the store, so placement rejects the cancellation.
         if (error instanceof SkerryError && error.code === 'FAILED_PRECONDITION') return;
-        if (!(error instanceof SkerryError) || this.cluster.clock.nowMs > until) throw error;
-        await this.cluster.clock.advance(200);
+        if (!(error instanceof SkerryError) || this.#cluster.clock.nowMs > until) throw error;
+        await this.#cluster.clock.advance(200);
       }
     }
   }
 
-  private ask(what: string, call: (admin: AdminClient) => Promise<unknown>): void {
-    this.note(`asked for: ${what}`);
-    this.connected()
+  #ask(what: string, call: (admin: AdminClient) => Promise<unknown>): void {
+    this.#note(`asked for: ${what}`);
+    this.#connected()
       .then(call)
       .then(
-        () => this.note(`begun: ${what}`),
+        () => this.#note(`begun: ${what}`),
         (error: unknown) => {
           if (!(error instanceof SkerryError)) throw error;
-          this.note(`refused: ${what}: ${error.code}`);
+          this.#note(`refused: ${what}: ${error.code}`);
         },
       );
   }
 
-  private anyShard(): ReturnType<SimCluster['shards']>[number] | null {
-    const shards = this.cluster.shards();
-    return shards.length === 0 ? null : this.anyOf(shards);
+  #anyShard(): ReturnType<SimCluster['shards']>[number] | null {
+    const shards = this.#cluster.shards();
+    return shards.length === 0 ? null : this.#anyOf(shards);
   }
 
-  private anyOf<T>(list: readonly T[], prng = this.prng): T {
+  #anyOf<T>(list: readonly T[], prng = this.#prng): T {
     const found = list[prng.int(0, list.length - 1)];
     if (found === undefined) throw new Error('nothing to choose from');
     return found;
   }
 
   /** Schedules `fn` unless the fault phase has finished by then, because end() repairs everything. */
-  private later(delayMs: number, fn: () => void): void {
-    this.cluster.clock.addTimer(delayMs, () => {
-      if (!this.over) fn();
+  #later(delayMs: number, fn: () => void): void {
+    this.#cluster.clock.addTimer(delayMs, () => {
+      if (!this.#over) fn();
     });
   }
 
-  private note(event: string): void {
-    this.cluster.around.note(event);
+  #note(event: string): void {
+    this.#cluster.around.note(event);
   }
 }

@@ -26,137 +26,137 @@ const firstNumber = 2_000;
  * Some holders skip that check. Fencing must then reject their writes once a later holder has written.
  */
 export class Lockers {
-  private readonly around: MachineEnvironment;
-  private readonly plan: Plan;
-  private readonly prng: Prng;
+  readonly #around: MachineEnvironment;
+  readonly #plan: Plan;
+  readonly #prng: Prng;
   /** The running clients. */
-  private readonly clients = new Set<SimClient>();
-  private readonly ttl: number;
-  private nextNumber = firstNumber;
-  private isOver = false;
+  readonly #clients = new Set<SimClient>();
+  readonly #ttl: number;
+  #nextNumber = firstNumber;
+  #isOver = false;
   /** The highest fencing token of a holder that acted, and of one that wrote. */
-  private acted = '';
-  private written = '';
+  #acted = '';
+  #written = '';
 
   constructor(around: MachineEnvironment, plan: Plan) {
-    this.around = around;
-    this.plan = plan;
-    this.prng = new Prng(plan.lockerSeed);
+    this.#around = around;
+    this.#plan = plan;
+    this.#prng = new Prng(plan.lockerSeed);
     // Clocks may differ by a quarter of the TTL. Here they differ by up to 4% of the elapsed time.
-    this.ttl = plan.clockDrift === 0 ? 2_000 : 8_000;
+    this.#ttl = plan.clockDrift === 0 ? 2_000 : 8_000;
   }
 
   get running(): number {
-    return this.clients.size;
+    return this.#clients.size;
   }
 
   start(): void {
-    for (let i = 0; i < this.plan.lockers; i++) this.add();
-    if (this.plan.lockers > 0) this.troubleLater();
+    for (let i = 0; i < this.#plan.lockers; i++) this.#add();
+    if (this.#plan.lockers > 0) this.#troubleLater();
   }
 
   stop(): void {
-    this.isOver = true;
+    this.#isOver = true;
   }
 
   /** Checks that the lock is eventually free and leaves no state behind. */
   async check(): Promise<void> {
-    if (this.plan.lockers === 0) return;
-    const { clock } = this.around;
-    const last = new SimClient('last-locker', firstNumber - 1, this.around, this.prng.nextU32());
+    if (this.#plan.lockers === 0) return;
+    const { clock } = this.#around;
+    const last = new SimClient('last-locker', firstNumber - 1, this.#around, this.#prng.nextU32());
     const kv = await clock.resolve(last.open(connect));
-    const lock = await clock.resolve(kv.lock(lockName, { ttl: this.ttl }));
-    this.act(last.name, lock);
-    await clock.resolve(this.write(last.name, kv, lock));
+    const lock = await clock.resolve(kv.lock(lockName, { ttl: this.#ttl }));
+    this.#act(last.name, lock);
+    await clock.resolve(this.#write(last.name, kv, lock));
     await clock.resolve(kv.close());
     // Let the leases of killed clients expire. A late expiry must not notify any client.
-    await clock.advance(2 * this.ttl);
+    await clock.advance(2 * this.#ttl);
     last.kill();
   }
 
-  private add(): void {
-    const number = ++this.nextNumber;
-    const { clockDrift } = this.plan;
-    const rate = 1 + clockDrift * (2 * this.prng.random() - 1);
-    const client = new SimClient(`locker-${number}`, number, this.around, this.prng.nextU32(), rate);
-    this.clients.add(client);
-    this.run(client).then(
-      () => this.clients.delete(client),
-      (error: unknown) => this.around.unexpected(error as Error),
+  #add(): void {
+    const number = ++this.#nextNumber;
+    const { clockDrift } = this.#plan;
+    const rate = 1 + clockDrift * (2 * this.#prng.random() - 1);
+    const client = new SimClient(`locker-${number}`, number, this.#around, this.#prng.nextU32(), rate);
+    this.#clients.add(client);
+    this.#run(client).then(
+      () => this.#clients.delete(client),
+      (error: unknown) => this.#around.unexpected(error as Error),
     );
   }
 
-  private async run(client: SimClient): Promise<void> {
+  async #run(client: SimClient): Promise<void> {
     const kv = await client.open(connect);
-    while (!this.isOver) {
+    while (!this.#isOver) {
       try {
-        await using lock = await kv.lock(lockName, { ttl: this.ttl, timeoutMs: waitTimeoutMs });
-        this.around.note(`${client.name} has the lock ${lock.token}`);
-        await this.work(client, kv, lock);
+        await using lock = await kv.lock(lockName, { ttl: this.#ttl, timeoutMs: waitTimeoutMs });
+        this.#around.note(`${client.name} has the lock ${lock.token}`);
+        await this.#work(client, kv, lock);
       } catch (error) {
         if (!(error instanceof SkerryError)) throw error;
-        this.around.note(`${client.name} failed: ${error.code}`);
+        this.#around.note(`${client.name} failed: ${error.code}`);
       }
       await client.pause(client.prng.random() * pauseMs);
     }
     await kv.close();
   }
 
-  private async work(client: SimClient, kv: Kv, lock: Lock): Promise<void> {
+  async #work(client: SimClient, kv: Kv, lock: Lock): Promise<void> {
     const { signal } = lock;
     const isLost = (): boolean => signal.aborted;
     const isCareful = client.prng.chance(0.6);
     for (let acts = client.prng.int(1, actsMax); acts > 0 && !isLost(); acts--) {
-      this.act(client.name, lock);
+      this.#act(client.name, lock);
       await client.pause(client.prng.random() * pauseMs);
       if (isCareful && isLost()) return;
-      await this.write(client.name, kv, lock);
+      await this.#write(client.name, kv, lock);
     }
   }
 
-  private act(name: string, { token }: Lock): void {
-    if (token < this.acted)
-      throw new SafetyError(`${name} acts with the lock ${token} after a holder of ${this.acted}`);
-    this.acted = token;
+  #act(name: string, { token }: Lock): void {
+    if (token < this.#acted)
+      throw new SafetyError(`${name} acts with the lock ${token} after a holder of ${this.#acted}`);
+    this.#acted = token;
   }
 
-  private async write(name: string, kv: Kv, lock: Lock): Promise<void> {
-    const before = this.written;
+  async #write(name: string, kv: Kv, lock: Lock): Promise<void> {
+    const before = this.#written;
     const there = (await kv.get<string>(writtenKey)).value ?? '';
     if (there < before) throw new SafetyError(`a holder of ${there} wrote after one of ${before}`);
     const { ok } = await kv.atomic().holding(lock).set(writtenKey, lock.token).commit();
-    this.around.note(`${name} ${ok ? 'wrote' : 'may not write'} with ${lock.token}`);
-    if (ok && lock.token > this.written) this.written = lock.token;
+    this.#around.note(`${name} ${ok ? 'wrote' : 'may not write'} with ${lock.token}`);
+    if (ok && lock.token > this.#written) this.#written = lock.token;
   }
 
-  private troubleLater(): void {
-    this.around.clock.addTimer(100, () => {
-      if (this.isOver) {
-        for (const { runtime } of this.clients) runtime.resume();
+  #troubleLater(): void {
+    this.#around.clock.addTimer(100, () => {
+      if (this.#isOver) {
+        for (const { runtime } of this.#clients) runtime.resume();
         return;
       }
-      for (const client of [...this.clients]) this.trouble(client);
-      this.troubleLater();
+      for (const client of [...this.#clients]) this.#trouble(client);
+      this.#troubleLater();
     });
   }
 
-  private trouble(client: SimClient): void {
+  #trouble(client: SimClient): void {
     const { name, runtime } = client;
     if (runtime.isPaused) return;
-    if (this.prng.chance(trouble.stall)) {
-      const ms = this.prng.int(1, 2 * this.ttl);
-      const how = this.prng.chance(0.5) ? 'pause' : 'sleep';
-      this.around.note(`${name}: ${how} for ${ms} ms`);
+    if (this.#prng.chance(trouble.stall)) {
+      const ms = this.#prng.int(1, 2 * this.#ttl);
+      const how = this.#prng.chance(0.5) ? 'pause' : 'sleep';
+      this.#around.note(`${name}: ${how} for ${ms} ms`);
       runtime[how]();
-      this.around.clock.addTimer(ms, () => runtime.resume());
-    } else if (this.prng.chance(trouble.cut)) {
-      this.around.note(`${name} is cut off`);
-      for (let store = 1; store <= this.plan.stores; store++) this.around.net.cut(`store-${store}:1`, name);
-    } else if (this.prng.chance(trouble.kill)) {
-      this.around.note(`${name} is killed`);
-      this.clients.delete(client);
+      this.#around.clock.addTimer(ms, () => runtime.resume());
+    } else if (this.#prng.chance(trouble.cut)) {
+      this.#around.note(`${name} is cut off`);
+      for (let store = 1; store <= this.#plan.stores; store++) this.#around.net.cut(`store-${store}:1`, name);
+    } else if (this.#prng.chance(trouble.kill)) {
+      this.#around.note(`${name} is killed`);
+      this.#clients.delete(client);
       client.kill();
-      this.add();
+      this.#add();
     }
   }
 }

@@ -14,26 +14,26 @@ const askAgainMs = 200;
  * retries each membership change until it succeeds, which may be after the fault phase.
  */
 export class PlacementChanges {
-  private readonly cluster: SimCluster;
-  private readonly prng: Prng;
-  private readonly leaving = new Set<PlacementMachine>();
+  readonly #cluster: SimCluster;
+  readonly #prng: Prng;
+  readonly #leaving = new Set<PlacementMachine>();
   /** The number of committed membership changes. */
   agreed = 0;
 
   constructor(cluster: SimCluster, seed: number) {
-    this.cluster = cluster;
-    this.prng = new Prng(seed);
+    this.#cluster = cluster;
+    this.#prng = new Prng(seed);
   }
 
   chance(probability: number): boolean {
-    return this.prng.chance(probability);
+    return this.#prng.chance(probability);
   }
 
   add(): boolean {
-    if (this.cluster.placementMachines().length >= membersMax) return false;
-    const machine = this.cluster.newPlacement();
+    if (this.#cluster.placementMachines().length >= membersMax) return false;
+    const machine = this.#cluster.newPlacement();
     machine.excuses.add('joining');
-    void this.persist(`placement member ${machine.name} is added`, (admin) => admin.addMember(machine.name)).then(() =>
+    void this.#persist(`placement member ${machine.name} is added`, (admin) => admin.addMember(machine.name)).then(() =>
       machine.boot(),
     );
     return true;
@@ -41,36 +41,36 @@ export class PlacementChanges {
 
   /** Removes a random member, unless it is the last remaining one. */
   remove(): boolean {
-    const staying = this.cluster.placementMachines().filter((m) => m.memberId !== 0 && !this.leaving.has(m));
-    const machine = staying[this.prng.int(0, Math.max(0, staying.length - 1))];
+    const staying = this.#cluster.placementMachines().filter((m) => m.memberId !== 0 && !this.#leaving.has(m));
+    const machine = staying[this.#prng.int(0, Math.max(0, staying.length - 1))];
     if (machine === undefined || staying.length < 2) return false;
-    this.leaving.add(machine);
-    void this.persist(`placement member ${machine.name} is removed`, (admin) => admin.removeMember(machine.memberId));
+    this.#leaving.add(machine);
+    void this.#persist(`placement member ${machine.name} is removed`, (admin) => admin.removeMember(machine.memberId));
     return true;
   }
 
   /** Kills the leader if it is running an operator. Returns its machine, which the caller must restart. */
   killLeader(): PlacementMachine | null {
-    const leader = this.cluster.placementLeader();
-    const machine = this.cluster.placements.find((m) => m.member !== null && m.member === leader);
+    const leader = this.#cluster.placementLeader();
+    const machine = this.#cluster.placements.find((m) => m.member !== null && m.member === leader);
     const [operator] = leader?.leading?.planner.table.running() ?? [];
     if (machine === undefined || operator === undefined) return null;
-    this.cluster.around.note(`${machine.name} leads placement through operator ${operator.operatorId}`);
-    if (this.prng.chance(0.5)) machine.kill();
+    this.#cluster.around.note(`${machine.name} leads placement through operator ${operator.operatorId}`);
+    if (this.#prng.chance(0.5)) machine.kill();
     else machine.powerCut();
     return machine;
   }
 
   restartMs(): number {
-    return this.prng.int(10, 4_000);
+    return this.#prng.int(10, 4_000);
   }
 
-  private async persist(what: string, call: (admin: AdminClient) => Promise<unknown>): Promise<void> {
-    const { clock, around } = this.cluster;
+  async #persist(what: string, call: (admin: AdminClient) => Promise<unknown>): Promise<void> {
+    const { clock, around } = this.#cluster;
     around.note(`asked for: ${what}`);
     for (;;) {
       try {
-        const admin = await this.cluster.admin();
+        const admin = await this.#cluster.admin();
         await call(admin).finally(() => admin.close());
         around.note(`begun: ${what}`);
         this.agreed++;

@@ -43,52 +43,52 @@ interface Seen {
  *   state machine safety    all replicas commit the same entry at each index
  */
 export class RaftOracle {
-  private readonly leaders = new Map<string, number>();
+  readonly #leaders = new Map<string, number>();
   /** The entry committed at an index, by group. */
-  private readonly committed = new Map<number, Map<number, CommittedEntry>>();
+  readonly #committed = new Map<number, Map<number, CommittedEntry>>();
   /** Term of the entry before (index, term), by group. */
-  private readonly predecessors = new Map<number, Map<string, number>>();
-  private readonly seen = new Map<string, Seen>();
-  private readonly reigns = new Set<string>();
+  readonly #predecessors = new Map<number, Map<string, number>>();
+  readonly #seen = new Map<string, Seen>();
+  readonly #reigns = new Set<string>();
 
   observe(host: RaftHost): void {
     for (const group of host.multi.groups()) {
       const log = host.raftLog.group(group.groupId);
-      if (log !== undefined) this.observeGroup(host.name, group, log);
+      if (log !== undefined) this.#observeGroup(host.name, group, log);
     }
   }
 
-  private observeGroup(name: string, group: ObservedGroup, log: ObservedLog): void {
+  #observeGroup(name: string, group: ObservedGroup, log: ObservedLog): void {
     const { groupId, role, term, leaderId, commit, replicaId } = group.status();
-    if (leaderId !== 0) this.noteLeader(groupId, term, leaderId);
+    if (leaderId !== 0) this.#noteLeader(groupId, term, leaderId);
     const key = `${name}/${groupId}/${replicaId}`;
-    const seen = this.seen.get(key) ?? { committed: 0, matched: 0, matchedTerm: 0 };
-    this.seen.set(key, seen);
-    this.checkCommitted(name, { groupId, term, commit }, log, seen);
-    this.checkMatching(name, groupId, log, seen);
+    const seen = this.#seen.get(key) ?? { committed: 0, matched: 0, matchedTerm: 0 };
+    this.#seen.set(key, seen);
+    this.#checkCommitted(name, { groupId, term, commit }, log, seen);
+    this.#checkMatching(name, groupId, log, seen);
     const reign = `${groupId}/${term}`;
-    if (role === 'leader' && !this.reigns.has(reign)) {
-      this.reigns.add(reign);
-      this.checkCompleteness(name, groupId, log, term);
+    if (role === 'leader' && !this.#reigns.has(reign)) {
+      this.#reigns.add(reign);
+      this.#checkCompleteness(name, groupId, log, term);
     }
   }
 
-  private noteLeader(groupId: number, term: number, leaderId: number): void {
+  #noteLeader(groupId: number, term: number, leaderId: number): void {
     const key = `${groupId}/${term}`;
-    const known = this.leaders.get(key);
-    if (known === undefined) this.leaders.set(key, leaderId);
+    const known = this.#leaders.get(key);
+    if (known === undefined) this.#leaders.set(key, leaderId);
     else if (known !== leaderId) {
       throw new SafetyError(`election safety: group ${groupId} has leaders ${known} and ${leaderId} in term ${term}`);
     }
   }
 
-  private checkCommitted(
+  #checkCommitted(
     name: string,
     { groupId, term: knownInTerm, commit }: Pick<GroupStatus, 'groupId' | 'term' | 'commit'>,
     log: ObservedLog,
     seen: Seen,
   ): void {
-    const committed = this.mapOf(this.committed, groupId);
+    const committed = this.#mapOf(this.#committed, groupId);
     const upTo = Math.min(commit, log.lastIndex());
     for (let index = Math.max(seen.committed + 1, log.firstIndex()); index <= upTo; index++) {
       const term = log.term(index);
@@ -105,8 +105,8 @@ export class RaftOracle {
     seen.committed = Math.max(seen.committed, upTo);
   }
 
-  private checkMatching(name: string, groupId: number, log: ObservedLog, seen: Seen): void {
-    const predecessors = this.mapOf(this.predecessors, groupId);
+  #checkMatching(name: string, groupId: number, log: ObservedLog, seen: Seen): void {
+    const predecessors = this.#mapOf(this.#predecessors, groupId);
     const last = log.lastIndex();
     // A truncated log is checked again from its start.
     const unchanged = seen.matched <= last && log.term(seen.matched) === seen.matchedTerm;
@@ -127,8 +127,8 @@ export class RaftOracle {
     seen.matchedTerm = typeof lastTerm === 'number' ? lastTerm : 0;
   }
 
-  private checkCompleteness(name: string, groupId: number, log: ObservedLog, leaderTerm: number): void {
-    for (const [index, { term, knownInTerm }] of this.mapOf(this.committed, groupId)) {
+  #checkCompleteness(name: string, groupId: number, log: ObservedLog, leaderTerm: number): void {
+    for (const [index, { term, knownInTerm }] of this.#mapOf(this.#committed, groupId)) {
       // This leader need not have an old entry that a later leader committed. Compacted entries are
       // committed.
       if (knownInTerm >= leaderTerm || index < log.firstIndex()) continue;
@@ -141,7 +141,7 @@ export class RaftOracle {
     }
   }
 
-  private mapOf<K, V>(maps: Map<number, Map<K, V>>, groupId: number): Map<K, V> {
+  #mapOf<K, V>(maps: Map<number, Map<K, V>>, groupId: number): Map<K, V> {
     let map = maps.get(groupId);
     if (map === undefined) {
       map = new Map();

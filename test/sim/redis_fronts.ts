@@ -48,118 +48,122 @@ interface Kept extends Transaction {
  */
 export class RedisFronts {
   committed = 0;
-  private readonly around: MachineEnvironment;
-  private readonly stores: readonly StoreMachine[];
-  private readonly plan: Plan;
-  private readonly prng: Prng;
-  private readonly history = new HistoryRecorder();
-  private readonly transactions: Kept[] = [];
-  private readonly added = new Set<number>();
-  private readonly taken = new Set<number>();
+  readonly #around: MachineEnvironment;
+  readonly #stores: readonly StoreMachine[];
+  readonly #plan: Plan;
+  readonly #prng: Prng;
+  readonly #history = new HistoryRecorder();
+  readonly #transactions: Kept[] = [];
+  readonly #added = new Set<number>();
+  readonly #taken = new Set<number>();
   /** The number of pops and increments with an unknown outcome. */
-  private openTakings = 0;
-  private counted = 0;
-  private openCounts = 0;
-  private lastElement = 0;
-  private lanes = 0;
-  private stopped = false;
+  #openTakings = 0;
+  #counted = 0;
+  #openCounts = 0;
+  #lastElement = 0;
+  #lanes = 0;
+  #stopped = false;
 
   constructor({ around, stores }: MachineCluster, plan: Plan) {
-    this.around = around;
-    this.stores = stores;
-    this.plan = plan;
-    this.prng = new Prng(plan.redisSeed);
+    this.#around = around;
+    this.#stores = stores;
+    this.#plan = plan;
+    this.#prng = new Prng(plan.redisSeed);
   }
 
   get running(): number {
-    return this.lanes;
+    return this.#lanes;
   }
 
   start(): void {
-    for (let at = 0; at < this.plan.redisFronts; at++) {
-      this.lanes += 2;
-      this.live(this.newClient(at), this.stores[at]).catch((error: unknown) => this.around.unexpected(error as Error));
+    for (let at = 0; at < this.#plan.redisFronts; at++) {
+      this.#lanes += 2;
+      this.#live(this.#newClient(at), this.#stores[at]).catch((error: unknown) =>
+        this.#around.unexpected(error as Error),
+      );
     }
   }
 
   /** Stops the clients after their current operations. */
   stop(): void {
-    this.stopped = true;
+    this.#stopped = true;
   }
 
   /** Compares the clients' observations with the final state. All writes must have stopped. */
   async check(): Promise<void> {
-    if (this.plan.redisFronts === 0) return;
-    const client = this.newClient(this.plan.redisFronts);
-    const front = await this.around.clock.resolve(Front.open(client));
+    if (this.#plan.redisFronts === 0) return;
+    const client = this.#newClient(this.#plan.redisFronts);
+    const front = await this.#around.clock.resolve(Front.open(client));
     const contents = new Map<string, Content>();
     const last = front.run([...groups.flatMap(typesOf), queue, counter], async (keys) => {
       for (const group of groups) contents.set(group, await contentOf(keys, group));
       return [await call(keys, 'LRANGE', queue, '0', '-1'), await call(keys, 'GET', counter)];
     });
-    const reply = await this.around.clock.resolve(last);
+    const reply = await this.#around.clock.resolve(last);
     if (reply instanceof RedisError) throw reply;
     client.kill();
     const [left = null, count = null] = reply as readonly Reply[];
-    this.checkQueue(numbersOf(left));
-    this.checkCounter(count === null ? 0 : numberOf(count));
+    this.#checkQueue(numbersOf(left));
+    this.#checkCounter(count === null ? 0 : numberOf(count));
     const final = new Map([...contents].map(([group, content]) => [group, listOf(group, content)]));
     const problem = findAnomaly(
-      this.transactions.filter(({ hadNoEffect }) => !hadNoEffect),
+      this.#transactions.filter(({ hadNoEffect }) => !hadNoEffect),
       final,
     );
     if (problem !== null) throw new SafetyError(`Redis transactions: ${problem}`);
-    const { verdict } = checkHistory(this.history.history());
+    const { verdict } = checkHistory(this.#history.history());
     if (verdict.kind !== 'ok') throw new SafetyError(`Redis register: ${JSON.stringify(verdict)}`);
   }
 
-  private checkQueue(left: readonly number[]): void {
-    const twice = left.find((element) => this.taken.has(element));
+  #checkQueue(left: readonly number[]): void {
+    const twice = left.find((element) => this.#taken.has(element));
     if (twice !== undefined) throw new SafetyError(`element ${twice} was taken from the queue, and is there`);
-    const lost = [...this.added].filter((element) => !this.taken.has(element) && !left.includes(element));
-    if (lost.length > this.openTakings) throw new SafetyError(`the queue has lost ${lost.join()}`);
+    const lost = [...this.#added].filter((element) => !this.#taken.has(element) && !left.includes(element));
+    if (lost.length > this.#openTakings) throw new SafetyError(`the queue has lost ${lost.join()}`);
   }
 
-  private checkCounter(count: number): void {
-    if (count >= this.counted && count <= this.counted + this.openCounts) return;
-    throw new SafetyError(`the counter is ${count} after ${this.counted} increments and ${this.openCounts} open ones`);
+  #checkCounter(count: number): void {
+    if (count >= this.#counted && count <= this.#counted + this.#openCounts) return;
+    throw new SafetyError(
+      `the counter is ${count} after ${this.#counted} increments and ${this.#openCounts} open ones`,
+    );
   }
 
-  private newClient(at: number): SimClient {
-    return new SimClient(`front-${at + 1}`, firstNumber + at, this.around, this.prng.nextU32());
+  #newClient(at: number): SimClient {
+    return new SimClient(`front-${at + 1}`, firstNumber + at, this.#around, this.#prng.nextU32());
   }
 
-  private async live(client: SimClient, store: StoreMachine | undefined): Promise<void> {
+  async #live(client: SimClient, store: StoreMachine | undefined): Promise<void> {
     const front = await Front.open(client, store);
     const repeat = async (work: () => Promise<void>): Promise<void> => {
-      while (!this.stopped) {
+      while (!this.#stopped) {
         await client.pause(client.prng.random() * pauseMs);
         await work();
       }
-      this.lanes--;
+      this.#lanes--;
     };
-    await Promise.all([repeat(() => this.transact(client, front)), repeat(() => this.single(client, front))]);
+    await Promise.all([repeat(() => this.#transact(client, front)), repeat(() => this.#single(client, front))]);
     await front.close();
   }
 
-  private async transact(client: SimClient, front: Front): Promise<void> {
-    const { clock } = this.around;
+  async #transact(client: SimClient, front: Front): Promise<void> {
+    const { clock } = this.#around;
     const seen = groups.filter(() => client.prng.chance(0.5));
     const appends = new Map(
-      seen.filter(() => client.prng.chance(0.6)).map((group) => [group, ++this.lastElement] as const),
+      seen.filter(() => client.prng.chance(0.6)).map((group) => [group, ++this.#lastElement] as const),
     );
     if (seen.length === 0) return;
     const name = `${client.name} ${[...appends.values()].join()}`;
     const contents = new Map<string, Content>();
     const reads = new Map<string, readonly number[]>();
     const kept: Kept = { name, reads, appends, beganMs: clock.nowMs, endedMs: Infinity, hadNoEffect: false };
-    this.transactions.push(kept);
+    this.#transactions.push(kept);
     const reply = await front.run(seen.flatMap(typesOf), async (keys) => {
       for (const group of seen) contents.set(group, await contentOf(keys, group));
       for (const [group, element] of appends) await append(keys, group, String(element));
       return null;
     });
-    this.around.note(`${name} ${outcomeOf(reply)}`);
+    this.#around.note(`${name} ${outcomeOf(reply)}`);
     if (reply instanceof RedisError) {
       kept.hadNoEffect = !isOpen(reply);
       for (const [group, { list }] of contents) reads.set(group, list);
@@ -171,53 +175,53 @@ export class RedisFronts {
   }
 
   /** Runs concurrent commands. Those for the same slot are batched into one write. */
-  private async single({ prng, name, number }: SimClient, front: Front): Promise<void> {
+  async #single({ prng, name, number }: SimClient, front: Front): Promise<void> {
     const tasks = Array.from({ length: prng.int(1, 4) }, () => {
       const dice = prng.random();
-      if (dice < 0.2) return this.count(front);
-      if (dice < 0.4) return this.add(front);
-      return dice < 0.6 ? this.take(front) : this.useRegister(number, front, prng.chance(0.4));
+      if (dice < 0.2) return this.#count(front);
+      if (dice < 0.4) return this.#add(front);
+      return dice < 0.6 ? this.#take(front) : this.#useRegister(number, front, prng.chance(0.4));
     });
-    this.around.note(`${name} ${(await Promise.all(tasks)).join(', ')}`);
+    this.#around.note(`${name} ${(await Promise.all(tasks)).join(', ')}`);
   }
 
-  private async count(front: Front): Promise<string> {
+  async #count(front: Front): Promise<string> {
     const reply = await front.run([counter], (keys) => call(keys, 'INCR', counter));
-    if (!(reply instanceof RedisError)) this.counted++;
-    else if (isOpen(reply)) this.openCounts++;
+    if (!(reply instanceof RedisError)) this.#counted++;
+    else if (isOpen(reply)) this.#openCounts++;
     return `counts: ${outcomeOf(reply)}`;
   }
 
-  private async useRegister(client: number, front: Front, isWrite: boolean): Promise<string> {
-    const { clock } = this.around;
-    const value = String(++this.lastElement);
+  async #useRegister(client: number, front: Front, isWrite: boolean): Promise<string> {
+    const { clock } = this.#around;
+    const value = String(++this.#lastElement);
     const call = isWrite ? ({ kind: 'set', value } as const) : ({ kind: 'get' } as const);
-    const id = this.history.begin(client, register, call, clock.nowMs);
+    const id = this.#history.begin(client, register, call, clock.nowMs);
     const reply = await (isWrite ? front.command('SET', register, value) : front.command('GET', register));
     if (reply instanceof RedisError) {
-      if (!isWrite || !isOpen(reply)) this.history.leaveOut(id);
+      if (!isWrite || !isOpen(reply)) this.#history.leaveOut(id);
     } else {
       const found = reply instanceof Buffer ? reply.toString() : null;
-      this.history.end(id, isWrite ? { kind: 'set' } : { kind: 'get', value: found }, clock.nowMs);
+      this.#history.end(id, isWrite ? { kind: 'set' } : { kind: 'get', value: found }, clock.nowMs);
     }
     return `${isWrite ? `sets ${value}` : 'reads'}: ${outcomeOf(reply)}`;
   }
 
-  private async add(front: Front): Promise<string> {
-    const element = ++this.lastElement;
+  async #add(front: Front): Promise<string> {
+    const element = ++this.#lastElement;
     const reply = await front.run([queue], (keys) => call(keys, 'RPUSH', queue, String(element)));
-    if (!(reply instanceof RedisError)) this.added.add(element);
+    if (!(reply instanceof RedisError)) this.#added.add(element);
     return `adds ${element}: ${outcomeOf(reply)}`;
   }
 
-  private async take(front: Front): Promise<string> {
+  async #take(front: Front): Promise<string> {
     const reply = await front.run([queue], (keys) => call(keys, 'LPOP', queue));
     if (reply instanceof RedisError) {
-      if (isOpen(reply)) this.openTakings++;
+      if (isOpen(reply)) this.#openTakings++;
     } else if (reply !== null) {
       const element = numberOf(reply);
-      if (this.taken.has(element)) throw new SafetyError(`element ${element} was taken from the queue twice`);
-      this.taken.add(element);
+      if (this.#taken.has(element)) throw new SafetyError(`element ${element} was taken from the queue twice`);
+      this.#taken.add(element);
     }
     return `takes: ${outcomeOf(reply)}`;
   }
@@ -225,20 +229,20 @@ export class RedisFronts {
 
 /** A store's Redis frontend without its network connections. */
 class Front {
-  private readonly queues: SlotQueues;
-  private readonly garbage: Garbage;
-  private readonly keyspace: KeyspaceOpener;
+  readonly #queues: SlotQueues;
+  readonly #garbage: Garbage;
+  readonly #keyspace: KeyspaceOpener;
 
   private constructor(queues: SlotQueues, garbage: Garbage, keyspace: KeyspaceOpener) {
-    this.queues = queues;
-    this.garbage = garbage;
-    this.keyspace = keyspace;
+    this.#queues = queues;
+    this.#garbage = garbage;
+    this.#keyspace = keyspace;
   }
 
   /** Closes the frontend as in a graceful shutdown. */
   async close(): Promise<void> {
-    this.garbage.stop();
-    await this.keyspace.close();
+    this.#garbage.stop();
+    await this.#keyspace.close();
   }
 
   /** `store` is the store that hosts the frontend. */
@@ -264,7 +268,7 @@ class Front {
         if (reply instanceof RedisError && reply.message.startsWith('ERR')) reject(reply);
         else resolve(reply);
       };
-      this.queues.submit({ keys: [], slots, run, single, settle });
+      this.#queues.submit({ keys: [], slots, run, single, settle });
     });
   }
 

@@ -113,192 +113,197 @@ export async function simulate(seed: number, options: SimulationOptions = {}): P
 }
 
 class Simulation {
-  private readonly seed: number;
-  private readonly options: SimulationOptions;
-  private readonly clock = new SimClock();
-  private readonly prng: Prng;
-  private readonly cluster: SimCluster;
-  private readonly workload: Workload;
-  private readonly watchers: Watchers;
-  private readonly transactors: Transactors;
-  private readonly expiring: ExpiringKeys;
-  private readonly lockers: Lockers;
-  private readonly historians: Historians;
-  private readonly redis: RedisFronts;
-  private readonly faults: Faults;
-  private readonly clocks: ClockFaults;
-  private readonly storeRaft = new RaftOracle();
+  readonly #seed: number;
+  readonly #options: SimulationOptions;
+  readonly #clock = new SimClock();
+  readonly #prng: Prng;
+  readonly #cluster: SimCluster;
+  readonly #workload: Workload;
+  readonly #watchers: Watchers;
+  readonly #transactors: Transactors;
+  readonly #expiring: ExpiringKeys;
+  readonly #lockers: Lockers;
+  readonly #historians: Historians;
+  readonly #redis: RedisFronts;
+  readonly #faults: Faults;
+  readonly #clocks: ClockFaults;
+  readonly #storeRaft = new RaftOracle();
   /** Each generation of the placement group has its own log. The key is its transport id. */
-  private readonly placementRaft = new Map<number, RaftOracle>();
-  private readonly placementLoss: PlacementLoss;
-  private readonly shards = new ShardOracle();
-  private readonly steps: number;
-  private readonly hash = createHash('sha256');
-  private readonly trace: string[] = [];
-  private broken: Error | null = null;
+  readonly #placementRaft = new Map<number, RaftOracle>();
+  readonly #placementLoss: PlacementLoss;
+  readonly #shards = new ShardOracle();
+  readonly #steps: number;
+  readonly #hash = createHash('sha256');
+  readonly #trace: string[] = [];
+  #broken: Error | null = null;
 
   constructor(seed: number, options: SimulationOptions) {
-    this.seed = seed;
-    this.options = options;
-    this.prng = new Prng(seed);
+    this.#seed = seed;
+    this.#options = options;
+    this.#prng = new Prng(seed);
     const plan = planOf(seed, options);
-    this.steps = plan.steps;
-    this.cluster = new SimCluster(this.clock, plan, this.prng.nextU32(), {
-      note: (event) => this.note(event),
-      unexpected: (error) => (this.broken ??= error),
+    this.#steps = plan.steps;
+    this.#cluster = new SimCluster(this.#clock, plan, this.#prng.nextU32(), {
+      note: (event) => this.#note(event),
+      unexpected: (error) => (this.#broken ??= error),
     });
-    this.workload = new Workload(this.cluster.around, plan, this.prng.nextU32());
-    this.watchers = new Watchers(this.cluster.around, plan, this.workload.keys());
-    this.transactors = new Transactors(this.cluster.around, plan);
-    this.clocks = new ClockFaults(this.cluster, plan);
-    this.expiring = new ExpiringKeys(this.cluster, plan, this.clocks);
-    this.lockers = new Lockers(this.cluster.around, plan);
-    this.historians = new Historians(this.cluster.around, plan);
-    this.redis = new RedisFronts(this.cluster, plan);
-    this.faults = new Faults(this.cluster, plan, this.workload, this.clocks, new Prng(this.prng.nextU32()));
-    this.placementLoss = new PlacementLoss(this.cluster, plan);
-    this.note(`plan ${JSON.stringify(plan)}`);
+    this.#workload = new Workload(this.#cluster.around, plan, this.#prng.nextU32());
+    this.#watchers = new Watchers(this.#cluster.around, plan, this.#workload.keys());
+    this.#transactors = new Transactors(this.#cluster.around, plan);
+    this.#clocks = new ClockFaults(this.#cluster, plan);
+    this.#expiring = new ExpiringKeys(this.#cluster, plan, this.#clocks);
+    this.#lockers = new Lockers(this.#cluster.around, plan);
+    this.#historians = new Historians(this.#cluster.around, plan);
+    this.#redis = new RedisFronts(this.#cluster, plan);
+    this.#faults = new Faults(this.#cluster, plan, this.#workload, this.#clocks, new Prng(this.#prng.nextU32()));
+    this.#placementLoss = new PlacementLoss(this.#cluster, plan);
+    this.#note(`plan ${JSON.stringify(plan)}`);
   }
 
   async run(): Promise<void> {
-    this.clocks.begin();
-    await this.cluster.begin(keyspaceOf(planOf(this.seed, this.options)));
+    this.#clocks.begin();
+    await this.#cluster.begin(keyspaceOf(planOf(this.#seed, this.#options)));
     // The other seeds verify that nothing depends on authentication.
-    if (this.seed % 4 === 3) await this.cluster.requireAccess();
-    await this.historians.begin();
-    await this.faults.begin();
-    this.historians.start();
-    this.workload.start();
-    this.watchers.start();
-    this.transactors.start();
-    this.expiring.start();
-    this.lockers.start();
-    this.redis.start();
-    for (let step = 0; step < this.steps; step++) {
-      this.faults.step();
-      this.placementLoss.step(step);
-      await this.clock.advance(this.prng.int(5, 150));
-      this.observe(step % shardLookSteps === 0);
-      this.clocks.observe();
+    if (this.#seed % 4 === 3) await this.#cluster.requireAccess();
+    await this.#historians.begin();
+    await this.#faults.begin();
+    this.#historians.start();
+    this.#workload.start();
+    this.#watchers.start();
+    this.#transactors.start();
+    this.#expiring.start();
+    this.#lockers.start();
+    this.#redis.start();
+    for (let step = 0; step < this.#steps; step++) {
+      this.#faults.step();
+      this.#placementLoss.step(step);
+      await this.#clock.advance(this.#prng.int(5, 150));
+      this.#observe(step % shardLookSteps === 0);
+      this.#clocks.observe();
     }
-    await this.converge();
-    await this.judge();
-    this.clocks.observe();
-    await playCloseCall(this.cluster, this.seed);
-    this.observe(true);
+    await this.#converge();
+    await this.#judge();
+    this.#clocks.observe();
+    await playCloseCall(this.#cluster, this.#seed);
+    this.#observe(true);
   }
 
   outcome(failure: Outcome['failure']): Outcome {
-    const { counts, codes } = this.workload;
+    const { counts, codes } = this.#workload;
     let faults = 0;
-    for (const count of this.faults.counts.values()) faults += count;
+    for (const count of this.#faults.counts.values()) faults += count;
     return {
-      seed: this.seed,
+      seed: this.#seed,
       failure,
-      hash: this.hash.digest('hex'),
+      hash: this.#hash.digest('hex'),
       counts: {
         ...counts,
         faults,
-        shards: this.cluster.shards().length,
-        merged: this.shards.mergedCount,
-        compared: this.shards.compared,
-        transactions: this.transactors.committed + this.redis.committed,
-        placementRecoveries: this.cluster.placementRecoveries,
-        virtualMs: this.clock.nowMs,
+        shards: this.#cluster.shards().length,
+        merged: this.#shards.mergedCount,
+        compared: this.#shards.compared,
+        transactions: this.#transactors.committed + this.#redis.committed,
+        placementRecoveries: this.#cluster.placementRecoveries,
+        virtualMs: this.#clock.nowMs,
       },
-      faults: this.faults.counts,
+      faults: this.#faults.counts,
       codes,
-      trace: this.trace,
+      trace: this.#trace,
     };
   }
 
-  private observe(withRows: boolean): void {
-    if (this.broken !== null) throw this.broken;
-    for (const { machine, store } of this.cluster.running()) {
+  #observe(withRows: boolean): void {
+    if (this.#broken !== null) throw this.#broken;
+    for (const { machine, store } of this.#cluster.running()) {
       const isOpen = store.access.admit({ identity: anonymous }).error === undefined;
-      if (isOpen && this.cluster.around.token !== undefined) throw new SafetyError(`${machine.name} serves strangers`);
+      if (isOpen && this.#cluster.around.token !== undefined) throw new SafetyError(`${machine.name} serves strangers`);
       const { raftLog } = machine;
       if (raftLog === null || machine.runtime?.isPaused === true) continue;
-      this.storeRaft.observe({ name: machine.name, multi: store.multi, raftLog });
-      if (withRows) this.shards.observe(machine.name, store, machine.engine);
+      this.#storeRaft.observe({ name: machine.name, multi: store.multi, raftLog });
+      if (withRows) this.#shards.observe(machine.name, store, machine.engine);
     }
-    for (const { name, member, raftLog, runtime, transportId } of this.cluster.placements) {
+    for (const { name, member, raftLog, runtime, transportId } of this.#cluster.placements) {
       if (member === null || raftLog === null || runtime?.isPaused === true) continue;
-      const oracle = this.placementRaft.get(transportId) ?? new RaftOracle();
-      this.placementRaft.set(transportId, oracle);
+      const oracle = this.#placementRaft.get(transportId) ?? new RaftOracle();
+      this.#placementRaft.set(transportId, oracle);
       oracle.observe({ name, multi: member.multi, raftLog });
     }
-    if (withRows) this.placementLoss.observe();
+    if (withRows) this.#placementLoss.observe();
   }
 
-  private async converge(): Promise<void> {
+  async #converge(): Promise<void> {
     // The lock workload injects its own faults.
-    this.lockers.stop();
-    await this.faults.end();
-    this.workload.stop();
-    this.transactors.stop();
-    this.expiring.stop();
-    this.redis.stop();
-    this.historians.stop();
-    const until = this.clock.nowMs + convergenceMs;
+    this.#lockers.stop();
+    await this.#faults.end();
+    this.#workload.stop();
+    this.#transactors.stop();
+    this.#expiring.stop();
+    this.#redis.stop();
+    this.#historians.stop();
+    const until = this.#clock.nowMs + convergenceMs;
     for (;;) {
-      const { workload, transactors, expiring, lockers, redis, historians } = this;
+      const workload = this.#workload;
+      const transactors = this.#transactors;
+      const expiring = this.#expiring;
+      const lockers = this.#lockers;
+      const redis = this.#redis;
+      const historians = this.#historians;
       const all = [workload, transactors, expiring, lockers, redis, historians];
       const lanes = all.reduce((sum, { running }) => sum + running, 0);
       const problem =
-        lanes > 0 ? `${lanes} lanes of clients run` : (this.placementLoss.pending() ?? this.cluster.disorder());
+        lanes > 0 ? `${lanes} lanes of clients run` : (this.#placementLoss.pending() ?? this.#cluster.disorder());
       if (problem === null) break;
-      if (this.clock.nowMs >= until) {
-        throw new LivenessError(`the cluster does not come back into order: ${problem}\n${this.cluster.describe()}`);
+      if (this.#clock.nowMs >= until) {
+        throw new LivenessError(`the cluster does not come back into order: ${problem}\n${this.#cluster.describe()}`);
       }
-      await this.clock.advance(100);
-      this.observe(false);
+      await this.#clock.advance(100);
+      this.#observe(false);
     }
-    this.note('in order');
-    await this.touchAll('the cluster is in order');
-    await this.fillDisk();
+    this.#note('in order');
+    await this.#touchAll('the cluster is in order');
+    await this.#fillDisk();
   }
 
   /** Checks that one full disk blocks no writes, even to the shards that its store led. */
-  private async fillDisk(): Promise<void> {
+  async #fillDisk(): Promise<void> {
     const leadersOf = (store: Store): number => store.multi.leaderCount;
-    const [most] = this.cluster.running().sort((a, b) => leadersOf(b.store) - leadersOf(a.store));
+    const [most] = this.#cluster.running().sort((a, b) => leadersOf(b.store) - leadersOf(a.store));
     const { machine, store } = must(most, 'a running store');
-    this.note(`the disk of ${machine.name} is full, which leads ${leadersOf(store)} shards`);
+    this.#note(`the disk of ${machine.name} is full, which leads ${leadersOf(store)} shards`);
     machine.disk.totalBytes = machine.disk.usedBytes() + Math.floor(diskReserveBytes * 0.8);
-    await this.clock.until(() => store.kv.diskFull, 'the store sees that its disk is full');
-    await this.touchAll('one disk alone is full');
+    await this.#clock.until(() => store.kv.diskFull, 'the store sees that its disk is full');
+    await this.#touchAll('one disk alone is full');
     machine.disk.totalBytes = diskBytes;
   }
 
-  private async touchAll(although: string): Promise<void> {
+  async #touchAll(although: string): Promise<void> {
     try {
-      await this.clock.resolve(this.workload.touchAll());
+      await this.#clock.resolve(this.#workload.touchAll());
     } catch (error) {
       throw new LivenessError(`a key cannot be used although ${although}`, { cause: error });
     }
   }
 
-  private async judge(): Promise<void> {
+  async #judge(): Promise<void> {
     // Let all replicas apply their remaining entries.
-    await this.clock.advance(2_000);
-    this.observe(true);
-    checkCover(this.cluster.shards());
-    await this.transactors.check();
-    await this.expiring.check();
-    await this.lockers.check();
-    await this.redis.check();
-    await this.watchers.check();
-    await this.historians.check();
-    const { verdict } = checkHistory(this.workload.history.history());
+    await this.#clock.advance(2_000);
+    this.#observe(true);
+    checkCover(this.#cluster.shards());
+    await this.#transactors.check();
+    await this.#expiring.check();
+    await this.#lockers.check();
+    await this.#redis.check();
+    await this.#watchers.check();
+    await this.#historians.check();
+    const { verdict } = checkHistory(this.#workload.history.history());
     if (verdict.kind === 'violation') throw new SafetyError(`not linearizable: ${verdict.key}: ${verdict.detail}`);
     if (verdict.kind === 'unknown') throw new UndecidedError(`${verdict.key}: ${verdict.reason}`);
-    if (this.broken !== null) throw this.broken;
+    if (this.#broken !== null) throw this.#broken;
   }
 
-  private note(event: string): void {
-    const line = `${this.clock.nowMs.toFixed(3)} ${event}`;
-    this.hash.update(line).update('\n');
-    if (this.options.keepTrace === true) this.trace.push(line);
+  #note(event: string): void {
+    const line = `${this.#clock.nowMs.toFixed(3)} ${event}`;
+    this.#hash.update(line).update('\n');
+    if (this.#options.keepTrace === true) this.#trace.push(line);
   }
 }

@@ -40,133 +40,133 @@ interface Kept extends Transaction {
  */
 export class Transactors {
   committed = 0;
-  private readonly around: MachineEnvironment;
-  private readonly plan: Plan;
-  private readonly prng: Prng;
-  private readonly transactions: Kept[] = [];
+  readonly #around: MachineEnvironment;
+  readonly #plan: Plan;
+  readonly #prng: Prng;
+  readonly #transactions: Kept[] = [];
   /** The commit revision of each appended element. */
-  private readonly revisions = new Map<number, number>();
-  private lastElement = 0;
-  private lastClient = 0;
-  private readonly alive = new Set<SimClient>();
-  private stopped = false;
+  readonly #revisions = new Map<number, number>();
+  #lastElement = 0;
+  #lastClient = 0;
+  readonly #alive = new Set<SimClient>();
+  #stopped = false;
 
   constructor(around: MachineEnvironment, plan: Plan) {
-    this.around = around;
-    this.plan = plan;
-    this.prng = new Prng(plan.transactorSeed);
+    this.#around = around;
+    this.#plan = plan;
+    this.#prng = new Prng(plan.transactorSeed);
   }
 
   get running(): number {
-    return this.alive.size;
+    return this.#alive.size;
   }
 
   start(): void {
-    for (let i = 0; i < this.plan.transactors; i++) this.begin();
+    for (let i = 0; i < this.#plan.transactors; i++) this.#begin();
   }
 
   /** Stops the clients after their current transactions. */
   stop(): void {
-    this.stopped = true;
+    this.#stopped = true;
   }
 
   /** Checks the history. All writes must have stopped. */
   async check(): Promise<void> {
-    if (this.plan.transactors === 0) return;
-    const reader = this.newClient();
-    const skerry = await this.around.clock.resolve(reader.connect());
-    const final = await this.around.clock.resolve(this.read(skerry, lists, lastReadMs));
-    const counts = await this.around.clock.resolve(skerry.batchGet(counters, { timeoutMs: lastReadMs }));
+    if (this.#plan.transactors === 0) return;
+    const reader = this.#newClient();
+    const skerry = await this.#around.clock.resolve(reader.connect());
+    const final = await this.#around.clock.resolve(this.#read(skerry, lists, lastReadMs));
+    const counts = await this.#around.clock.resolve(skerry.batchGet(counters, { timeoutMs: lastReadMs }));
     reader.kill();
     const [one, ...others] = counts.map((count) => count?.readBigInt64BE() ?? 0n);
     if (others.some((other) => other !== one)) {
       throw new SafetyError(`counters that are counted up together have ${[one, ...others].join()}`);
     }
     const problem = findAnomaly(
-      this.transactions.filter(({ hadNoEffect }) => !hadNoEffect),
+      this.#transactions.filter(({ hadNoEffect }) => !hadNoEffect),
       new Map(lists.map((key, at) => [key, final[at]?.list ?? []])),
     );
     if (problem !== null) throw new SafetyError(`not strictly serializable: ${problem}`);
   }
 
-  private newClient(): SimClient {
-    const number = firstNumber + ++this.lastClient;
-    return new SimClient(`transactor-${number}`, number, this.around, this.prng.nextU32());
+  #newClient(): SimClient {
+    const number = firstNumber + ++this.#lastClient;
+    return new SimClient(`transactor-${number}`, number, this.#around, this.#prng.nextU32());
   }
 
-  private begin(): void {
-    const client = this.newClient();
-    this.alive.add(client);
-    this.live(client).then(
-      () => this.alive.delete(client),
-      (error: unknown) => this.around.unexpected(error as Error),
+  #begin(): void {
+    const client = this.#newClient();
+    this.#alive.add(client);
+    this.#live(client).then(
+      () => this.#alive.delete(client),
+      (error: unknown) => this.#around.unexpected(error as Error),
     );
   }
 
-  private async live(client: SimClient): Promise<void> {
+  async #live(client: SimClient): Promise<void> {
     const skerry = await client.connect();
-    while (!this.stopped) {
-      await client.pause(this.pauseOf(client));
-      if (client.prng.chance(0.08)) this.killSoon(client);
-      else if (client.prng.chance(0.04)) this.stopSoon(client);
-      if (client.prng.chance(0.3)) await this.count(client, skerry);
-      else await this.transact(client, skerry);
+    while (!this.#stopped) {
+      await client.pause(this.#pauseOf(client));
+      if (client.prng.chance(0.08)) this.#killSoon(client);
+      else if (client.prng.chance(0.04)) this.#stopSoon(client);
+      if (client.prng.chance(0.3)) await this.#count(client, skerry);
+      else await this.#transact(client, skerry);
     }
     skerry.close();
   }
 
   /** Aligns most start times with those of other clients to provoke conflicts. */
-  private pauseOf({ prng }: SimClient): number {
+  #pauseOf({ prng }: SimClient): number {
     if (prng.chance(0.3)) return prng.random() * pauseMs;
-    return meetMs - (this.around.clock.nowMs % meetMs) + prng.random() * 2;
+    return meetMs - (this.#around.clock.nowMs % meetMs) + prng.random() * 2;
   }
 
   /** Kills the client between any two steps of its transaction and starts a replacement. */
-  private killSoon(client: SimClient): void {
-    this.around.clock.addTimer(client.prng.random() * lifeMs, () => {
-      if (!this.alive.delete(client)) return;
-      this.around.note(`${client.name} dies`);
+  #killSoon(client: SimClient): void {
+    this.#around.clock.addTimer(client.prng.random() * lifeMs, () => {
+      if (!this.#alive.delete(client)) return;
+      this.#around.note(`${client.name} dies`);
       client.kill();
-      if (!this.stopped) this.begin();
+      if (!this.#stopped) this.#begin();
     });
   }
 
   /** Stalls the client for about as long as others need to roll back its prepared locks. */
-  private stopSoon(client: SimClient): void {
+  #stopSoon(client: SimClient): void {
     const ms = transactionMsMax * (0.8 + 0.9 * client.prng.random());
-    this.around.clock.addTimer(client.prng.random() * lifeMs, () => {
-      if (!this.alive.has(client)) return;
-      this.around.note(`${client.name} stands still`);
+    this.#around.clock.addTimer(client.prng.random() * lifeMs, () => {
+      if (!this.#alive.has(client)) return;
+      this.#around.note(`${client.name} stands still`);
       client.standStill(ms);
     });
   }
 
   /** Increments the counters without reading, so that only a lock can block the transaction. */
-  private async count(client: SimClient, skerry: SkerryClient): Promise<void> {
+  async #count(client: SimClient, skerry: SkerryClient): Promise<void> {
     const mutations = counters.map((key) => ({ type: 'fold', key, by: 'sum', operand: 1n }) as const);
     try {
       await skerry.write({ mutations }, { timeoutMs: writeTimeoutMs });
       this.committed++;
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
-      this.around.note(`${client.name} counts ${error.code}`);
+      this.#around.note(`${client.name} counts ${error.code}`);
     }
   }
 
-  private async transact(client: SimClient, skerry: SkerryClient): Promise<void> {
+  async #transact(client: SimClient, skerry: SkerryClient): Promise<void> {
     const { prng, name } = client;
-    const { clock } = this.around;
+    const { clock } = this.#around;
     const keys = lists.filter(() => prng.chance(0.5));
     if (keys.length === 0) return;
     let seen: readonly { readonly list: readonly number[]; readonly revision: number }[];
     try {
-      seen = await this.read(skerry, keys);
+      seen = await this.#read(skerry, keys);
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
       return;
     }
     const written = keys.filter(() => prng.chance(0.6));
-    const appends = new Map(written.map((key) => [key, ++this.lastElement]));
+    const appends = new Map(written.map((key) => [key, ++this.#lastElement]));
     const reads = new Map(keys.map((key, at) => [key, seen[at]?.list ?? []]));
     const checks = keys.map((key, at) => ({ key, revision: seen[at]?.revision ?? 0 }));
     const mutations = [...appends].map(([key, element]) => {
@@ -180,24 +180,24 @@ export class Transactors {
       endedMs: Infinity,
       hadNoEffect: false,
     };
-    this.transactions.push(kept);
+    this.#transactions.push(kept);
     try {
       const answer = await skerry.write({ checks, mutations }, { timeoutMs: writeTimeoutMs });
       kept.hadNoEffect = !answer.ok;
       if (!answer.ok) return;
       kept.endedMs = clock.nowMs;
       this.committed++;
-      for (const element of appends.values()) this.learn(element, answer.revision);
-      this.around.note(`${kept.name} committed at ${answer.revision}`);
+      for (const element of appends.values()) this.#learn(element, answer.revision);
+      this.#around.note(`${kept.name} committed at ${answer.revision}`);
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
       // Trust the client's error code. The history check verifies it.
       kept.hadNoEffect = error.code !== 'UNDETERMINED';
-      this.around.note(`${kept.name} ${error.code}`);
+      this.#around.note(`${kept.name} ${error.code}`);
     }
   }
 
-  private async read(
+  async #read(
     skerry: SkerryClient,
     keys: readonly string[],
     timeoutMs?: number,
@@ -205,15 +205,15 @@ export class Transactors {
     return (await skerry.getEntries(keys, { timeoutMs })).map((entry) => {
       if (entry === null) return { list: [], revision: 0 };
       const list = entry.value.toString().split(',').map(Number);
-      this.learn(list.at(-1) ?? 0, entry.revision);
+      this.#learn(list.at(-1) ?? 0, entry.revision);
       return { list, revision: entry.revision };
     });
   }
 
   /** Checks that all writes of a transaction have the same revision. */
-  private learn(element: number, revision: number): void {
-    const known = this.revisions.get(element) ?? revision;
+  #learn(element: number, revision: number): void {
+    const known = this.#revisions.get(element) ?? revision;
     if (known !== revision) throw new SafetyError(`${element} was written at ${known} and at ${revision}`);
-    this.revisions.set(element, revision);
+    this.#revisions.set(element, revision);
   }
 }

@@ -17,37 +17,37 @@ const firstNumber = 1_000;
  * and the last one must match the stored value.
  */
 export class Watchers {
-  private readonly around: MachineEnvironment;
-  private readonly plan: Plan;
-  private readonly keys: readonly string[];
-  private readonly prng: Prng;
-  private readonly watchers: Watcher[] = [];
+  readonly #around: MachineEnvironment;
+  readonly #plan: Plan;
+  readonly #keys: readonly string[];
+  readonly #prng: Prng;
+  readonly #watchers: Watcher[] = [];
 
   constructor(around: MachineEnvironment, plan: Plan, keys: readonly string[]) {
-    this.around = around;
-    this.plan = plan;
-    this.keys = keys;
-    this.prng = new Prng(plan.watcherSeed);
+    this.#around = around;
+    this.#plan = plan;
+    this.#keys = keys;
+    this.#prng = new Prng(plan.watcherSeed);
   }
 
   start(): void {
-    for (let number = 1; number <= this.plan.watchers; number++) {
-      const keys = number === 1 ? null : this.keys.filter(() => this.prng.chance(0.7));
-      const watcher = new Watcher(this.around, firstNumber + number, this.prng, keys);
-      this.watchers.push(watcher);
-      watcher.run().catch((error: unknown) => this.around.unexpected(error as Error));
+    for (let number = 1; number <= this.#plan.watchers; number++) {
+      const keys = number === 1 ? null : this.#keys.filter(() => this.#prng.chance(0.7));
+      const watcher = new Watcher(this.#around, firstNumber + number, this.#prng, keys);
+      this.#watchers.push(watcher);
+      watcher.run().catch((error: unknown) => this.#around.unexpected(error as Error));
     }
   }
 
   /** Compares the watchers' state with the stored state. All writes must have stopped. */
   async check(): Promise<void> {
-    if (this.watchers.length === 0) return;
-    const { clock } = this.around;
-    const reader = new SimClient('reader', firstNumber, this.around, this.prng.nextU32());
+    if (this.#watchers.length === 0) return;
+    const { clock } = this.#around;
+    const reader = new SimClient('reader', firstNumber, this.#around, this.#prng.nextU32());
     const rows = await clock.resolve(reader.connect().then(allRows));
     reader.kill();
     const until = clock.nowMs + tellMs;
-    for (const watcher of this.watchers) {
+    for (const watcher of this.#watchers) {
       while (watcher.difference(rows) !== null && clock.nowMs < until) await clock.advance(100);
       const difference = watcher.difference(rows);
       if (difference !== null) throw new SafetyError(`${watcher.name} was not told of the last state: ${difference}`);
@@ -64,52 +64,52 @@ async function allRows(skerry: SkerryClient): Promise<Map<string, string>> {
 
 class Watcher {
   readonly name: string;
-  private readonly around: MachineEnvironment;
-  private readonly client: SimClient;
+  readonly #around: MachineEnvironment;
+  readonly #client: SimClient;
   /** The watched keys, or null for all keys. */
-  private readonly keys: readonly string[] | null;
-  private readonly isSlow: boolean;
-  private readonly values = new Map<string, string>();
-  private readonly revisions = new Map<string, number>();
+  readonly #keys: readonly string[] | null;
+  readonly #isSlow: boolean;
+  readonly #values = new Map<string, string>();
+  readonly #revisions = new Map<string, number>();
 
   constructor(around: MachineEnvironment, number: number, prng: Prng, keys: readonly string[] | null) {
     this.name = `watcher-${number}`;
-    this.around = around;
-    this.keys = keys;
-    this.isSlow = prng.chance(0.4);
-    this.client = new SimClient(this.name, number, around, prng.nextU32());
+    this.#around = around;
+    this.#keys = keys;
+    this.#isSlow = prng.chance(0.4);
+    this.#client = new SimClient(this.name, number, around, prng.nextU32());
   }
 
   async run(): Promise<void> {
-    const skerry = await this.client.connect();
-    for await (const changes of skerry.watch(this.keys ?? {})) {
-      for (const change of changes) this.learn(change);
-      if (this.isSlow) await this.client.pause(this.client.prng.random() * pauseMs);
+    const skerry = await this.#client.connect();
+    for await (const changes of skerry.watch(this.#keys ?? {})) {
+      for (const change of changes) this.#learn(change);
+      if (this.#isSlow) await this.#client.pause(this.#client.prng.random() * pauseMs);
     }
   }
 
   kill(): void {
-    this.client.kill();
+    this.#client.kill();
   }
 
   /** Describes a difference from the stored rows, or returns null if there is none. */
   difference(rows: ReadonlyMap<string, string>): string | null {
-    for (const key of this.keys ?? new Set([...rows.keys(), ...this.values.keys()])) {
-      const [known = 'nothing', there = 'nothing'] = [this.values.get(key), rows.get(key)];
+    for (const key of this.#keys ?? new Set([...rows.keys(), ...this.#values.keys()])) {
+      const [known = 'nothing', there = 'nothing'] = [this.#values.get(key), rows.get(key)];
       if (known !== there) return `${key} has ${there}, it knows ${known}`;
     }
     return null;
   }
 
-  private learn(change: KeyChange): void {
+  #learn(change: KeyChange): void {
     const key = change.key.toString('latin1');
-    const before = this.revisions.get(key) ?? -1;
+    const before = this.#revisions.get(key) ?? -1;
     if (change.revision <= before) {
       throw new SafetyError(`${this.name} was told of ${key} at ${change.revision} after ${before}`);
     }
-    this.revisions.set(key, change.revision);
-    if (change.type === 'set') this.values.set(key, change.value.toString('latin1'));
-    else this.values.delete(key);
-    this.around.note(`${this.name} ${key} ${change.type} ${change.revision}`);
+    this.#revisions.set(key, change.revision);
+    if (change.type === 'set') this.#values.set(key, change.value.toString('latin1'));
+    else this.#values.delete(key);
+    this.#around.note(`${this.name} ${key} ${change.type} ${change.revision}`);
   }
 }

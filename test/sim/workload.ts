@@ -51,119 +51,119 @@ export class Workload {
   readonly counts: WorkloadCounts = { answered: 0, open: 0, refused: 0 };
   /** The number of failed operations by error code. */
   readonly codes = new Map<string, number>();
-  private readonly around: MachineEnvironment;
-  private readonly plan: Plan;
-  private readonly prng: Prng;
-  private readonly clients: SimClient[] = [];
-  private nextValue = 1;
-  private nextClient = 1;
-  private stopped = false;
-  private lanes = 0;
+  readonly #around: MachineEnvironment;
+  readonly #plan: Plan;
+  readonly #prng: Prng;
+  readonly #clients: SimClient[] = [];
+  #nextValue = 1;
+  #nextClient = 1;
+  #stopped = false;
+  #lanes = 0;
 
   constructor(around: MachineEnvironment, plan: Plan, seed: number) {
-    this.around = around;
-    this.plan = plan;
-    this.prng = new Prng(seed);
+    this.#around = around;
+    this.#plan = plan;
+    this.#prng = new Prng(seed);
   }
 
   get running(): number {
-    return this.lanes;
+    return this.#lanes;
   }
 
   start(): void {
-    for (let i = 0; i < this.plan.clients; i++) this.addClient();
+    for (let i = 0; i < this.#plan.clients; i++) this.#addClient();
   }
 
   /** Stops the clients after their current operations. */
   stop(): void {
-    this.stopped = true;
+    this.#stopped = true;
   }
 
   /** Kills one client with its operations in flight and starts a replacement. */
   killClient(): void {
-    const [victim] = this.clients.splice(this.prng.int(0, this.clients.length - 1), 1);
+    const [victim] = this.#clients.splice(this.#prng.int(0, this.#clients.length - 1), 1);
     if (victim === undefined) return;
-    this.around.note(`${victim.name} is killed`);
-    this.lanes -= victim.lanes;
+    this.#around.note(`${victim.name} is killed`);
+    this.#lanes -= victim.lanes;
     victim.kill();
-    this.addClient();
+    this.#addClient();
   }
 
   /** Accesses every key once with a new client, and rejects if any access fails. */
   async touchAll(): Promise<void> {
-    const client = new SimClient(`client-${this.nextClient++}`, this.nextClient, this.around, this.prng.nextU32());
+    const client = new SimClient(`client-${this.#nextClient++}`, this.#nextClient, this.#around, this.#prng.nextU32());
     const skerry = await client.connect();
     for (const key of this.keys()) {
-      await this.perform(client, skerry, key, { kind: 'get' }, true);
-      await this.perform(client, skerry, key, { kind: 'set', value: this.newValue() }, true);
-      await this.perform(client, skerry, key, { kind: 'get' }, true);
+      await this.#perform(client, skerry, key, { kind: 'get' }, true);
+      await this.#perform(client, skerry, key, { kind: 'set', value: this.#newValue() }, true);
+      await this.#perform(client, skerry, key, { kind: 'get' }, true);
     }
     client.kill();
   }
 
   keys(): string[] {
-    return keysOf(this.plan);
+    return keysOf(this.#plan);
   }
 
-  private addClient(): void {
-    const number = this.nextClient++;
-    const client = new SimClient(`client-${number}`, number, this.around, this.prng.nextU32());
-    this.clients.push(client);
-    client.lanes = this.plan.concurrency + 1;
-    this.lanes += client.lanes;
+  #addClient(): void {
+    const number = this.#nextClient++;
+    const client = new SimClient(`client-${number}`, number, this.#around, this.#prng.nextU32());
+    this.#clients.push(client);
+    client.lanes = this.#plan.concurrency + 1;
+    this.#lanes += client.lanes;
     client.connect().then(
       (skerry) => {
-        for (let lane = 0; lane < this.plan.concurrency; lane++) {
-          void this.run(client, () => this.performAny(client, skerry));
+        for (let lane = 0; lane < this.#plan.concurrency; lane++) {
+          void this.#run(client, () => this.#performAny(client, skerry));
         }
         const own = new OwnKey(client, skerry);
-        void this.run(client, async () => {
-          this.around.note(`${client.name} ${await own.writeBurst()}`);
+        void this.#run(client, async () => {
+          this.#around.note(`${client.name} ${await own.writeBurst()}`);
         });
       },
-      (error: unknown) => this.around.unexpected(error as Error),
+      (error: unknown) => this.#around.unexpected(error as Error),
     );
   }
 
-  private async run(client: SimClient, perform: () => Promise<void>): Promise<void> {
+  async #run(client: SimClient, perform: () => Promise<void>): Promise<void> {
     try {
-      while (!this.stopped) {
+      while (!this.#stopped) {
         await perform();
         await client.pause(client.prng.random() * pauseMs);
       }
       client.lanes--;
-      this.lanes--;
+      this.#lanes--;
     } catch (error) {
-      this.around.unexpected(error as Error);
+      this.#around.unexpected(error as Error);
     }
   }
 
-  private performAny(client: SimClient, skerry: SkerryClient): Promise<void> {
-    const { key, call } = this.choose(client);
-    if (call.kind === 'delete' && client.prng.chance(0.5)) return this.deleteFrom(client, skerry, key);
-    return this.perform(client, skerry, key, call, false);
+  #performAny(client: SimClient, skerry: SkerryClient): Promise<void> {
+    const { key, call } = this.#choose(client);
+    if (call.kind === 'delete' && client.prng.chance(0.5)) return this.#deleteFrom(client, skerry, key);
+    return this.#perform(client, skerry, key, call, false);
   }
 
-  private choose(client: SimClient): { key: string; call: Call } {
+  #choose(client: SimClient): { key: string; call: Call } {
     const { prng } = client;
-    const number = prng.int(0, this.plan.keys - 1);
+    const number = prng.int(0, this.#plan.keys - 1);
     const key = keyOf(number);
     const dice = prng.random();
     if (dice < 0.45) return { key, call: { kind: 'get' } };
-    if (number % 2 === 0 || dice < 0.65) return { key, call: { kind: 'set', value: this.newValue() } };
+    if (number % 2 === 0 || dice < 0.65) return { key, call: { kind: 'set', value: this.#newValue() } };
     if (dice < 0.7) return { key, call: { kind: 'exists' } };
     if (dice < 0.78) return { key, call: { kind: 'delete' } };
-    return { key, call: { kind: 'swap', expected: client.lastSeen.get(key) ?? null, value: this.newValue() } };
+    return { key, call: { kind: 'swap', expected: client.lastSeen.get(key) ?? null, value: this.#newValue() } };
   }
 
-  private async perform(
+  async #perform(
     client: SimClient,
     skerry: SkerryClient,
     key: string,
     call: Call,
     mustSucceed: boolean,
   ): Promise<void> {
-    const { clock } = this.around;
+    const { clock } = this.#around;
     const id = this.history.begin(client.number, key, call, clock.nowMs);
     let answer: Answer;
     try {
@@ -171,43 +171,43 @@ export class Workload {
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
       if (mustSucceed) throw error;
-      this.failed(client, id, key, call, error);
+      this.#failed(client, id, key, call, error);
       return;
     }
     this.history.end(id, answer, clock.nowMs);
     this.counts.answered++;
     client.learn(key, call, answer);
-    this.around.note(`${client.name} ${describe(key, call)} -> ${JSON.stringify(answer)}`);
+    this.#around.note(`${client.name} ${describe(key, call)} -> ${JSON.stringify(answer)}`);
   }
 
   /**
    * Deletes the odd-numbered keys from `start` onwards. The history records one delete per key, and either
    * all or none of them are applied.
    */
-  private async deleteFrom(client: SimClient, skerry: SkerryClient, start: string): Promise<void> {
-    const { clock } = this.around;
+  async #deleteFrom(client: SimClient, skerry: SkerryClient, start: string): Promise<void> {
+    const { clock } = this.#around;
     const call = { kind: 'delete' } as const;
-    const { isOrdered } = this.plan;
+    const { isOrdered } = this.#plan;
     const keys = this.keys().filter((key) => key.startsWith('odd-') && (!isOrdered || key >= start));
     const ids = keys.map((key) => this.history.begin(client.number, key, call, clock.nowMs));
     try {
       await skerry.deleteRange(isOrdered ? { prefix: 'odd-', start } : { prefix: 'odd-', fullScan: true });
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
-      ids.forEach((id, at) => this.failed(client, id, keys[at] ?? start, call, error));
+      ids.forEach((id, at) => this.#failed(client, id, keys[at] ?? start, call, error));
       return;
     }
     for (const id of ids) this.history.end(id, call, clock.nowMs);
     this.counts.answered += ids.length;
     for (const key of keys) client.learn(key, call, call);
-    this.around.note(`${client.name} deleted ${keys.join()}`);
+    this.#around.note(`${client.name} deleted ${keys.join()}`);
   }
 
   /**
    * Records a failure. Any code other than UNDETERMINED promises that a write has not been and will not be
    * applied.
    */
-  private failed(client: SimClient, id: number, key: string, call: Call, error: SkerryError): void {
+  #failed(client: SimClient, id: number, key: string, call: Call, error: SkerryError): void {
     const isWrite = call.kind !== 'get' && call.kind !== 'exists';
     if (error.code === 'UNDETERMINED' && isWrite) this.counts.open++;
     else {
@@ -215,11 +215,11 @@ export class Workload {
       this.counts.refused++;
     }
     this.codes.set(error.code, (this.codes.get(error.code) ?? 0) + 1);
-    this.around.note(`${client.name} ${describe(key, call)} -> ${error.code}`);
+    this.#around.note(`${client.name} ${describe(key, call)} -> ${error.code}`);
   }
 
-  private newValue(): string {
-    return `v${this.nextValue++}`;
+  #newValue(): string {
+    return `v${this.#nextValue++}`;
   }
 }
 
@@ -231,13 +231,13 @@ export class SimClient {
   readonly lastSeen = new Map<string, string | null>();
   lanes = 0;
   readonly runtime: VirtualRuntime;
-  private readonly around: MachineEnvironment;
+  readonly #around: MachineEnvironment;
 
   /** `rate` is the speed of its clock relative to true time. */
   constructor(name: string, number: number, around: MachineEnvironment, seed: number, rate = 1) {
     this.name = name;
     this.number = number;
-    this.around = around;
+    this.#around = around;
     this.prng = new Prng(seed);
     this.runtime = new VirtualRuntime(around.clock, this.prng.nextU32(), { rate, offsetMs: 0 });
   }
@@ -248,16 +248,16 @@ export class SimClient {
 
   /** Retries until it can connect to the cluster. */
   async open<Client>(connect: (options: ConnectOptions) => Promise<Client>): Promise<Client> {
-    const { net } = this.around;
+    const { net } = this.#around;
     for (;;) {
       try {
         return await connect({
-          placement: this.around.placementToAsk(),
+          placement: this.#around.placementToAsk(),
           keyspace: keyspaceName,
           timeoutMs: operationTimeoutMs,
           runtime: this.runtime,
           dial: net.rpc.dial(this.name, this.runtime),
-          token: this.around.token,
+          token: this.#around.token,
         });
       } catch (error) {
         if (!(error instanceof SkerryError) || !error.retryable) throw error;
@@ -271,13 +271,13 @@ export class SimClient {
 
   kill(): void {
     this.runtime.kill();
-    this.around.net.leave(this.name);
+    this.#around.net.leave(this.name);
   }
 
   /** Pauses the client's process for `ms`. */
   standStill(ms: number): void {
     this.runtime.pause();
-    this.around.clock.addTimer(ms, () => this.runtime.resume());
+    this.#around.clock.addTimer(ms, () => this.runtime.resume());
   }
 
   learn(key: string, call: Call, answer: Answer): void {
@@ -292,49 +292,50 @@ export class SimClient {
 
 /** A key that only one client writes, used to check the order of that client's writes. */
 class OwnKey {
-  private readonly key: string;
-  private readonly client: SimClient;
-  private readonly skerry: SkerryClient;
-  private lastWritten = 0;
+  readonly #key: string;
+  readonly #client: SimClient;
+  readonly #skerry: SkerryClient;
+  #lastWritten = 0;
   /** The lowest number that a read may return. */
-  private floor = 0;
+  #floor = 0;
 
   constructor(client: SimClient, skerry: SkerryClient) {
-    this.key = `of-${client.name}`;
-    this.client = client;
-    this.skerry = skerry;
+    this.#key = `of-${client.name}`;
+    this.#client = client;
+    this.#skerry = skerry;
   }
 
   /** Resolves to a line for the trace. */
   async writeBurst(): Promise<string> {
-    const { prng } = this.client;
+    const { prng } = this.#client;
     const writes: Promise<number>[] = [];
     for (let left = prng.int(2, burstMax); left > 0; left--) {
-      writes.push(this.write(++this.lastWritten));
-      if (prng.chance(0.3)) await this.client.pause(prng.random() * pauseMs);
+      writes.push(this.#write(++this.#lastWritten));
+      if (prng.chance(0.3)) await this.#client.pause(prng.random() * pauseMs);
     }
-    await this.read();
+    await this.#read();
     const acknowledged = await Promise.all(writes);
-    this.floor = Math.max(this.floor, ...acknowledged);
-    await this.read();
-    return `${this.key} wrote up to ${this.lastWritten}, read ${this.floor}`;
+    this.#floor = Math.max(this.#floor, ...acknowledged);
+    await this.#read();
+    return `${this.#key} wrote up to ${this.#lastWritten}, read ${this.#floor}`;
   }
 
   /** Resolves to the number once it is acknowledged, or to 0 if the write fails. */
-  private write(number: number): Promise<number> {
-    const { key, skerry } = this;
-    const written = this.client.prng.chance(0.2)
+  #write(number: number): Promise<number> {
+    const key = this.#key;
+    const skerry = this.#skerry;
+    const written = this.#client.prng.chance(0.2)
       ? skerry.batchWrite([{ type: 'set', key, value: `${number}` }], { atomic: true })
       : skerry.set(key, `${number}`);
     return written.then(() => number, orGivenUp(0));
   }
 
-  private async read(): Promise<void> {
-    const read = await this.skerry
-      .get(this.key)
-      .then((value) => Number(value?.toString() ?? '0'), orGivenUp(this.floor));
-    if (read < this.floor) throw new SafetyError(`${this.key} went back from ${this.floor} to ${read}`);
-    this.floor = read;
+  async #read(): Promise<void> {
+    const read = await this.#skerry
+      .get(this.#key)
+      .then((value) => Number(value?.toString() ?? '0'), orGivenUp(this.#floor));
+    if (read < this.#floor) throw new SafetyError(`${this.#key} went back from ${this.#floor} to ${read}`);
+    this.#floor = read;
   }
 }
 

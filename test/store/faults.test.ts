@@ -20,86 +20,87 @@ const writesPerKey = 12;
 class Client {
   /** The value that was acknowledged last. */
   acknowledged: string | null = null;
-  private readonly world: StoreWorld;
-  private readonly runtime: VirtualRuntime;
-  private readonly prng: Prng;
-  private readonly key: string;
-  private readonly sessionId: number;
+  readonly #world: StoreWorld;
+  readonly #runtime: VirtualRuntime;
+  readonly #prng: Prng;
+  readonly #key: string;
+  readonly #sessionId: number;
 
   constructor(world: StoreWorld, key: string, seed: number) {
-    this.world = world;
-    this.key = key;
-    this.sessionId = key.charCodeAt(0);
-    this.prng = new Prng(seed);
-    this.runtime = new VirtualRuntime(world.clock, seed);
+    this.#world = world;
+    this.#key = key;
+    this.#sessionId = key.charCodeAt(0);
+    this.#prng = new Prng(seed);
+    this.#runtime = new VirtualRuntime(world.clock, seed);
   }
 
   async run(): Promise<void> {
     for (let sequence = 1; sequence <= writesPerKey; sequence++) {
-      const value = `${this.key}${sequence}`;
-      await this.until((retry) => this.tryWrite(value, sequence, retry));
+      const value = `${this.#key}${sequence}`;
+      await this.#until((retry) => this.#tryWrite(value, sequence, retry));
       this.acknowledged = value;
-      await this.until(() => this.tryRead());
-      await sleep(this.runtime, this.prng.int(0, 300));
+      await this.#until(() => this.#tryRead());
+      await sleep(this.#runtime, this.#prng.int(0, 300));
     }
   }
 
   /** Tries until it works. */
-  private async until(attempt: (retry: boolean) => Promise<boolean>): Promise<void> {
-    for (let retry = false; !(await attempt(retry)); retry = true) await sleep(this.runtime, this.prng.int(10, 100));
+  async #until(attempt: (retry: boolean) => Promise<boolean>): Promise<void> {
+    for (let retry = false; !(await attempt(retry)); retry = true) await sleep(this.#runtime, this.#prng.int(10, 100));
   }
 
-  private async tryWrite(value: string, sequence: number, retry: boolean): Promise<boolean> {
-    const session = { sessionId: this.sessionId, sequence, ackedBelow: sequence, retry };
-    const result = await this.send(OpKind.write, write([set(this.key, value)], session).bytes);
+  async #tryWrite(value: string, sequence: number, retry: boolean): Promise<boolean> {
+    const session = { sessionId: this.#sessionId, sequence, ackedBelow: sequence, retry };
+    const result = await this.#send(OpKind.write, write([set(this.#key, value)], session).bytes);
     if ('error' in result && result.error === 'sessionExpired')
-      throw new Error(`${this.key}: the session was forgotten`);
+      throw new Error(`${this.#key}: the session was forgotten`);
     return 'applied' in result;
   }
 
-  private async tryRead(): Promise<boolean> {
-    const result = await this.send(OpKind.get, Buffer.from(this.key));
+  async #tryRead(): Promise<boolean> {
+    const result = await this.#send(OpKind.get, Buffer.from(this.#key));
     if (!('value' in result)) return false;
     if (result.value !== this.acknowledged) {
-      throw new Error(`${this.key}: read ${String(result.value)} after ${String(this.acknowledged)} was acknowledged`);
+      throw new Error(`${this.#key}: read ${String(result.value)} after ${String(this.acknowledged)} was acknowledged`);
     }
     return true;
   }
 
   /** Sends to a random store, and lets that store's own routing choose the shard. */
-  private send(kind: OpKind, body: Buffer): Promise<OpResult> {
-    const ids = [...this.world.stores.keys()];
-    const storeId = ids[this.prng.int(0, ids.length - 1)];
+  #send(kind: OpKind, body: Buffer): Promise<OpResult> {
+    const ids = [...this.#world.stores.keys()];
+    const storeId = ids[this.#prng.int(0, ids.length - 1)];
     if (storeId === undefined) return Promise.resolve({ error: 'no store' });
-    const shardId = this.world.store(storeId).store.kv.findShard(1, Buffer.from(this.key));
+    const shardId = this.#world.store(storeId).store.kv.findShard(1, Buffer.from(this.#key));
     if (shardId === 0) return Promise.resolve({ error: 'no shard' });
-    const change = { shardId, allowForward: this.prng.chance(0.5), timeoutMs: 2_000 };
+    const change = { shardId, allowForward: this.#prng.chance(0.5), timeoutMs: 2_000 };
     // A store that crashes never responds.
-    const lost = sleep(this.runtime, 2_500).then(() => ({ error: 'no answer' }));
-    return Promise.race([this.world.submit(storeId, kind, body, change), lost]);
+    const lost = sleep(this.#runtime, 2_500).then(() => ({ error: 'no answer' }));
+    return Promise.race([this.#world.submit(storeId, kind, body, change), lost]);
   }
 }
 
 /** Injects faults and changes one at a time, and never crashes a majority. */
 class Faults {
-  private readonly world: StoreWorld;
-  private readonly prng: Prng;
-  private nextShardId = 2;
-  private nextReplicaId = 1_000;
-  private down = 0;
+  readonly #world: StoreWorld;
+  readonly #prng: Prng;
+  #nextShardId = 2;
+  #nextReplicaId = 1_000;
+  #down = 0;
 
   constructor(world: StoreWorld, prng: Prng) {
-    this.world = world;
-    this.prng = prng;
+    this.#world = world;
+    this.#prng = prng;
   }
 
   async step(): Promise<void> {
-    const { world, prng } = this;
+    const world = this.#world;
+    const prng = this.#prng;
     const [a, b] = [prng.int(1, 4), prng.int(1, 4)];
     switch (prng.int(0, 6)) {
       case 0:
-        if (this.down !== 0 || !world.stores.has(a)) return;
-        this.down = a;
+        if (this.#down !== 0 || !world.stores.has(a)) return;
+        this.#down = a;
         await world.crashStore(a);
         return;
       case 1:
@@ -112,49 +113,49 @@ class Faults {
         world.network.healAll();
         return;
       case 4:
-        this.onLeader((shardId, replicas) => {
+        this.#onLeader((shardId, replicas) => {
           const to = replicas[prng.int(0, replicas.length - 1)]?.replicaId ?? 0;
           return { $case: 'transferLeader', value: { shardId, toReplicaId: to } };
         });
         return;
       case 5:
-        this.split();
+        this.#split();
         return;
       default:
-        this.move();
+        this.#move();
     }
   }
 
   async repair(): Promise<void> {
-    this.world.network.healAll();
-    if (this.down === 0) return;
-    const storeId = this.down;
-    this.down = 0;
-    await this.world.startStore(storeId);
+    this.#world.network.healAll();
+    if (this.#down === 0) return;
+    const storeId = this.#down;
+    this.#down = 0;
+    await this.#world.startStore(storeId);
   }
 
-  private split(): void {
-    const splitKey = Buffer.from(keys[this.prng.int(1, keys.length - 1)] ?? 'm');
-    this.onLeader((shardId, replicas, epoch) => {
-      const into = { shardId: this.nextShardId++, replicaIds: replicas.map(() => this.nextReplicaId++) };
+  #split(): void {
+    const splitKey = Buffer.from(keys[this.#prng.int(1, keys.length - 1)] ?? 'm');
+    this.#onLeader((shardId, replicas, epoch) => {
+      const into = { shardId: this.#nextShardId++, replicaIds: replicas.map(() => this.#nextReplicaId++) };
       return { $case: 'splitShard', value: { shardId, epoch, splitKey, into } };
     });
   }
 
   /** The next step of moving a replica: leave a joint state, swap a learner in, or add one. */
-  private move(): void {
-    this.onLeader((shardId, replicas, epoch) => {
+  #move(): void {
+    this.#onLeader((shardId, replicas, epoch) => {
       const learner = replicas.find((r) => r.role === ReplicaRole.LEARNER);
       const voters = replicas.filter((r) => r.role === ReplicaRole.VOTER);
       const isJointShard = voters.length + (learner === undefined ? 0 : 1) < replicas.length;
       const free = [1, 2, 3, 4].find((storeId) => !replicas.some((r) => r.storeId === storeId));
       let changes: ReplicaChange[] = [];
       if (!isJointShard && learner !== undefined) {
-        const out = voters[this.prng.int(0, voters.length - 1)];
+        const out = voters[this.#prng.int(0, voters.length - 1)];
         changes = [{ ...learner, role: ReplicaRole.VOTER }];
         if (out !== undefined) changes.push({ ...out, role: ReplicaRole.UNSPECIFIED });
       } else if (!isJointShard && free !== undefined) {
-        changes = [{ replicaId: this.nextReplicaId++, storeId: free, role: ReplicaRole.LEARNER }];
+        changes = [{ replicaId: this.#nextReplicaId++, storeId: free, role: ReplicaRole.LEARNER }];
       } else if (!isJointShard) {
         return null;
       }
@@ -163,17 +164,17 @@ class Faults {
   }
 
   /** Gives a random shard's leader a command. */
-  private onLeader(make: (...of: LeaderFacts) => Parameters<StoreWorld['placement']['command']>[1] | null): void {
-    const led = [...this.world.stores.values()].flatMap(({ storeId, store }) =>
+  #onLeader(make: (...of: LeaderFacts) => Parameters<StoreWorld['placement']['command']>[1] | null): void {
+    const led = [...this.#world.stores.values()].flatMap(({ storeId, store }) =>
       [...store.replicas.machines()]
         .filter((machine) => store.multi.group(machine.shardId)?.isLeader() === true)
         .map((machine) => ({ storeId, shard: machine.shard })),
     );
-    const chosen = led[this.prng.int(0, Math.max(0, led.length - 1))];
-    if (chosen === undefined || !this.world.placement.sessions.has(chosen.storeId)) return;
+    const chosen = led[this.#prng.int(0, Math.max(0, led.length - 1))];
+    if (chosen === undefined || !this.#world.placement.sessions.has(chosen.storeId)) return;
     const { shardId, replicas, epoch } = chosen.shard;
     const command = make(shardId, replicas, epoch);
-    if (command !== null) this.world.placement.command(chosen.storeId, command);
+    if (command !== null) this.#world.placement.command(chosen.storeId, command);
   }
 }
 

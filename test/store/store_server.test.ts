@@ -38,11 +38,11 @@ class PlacementStub {
   readonly frames: StoreSessionRequest[] = [];
   refuse = false;
   memberList: MemberList | undefined;
-  private server: GrpcServer | null = null;
-  private frameSeen: () => void = () => undefined;
+  #server: GrpcServer | null = null;
+  #frameSeen: () => void = () => undefined;
 
   get address(): string {
-    return `127.0.0.1:${this.server?.port ?? 0}`;
+    return `127.0.0.1:${this.#server?.port ?? 0}`;
   }
 
   async start(): Promise<void> {
@@ -55,18 +55,19 @@ class PlacementStub {
         callback(null, { error, clusterId, storeId: 1 });
       },
       storeSession: (call) => {
-        const { shard, memberList } = this;
+        const { memberList } = this;
+        const shard = this.#shard;
         const value = { shards: [shard], firstLeaders: [shard.replicas[0]?.replicaId ?? 0] };
         const commands = [{ commandId: 1, command: { $case: 'createShards' as const, value } }];
         call.write({ ...StoreSessionResponse.create(), commands, memberList, access: AccessRules.create() });
         call.on('data', (frame: StoreSessionRequest) => {
           this.frames.push(frame);
-          this.frameSeen();
+          this.#frameSeen();
         });
         call.on('end', () => call.end());
       },
     };
-    this.server = await startGrpcServer({
+    this.#server = await startGrpcServer({
       address: '127.0.0.1:0',
       services: [{ definition: PlacementService, implementation: implementation as PlacementServer }],
       closeGraceMs: 10,
@@ -75,14 +76,14 @@ class PlacementStub {
 
   /** Waits for a frame from the store that matches a predicate. */
   async heard(fits: (frame: StoreSessionRequest) => boolean): Promise<void> {
-    while (!this.frames.some(fits)) await new Promise<void>((resolve) => (this.frameSeen = resolve));
+    while (!this.frames.some(fits)) await new Promise<void>((resolve) => (this.#frameSeen = resolve));
   }
 
   async close(): Promise<void> {
-    await this.server?.close();
+    await this.#server?.close();
   }
 
-  private get shard(): Shard {
+  get #shard(): Shard {
     const replicas = [{ replicaId: 11, storeId: 1, role: ReplicaRole.VOTER }];
     const epoch = { confVer: 1, version: 1 };
     return { ...Shard.create(), shardId: 5, keyspaceId: 2, partitioning: partitioningHash, epoch, replicas };

@@ -2,6 +2,7 @@ import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { Linter } from 'eslint';
 import t from 'tap';
+import tseslint from 'typescript-eslint';
 
 /**
  * Tests each architectural restriction in eslint.config.js with code that violates it. Only these rules run,
@@ -94,4 +95,13 @@ t.test('code that runs in the process of a user cannot use what fake timers repl
     for (const code of faked) t.ok(broken(`${folder}/file.ts`, code).length > 0, `${folder}: ${code}`);
     t.same(broken(`${folder}/file.ts`, 'new Date(0);'), []);
   }
+});
+
+t.test('class members are #private, and only a constructor has the private modifier', async (t) => {
+  const rule = config.filter(({ rules = {} }) => 'skerry/hash-private' in rules);
+  const typeScript = { files: ['**/*.ts'], languageOptions: { parser: tseslint.parser } };
+  const violations = (member: string): (string | null)[] =>
+    linter.verify(`class A { ${member} }`, [typeScript, ...rule], { filename: 'store/a.ts' }).map((m) => m.ruleId);
+  for (const member of ['private a = 1;', 'private a() {}']) t.same(violations(member), ['skerry/hash-private']);
+  for (const member of ['#a = 1;', 'private constructor() {}']) t.same(violations(member), []);
 });

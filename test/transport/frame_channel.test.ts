@@ -30,12 +30,12 @@ class Heard {
   readonly reasons: string[] = [];
   drained = 0;
   readonly stream: RpcStream<Buffer>;
-  private waiting: (() => void)[] = [];
+  #waiting: (() => void)[] = [];
 
   constructor(channel: StreamChannel) {
     const wake = (): void => {
-      const { waiting } = this;
-      this.waiting = [];
+      const waiting = this.#waiting;
+      this.#waiting = [];
       for (const each of waiting) each();
     };
     this.stream = channel.duplex(method, {
@@ -55,7 +55,7 @@ class Heard {
   }
 
   async until(condition: () => boolean): Promise<void> {
-    while (!condition()) await new Promise<void>((resolve) => this.waiting.push(resolve));
+    while (!condition()) await new Promise<void>((resolve) => this.#waiting.push(resolve));
   }
 }
 

@@ -16,16 +16,16 @@ import { flowControlWindowBytes } from '../../src/transport/limits.js';
 /** A one-time event that a test can await. */
 class Latch<T> {
   readonly opened: Promise<T>;
-  private resolve: ((value: T) => void) | null = null;
+  #resolve: ((value: T) => void) | null = null;
 
   constructor() {
     this.opened = new Promise((resolve) => {
-      this.resolve = resolve;
+      this.#resolve = resolve;
     });
   }
 
   open(value: T): void {
-    this.resolve?.(value);
+    this.#resolve?.(value);
   }
 }
 

@@ -23,13 +23,13 @@ const tickMs = 100;
 
 /** A minimal state machine: it writes one put per command, and the applied index once per batch. */
 class PutMachine implements StateMachine {
-  private readonly groupId: number;
-  private readonly position: Buffer;
-  private index = 0;
+  readonly #groupId: number;
+  readonly #position: Buffer;
+  #index = 0;
 
   constructor(groupId: number) {
-    this.groupId = groupId;
-    this.position = Buffer.from(`position/${String(groupId)}`);
+    this.#groupId = groupId;
+    this.#position = Buffer.from(`position/${String(groupId)}`);
   }
 
   keysToRead(): null {
@@ -37,8 +37,8 @@ class PutMachine implements StateMachine {
   }
 
   apply(index: number, _term: number, commands: readonly Command[], ctx: ApplyContext): readonly unknown[] {
-    this.index = index;
-    for (const command of commands) ctx.batch.put(this.position, command.bytes);
+    this.#index = index;
+    for (const command of commands) ctx.batch.put(this.#position, command.bytes);
     return commands;
   }
 
@@ -52,12 +52,12 @@ class PutMachine implements StateMachine {
 
   finishBatch(ctx: ApplyContext): void {
     const record = Buffer.allocUnsafe(8);
-    record.writeDoubleBE(this.index);
-    ctx.batch.put(this.position, record);
+    record.writeDoubleBE(this.#index);
+    ctx.batch.put(this.#position, record);
   }
 
   hostOf(replicaId: number): number {
-    return replicaId - this.groupId * 10;
+    return replicaId - this.#groupId * 10;
   }
 
   readonly snapshotFormatVersion = 1;
@@ -78,20 +78,20 @@ class PutMachine implements StateMachine {
 /** Three real hosts in this process, with an in-memory network, disks and engines, and manual ticks. */
 export class HostTrio {
   readonly hosts: MultiRaft[] = [];
-  private readonly tickers: (() => void)[] = [];
+  readonly #tickers: (() => void)[] = [];
   /** The number of ticks so far. Each advances the hosts' clocks by tickMs without any real time passing. */
-  private ticks = 0;
+  #ticks = 0;
 
   /** Starts three hosts with `groups` groups whose leaders are spread evenly over the hosts. */
   static async start(groups: number, options: MultiRaftOptionsInput = {}): Promise<HostTrio> {
     const trio = new HostTrio();
-    const runtime = trio.runtime();
+    const runtime = trio.#runtime();
     const network = new MemoryNetwork({ runtime, policy: { ...calmLink, delayMinMs: 0, delayMaxMs: 0 } });
     for (const hostId of [1, 2, 3]) trio.hosts.push(await makeHost(hostId, runtime, network, options));
     for (const host of trio.hosts) host.start();
     await turns(20);
     for (let groupId = 1; groupId <= groups; groupId++) {
-      await Promise.all(trio.hosts.map((host) => trio.addReplica(host, groupId)));
+      await Promise.all(trio.hosts.map((host) => trio.#addReplica(host, groupId)));
     }
     for (let i = 0; trio.leaders().some((leader) => leader === null); i++) {
       if (i > 1000) throw new Error('some groups elected no leader');
@@ -110,10 +110,10 @@ export class HostTrio {
 
   /** Ticks every host without running the resulting work. Returns the CPU milliseconds per host. */
   tickOnly(): number {
-    this.ticks++;
+    this.#ticks++;
     const startMs = ownCpuMs();
-    for (const tick of this.tickers) tick();
-    return (ownCpuMs() - startMs) / this.tickers.length;
+    for (const tick of this.#tickers) tick();
+    return (ownCpuMs() - startMs) / this.#tickers.length;
   }
 
   /** Ticks every host and runs the resulting work. */
@@ -131,21 +131,21 @@ export class HostTrio {
     for (const host of this.hosts) await host.close();
   }
 
-  private runtime(): Runtime {
+  #runtime(): Runtime {
     const node = nodeRuntime();
     return {
       ...node,
-      nowMs: () => node.nowMs() + this.ticks * tickMs,
+      nowMs: () => node.nowMs() + this.#ticks * tickMs,
       after: (delayMs, fn) => (delayMs === 0 ? nextTurnTimer(fn) : node.after(delayMs, fn)),
       every: (periodMs, fn) => {
         if (periodMs !== tickMs) return node.every(periodMs, fn);
-        this.tickers.push(fn);
-        return { cancel: () => void this.tickers.splice(this.tickers.indexOf(fn), 1) };
+        this.#tickers.push(fn);
+        return { cancel: () => void this.#tickers.splice(this.#tickers.indexOf(fn), 1) };
       },
     };
   }
 
-  private addReplica(host: MultiRaft, groupId: number): Promise<Group> {
+  #addReplica(host: MultiRaft, groupId: number): Promise<Group> {
     const voters = [1, 2, 3].map((id) => groupId * 10 + id);
     return host.addGroup({
       groupId,

@@ -30,14 +30,14 @@ class Replica {
   inbox: Message[] = [];
   /** The index of the last applied entry. */
   appliedIndex = 0;
-  private readonly id: number;
-  private readonly log = new ArrayLog(confState);
-  private readonly send: (m: Message) => void;
+  readonly #id: number;
+  readonly #log = new ArrayLog(confState);
+  readonly #send: (m: Message) => void;
 
   constructor(id: number, seed: number, send: (m: Message) => void) {
-    this.id = id;
-    this.node = new RawNode(settings(id, seed), { id, applied: 0 }, this.log);
-    this.send = send;
+    this.#id = id;
+    this.node = new RawNode(settings(id, seed), { id, applied: 0 }, this.#log);
+    this.#send = send;
   }
 
   /** Steps the received messages and handles Readys until none remain. */
@@ -47,19 +47,19 @@ class Replica {
       this.inbox = [];
       for (const m of inbox) node.step(m);
     }
-    while (node.hasReady()) this.handle(node.ready());
+    while (node.hasReady()) this.#handle(node.ready());
   }
 
-  private handle({ messages, entries, mark, messagesAfterSync, committedEntries }: Ready): void {
+  #handle({ messages, entries, mark, messagesAfterSync, committedEntries }: Ready): void {
     const { node } = this;
-    for (const m of messages) this.send(m);
-    this.log.append(entries);
-    const kept = this.log.lastIndex() - this.log.firstIndex();
+    for (const m of messages) this.#send(m);
+    this.#log.append(entries);
+    const kept = this.#log.lastIndex() - this.#log.firstIndex();
     // Compact old entries, so that the cost per entry does not depend on the length of the run.
-    if (kept > keptEntries * 2) this.log.compact(this.log.lastIndex() - keptEntries);
+    if (kept > keptEntries * 2) this.#log.compact(this.#log.lastIndex() - keptEntries);
     for (const m of messagesAfterSync) {
-      if (m.to === this.id) node.step(m);
-      else this.send(m);
+      if (m.to === this.#id) node.step(m);
+      else this.#send(m);
     }
     if (mark !== null) node.storedTo(mark);
     for (const entry of committedEntries) {
@@ -73,48 +73,48 @@ class Replica {
 /** A synchronous group of three replicas in one process. The first replica is the leader. */
 export class RaftGroup {
   readonly nodes: readonly RawNode[];
-  private readonly replicas: readonly Replica[];
-  private readonly leader: Replica;
-  private messagesSent = 0;
+  readonly #replicas: readonly Replica[];
+  readonly #leader: Replica;
+  #messagesSent = 0;
 
   constructor(seed: number) {
     const send = (m: Message): void => {
-      this.messagesSent++;
-      must(this.replicas[m.to - 1], 'receiver').inbox.push(m);
+      this.#messagesSent++;
+      must(this.#replicas[m.to - 1], 'receiver').inbox.push(m);
     };
-    this.replicas = [1, 2, 3].map((id) => new Replica(id, seed, send));
-    this.nodes = this.replicas.map((replica) => replica.node);
-    this.leader = must(this.replicas[0], 'leader');
-    this.leader.node.campaign();
+    this.#replicas = [1, 2, 3].map((id) => new Replica(id, seed, send));
+    this.nodes = this.#replicas.map((replica) => replica.node);
+    this.#leader = must(this.#replicas[0], 'leader');
+    this.#leader.node.campaign();
     this.settle();
-    assert(this.leader.node.role === 'leader', 'the first replica is the leader');
+    assert(this.#leader.node.role === 'leader', 'the first replica is the leader');
   }
 
   /** Proposes `count` entries and runs until every replica has them and the leader has applied them. */
   round(payloads: readonly Buffer[], count: number): void {
     for (let i = 0; i < count; i++) {
-      const result = this.leader.node.propose(must(payloads[i], 'payload'));
+      const result = this.#leader.node.propose(must(payloads[i], 'payload'));
       assert(result.ok, 'the leader accepts proposals');
     }
     this.settle();
-    assert(this.leader.appliedIndex === this.leader.node.lastIndex, 'the leader has applied what was proposed');
+    assert(this.#leader.appliedIndex === this.#leader.node.lastIndex, 'the leader has applied what was proposed');
   }
 
   /** Sends a heartbeat so that the followers learn the final commit index. Returns the last log index. */
   finish(): number {
-    for (let i = 0; i < heartbeatTicks; i++) this.leader.node.tick();
+    for (let i = 0; i < heartbeatTicks; i++) this.#leader.node.tick();
     this.settle();
-    for (const replica of this.replicas) {
-      assert(replica.appliedIndex === this.leader.node.lastIndex, 'every replica has applied every entry');
+    for (const replica of this.#replicas) {
+      assert(replica.appliedIndex === this.#leader.node.lastIndex, 'every replica has applied every entry');
     }
-    return this.leader.node.lastIndex;
+    return this.#leader.node.lastIndex;
   }
 
   /** Runs the replicas until no message is in flight. */
   settle(): void {
     do {
-      this.messagesSent = 0;
-      for (const replica of this.replicas) replica.work();
-    } while (this.messagesSent > 0);
+      this.#messagesSent = 0;
+      for (const replica of this.#replicas) replica.work();
+    } while (this.#messagesSent > 0);
   }
 }

@@ -38,19 +38,19 @@ export function openEngine(path: string): Promise<Engine> {
 export class ListeningServer {
   stagedMs = 0;
   installMs = 0;
-  private readonly path: string;
-  private readonly server: GrpcServer;
-  private readonly transport: TcpTransport;
+  readonly #path: string;
+  readonly #server: GrpcServer;
+  readonly #transport: TcpTransport;
   /** Discards all data, and closes a connection when the sender does. */
-  private readonly bare: Server = createServer((socket) => void socket.resume()).listen(0, '127.0.0.1');
-  private engine: Engine | null = null;
-  private installation: Promise<void> | null = null;
-  private count = 0;
+  readonly #bare: Server = createServer((socket) => void socket.resume()).listen(0, '127.0.0.1');
+  #engine: Engine | null = null;
+  #installation: Promise<void> | null = null;
+  #count = 0;
 
   private constructor(path: string, server: GrpcServer, transport: TcpTransport) {
-    this.path = path;
-    this.server = server;
-    this.transport = transport;
+    this.#path = path;
+    this.#server = server;
+    this.#transport = transport;
   }
 
   static async start(path: string): Promise<ListeningServer> {
@@ -58,55 +58,55 @@ export class ListeningServer {
     const transport = newTransport(receiverId);
     const server = await listen(transport);
     const listening = new ListeningServer(path, server, transport);
-    transport.start({ ...ignoringHandlers, snapshot: (_from, head) => listening.sink(head) });
+    transport.start({ ...ignoringHandlers, snapshot: (_from, head) => listening.#sink(head) });
     return listening;
   }
 
   get address(): string {
-    return `127.0.0.1:${this.server.port}`;
+    return `127.0.0.1:${this.#server.port}`;
   }
 
   get barePort(): number {
-    return (this.bare.address() as AddressInfo).port;
+    return (this.#bare.address() as AddressInfo).port;
   }
 
   /** Creates an empty engine for the next snapshot. */
   async emptyEngine(): Promise<void> {
-    await this.engine?.close();
-    rmSync(join(this.path, 'engine'), { recursive: true, force: true });
-    this.engine = await openEngine(join(this.path, 'engine'));
+    await this.#engine?.close();
+    rmSync(join(this.#path, 'engine'), { recursive: true, force: true });
+    this.#engine = await openEngine(join(this.#path, 'engine'));
   }
 
   /** Resolves once the most recently staged snapshot is installed. */
   installed(): Promise<void> {
-    return must(this.installation, 'a received snapshot');
+    return must(this.#installation, 'a received snapshot');
   }
 
   async close(): Promise<void> {
-    await this.transport.close();
-    await this.server.close();
-    this.bare.close();
-    await this.engine?.close();
+    await this.#transport.close();
+    await this.#server.close();
+    this.#bare.close();
+    await this.#engine?.close();
   }
 
-  private async sink(head: SnapshotHeadInfo): Promise<SnapshotSink> {
+  async #sink(head: SnapshotHeadInfo): Promise<SnapshotSink> {
     const startMs = performance.now();
     const disk = new NodeDisk();
-    const writer = await StagedFileWriter.create(disk, this.path, `${String(this.count++)}.staged`);
+    const writer = await StagedFileWriter.create(disk, this.#path, `${String(this.#count++)}.staged`);
     return {
       write: (chunk, crc32) => writer.write(chunk, crc32),
       abort: () => writer.abort(),
       finish: async () => {
         const staged = await writer.finish();
         this.stagedMs = performance.now() - startMs;
-        this.installation = this.install(head, staged);
+        this.#installation = this.#install(head, staged);
       },
     };
   }
 
-  private async install(head: SnapshotHeadInfo, staged: StagedSnapshot): Promise<void> {
+  async #install(head: SnapshotHeadInfo, staged: StagedSnapshot): Promise<void> {
     const startMs = performance.now();
-    const host = { engine: must(this.engine, 'an engine'), hints: new TtlIndex(), loading: pLimit(1) };
+    const host = { engine: must(this.#engine, 'an engine'), hints: new TtlIndex(), loading: pLimit(1) };
     const meta = must(head.message.snapshot, 'a position');
     const installation = {
       replicaId: head.message.to,

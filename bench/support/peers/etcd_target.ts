@@ -75,53 +75,53 @@ class EtcdCluster implements EtcdTarget {
   readonly dataDir: string;
   name = 'etcd';
   leaderAddress = '';
-  private readonly binary: string;
-  private readonly members: ChildProcess[] = [];
-  private readonly clients: EtcdClient[] = [];
-  private leader: EtcdClient | null = null;
-  private failure: string | null = null;
-  private readonly onExit = (): void => {
-    for (const member of this.members) member.kill('SIGKILL');
+  readonly #binary: string;
+  readonly #members: ChildProcess[] = [];
+  readonly #clients: EtcdClient[] = [];
+  #leader: EtcdClient | null = null;
+  #failure: string | null = null;
+  readonly #onExit = (): void => {
+    for (const member of this.#members) member.kill('SIGKILL');
   };
 
   constructor(binary: string, dataDir: string) {
-    this.binary = binary;
+    this.#binary = binary;
     this.dataDir = dataDir;
   }
 
   async start(): Promise<void> {
-    process.once('exit', this.onExit);
-    const { stdout } = await promisify(execFile)(this.binary, ['--version'], { env: withoutEtcdSettings() });
+    process.once('exit', this.#onExit);
+    const { stdout } = await promisify(execFile)(this.#binary, ['--version'], { env: withoutEtcdSettings() });
     this.name = `etcd ${/etcd Version:\s*(\S+)/.exec(stdout)?.[1] ?? 'of unknown version'}`;
     const ports = await freePorts(6);
     const urls = ports.map((port) => `http://127.0.0.1:${port}`);
     const peers = urls.slice(3);
     const cluster = peers.map((url, i) => `m${i + 1}=${url}`).join(',');
-    for (const [i, peer] of peers.entries()) this.spawnMember(i + 1, urls[i] ?? '', peer, cluster);
-    for (const port of ports.slice(0, 3)) this.clients.push(new EtcdClient(`127.0.0.1:${port}`, connections));
-    this.leader = await this.waitForLeader();
-    this.leaderAddress = `127.0.0.1:${ports[this.clients.indexOf(this.leader)] ?? 0}`;
+    for (const [i, peer] of peers.entries()) this.#spawnMember(i + 1, urls[i] ?? '', peer, cluster);
+    for (const port of ports.slice(0, 3)) this.#clients.push(new EtcdClient(`127.0.0.1:${port}`, connections));
+    this.#leader = await this.#waitForLeader();
+    this.leaderAddress = `127.0.0.1:${ports[this.#clients.indexOf(this.#leader)] ?? 0}`;
   }
 
   get pids(): number[] {
-    return this.members.map((member) => member.pid ?? 0);
+    return this.#members.map((member) => member.pid ?? 0);
   }
 
   put(key: string, value: Buffer): Promise<void> {
-    return this.leaderClient().put(key, value);
+    return this.#leaderClient().put(key, value);
   }
 
   get(key: string): Promise<Buffer | null> {
-    return this.leaderClient().get(key);
+    return this.#leaderClient().get(key);
   }
 
   async putWithTtl(key: string, value: Buffer): Promise<void> {
-    const lease = await this.leaderClient().grantLease(ttlSeconds);
-    await this.leaderClient().put(key, value, lease);
+    const lease = await this.#leaderClient().grantLease(ttlSeconds);
+    await this.#leaderClient().put(key, value, lease);
   }
 
   putUnless(absent: string, keys: readonly string[], value: Buffer): Promise<boolean> {
-    return this.leaderClient().putUnless(absent, keys, value);
+    return this.#leaderClient().putUnless(absent, keys, value);
   }
 
   watch(key: string, isPrefix: boolean, onChange: (value: string) => void): Promise<() => void> {
@@ -129,12 +129,12 @@ class EtcdCluster implements EtcdTarget {
     const end = Buffer.from(isPrefix ? start : []);
     // The keys of the benchmarks end in a byte below 0xff, so the increment cannot overflow.
     if (isPrefix) end.writeUInt8(end.readUInt8(end.length - 1) + 1, end.length - 1);
-    return this.leaderClient().watch(start, end, onChange);
+    return this.#leaderClient().watch(start, end, onChange);
   }
 
   counters(): Promise<Map<string, number>> {
     const counters = new Map([['CPU client', ownCpuMs() / 1e3]]);
-    this.members.forEach((member, i) => counters.set(`CPU etcd ${i + 1}`, cpuSeconds(member.pid ?? 0)));
+    this.#members.forEach((member, i) => counters.set(`CPU etcd ${i + 1}`, cpuSeconds(member.pid ?? 0)));
     return Promise.resolve(counters);
   }
 
@@ -143,9 +143,9 @@ class EtcdCluster implements EtcdTarget {
   }
 
   async stop(): Promise<void> {
-    process.removeListener('exit', this.onExit);
-    for (const client of this.clients) client.close();
-    await Promise.all(this.members.map(stopMember));
+    process.removeListener('exit', this.#onExit);
+    for (const client of this.#clients) client.close();
+    await Promise.all(this.#members.map(stopMember));
     await rm(this.dataDir, { recursive: true, force: true });
   }
 
@@ -153,7 +153,7 @@ class EtcdCluster implements EtcdTarget {
     return this.stop();
   }
 
-  private spawnMember(number: number, client: string, peer: string, cluster: string): void {
+  #spawnMember(number: number, client: string, peer: string, cluster: string): void {
     const name = `m${number}`;
     const flags = [
       ...['--name', name, '--data-dir', join(this.dataDir, name)],
@@ -162,7 +162,7 @@ class EtcdCluster implements EtcdTarget {
       ...['--initial-cluster', cluster, '--initial-cluster-state', 'new', '--initial-cluster-token', 'skerry-bench'],
     ];
     // Linux shares CPU time among sessions, so each member gets its own, as Skerry's servers do.
-    const child = spawn(this.binary, flags, {
+    const child = spawn(this.#binary, flags, {
       detached: true,
       stdio: ['ignore', 'pipe', 'pipe'],
       env: withoutEtcdSettings(),
@@ -170,26 +170,26 @@ class EtcdCluster implements EtcdTarget {
     const log = createWriteStream(join(this.dataDir, `${name}.log`));
     child.stdout.pipe(log, { end: false });
     child.stderr.pipe(log, { end: false });
-    child.once('error', (error) => (this.failure ??= `could not be started: ${error.message}`));
+    child.once('error', (error) => (this.#failure ??= `could not be started: ${error.message}`));
     child.once('close', (code, signal) => {
-      this.failure ??= `${name} exited with ${signal ?? `code ${code ?? 'unknown'}`}`;
+      this.#failure ??= `${name} exited with ${signal ?? `code ${code ?? 'unknown'}`}`;
       log.end();
     });
-    this.members.push(child);
+    this.#members.push(child);
   }
 
-  private leaderClient(): EtcdClient {
-    if (this.leader === null) throw new Error('etcd has not started');
-    return this.leader;
+  #leaderClient(): EtcdClient {
+    if (this.#leader === null) throw new Error('etcd has not started');
+    return this.#leader;
   }
 
   /** Waits until a member reports that it is the leader, and returns its client. */
-  private async waitForLeader(): Promise<EtcdClient> {
+  async #waitForLeader(): Promise<EtcdClient> {
     const deadline = performance.now() + readyMsMax;
     while (performance.now() < deadline) {
-      if (this.failure !== null) throw new Error(`etcd: ${this.failure}`);
-      const responses = await Promise.allSettled(this.clients.map((client) => client.isLeader()));
-      const leader = this.clients[responses.findIndex((result) => result.status === 'fulfilled' && result.value)];
+      if (this.#failure !== null) throw new Error(`etcd: ${this.#failure}`);
+      const responses = await Promise.allSettled(this.#clients.map((client) => client.isLeader()));
+      const leader = this.#clients[responses.findIndex((result) => result.status === 'fulfilled' && result.value)];
       if (leader !== undefined) return leader;
       await pause(100);
     }

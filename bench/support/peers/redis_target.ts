@@ -17,12 +17,12 @@ const missing =
 export class RedisServerProcess implements AsyncDisposable {
   readonly port: number;
   readonly pid: number;
-  private readonly child: ChildProcess;
-  private readonly directory: string;
+  readonly #child: ChildProcess;
+  readonly #directory: string;
 
   private constructor(child: ChildProcess, port: number, directory: string) {
-    this.child = child;
-    this.directory = directory;
+    this.#child = child;
+    this.#directory = directory;
     this.pid = child.pid ?? 0;
     this.port = port;
   }
@@ -41,10 +41,10 @@ export class RedisServerProcess implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    const exited = once(this.child, 'exit');
-    this.child.kill('SIGKILL');
+    const exited = once(this.#child, 'exit');
+    this.#child.kill('SIGKILL');
     await exited;
-    await rm(this.directory, { recursive: true, force: true });
+    await rm(this.#directory, { recursive: true, force: true });
   }
 }
 

@@ -73,8 +73,8 @@ export class SimCluster {
   readonly stores = new Map<number, SimStore>();
   readonly shards = new Map<number, SimShard>();
   /** Shards with a replica that is catching up, and shards whose leader's store died. */
-  private readonly catchingUp = new Set<SimShard>();
-  private readonly leaderless = new Set<SimShard>();
+  readonly #catchingUp = new Set<SimShard>();
+  readonly #leaderless = new Set<SimShard>();
   /** The number of leader transfers. */
   transfers = 0;
   /** When the last operator ran. */
@@ -82,15 +82,15 @@ export class SimCluster {
   /** The number of replicas created after the initial placement, by shard. */
   readonly arrivals = new Map<number, number>();
   balancing = true;
-  private readonly timed: NonNullable<SimOptions['timed']>;
-  private readonly random: Prng;
-  private readonly inbox: { readonly storeId: number; readonly command: StoreCommand }[] = [];
-  private ticks = 0;
+  readonly #timed: NonNullable<SimOptions['timed']>;
+  readonly #random: Prng;
+  readonly #inbox: { readonly storeId: number; readonly command: StoreCommand }[] = [];
+  #ticks = 0;
 
   /** `options.timed` wraps each tick and round of the planner, so that a benchmark can time them. */
   constructor(options: SimOptions = {}) {
-    this.timed = options.timed ?? ((_what, run) => run());
-    this.random = new Prng(options.seed ?? 1);
+    this.#timed = options.timed ?? ((_what, run) => run());
+    this.#random = new Prng(options.seed ?? 1);
     this.view = new ClusterView({
       state: () => this.state,
       leaders: new LeaderTable(),
@@ -105,7 +105,7 @@ export class SimCluster {
       logger: silentLogger,
       sizes: shardSizesDefault,
       balanceObstacle: () => (this.balancing ? null : { kind: 'switchedOff' }),
-      send: (storeId, command) => this.inbox.push({ storeId, command }),
+      send: (storeId, command) => this.#inbox.push({ storeId, command }),
       finished: (operator) => this.finished.push(operator),
     });
   }
@@ -132,7 +132,7 @@ export class SimCluster {
       directoryId: name,
     });
     this.stores.set(storeId, { storeId, alive: true, capacityBytes, syncP99Us: 0 });
-    this.heartbeat(must(this.stores.get(storeId), 'the store'));
+    this.#heartbeat(must(this.stores.get(storeId), 'the store'));
     return storeId;
   }
 
@@ -171,7 +171,7 @@ export class SimCluster {
       };
       at++;
       this.shards.set(shard.shardId, made);
-      this.report(made);
+      this.#report(made);
     }
   }
 
@@ -180,7 +180,7 @@ export class SimCluster {
     must(this.stores.get(storeId), 'the store').alive = false;
     this.view.sessionEnded(storeId);
     for (const shardId of this.view.leaders.ledBy(storeId)) {
-      this.leaderless.add(must(this.shards.get(shardId), 'the shard'));
+      this.#leaderless.add(must(this.shards.get(shardId), 'the shard'));
     }
   }
 
@@ -193,17 +193,17 @@ export class SimCluster {
   leadAll(storeId: number): void {
     for (const sim of this.shards.values()) {
       if (sim.leaderStoreId !== storeId && sim.shard.replicas.some((r) => r.storeId === storeId))
-        this.lead(sim, storeId);
+        this.#lead(sim, storeId);
     }
   }
 
   get nowMs(): number {
-    return this.ticks * tickMs;
+    return this.#ticks * tickMs;
   }
 
   /** Advances the clock by a number of ticks of 250 ms. */
   run(ticks: number): void {
-    for (let i = 0; i < ticks; i++) this.tick();
+    for (let i = 0; i < ticks; i++) this.#tick();
   }
 
   /**
@@ -212,7 +212,7 @@ export class SimCluster {
   runUntilQuiet(ticksMax: number, quietTicks = 40): number {
     let quiet = 0;
     for (let i = 0; i < ticksMax; i++) {
-      this.tick();
+      this.#tick();
       quiet = this.planner.table.size === 0 ? quiet + 1 : 0;
       if (quiet === quietTicks) return i;
     }
@@ -227,105 +227,105 @@ export class SimCluster {
     return new Map([...this.stores.keys()].map((id) => [id, this.view.leaders.countOn(id)]));
   }
 
-  private tick(): void {
-    this.ticks++;
-    this.view.setTime(this.ticks * tickMs);
-    if (this.ticks % heartbeatEveryTicks === 0) {
-      for (const store of this.stores.values()) if (store.alive) this.heartbeat(store);
+  #tick(): void {
+    this.#ticks++;
+    this.view.setTime(this.#ticks * tickMs);
+    if (this.#ticks % heartbeatEveryTicks === 0) {
+      for (const store of this.stores.values()) if (store.alive) this.#heartbeat(store);
     }
-    const commands = this.inbox.splice(0);
-    for (const { storeId, command } of commands) this.execute(storeId, command);
-    for (const sim of this.leaderless) this.elect(sim);
-    for (const sim of this.catchingUp) this.catchUp(sim);
-    this.timed('tick', () => this.planner.tick());
-    if (this.ticks % scheduleEveryTicks === 0) this.timed('round', () => this.planner.schedule());
+    const commands = this.#inbox.splice(0);
+    for (const { storeId, command } of commands) this.#execute(storeId, command);
+    for (const sim of this.#leaderless) this.#elect(sim);
+    for (const sim of this.#catchingUp) this.#catchUp(sim);
+    this.#timed('tick', () => this.planner.tick());
+    if (this.#ticks % scheduleEveryTicks === 0) this.#timed('round', () => this.planner.schedule());
     if (this.planner.table.size > 0) this.lastBusyMs = this.nowMs;
   }
 
-  private heartbeat(store: SimStore): void {
+  #heartbeat(store: SimStore): void {
     const { capacityBytes, syncP99Us: fsyncP99Us } = store;
     const report = { capacityBytes, fsyncP99Us, reportIntervalMs: heartbeatEveryTicks * tickMs };
     this.view.storeHeartbeat(store.storeId, { ...StoreReport.create(), ...report });
   }
 
-  private isAlive(storeId: number): boolean {
+  #isAlive(storeId: number): boolean {
     return this.stores.get(storeId)?.alive === true;
   }
 
-  private elect(sim: SimShard): void {
-    if (this.isAlive(sim.leaderStoreId)) {
-      this.leaderless.delete(sim);
+  #elect(sim: SimShard): void {
+    if (this.#isAlive(sim.leaderStoreId)) {
+      this.#leaderless.delete(sim);
       return;
     }
-    if (++sim.electionTicks < electionTicks || !this.hasQuorum(sim)) return;
-    const successors = sim.shard.replicas.filter((r) => r.role === ReplicaRole.VOTER && this.isAlive(r.storeId));
-    const successor = successors[this.random.int(0, successors.length - 1)];
+    if (++sim.electionTicks < electionTicks || !this.#hasQuorum(sim)) return;
+    const successors = sim.shard.replicas.filter((r) => r.role === ReplicaRole.VOTER && this.#isAlive(r.storeId));
+    const successor = successors[this.#random.int(0, successors.length - 1)];
     if (successor === undefined) return;
-    this.leaderless.delete(sim);
-    this.lead(sim, successor.storeId);
+    this.#leaderless.delete(sim);
+    this.#lead(sim, successor.storeId);
   }
 
-  private catchUp(sim: SimShard): void {
-    if (!this.isAlive(sim.leaderStoreId)) return;
+  #catchUp(sim: SimShard): void {
+    if (!this.#isAlive(sim.leaderStoreId)) return;
     for (const [replicaId, left] of sim.catchingUp) {
       const storeId = sim.shard.replicas.find((r) => r.replicaId === replicaId)?.storeId;
-      if (storeId !== undefined && !this.isAlive(storeId)) continue;
+      if (storeId !== undefined && !this.#isAlive(storeId)) continue;
       if (left > 1) {
         sim.catchingUp.set(replicaId, left - 1);
         continue;
       }
       sim.catchingUp.delete(replicaId);
-      this.report(sim);
+      this.#report(sim);
     }
-    if (sim.catchingUp.size === 0) this.catchingUp.delete(sim);
+    if (sim.catchingUp.size === 0) this.#catchingUp.delete(sim);
   }
 
-  private hasQuorum(sim: SimShard): boolean {
+  #hasQuorum(sim: SimShard): boolean {
     const voters = sim.shard.replicas.filter((r) => r.role === ReplicaRole.VOTER);
-    return voters.filter((r) => this.isAlive(r.storeId)).length * 2 > voters.length;
+    return voters.filter((r) => this.#isAlive(r.storeId)).length * 2 > voters.length;
   }
 
-  private lead(sim: SimShard, storeId: number): void {
+  #lead(sim: SimShard, storeId: number): void {
     sim.leaderStoreId = storeId;
     sim.term++;
     sim.electionTicks = 0;
-    this.report(sim);
+    this.#report(sim);
   }
 
-  private execute(storeId: number, { commandId, command }: StoreCommand): void {
-    if (!this.isAlive(storeId)) return;
+  #execute(storeId: number, { commandId, command }: StoreCommand): void {
+    if (!this.#isAlive(storeId)) return;
     assert(command !== undefined, 'a command');
     if (command.$case === 'transferLeader') {
       const sim = must(this.shards.get(command.value.shardId), 'the shard');
       const successor = sim.shard.replicas.find((r) => r.replicaId === command.value.toReplicaId);
-      if (sim.leaderStoreId === storeId && successor !== undefined && this.isAlive(successor.storeId)) {
+      if (sim.leaderStoreId === storeId && successor !== undefined && this.#isAlive(successor.storeId)) {
         this.transfers++;
-        this.lead(sim, successor.storeId);
+        this.#lead(sim, successor.storeId);
       }
     } else if (command.$case === 'changeReplicas') {
       const sim = must(this.shards.get(command.value.shardId), 'the shard');
       const sameEpoch = sim.shard.epoch?.confVer === command.value.epoch?.confVer;
-      if (sim.leaderStoreId === storeId && sameEpoch && this.hasQuorum(sim)) this.change(sim, command.value);
+      if (sim.leaderStoreId === storeId && sameEpoch && this.#hasQuorum(sim)) this.#change(sim, command.value);
     }
     this.planner.controller.commandResult(commandId, undefined);
   }
 
-  private change(sim: SimShard, change: ChangeReplicas): void {
-    const replicas = change.changes.length === 0 ? leaveJoint(sim.shard.replicas) : this.changed(sim, change);
+  #change(sim: SimShard, change: ChangeReplicas): void {
+    const replicas = change.changes.length === 0 ? leaveJoint(sim.shard.replicas) : this.#changed(sim, change);
     const epoch = must(sim.shard.epoch, 'an epoch');
     sim.shard = { ...sim.shard, replicas, epoch: { ...epoch, confVer: epoch.confVer + 1 } };
     this.apply({ kind: 'updateShards', shards: [sim.shard] });
     if (!replicas.some((r) => r.storeId === sim.leaderStoreId)) {
       const successor = must(
-        replicas.find((r) => r.role === ReplicaRole.VOTER && this.isAlive(r.storeId)),
+        replicas.find((r) => r.role === ReplicaRole.VOTER && this.#isAlive(r.storeId)),
         'an successor',
       );
-      this.lead(sim, successor.storeId);
+      this.#lead(sim, successor.storeId);
     }
-    this.report(sim);
+    this.#report(sim);
   }
 
-  private changed(sim: SimShard, { changes, joint }: ChangeReplicas): Replica[] {
+  #changed(sim: SimShard, { changes, joint }: ChangeReplicas): Replica[] {
     const replicas = sim.shard.replicas.map((r) => ({ ...r }));
     for (const { role, replicaId, storeId } of changes) {
       const at = replicas.findIndex((r) => r.replicaId === replicaId);
@@ -336,7 +336,7 @@ export class SimCluster {
       } else if (present === undefined) {
         replicas.push({ replicaId, storeId, role });
         sim.catchingUp.set(replicaId, catchUpTicks + Math.ceil(sim.bytes / snapshotBytesPerTick));
-        this.catchingUp.add(sim);
+        this.#catchingUp.add(sim);
         this.arrivals.set(sim.shard.shardId, (this.arrivals.get(sim.shard.shardId) ?? 0) + 1);
       } else {
         present.role = joint ? ReplicaRole.INCOMING_VOTER : role;
@@ -345,7 +345,7 @@ export class SimCluster {
     return replicas;
   }
 
-  private report(sim: SimShard): void {
+  #report(sim: SimShard): void {
     const leader = must(
       sim.shard.replicas.find((r) => r.storeId === sim.leaderStoreId),
       'the leader',

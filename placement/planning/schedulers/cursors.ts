@@ -6,17 +6,17 @@ import { candidatesPerRoundMax } from '../../limits.js';
  * may change between rounds.
  */
 export class SchedulerCursors {
-  private readonly iterators = new Map<string, { readonly of: ReadonlySet<number>; at: IterableIterator<number> }>();
-  private left = candidatesPerRoundMax;
+  readonly #iterators = new Map<string, { readonly of: ReadonlySet<number>; at: IterableIterator<number> }>();
+  #left = candidatesPerRoundMax;
 
   /** Begins a round with a new budget. */
   refill(): void {
-    this.left = candidatesPerRoundMax;
+    this.#left = candidatesPerRoundMax;
   }
 
   /** True if this round has used up its budget. */
   get isSpent(): boolean {
-    return this.left <= 0;
+    return this.#left <= 0;
   }
 
   /**
@@ -24,16 +24,16 @@ export class SchedulerCursors {
    * once.
    */
   *through(name: string, set: ReadonlySet<number>): IterableIterator<number> {
-    let cursor = this.iterators.get(name);
-    if (cursor?.of !== set) this.iterators.set(name, (cursor = { of: set, at: set.values() }));
-    for (let seen = set.size; seen > 0 && this.left > 0; seen--) {
+    let cursor = this.#iterators.get(name);
+    if (cursor?.of !== set) this.#iterators.set(name, (cursor = { of: set, at: set.values() }));
+    for (let seen = set.size; seen > 0 && this.#left > 0; seen--) {
       let next = cursor.at.next();
       if (next.done === true) {
         cursor.at = set.values();
         next = cursor.at.next();
         if (next.done === true) return;
       }
-      this.left--;
+      this.#left--;
       yield next.value;
     }
   }

@@ -28,7 +28,7 @@ const hashesEnd = 2 ** 32;
  * hash is small enough to serve as a cursor for any client.
  */
 export class Dictionary extends Collection {
-  private changedRows = 0;
+  #changedRows = 0;
 
   /** @throws RedisError WRONGTYPE */
   static async open(keys: Keys, key: Buffer, type: CollectionType): Promise<Dictionary> {
@@ -40,11 +40,13 @@ export class Dictionary extends Collection {
     if (this.size === 0) return names.map(() => null);
     const [only, second] = names;
     if (only !== undefined && second === undefined) {
-      return [(await this.keys.draft.element(this.rowOf(only)))?.value ?? null];
+      return [(await this.keys.draft.element(this.#rowOf(only)))?.value ?? null];
     }
     const found: (Buffer | null)[] = [];
     for (let at = 0; at < names.length; at += scannedRowsMax) {
-      const rows = await this.keys.draft.elements(names.slice(at, at + scannedRowsMax).map((name) => this.rowOf(name)));
+      const rows = await this.keys.draft.elements(
+        names.slice(at, at + scannedRowsMax).map((name) => this.#rowOf(name)),
+      );
       found.push(...rows.map((row) => row?.value ?? null));
     }
     return found;
@@ -59,7 +61,7 @@ export class Dictionary extends Collection {
   }
 
   set(name: Buffer, value: Buffer, isNew: boolean): void {
-    this.setRow(this.rowOf(name), value);
+    this.setRow(this.#rowOf(name), value);
     if (isNew) this.head.size++;
   }
 
@@ -74,7 +76,7 @@ export class Dictionary extends Collection {
 
   /** The element must exist. */
   delete(name: Buffer): void {
-    this.deleteRow(this.rowOf(name));
+    this.deleteRow(this.#rowOf(name));
     this.head.size--;
   }
 
@@ -83,12 +85,12 @@ export class Dictionary extends Collection {
    * @throws RedisError if one command changes too many rows
    */
   protected setRow(key: Buffer, value: Buffer): void {
-    checkRows(++this.changedRows, this.head.isNew);
+    checkRows(++this.#changedRows, this.head.isNew);
     this.keys.draft.set(key, { value, tag: stringTag, expiresAtMs: 0 });
   }
 
   protected deleteRow(key: Buffer): void {
-    checkRows(++this.changedRows, this.head.isNew);
+    checkRows(++this.#changedRows, this.head.isNew);
     this.keys.draft.delete(key);
   }
 
@@ -101,7 +103,7 @@ export class Dictionary extends Collection {
     if (this.size === 0) return;
     const { elements } = this.head;
     const nameAt = elements.length + 1 + hashBytes;
-    const range = { prefix: Buffer.concat([elements, Buffer.of(area)]), start: this.rowKey(from), keysOnly, pageSize };
+    const range = { prefix: Buffer.concat([elements, Buffer.of(area)]), start: this.#rowKey(from), keysOnly, pageSize };
     for await (const { key, row } of this.keys.draft.scan(range)) {
       yield { hash: key.readUInt32BE(elements.length + 1), name: key.subarray(nameAt), value: row.value };
     }
@@ -121,21 +123,21 @@ export class Dictionary extends Collection {
    */
   async sample(count: number, hasRepeats: boolean): Promise<Element[]> {
     if (this.size === 0) return [];
-    const pool = await this.pool(Math.max(2 * count, randomPoolMin));
-    if (hasRepeats) return Array.from({ length: count }, () => pool[this.lot(0, pool.length)]).filter((one) => !!one);
+    const pool = await this.#pool(Math.max(2 * count, randomPoolMin));
+    if (hasRepeats) return Array.from({ length: count }, () => pool[this.#lot(0, pool.length)]).filter((one) => !!one);
     const wanted = Math.min(count, pool.length);
     for (let at = 0; at < wanted; at++) {
-      const other = this.lot(at, pool.length);
+      const other = this.#lot(at, pool.length);
       const [one, two] = [pool[at], pool[other]];
       if (one !== undefined && two !== undefined) [pool[at], pool[other]] = [two, one];
     }
     return pool.slice(0, wanted);
   }
 
-  private async pool(count: number): Promise<Element[]> {
+  async #pool(count: number): Promise<Element[]> {
     if (count >= this.size) return this.all();
     const pool: Element[] = [];
-    const from = this.lot(0, hashesEnd);
+    const from = this.#lot(0, hashesEnd);
     for (const start of [from, 0]) {
       for await (const { name, value } of this.scan(start, Math.min(count, scannedRowsMax))) {
         pool.push({ name: this.keep(name), value: this.keep(value) });
@@ -145,12 +147,12 @@ export class Dictionary extends Collection {
     return pool;
   }
 
-  private lot(from: number, end: number): number {
+  #lot(from: number, end: number): number {
     return from + Math.floor(this.keys.random() * (end - from));
   }
 
   /** Returns the row key of an element. Without a name, returns the first possible key for the hash. */
-  private rowKey(hash: number, name = noValue): Buffer {
+  #rowKey(hash: number, name = noValue): Buffer {
     const { elements } = this.head;
     const key = Buffer.allocUnsafe(elements.length + 1 + hashBytes + name.length);
     const excess = elements.length + placeBytesMax + name.length - keyBytesMax;
@@ -166,7 +168,7 @@ export class Dictionary extends Collection {
     return key;
   }
 
-  private rowOf(name: Buffer): Buffer {
-    return this.rowKey(crc32(name), name);
+  #rowOf(name: Buffer): Buffer {
+    return this.#rowKey(crc32(name), name);
   }
 }

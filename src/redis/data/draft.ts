@@ -58,48 +58,48 @@ type Seen = Change & Check;
  * fails.
  */
 export class Draft {
-  private readonly client: SkerryClient;
-  private readonly discarded: (elements: Buffer) => void;
+  readonly #client: SkerryClient;
+  readonly #discarded: (elements: Buffer) => void;
   /** Keyed by the row key in latin1. */
-  private readonly seen = new Map<string, Seen>();
-  private readonly changes = new Map<string, Change>();
+  readonly #seen = new Map<string, Seen>();
+  readonly #changes = new Map<string, Change>();
   /** The undo log of the current command. */
-  private undo: { readonly name: string; readonly before: Change | undefined }[] = [];
+  #undo: { readonly name: string; readonly before: Change | undefined }[] = [];
   /** The approximate memory of the rows in `seen`, `changes` and `undo`, and of those in `undo` alone. */
-  private heldBytes = 0;
-  private undoBytes = 0;
+  #heldBytes = 0;
+  #undoBytes = 0;
   /** True if the memory limit was reached. A batch can reach it although none of its commands would alone. */
   isFull = false;
   /** The element prefixes of new collections. */
-  private readonly made = new Set<Buffer>();
+  readonly #made = new Set<Buffer>();
   /** Callbacks that run after the commit. */
-  private effects: (() => void)[] = [];
-  private keptEffects = 0;
+  #effects: (() => void)[] = [];
+  #keptEffects = 0;
   /** Tracks the memory of the elements that the current command retains. */
   kept = new Kept();
   /** The number of reads and of commands started so far. */
-  private reads = 0;
-  private commands = 0;
+  #reads = 0;
+  #commands = 0;
   /** The key that the current command has read, how often, and whether it has read an element. */
-  private keySeen: string | null = null;
-  private looks = 0;
-  private hasSeenElement = false;
+  #keySeen: string | null = null;
+  #looks = 0;
+  #hasSeenElement = false;
   /** True if a command has read several rows, which must form a consistent snapshot. */
-  private isJoint = false;
+  #isJoint = false;
 
   /** `discarded` receives the element prefixes of deleted collections. */
   constructor(client: SkerryClient, discarded: (elements: Buffer) => void) {
-    this.client = client;
-    this.discarded = discarded;
+    this.#client = client;
+    this.#discarded = discarded;
   }
 
   /** Starts the next command. A MULTI transaction or a script counts as one command. */
   begin(): void {
-    this.commands++;
+    this.#commands++;
     this.kept = new Kept();
-    this.keySeen = null;
-    this.looks = 0;
-    this.hasSeenElement = false;
+    this.#keySeen = null;
+    this.#looks = 0;
+    this.#hasSeenElement = false;
   }
 
   /**
@@ -107,39 +107,39 @@ export class Draft {
    * @throws RedisError if they exceed the memory limit
    */
   async load(keys: readonly Buffer[]): Promise<void> {
-    const unknown = keys.filter((key) => !this.seen.has(nameOf(key)));
+    const unknown = keys.filter((key) => !this.#seen.has(nameOf(key)));
     if (unknown.length === 0) return;
-    this.reads++;
-    const found = await this.entries(unknown);
-    this.hold(unknown.reduce((sum, key, at) => sum + heldBytesOf({ key, row: found[at] ?? null }), 0));
+    this.#reads++;
+    const found = await this.#entries(unknown);
+    this.#hold(unknown.reduce((sum, key, at) => sum + heldBytesOf({ key, row: found[at] ?? null }), 0));
     for (const [at, key] of unknown.entries()) {
       const entry = found[at] ?? null;
-      this.seen.set(nameOf(key), { key, row: entry, revision: entry?.revision ?? 0 });
+      this.#seen.set(nameOf(key), { key, row: entry, revision: entry?.revision ?? 0 });
     }
   }
 
   /** Reads key rows and adds them to the read set. */
   async read(keys: readonly Buffer[]): Promise<(RedisRow | null)[]> {
     await this.load(keys);
-    return keys.map((key) => this.present(key, this.lookAt(key)?.row ?? null));
+    return keys.map((key) => this.#present(key, this.#lookAt(key)?.row ?? null));
   }
 
   /** Returns the revision that a row had when it was read, or 0 if it did not exist. */
   revisionOf(key: Buffer): number {
-    return this.lookAt(key)?.revision ?? 0;
+    return this.#lookAt(key)?.revision ?? 0;
   }
 
   /** Reads element rows. They are not added to the read set. */
   async elements(keys: readonly Buffer[]): Promise<(RedisRow | null)[]> {
-    const unknown = keys.filter((key) => this.changeOf(key) === undefined);
+    const unknown = keys.filter((key) => this.#changeOf(key) === undefined);
     const found = new Map<string, RedisRow | null>();
     if (unknown.length > 0) {
-      this.reads++;
-      this.isJoint = true;
-      const entries = await this.entries(unknown);
+      this.#reads++;
+      this.#isJoint = true;
+      const entries = await this.#entries(unknown);
       for (const [at, key] of unknown.entries()) found.set(nameOf(key), entries[at] ?? null);
     }
-    return keys.map((key) => this.present(key, found.get(nameOf(key)) ?? null));
+    return keys.map((key) => this.#present(key, found.get(nameOf(key)) ?? null));
   }
 
   /**
@@ -149,24 +149,24 @@ export class Draft {
    * transaction in which another command reads the key.
    */
   async element(key: Buffer): Promise<RedisRow | null> {
-    const change = this.changeOf(key);
+    const change = this.#changeOf(key);
     if (change !== undefined) return change.row;
-    this.reads++;
-    const found = await this.client.getEntry(key);
-    this.isJoint ||= this.hasSeenElement || this.looks > 1 || found === null;
-    this.hasSeenElement = true;
+    this.#reads++;
+    const found = await this.#client.getEntry(key);
+    this.#isJoint ||= this.#hasSeenElement || this.#looks > 1 || found === null;
+    this.#hasSeenElement = true;
     return found;
   }
 
   /** Scans rows in order, merged with the buffered writes. */
   async *scan(range: RedisRowRange): AsyncGenerator<{ readonly key: Buffer; readonly row: RedisRow }, void, undefined> {
     const { prefix, start, end, reverse = false, keysOnly = false, pageSize } = range;
-    const changed = this.changesIn(range);
+    const changed = this.#changesIn(range);
     const sign = reverse ? -1 : 1;
     let next = changed.shift();
-    this.reads++;
-    this.isJoint = true;
-    for await (const found of this.client.scan({ prefix, start, end, reverse, keysOnly, pageSize })) {
+    this.#reads++;
+    this.#isJoint = true;
+    for await (const found of this.#client.scan({ prefix, start, end, reverse, keysOnly, pageSize })) {
       let isOverwritten = false;
       while (next !== undefined && next.key.compare(found.key) * sign <= 0) {
         isOverwritten = next.key.equals(found.key);
@@ -184,11 +184,11 @@ export class Draft {
    */
   set(key: Buffer, row: RedisRow | null): void {
     const name = nameOf(key);
-    this.hold(heldBytesOf({ key, row }));
-    const before = this.changes.get(name);
-    this.undoBytes += heldBytesOf(before);
-    this.undo.push({ name, before });
-    this.changes.set(name, { key, row });
+    this.#hold(heldBytesOf({ key, row }));
+    const before = this.#changes.get(name);
+    this.#undoBytes += heldBytesOf(before);
+    this.#undo.push({ name, before });
+    this.#changes.set(name, { key, row });
   }
 
   delete(key: Buffer): void {
@@ -197,44 +197,44 @@ export class Draft {
 
   /** Records that this prefix belongs to a new collection, which is invisible until the commit. */
   make(elements: Buffer): void {
-    this.made.add(elements);
+    this.#made.add(elements);
   }
 
   /** Schedules the elements with this prefix for garbage collection after the commit. */
   discard(elements: Buffer): void {
-    this.afterwards(() => this.discarded(elements));
+    this.afterwards(() => this.#discarded(elements));
   }
 
   /** Runs `effect` after a successful commit, and never otherwise. */
   afterwards(effect: () => void): void {
-    this.effects.push(effect);
+    this.#effects.push(effect);
   }
 
   /** Keeps the changes of a command that has succeeded. */
   keep(): void {
-    this.undo = [];
-    this.heldBytes -= this.undoBytes;
-    this.undoBytes = 0;
-    this.keptEffects = this.effects.length;
+    this.#undo = [];
+    this.#heldBytes -= this.#undoBytes;
+    this.#undoBytes = 0;
+    this.#keptEffects = this.#effects.length;
   }
 
   /** Rolls back the changes of a command that has failed. */
   drop(): void {
-    this.backTo({ changes: 0, effects: this.keptEffects });
+    this.backTo({ changes: 0, effects: this.#keptEffects });
   }
 
   /** Returns a savepoint within the current command, for backTo(). */
   mark(): Mark {
-    return { changes: this.undo.length, effects: this.effects.length };
+    return { changes: this.#undo.length, effects: this.#effects.length };
   }
 
   backTo({ changes, effects }: Mark): void {
-    this.effects.length = effects;
-    for (const { name, before } of this.undo.splice(changes).reverse()) {
-      this.heldBytes -= heldBytesOf(this.changes.get(name));
-      this.undoBytes -= heldBytesOf(before);
-      if (before === undefined) this.changes.delete(name);
-      else this.changes.set(name, before);
+    this.#effects.length = effects;
+    for (const { name, before } of this.#undo.splice(changes).reverse()) {
+      this.#heldBytes -= heldBytesOf(this.#changes.get(name));
+      this.#undoBytes -= heldBytesOf(before);
+      if (before === undefined) this.#changes.delete(name);
+      else this.#changes.set(name, before);
     }
   }
 
@@ -243,88 +243,88 @@ export class Draft {
    * @throws SkerryError
    */
   async commit(): Promise<boolean> {
-    const isDone = await this.write();
-    if (isDone) for (const effect of this.effects) effect();
+    const isDone = await this.#write();
+    if (isDone) for (const effect of this.#effects) effect();
     return isDone;
   }
 
-  private async write(): Promise<boolean> {
-    const seen = [...this.seen.values()];
-    if (this.changes.size === 0) {
+  async #write(): Promise<boolean> {
+    const seen = [...this.#seen.values()];
+    if (this.#changes.size === 0) {
       // The replies of a batch must be consistent with running its commands in order.
-      const isOneMoment = !this.isJoint && (this.reads <= 1 || this.commands <= 1);
-      return isOneMoment || (await this.isUnchanged(seen));
+      const isOneMoment = !this.#isJoint && (this.#reads <= 1 || this.#commands <= 1);
+      return isOneMoment || (await this.#isUnchanged(seen));
     }
     const checks: Check[] = seen.map(({ key, revision }) => ({ key, revision }));
-    const [change, other] = this.changes.values();
+    const [change, other] = this.#changes.values();
     if (seen.length === 0 && other === undefined && change?.row?.expiresAtMs === 0) {
-      await this.client.set(change.key, change.row.value, { tag: change.row.tag });
+      await this.#client.set(change.key, change.row.value, { tag: change.row.tag });
       return true;
     }
     const isLarge =
-      this.changes.size > elementsChangedMax || bytesOf([...this.changes.values(), ...checks]) > commandBytesMax;
+      this.#changes.size > elementsChangedMax || bytesOf([...this.#changes.values(), ...checks]) > commandBytesMax;
     // Each new collection has a key row, so with more of them than this the write is rejected anyway.
-    if (isLarge && this.made.size <= elementsChangedMax) {
-      for (const elements of this.made) checks.push(...(await this.writeAhead(elements)));
+    if (isLarge && this.#made.size <= elementsChangedMax) {
+      for (const elements of this.#made) checks.push(...(await this.#writeAhead(elements)));
     }
-    const mutations = [...this.changes.values()].map(mutationOf);
-    return (await this.client.write({ checks, mutations })).ok;
+    const mutations = [...this.#changes.values()].map(mutationOf);
+    return (await this.#client.write({ checks, mutations })).ok;
   }
 
   /** Writes the elements of a new collection ahead. Returns the check that their marker still exists. */
-  private async writeAhead(elements: Buffer): Promise<Check[]> {
-    const rows = [...this.changes.values()].filter(({ key }) => hasPrefix(key, elements));
+  async #writeAhead(elements: Buffer): Promise<Check[]> {
+    const rows = [...this.#changes.values()].filter(({ key }) => hasPrefix(key, elements));
     if (rows.length === 0) return [];
     const mark: ClientMutation = { type: 'set', key: elements, value: none, expireInMs: makingMsMax };
-    const marked = await this.client.write({ mutations: [mark] });
+    const marked = await this.#client.write({ mutations: [mark] });
     for (let at = 0; at < rows.length; at += elementsChangedMax) {
-      await this.client.batchWrite(rows.slice(at, at + elementsChangedMax).map(mutationOf));
+      await this.#client.batchWrite(rows.slice(at, at + elementsChangedMax).map(mutationOf));
     }
-    for (const { key } of rows) this.changes.delete(nameOf(key));
-    this.changes.set(nameOf(elements), { key: elements, row: null });
+    for (const { key } of rows) this.#changes.delete(nameOf(key));
+    this.#changes.set(nameOf(elements), { key: elements, row: null });
     return marked.ok ? [{ key: elements, revision: marked.revision }] : [];
   }
 
-  private hold(bytes: number): void {
-    if (this.heldBytes + bytes > keptBytesMax) {
+  #hold(bytes: number): void {
+    if (this.#heldBytes + bytes > keptBytesMax) {
       this.isFull = true;
       throw new RedisError(`ERR the operation needs more than ${keptBytesMax} bytes of memory; split it into parts`);
     }
-    this.heldBytes += bytes;
+    this.#heldBytes += bytes;
   }
 
   /** Has a fast path for a single key, by far the most common case. */
-  private async entries(keys: readonly Buffer[]): Promise<readonly (Omit<KeyEntry, 'key'> | null)[]> {
+  async #entries(keys: readonly Buffer[]): Promise<readonly (Omit<KeyEntry, 'key'> | null)[]> {
     const [first, second] = keys;
-    if (first === undefined || second !== undefined) return this.client.getEntries(keys);
-    return [await this.client.getEntry(first)];
+    if (first === undefined || second !== undefined) return this.#client.getEntries(keys);
+    return [await this.#client.getEntry(first)];
   }
 
-  private async isUnchanged(seen: readonly Seen[]): Promise<boolean> {
-    const found = await this.entries(seen.map(({ key }) => key));
+  async #isUnchanged(seen: readonly Seen[]): Promise<boolean> {
+    const found = await this.#entries(seen.map(({ key }) => key));
     return seen.every(({ revision }, at) => (found[at]?.revision ?? 0) === revision);
   }
 
-  private lookAt(key: Buffer): Seen | undefined {
+  #lookAt(key: Buffer): Seen | undefined {
     const name = nameOf(key);
-    this.isJoint ||= this.hasSeenElement || (this.keySeen !== null && this.keySeen !== name);
-    this.keySeen = name;
-    this.looks++;
-    return this.seen.get(name);
+    this.#isJoint ||= this.#hasSeenElement || (this.#keySeen !== null && this.#keySeen !== name);
+    this.#keySeen = name;
+    this.#looks++;
+    return this.#seen.get(name);
   }
 
-  private changeOf(key: Buffer): Change | undefined {
-    return this.changes.get(nameOf(key));
+  #changeOf(key: Buffer): Change | undefined {
+    return this.#changes.get(nameOf(key));
   }
 
-  private present(key: Buffer, found: RedisRow | null): RedisRow | null {
-    const change = this.changeOf(key);
+  #present(key: Buffer, found: RedisRow | null): RedisRow | null {
+    const change = this.#changeOf(key);
     return change === undefined ? found : change.row;
   }
 
-  private changesIn({ prefix, start, end, reverse = false }: RedisRowRange): Change[] {
-    if (this.changes.size === 0) return [];
-    const within = [...this.changes.values()].filter(
+  #changesIn({ prefix, start, end, reverse = false }: RedisRowRange): Change[] {
+    if (this.#changes.size === 0) return [];
+    const within = [...this.#changes.values()].filter(
       ({ key }) =>
         hasPrefix(key, prefix) &&
         (start === undefined || key.compare(start) >= 0) &&

@@ -3,15 +3,15 @@ import { RedisError } from '../protocol/reply.js';
 
 /** Limits the memory that a command retains from its reads. */
 export class Kept {
-  private bytes = 0;
+  #bytes = 0;
 
   /**
    * Counts `part` plus `more` bytes of overhead, and returns `part`.
    * @throws RedisError above the limit
    */
   add(part: Buffer, more = 0): Buffer {
-    this.bytes += part.length + argumentOverheadBytes + more;
-    if (this.bytes <= keptBytesMax) return part;
+    this.#bytes += part.length + argumentOverheadBytes + more;
+    if (this.#bytes <= keptBytesMax) return part;
     throw new RedisError(
       `ERR the command needs more than ${keptBytesMax} bytes of memory; read in parts with SCAN, HSCAN, SSCAN, ZSCAN, ` +
         'or smaller ranges of LRANGE, ZRANGE or XRANGE',

@@ -23,17 +23,17 @@ export class Keys {
   readonly draft: Draft;
   /** Milliseconds since the Unix epoch, the same for a whole command. */
   readonly nowMs: number;
-  private readonly runtime: Runtime;
+  readonly #runtime: Runtime;
 
   constructor(draft: Draft, runtime: Runtime) {
     this.draft = draft;
-    this.runtime = runtime;
+    this.#runtime = runtime;
     this.nowMs = runtime.wallMs();
   }
 
   /** Returns a random number in [0, 1). */
   random(): number {
-    return this.runtime.random();
+    return this.#runtime.random();
   }
 
   /** Prefetches keys in one read. */

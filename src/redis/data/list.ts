@@ -21,12 +21,12 @@ export class RedisList extends Collection {
   }
 
   async at(index: number): Promise<Buffer | null> {
-    const [row = null] = await this.keys.draft.elements([this.rowKey(index)]);
+    const [row = null] = await this.keys.draft.elements([this.#rowKey(index)]);
     return row?.value ?? null;
   }
 
   set(index: number, value: Buffer): void {
-    this.keys.draft.set(this.rowKey(index), { value, tag: stringTag, expiresAtMs: 0 });
+    this.keys.draft.set(this.#rowKey(index), { value, tag: stringTag, expiresAtMs: 0 });
   }
 
   /** The last value ends up outermost. */
@@ -66,7 +66,7 @@ export class RedisList extends Collection {
   ): AsyncGenerator<{ readonly index: number; readonly value: Buffer }, void, undefined> {
     if (count === 0) return;
     const begin = reverse ? from - count : from;
-    const range = { prefix: this.head.elements, start: this.rowKey(begin), end: this.rowKey(begin + count) };
+    const range = { prefix: this.head.elements, start: this.#rowKey(begin), end: this.#rowKey(begin + count) };
     const pageSize = Math.min(count, scannedRowsMax);
     let index = reverse ? from - 1 : from;
     for await (const { row } of this.keys.draft.scan({ ...range, reverse, pageSize })) {
@@ -82,9 +82,9 @@ export class RedisList extends Collection {
   async cut(left: number, right: number): Promise<void> {
     const removed = left + right;
     const kept = this.size - removed;
-    if (removed > elementsChangedMax) return this.replace(left, kept, (values) => values);
-    for (let at = 0; at < left; at++) this.clear(at);
-    for (let at = 0; at < right; at++) this.clear(this.size - 1 - at);
+    if (removed > elementsChangedMax) return this.#replace(left, kept, (values) => values);
+    for (let at = 0; at < left; at++) this.#clear(at);
+    for (let at = 0; at < right; at++) this.#clear(this.size - 1 - at);
     this.head.first += left;
     this.head.size = kept;
   }
@@ -94,7 +94,7 @@ export class RedisList extends Collection {
     const isLeft = index < this.size / 2;
     const [from, count] = isLeft ? [0, index] : [index, this.size - index];
     if (count >= elementsChangedMax) {
-      return this.replace(0, this.size, (values) => values.toSpliced(index, 0, value));
+      return this.#replace(0, this.size, (values) => values.toSpliced(index, 0, value));
     }
     const moved = await this.slice(from, count);
     if (isLeft) this.head.first--;
@@ -116,7 +116,7 @@ export class RedisList extends Collection {
     }
     const isRemoved = new Set(indexes);
     if (this.size - (stays.to - stays.from) > elementsChangedMax) {
-      return this.replace(0, this.size, (values) => values.filter((_value, at) => !isRemoved.has(at)));
+      return this.#replace(0, this.size, (values) => values.filter((_value, at) => !isRemoved.has(at)));
     }
     const before = await this.slice(0, stays.from);
     const after = await this.slice(stays.to, this.size - stays.to);
@@ -128,7 +128,7 @@ export class RedisList extends Collection {
   }
 
   /** Rewrites the list as a new collection. The old elements are removed later by a range delete. */
-  private async replace(from: number, count: number, change: (values: Buffer[]) => Buffer[]): Promise<void> {
+  async #replace(from: number, count: number, change: (values: Buffer[]) => Buffer[]): Promise<void> {
     checkRows(count, true);
     const values = change(await this.slice(from, count));
     const { key, elements, expiresAtMs } = this.head;
@@ -137,11 +137,11 @@ export class RedisList extends Collection {
     this.push('right', values);
   }
 
-  private clear(index: number): void {
-    this.keys.draft.delete(this.rowKey(index));
+  #clear(index: number): void {
+    this.keys.draft.delete(this.#rowKey(index));
   }
 
-  private rowKey(index: number): Buffer {
+  #rowKey(index: number): Buffer {
     const { elements, first } = this.head;
     const key = Buffer.allocUnsafe(elements.length + positionBytes);
     elements.copy(key);

@@ -36,7 +36,7 @@ const nothing: Part = { start: Buffer.alloc(0), end: Buffer.alloc(0) };
  */
 export class SortedSet extends Dictionary {
   /** The prefix of the score index. */
-  private readonly prefix = Buffer.concat([this.head.elements, area]);
+  readonly #prefix = Buffer.concat([this.head.elements, area]);
 
   /** @throws RedisError WRONGTYPE */
   static override async open(keys: Keys, key: Buffer): Promise<SortedSet> {
@@ -50,13 +50,13 @@ export class SortedSet extends Dictionary {
 
   /** `old` is the element's current score, or null if it is new. */
   setScore(name: Buffer, score: number, old: number | null): void {
-    if (old !== null) this.deleteRow(this.scoreRow(name, old));
+    if (old !== null) this.deleteRow(this.#scoreRow(name, old));
     this.set(name, placeOf(score), old === null);
-    this.setRow(this.scoreRow(name, score), noValue);
+    this.setRow(this.#scoreRow(name, score), noValue);
   }
 
   deleteScored({ name, score }: Scored): void {
-    this.deleteRow(this.scoreRow(name, score));
+    this.deleteRow(this.#scoreRow(name, score));
     this.delete(name);
   }
 
@@ -67,7 +67,7 @@ export class SortedSet extends Dictionary {
     pageSize = scannedRowsMax,
   ): AsyncGenerator<Scored, void, undefined> {
     if (this.size === 0 || (end !== null && start.compare(end) >= 0)) return;
-    const { prefix } = this;
+    const prefix = this.#prefix;
     const range = {
       prefix,
       start: Buffer.concat([prefix, start]),
@@ -126,8 +126,8 @@ export class SortedSet extends Dictionary {
     return found;
   }
 
-  private scoreRow(name: Buffer, score: number): Buffer {
-    return Buffer.concat([this.prefix, placeOf(score), name]);
+  #scoreRow(name: Buffer, score: number): Buffer {
+    return Buffer.concat([this.#prefix, placeOf(score), name]);
   }
 }
 

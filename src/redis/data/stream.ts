@@ -30,7 +30,7 @@ export class Stream extends Collection {
   /** The id must be greater than all existing ids. */
   add({ id, fields }: StreamEntry): void {
     this.head.size++;
-    this.keys.draft.set(this.rowKey(id), { value: encodeFields(fields), tag: stringTag, expiresAtMs: 0 });
+    this.keys.draft.set(this.#rowKey(id), { value: encodeFields(fields), tag: stringTag, expiresAtMs: 0 });
   }
 
   async greatestId(): Promise<StreamId | null> {
@@ -46,8 +46,8 @@ export class Stream extends Collection {
     reverse = false,
   ): AsyncGenerator<StreamEntry, void, undefined> {
     const { elements: prefix } = this.head;
-    const end = isLess(to, lastId) ? this.rowKey(idAfter(to)) : undefined;
-    const range = { prefix, start: this.rowKey(from), end, reverse, pageSize: Math.min(count, scannedRowsMax) };
+    const end = isLess(to, lastId) ? this.#rowKey(idAfter(to)) : undefined;
+    const range = { prefix, start: this.#rowKey(from), end, reverse, pageSize: Math.min(count, scannedRowsMax) };
     let left = this.size === 0 ? 0 : count;
     if (left <= 0) return;
     for await (const { key, row } of this.keys.draft.scan(range)) {
@@ -59,7 +59,7 @@ export class Stream extends Collection {
   /** Removes entries and returns how many existed. */
   async remove(ids: readonly StreamId[]): Promise<number> {
     if (this.size === 0) return 0;
-    const rows = [...new Map(ids.map((id) => [`${id.ms}-${id.serial}`, this.rowKey(id)])).values()];
+    const rows = [...new Map(ids.map((id) => [`${id.ms}-${id.serial}`, this.#rowKey(id)])).values()];
     checkRows(rows.length);
     const found = await this.keys.draft.elements(rows);
     const present = rows.filter((_key, at) => found[at] !== null);
@@ -68,7 +68,7 @@ export class Stream extends Collection {
     return present.length;
   }
 
-  private rowKey({ ms, serial }: StreamId): Buffer {
+  #rowKey({ ms, serial }: StreamId): Buffer {
     const { elements } = this.head;
     const key = Buffer.allocUnsafe(elements.length + idBytes);
     elements.copy(key);

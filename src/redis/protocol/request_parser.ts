@@ -32,26 +32,26 @@ export function bytesOf(request: Request): number {
  * arrive in chunks of any size.
  */
 export class RequestParser {
-  private bytes = none;
+  #bytes = none;
   /** Chunks that are not in `bytes` yet, because they are too short for the parser to make progress. */
-  private waiting: Buffer[] = [];
-  private waitingBytes = 0;
+  #waiting: Buffer[] = [];
+  #waitingBytes = 0;
   /** The number of bytes from the current position that the parser needs to make progress. */
-  private needed = 1;
-  private at = 0;
+  #needed = 1;
+  #at = 0;
   /** The request being parsed, and the number of arguments that it still lacks. */
-  private open: Buffer[] = [];
-  private missing = 0;
+  #open: Buffer[] = [];
+  #missing = 0;
   /** The memory of that request, as far as it is known. */
-  private openBytes = 0;
-  private readonly judgeLarge: () => void;
+  #openBytes = 0;
+  readonly #judgeLarge: () => void;
 
   /**
    * `judgeLarge` is called when a request exceeds the limits for unauthenticated clients, after all earlier
    * requests have been yielded. It must throw unless the client is authenticated.
    */
   constructor(judgeLarge: () => void) {
-    this.judgeLarge = judgeLarge;
+    this.#judgeLarge = judgeLarge;
   }
 
   /**
@@ -59,85 +59,85 @@ export class RequestParser {
    * @throws RedisError at a malformed request, after yielding the earlier ones. The parser is then unusable.
    */
   *read(chunk: Buffer): Generator<Request, void, undefined> {
-    this.waiting.push(chunk);
-    this.waitingBytes += chunk.length;
-    if (this.bytes.length - this.at + this.waitingBytes < this.needed) return;
-    const rest = this.bytes.subarray(this.at);
-    this.bytes = rest.length === 0 && this.waiting.length === 1 ? chunk : Buffer.concat([rest, ...this.waiting]);
-    this.at = 0;
-    this.waiting = [];
-    this.waitingBytes = 0;
-    for (let request = this.next(); request !== null; request = this.next()) {
+    this.#waiting.push(chunk);
+    this.#waitingBytes += chunk.length;
+    if (this.#bytes.length - this.#at + this.#waitingBytes < this.#needed) return;
+    const rest = this.#bytes.subarray(this.#at);
+    this.#bytes = rest.length === 0 && this.#waiting.length === 1 ? chunk : Buffer.concat([rest, ...this.#waiting]);
+    this.#at = 0;
+    this.#waiting = [];
+    this.#waitingBytes = 0;
+    for (let request = this.#next(); request !== null; request = this.#next()) {
       if (request.length > 0) yield request;
     }
   }
 
   /** Returns null if more input is needed. */
-  private next(): Request | null {
-    if (this.missing === 0) {
-      const begin = this.at;
-      const end = this.line();
+  #next(): Request | null {
+    if (this.#missing === 0) {
+      const begin = this.#at;
+      const end = this.#line();
       if (end === -1) return null;
-      if (this.bytes[begin] !== star) return wordsOf(this.bytes.toString('latin1', begin, end));
-      this.missing = this.count(begin + 1, end, argumentsMax, 'invalid multibulk length');
-      this.open = [];
-      this.openBytes = argumentOverheadBytes * this.missing;
-      if (this.missing <= 0) {
-        this.missing = 0;
+      if (this.#bytes[begin] !== star) return wordsOf(this.#bytes.toString('latin1', begin, end));
+      this.#missing = this.#count(begin + 1, end, argumentsMax, 'invalid multibulk length');
+      this.#open = [];
+      this.#openBytes = argumentOverheadBytes * this.#missing;
+      if (this.#missing <= 0) {
+        this.#missing = 0;
         return [];
       }
-      if (this.missing > unauthenticatedArgumentsMax) this.judgeLarge();
+      if (this.#missing > unauthenticatedArgumentsMax) this.#judgeLarge();
     }
-    while (this.missing > 0) {
-      const argument = this.argument();
+    while (this.#missing > 0) {
+      const argument = this.#argument();
       if (argument === null) return null;
-      this.open.push(argument);
-      this.missing--;
+      this.#open.push(argument);
+      this.#missing--;
     }
-    return this.open;
+    return this.#open;
   }
 
-  private argument(): Buffer | null {
-    const begin = this.at;
-    const lineEnd = this.line();
+  #argument(): Buffer | null {
+    const begin = this.#at;
+    const lineEnd = this.#line();
     if (lineEnd === -1) return null;
-    if (this.bytes[begin] !== dollar) {
-      const found = lineEnd > begin ? this.bytes.toString('latin1', begin, begin + 1) : ' ';
+    if (this.#bytes[begin] !== dollar) {
+      const found = lineEnd > begin ? this.#bytes.toString('latin1', begin, begin + 1) : ' ';
       throw new RedisError(`ERR Protocol error: expected '$', got '${found}'`);
     }
-    const length = this.count(begin + 1, lineEnd, argumentBytesMax, 'invalid bulk length');
+    const length = this.#count(begin + 1, lineEnd, argumentBytesMax, 'invalid bulk length');
     if (length < 0) throw new RedisError('ERR Protocol error: invalid bulk length');
-    if (length > unauthenticatedArgumentBytesMax) this.judgeLarge();
-    if (this.openBytes + length > requestBytesMax) throw new RedisError('ERR Protocol error: request is too large');
-    const end = this.at + length;
-    if (end + 2 > this.bytes.length) {
-      this.at = begin;
-      this.needed = end + 2 - begin;
+    if (length > unauthenticatedArgumentBytesMax) this.#judgeLarge();
+    if (this.#openBytes + length > requestBytesMax) throw new RedisError('ERR Protocol error: request is too large');
+    const end = this.#at + length;
+    if (end + 2 > this.#bytes.length) {
+      this.#at = begin;
+      this.#needed = end + 2 - begin;
       return null;
     }
-    const argument = this.bytes.subarray(this.at, end);
-    this.at = end + 2;
-    this.openBytes += length;
+    const argument = this.#bytes.subarray(this.#at, end);
+    this.#at = end + 2;
+    this.#openBytes += length;
     return argument;
   }
 
   /** Consumes a line. Returns its end, excluding the terminator, or -1 if it is incomplete. */
-  private line(): number {
-    const end = this.bytes.indexOf(lineFeed, this.at);
+  #line(): number {
+    const end = this.#bytes.indexOf(lineFeed, this.#at);
     if (end === -1) {
-      const length = this.bytes.length - this.at;
+      const length = this.#bytes.length - this.#at;
       if (length > inlineBytesMax) throw new RedisError('ERR Protocol error: too big inline request');
-      this.needed = length + 1;
+      this.#needed = length + 1;
       return -1;
     }
-    const hasReturn = end > this.at && this.bytes[end - 1] === 0x0d;
-    this.at = end + 1;
+    const hasReturn = end > this.#at && this.#bytes[end - 1] === 0x0d;
+    this.#at = end + 1;
     return hasReturn ? end - 1 : end;
   }
 
   /** Parses the number between two offsets. This runs for each argument, so it avoids creating a string. */
-  private count(from: number, end: number, max: number, problem: string): number {
-    const { bytes } = this;
+  #count(from: number, end: number, max: number, problem: string): number {
+    const bytes = this.#bytes;
     const isNegative = bytes[from] === minus;
     const first = isNegative ? from + 1 : from;
     let count = first < end && end - first <= countDigitsMax ? 0 : NaN;

@@ -39,12 +39,12 @@ const noCalls: ScriptHost = {
  * a function names its library, so a function call takes two more reads than a script.
  */
 export class Functions {
-  private readonly client: SkerryClient;
-  private readonly threads: ScriptThreads;
+  readonly #client: SkerryClient;
+  readonly #threads: ScriptThreads;
 
   constructor(client: SkerryClient, threads: ScriptThreads) {
-    this.client = client;
-    this.threads = threads;
+    this.#client = client;
+    this.#threads = threads;
   }
 
   /**
@@ -52,8 +52,8 @@ export class Functions {
    * @throws RedisError
    */
   async scriptOf(name: string): Promise<string> {
-    const library = (await this.client.getEntry(functionRow(name)))?.value.toString() ?? null;
-    const entry = library === null ? null : await this.client.getEntry(libraryRow(library));
+    const library = (await this.#client.getEntry(functionRow(name)))?.value.toString() ?? null;
+    const entry = library === null ? null : await this.#client.getEntry(libraryRow(library));
     const { source = '', functions = [] } = entry === null ? {} : libraryOf(entry.value);
     // The library may have been replaced between the two reads.
     const found = functions.find((one) => one.name === name);
@@ -66,13 +66,13 @@ export class Functions {
   async load(text: string, replaces: boolean): Promise<string> {
     const [, name, source] = /^#!lua[ \t]+name=(\w+)[ \t]*\n([^]*)$/i.exec(text) ?? [];
     if (name === undefined || source === undefined) throw new RedisError('ERR Missing library metadata');
-    const functions = await this.functionsOf(source);
-    const library = await this.client.getEntry(libraryRow(name));
+    const functions = await this.#functionsOf(source);
+    const library = await this.#client.getEntry(libraryRow(name));
     if (library !== null && !replaces) throw new RedisError(`ERR Library '${name}' already exists`);
     const before = library === null ? [] : libraryOf(library.value).functions.map((one) => one.name);
     const others = functions.filter((one) => !before.includes(one.name));
     const gone = before.filter((one) => !functions.some((other) => other.name === one));
-    const answer = await this.client.write({
+    const answer = await this.#client.write({
       checks: [
         { key: libraryRow(name), revision: library?.revision ?? 0 },
         ...others.map((one) => ({ key: functionRow(one.name), revision: 0 })),
@@ -92,10 +92,10 @@ export class Functions {
 
   /** @throws RedisError */
   async delete(name: string): Promise<void> {
-    const library = await this.client.getEntry(libraryRow(name));
+    const library = await this.#client.getEntry(libraryRow(name));
     if (library === null) throw new RedisError('ERR Library not found');
     const { functions } = libraryOf(library.value);
-    const { ok } = await this.client.write({
+    const { ok } = await this.#client.write({
       checks: [{ key: libraryRow(name), revision: library.revision }],
       mutations: [libraryRow(name), ...functions.map((one) => functionRow(one.name))].map(
         (key) => ({ type: 'delete', key }) as const,
@@ -106,22 +106,22 @@ export class Functions {
 
   async all(): Promise<FunctionLibrary[]> {
     const found: KeyEntry[] = [];
-    for await (const entry of this.client.scan({ prefix: libraryRows })) found.push(entry);
+    for await (const entry of this.#client.scan({ prefix: libraryRows })) found.push(entry);
     return found.map(({ value }) => libraryOf(value));
   }
 
   async flush(): Promise<void> {
-    await this.client.deleteRange({ prefix: functionRows });
-    await this.client.deleteRange({ prefix: libraryRows });
+    await this.#client.deleteRange({ prefix: functionRows });
+    await this.#client.deleteRange({ prefix: libraryRows });
   }
 
   /**
    * Runs the library and returns the functions that it registers.
    * @throws RedisError
    */
-  private async functionsOf(source: string): Promise<LibraryFunction[]> {
+  async #functionsOf(source: string): Promise<LibraryFunction[]> {
     const script = { source: `\n${registering}${source}\nreturn flags`, keys: [], args: [] };
-    const { outcome } = await this.threads.run(script, noCalls);
+    const { outcome } = await this.#threads.run(script, noCalls);
     if (!outcome.ok) {
       const { error } = outcome;
       const text = shownOf(isTable(error) ? fieldOf(error, 'err') : error);

@@ -80,40 +80,40 @@ export type LuaOutcome =
  * or memory limit fails with an error.
  */
 export class LuaMachine {
-  private readonly lua: Lua51;
-  private readonly limits: LuaLimits;
-  private readonly functions: LuaFunction[] = [];
-  private readonly scratch: number;
-  private readonly dispatcher: number;
-  private readonly allocator: number;
-  private readonly hook: number;
-  private readonly handler: number;
-  private heap: Buffer;
+  readonly #lua: Lua51;
+  readonly #limits: LuaLimits;
+  readonly #functions: LuaFunction[] = [];
+  readonly #scratch: number;
+  readonly #dispatcher: number;
+  readonly #allocator: number;
+  readonly #hook: number;
+  readonly #handler: number;
+  #heap: Buffer;
   /** The initialized Lua state. */
-  private readonly L: State;
+  readonly #L: State;
   /** The memory image after initialization. */
-  private readonly image: readonly MemoryPart[];
-  private readonly imageUsedBytes: number;
-  private usedBytes = 0;
-  private bytesMax = Infinity;
-  private instructions = 0;
+  readonly #image: readonly MemoryPart[];
+  readonly #imageUsedBytes: number;
+  #usedBytes = 0;
+  #bytesMax = Infinity;
+  #instructions = 0;
   /** The total size of the script's call arguments and result. */
-  private readBytes = 0;
-  private place = '';
+  #readBytes = 0;
+  #place = '';
 
   private constructor(lua: Lua51, libraries: LuaLibraries, limits: LuaLimits) {
-    this.lua = lua;
-    this.limits = limits;
-    this.heap = Buffer.from(lua.HEAPU8.buffer);
-    this.scratch = lua._malloc(scratchBytes);
-    this.heap.fill(1, this.scratch, this.scratch + scratchBytes);
-    this.dispatcher = lua.addFunction((L = 0) => this.dispatch(L), 'ii');
-    this.allocator = lua.addFunction((_data, at = 0, old = 0, bytes = 0) => this.allocate(at, old, bytes), 'iiiii');
-    this.hook = lua.addFunction((L = 0) => this.count(L), 'vii');
-    this.handler = lua.addFunction((L = 0) => this.locate(L), 'ii');
-    this.L = this.prepare(libraries);
-    this.image = imageOf(this.memory());
-    this.imageUsedBytes = this.usedBytes;
+    this.#lua = lua;
+    this.#limits = limits;
+    this.#heap = Buffer.from(lua.HEAPU8.buffer);
+    this.#scratch = lua._malloc(scratchBytes);
+    this.#heap.fill(1, this.#scratch, this.#scratch + scratchBytes);
+    this.#dispatcher = lua.addFunction((L = 0) => this.#dispatch(L), 'ii');
+    this.#allocator = lua.addFunction((_data, at = 0, old = 0, bytes = 0) => this.#allocate(at, old, bytes), 'iiiii');
+    this.#hook = lua.addFunction((L = 0) => this.#count(L), 'vii');
+    this.#handler = lua.addFunction((L = 0) => this.#locate(L), 'ii');
+    this.#L = this.#prepare(libraries);
+    this.#image = imageOf(this.#memory());
+    this.#imageUsedBytes = this.#usedBytes;
   }
 
   static async create(libraries: LuaLibraries, limits: LuaLimits): Promise<LuaMachine> {
@@ -125,149 +125,151 @@ export class LuaMachine {
 
   /** Runs a script with `variables` as globals. */
   run(source: string, variables: Readonly<Record<string, LuaValue>>): LuaOutcome {
-    const { lua, limits, L } = this;
-    this.restore();
-    for (const [name, value] of Object.entries(variables)) this.setGlobal(L, name, () => this.push(L, value));
+    const lua = this.#lua;
+    const limits = this.#limits;
+    const L = this.#L;
+    this.#restore();
+    for (const [name, value] of Object.entries(variables)) this.#setGlobal(L, name, () => this.#push(L, value));
     // The leading space keeps Lua from running a source that starts with ESC as unverified bytecode.
-    const isLoaded = this.load(L, ` ${source}`, '@user_script') === 0;
+    const isLoaded = this.#load(L, ` ${source}`, '@user_script') === 0;
     // The script's source and arguments do not count toward its memory limit.
-    this.bytesMax = this.usedBytes + limits.bytes;
-    lua._lua_sethook(L, this.hook, countMask, countStep);
+    this.#bytesMax = this.#usedBytes + limits.bytes;
+    lua._lua_sethook(L, this.#hook, countMask, countStep);
     const ok = isLoaded && lua._lua_pcall(L, 0, 1, 1) === 0;
-    this.bytesMax = Infinity;
-    const value = this.read(L, lua._lua_gettop(L), 0);
+    this.#bytesMax = Infinity;
+    const value = this.#read(L, lua._lua_gettop(L), 0);
     if (ok) return { ok, value };
     const error = isLoaded ? value : `Error compiling script (new function): ${shownOf(value)}`;
-    return { ok, error, place: this.place };
+    return { ok, error, place: this.#place };
   }
 
   /** Creates a state that has the libraries loaded and the error handler on its stack. */
-  private prepare(libraries: LuaLibraries): State {
-    const { lua } = this;
-    const L = lua._lua_newstate(this.allocator, 0);
+  #prepare(libraries: LuaLibraries): State {
+    const lua = this.#lua;
+    const L = lua._lua_newstate(this.#allocator, 0);
     lua._luaL_openlibs(L);
     for (const [name, library] of Object.entries(libraries)) {
-      this.setGlobal(L, name, () => this.pushLibrary(L, library));
+      this.#setGlobal(L, name, () => this.#pushLibrary(L, library));
     }
-    this.load(L, sandbox, '=sandbox');
+    this.#load(L, sandbox, '=sandbox');
     lua._lua_pcall(L, 0, 0, 0);
-    lua._lua_pushcclosure(L, this.handler, 0);
+    lua._lua_pushcclosure(L, this.#handler, 0);
     return L;
   }
 
-  private restore(): void {
-    const memory = this.memory();
-    for (const { at, bytes } of this.image) bytes.copy(memory, at);
-    this.usedBytes = this.imageUsedBytes;
-    this.bytesMax = Infinity;
-    this.instructions = 0;
-    this.readBytes = 0;
-    this.place = '';
+  #restore(): void {
+    const memory = this.#memory();
+    for (const { at, bytes } of this.#image) bytes.copy(memory, at);
+    this.#usedBytes = this.#imageUsedBytes;
+    this.#bytesMax = Infinity;
+    this.#instructions = 0;
+    this.#readBytes = 0;
+    this.#place = '';
   }
 
-  private setGlobal(L: State, name: string, pushValue: () => void): void {
-    this.push(L, name);
+  #setGlobal(L: State, name: string, pushValue: () => void): void {
+    this.#push(L, name);
     pushValue();
-    this.lua._lua_rawset(L, globals);
+    this.#lua._lua_rawset(L, globals);
   }
 
-  private pushLibrary(L: State, library: LuaLibraries[string]): void {
-    const { lua } = this;
+  #pushLibrary(L: State, library: LuaLibraries[string]): void {
+    const lua = this.#lua;
     lua._lua_createtable(L, 0, 0);
     for (const [name, value] of Object.entries(library)) {
-      this.push(L, name);
+      this.#push(L, name);
       if (typeof value === 'function') {
-        lua._lua_pushnumber(L, this.functions.push(value) - 1);
-        lua._lua_pushcclosure(L, this.dispatcher, 1);
-      } else this.push(L, value);
+        lua._lua_pushnumber(L, this.#functions.push(value) - 1);
+        lua._lua_pushcclosure(L, this.#dispatcher, 1);
+      } else this.#push(L, value);
       lua._lua_rawset(L, -3);
     }
   }
 
-  private load(L: State, source: string, name: string): number {
-    return this.withBytes(source, (at) =>
-      this.withBytes(`${name}\0`, (nameAt) => this.lua._luaL_loadbuffer(L, at, source.length, nameAt), 0),
+  #load(L: State, source: string, name: string): number {
+    return this.#withBytes(source, (at) =>
+      this.#withBytes(`${name}\0`, (nameAt) => this.#lua._luaL_loadbuffer(L, at, source.length, nameAt), 0),
     );
   }
 
   /** Handles a call from Lua. Exceptions other than LuaError are rethrown, because Lua unwinds with them. */
-  private dispatch(L: State): number {
-    const { lua } = this;
-    const run = this.functions[lua._lua_tonumber(L, firstUpvalue)];
+  #dispatch(L: State): number {
+    const lua = this.#lua;
+    const run = this.#functions[lua._lua_tonumber(L, firstUpvalue)];
     let results: readonly LuaValue[];
     try {
-      const args = Array.from({ length: lua._lua_gettop(L) }, (_, at) => this.read(L, at + 1, 0));
+      const args = Array.from({ length: lua._lua_gettop(L) }, (_, at) => this.#read(L, at + 1, 0));
       results = run?.(args) ?? [];
     } catch (error) {
       if (!(error instanceof LuaError)) throw error;
       if (error.hasPlace) lua._luaL_where(L, 1);
-      this.push(L, error.value);
+      this.#push(L, error.value);
       if (error.hasPlace) lua._lua_concat(L, 2);
       return lua._lua_error(L);
     }
     lua._lua_checkstack(L, results.length);
-    for (const result of results) this.push(L, result);
+    for (const result of results) this.#push(L, result);
     return results.length;
   }
 
   /** The error handler. It records the location of an error that ends the script. */
-  private locate(L: State): number {
+  #locate(L: State): number {
     // Skip the frames of built-in and sandbox functions.
-    for (let level = 1; level <= callsBetweenMax && this.place === ''; level++) {
-      this.lua._luaL_where(L, level);
-      this.place = /^(user_script:\d+): $/.exec(shownOf(this.read(L, -1, 0)))?.[1] ?? '';
-      this.lua._lua_settop(L, -2);
+    for (let level = 1; level <= callsBetweenMax && this.#place === ''; level++) {
+      this.#lua._luaL_where(L, level);
+      this.#place = /^(user_script:\d+): $/.exec(shownOf(this.#read(L, -1, 0)))?.[1] ?? '';
+      this.#lua._lua_settop(L, -2);
     }
     return 1;
   }
 
-  private allocate(at: number, oldBytes: number, bytes: number): number {
+  #allocate(at: number, oldBytes: number, bytes: number): number {
     const old = at === 0 ? 0 : oldBytes;
-    if (bytes > old && this.usedBytes + bytes - old > this.bytesMax) return 0;
-    this.usedBytes += bytes - old;
-    if (bytes > 0) return this.lua._realloc(at, bytes);
-    this.lua._free(at);
+    if (bytes > old && this.#usedBytes + bytes - old > this.#bytesMax) return 0;
+    this.#usedBytes += bytes - old;
+    if (bytes > 0) return this.#lua._realloc(at, bytes);
+    this.#lua._free(at);
     return 0;
   }
 
-  private count(L: State): undefined {
-    this.instructions += countStep;
-    if (this.instructions < this.limits.instructions) return;
+  #count(L: State): undefined {
+    this.#instructions += countStep;
+    if (this.#instructions < this.#limits.instructions) return;
     // From now on every instruction fails, so the script cannot continue by catching the error.
-    this.lua._lua_sethook(L, this.hook, countMask, 1);
-    this.push(L, `the script ran more than ${this.limits.instructions} instructions and was terminated`);
-    this.lua._lua_error(L);
+    this.#lua._lua_sethook(L, this.#hook, countMask, 1);
+    this.#push(L, `the script ran more than ${this.#limits.instructions} instructions and was terminated`);
+    this.#lua._lua_error(L);
   }
 
-  private push(L: State, value: LuaValue): void {
-    const { lua } = this;
+  #push(L: State, value: LuaValue): void {
+    const lua = this.#lua;
     if (value === undefined) lua._lua_pushnil(L);
     else if (value === null) lua._lua_pushlightuserdata(L, 0);
     else if (typeof value === 'boolean') lua._lua_pushboolean(L, value ? 1 : 0);
     else if (typeof value === 'number') lua._lua_pushnumber(L, value);
-    else if (typeof value === 'string') this.withBytes(value, (at) => lua._lua_pushlstring(L, at, value.length));
-    else this.pushTable(L, value);
+    else if (typeof value === 'string') this.#withBytes(value, (at) => lua._lua_pushlstring(L, at, value.length));
+    else this.#pushTable(L, value);
   }
 
-  private pushTable(L: State, { list, fields }: LuaTable): void {
-    const { lua } = this;
+  #pushTable(L: State, { list, fields }: LuaTable): void {
+    const lua = this.#lua;
     lua._lua_checkstack(L, stackPerTable);
     lua._lua_createtable(L, list.length, fields.length);
     for (const [at, value] of list.entries()) {
-      this.push(L, value);
+      this.#push(L, value);
       lua._lua_rawseti(L, -2, at + 1);
     }
     for (const [key, value] of fields) {
-      this.push(L, key);
-      this.push(L, value);
+      this.#push(L, key);
+      this.#push(L, value);
       lua._lua_rawset(L, -3);
     }
   }
 
   /** Functions and threads are read as nil. */
-  private read(L: State, index: number, nesting: number): LuaValue {
-    const { lua } = this;
-    this.countRead(valueBytes);
+  #read(L: State, index: number, nesting: number): LuaValue {
+    const lua = this.#lua;
+    this.#countRead(valueBytes);
     switch (lua._lua_type(L, index)) {
       case typeBoolean:
         return lua._lua_toboolean(L, index) !== 0;
@@ -276,34 +278,34 @@ export class LuaMachine {
       case typeNumber:
         return lua._lua_tonumber(L, index);
       case typeString: {
-        const at = lua._lua_tolstring(L, index, this.scratch);
-        const bytes = this.memory().readUInt32LE(this.scratch);
-        this.countRead(bytes);
-        return this.memory().toString('latin1', at, at + bytes);
+        const at = lua._lua_tolstring(L, index, this.#scratch);
+        const bytes = this.#memory().readUInt32LE(this.#scratch);
+        this.#countRead(bytes);
+        return this.#memory().toString('latin1', at, at + bytes);
       }
       case typeTable:
-        return this.readTable(L, index < 0 ? lua._lua_gettop(L) + index + 1 : index, nesting + 1);
+        return this.#readTable(L, index < 0 ? lua._lua_gettop(L) + index + 1 : index, nesting + 1);
       default:
         return undefined;
     }
   }
 
   /** Limits the size of the copied values. A table may refer to one value many times, and each is a copy. */
-  private countRead(bytes: number): void {
-    this.readBytes += bytes;
-    if (this.readBytes <= this.limits.bytes) return;
-    throw new LuaError(`the script passed or returned more than ${this.limits.bytes} bytes`);
+  #countRead(bytes: number): void {
+    this.#readBytes += bytes;
+    if (this.#readBytes <= this.#limits.bytes) return;
+    throw new LuaError(`the script passed or returned more than ${this.#limits.bytes} bytes`);
   }
 
-  private readTable(L: State, index: number, nesting: number): LuaTable {
-    const { lua } = this;
+  #readTable(L: State, index: number, nesting: number): LuaTable {
+    const lua = this.#lua;
     if (nesting > nestingMax || lua._lua_checkstack(L, stackPerTable) === 0) {
       throw new LuaError(`Cannot serialise, excessive nesting (${nesting})`);
     }
     const entries = new Map<LuaValue, LuaValue>();
     lua._lua_pushnil(L);
     while (lua._lua_next(L, index) !== 0) {
-      entries.set(this.read(L, -2, nesting), this.read(L, -1, nesting));
+      entries.set(this.#read(L, -2, nesting), this.#read(L, -1, nesting));
       lua._lua_settop(L, -2);
     }
     const list: LuaValue[] = [];
@@ -318,22 +320,22 @@ export class LuaMachine {
    * Copies text into the interpreter's memory for the duration of `use`. A nested call must pass 0 as `lent`,
    * because there is only one scratch buffer.
    */
-  private withBytes<Result>(text: string, use: (at: number) => Result, lent = scratchBytes): Result {
-    const { lua } = this;
-    const at = text.length <= lent ? this.scratch : lua._malloc(text.length);
+  #withBytes<Result>(text: string, use: (at: number) => Result, lent = scratchBytes): Result {
+    const lua = this.#lua;
+    const at = text.length <= lent ? this.#scratch : lua._malloc(text.length);
     try {
-      this.memory().write(text, at, 'latin1');
+      this.#memory().write(text, at, 'latin1');
       return use(at);
     } finally {
-      if (at !== this.scratch) lua._free(at);
+      if (at !== this.#scratch) lua._free(at);
     }
   }
 
   /** The WebAssembly memory gets a new buffer when it grows. */
-  private memory(): Buffer {
-    const { buffer } = this.lua.HEAPU8;
-    if (this.heap.buffer !== buffer) this.heap = Buffer.from(buffer);
-    return this.heap;
+  #memory(): Buffer {
+    const { buffer } = this.#lua.HEAPU8;
+    if (this.#heap.buffer !== buffer) this.#heap = Buffer.from(buffer);
+    return this.#heap;
   }
 }
 

@@ -25,73 +25,73 @@ interface Running {
 
 /** A worker thread with a Lua interpreter. */
 class ScriptThread {
-  private readonly worker: Worker;
-  private readonly turn = new Int32Array(new SharedArrayBuffer(4));
-  private readonly runtime: Runtime;
-  private running: Running | null = null;
-  private silence: TimerHandle | null = null;
+  readonly #worker: Worker;
+  readonly #turn = new Int32Array(new SharedArrayBuffer(4));
+  readonly #runtime: Runtime;
+  #running: Running | null = null;
+  #silence: TimerHandle | null = null;
   /** A thread may start slowly on a busy machine. That time does not count as unresponsiveness. */
-  private isReady = false;
+  #isReady = false;
   isOver = false;
 
   constructor(runtime: Runtime) {
-    this.runtime = runtime;
+    this.#runtime = runtime;
     const limits = { instructions: scriptInstructionsMax, bytes: scriptBytesMax };
-    this.worker = new Worker(new URL('./script_worker.js', import.meta.url), {
-      workerData: { limits, turn: this.turn } satisfies ThreadSettings,
+    this.#worker = new Worker(new URL('./script_worker.js', import.meta.url), {
+      workerData: { limits, turn: this.#turn } satisfies ThreadSettings,
       name: 'skerry-scripts',
     });
-    this.worker.on('message', (message: FromScript) => void this.handle(message));
-    this.worker.on('error', (error) => this.end(`the script crashed the Lua interpreter: ${error.message}`));
-    this.worker.on('exit', () => this.end('the script was terminated'));
+    this.#worker.on('message', (message: FromScript) => void this.#handle(message));
+    this.#worker.on('error', (error) => this.#end(`the script crashed the Lua interpreter: ${error.message}`));
+    this.#worker.on('exit', () => this.#end('the script was terminated'));
   }
 
   run(script: ScriptRun, host: ScriptHost): Promise<ScriptEnd> {
     return new Promise((resolve, reject) => {
-      this.running = { host, resolve, reject, endsAtMs: this.runtime.nowMs() + scriptMsMax, failure: undefined };
-      this.worker.postMessage(script);
-      if (this.isReady) this.listen();
+      this.#running = { host, resolve, reject, endsAtMs: this.#runtime.nowMs() + scriptMsMax, failure: undefined };
+      this.#worker.postMessage(script);
+      if (this.#isReady) this.#listen();
     });
   }
 
   close(): void {
-    this.end('the store is shutting down');
-    void this.worker.terminate();
+    this.#end('the store is shutting down');
+    void this.#worker.terminate();
   }
 
   /** Starts the watchdog. The instruction limit cannot stop a script that hangs in a single instruction. */
-  private listen(): void {
-    this.silence = this.runtime.after(scriptSilenceMs, () => {
-      this.end(`the script was unresponsive for ${scriptSilenceMs} ms and was terminated`);
-      void this.worker.terminate();
+  #listen(): void {
+    this.#silence = this.#runtime.after(scriptSilenceMs, () => {
+      this.#end(`the script was unresponsive for ${scriptSilenceMs} ms and was terminated`);
+      void this.#worker.terminate();
     });
   }
 
-  private async handle(message: FromScript): Promise<void> {
-    const { running } = this;
-    if (message.type === 'ready') this.isReady = true;
+  async #handle(message: FromScript): Promise<void> {
+    const running = this.#running;
+    if (message.type === 'ready') this.#isReady = true;
     if (running === null) return;
     if (message.type === 'ready') {
-      this.listen();
+      this.#listen();
       return;
     }
     if (message.type === 'log') {
       running.host.log(message.text);
       return;
     }
-    this.silence?.cancel();
+    this.#silence?.cancel();
     if (message.type === 'call') {
-      this.answer(await this.answerTo(message, running));
+      this.#answer(await this.#answerTo(message, running));
       return;
     }
-    this.running = null;
+    this.#running = null;
     if (running.failure === undefined) running.resolve(message);
     else running.reject(running.failure);
   }
 
-  private async answerTo(call: ScriptCall, running: Running): Promise<ScriptAnswer> {
+  async #answerTo(call: ScriptCall, running: Running): Promise<ScriptAnswer> {
     try {
-      if (this.runtime.nowMs() > running.endsAtMs) {
+      if (this.#runtime.nowMs() > running.endsAtMs) {
         throw new RedisError(`ERR the script ran for more than ${scriptMsMax} ms and was terminated`);
       }
       return await running.host.call(call);
@@ -101,75 +101,75 @@ class ScriptThread {
     }
   }
 
-  private answer(answer: ScriptAnswer): void {
+  #answer(answer: ScriptAnswer): void {
     if (this.isOver) return;
-    this.worker.postMessage(answer);
-    Atomics.store(this.turn, 0, 1);
-    Atomics.notify(this.turn, 0);
-    this.listen();
+    this.#worker.postMessage(answer);
+    Atomics.store(this.#turn, 0, 1);
+    Atomics.notify(this.#turn, 0);
+    this.#listen();
   }
 
-  private end(reason: string): void {
+  #end(reason: string): void {
     this.isOver = true;
-    this.silence?.cancel();
-    this.running?.reject(new RedisError(`ERR ${reason}`));
-    this.running = null;
+    this.#silence?.cancel();
+    this.#running?.reject(new RedisError(`ERR ${reason}`));
+    this.#running = null;
   }
 }
 
 /** A pool of script threads. They are started on demand and then reused. */
 export class ScriptThreads {
-  private readonly runtime: Runtime;
-  private readonly all = new Set<ScriptThread>();
-  private idle: ScriptThread[] = [];
+  readonly #runtime: Runtime;
+  readonly #all = new Set<ScriptThread>();
+  #idle: ScriptThread[] = [];
   /** The scripts that wait for a thread, at most one per slot. */
-  private readonly waiting: ((thread: ScriptThread) => void)[] = [];
-  private isClosed = false;
+  readonly #waiting: ((thread: ScriptThread) => void)[] = [];
+  #isClosed = false;
 
   constructor(runtime: Runtime) {
-    this.runtime = runtime;
+    this.#runtime = runtime;
   }
 
   /** @throws RedisError, or the error that the host threw */
   async run(script: ScriptRun, host: ScriptHost): Promise<ScriptEnd> {
-    const thread = await this.take();
+    const thread = await this.#take();
     try {
       return await thread.run(script, host);
     } finally {
-      this.giveBack(thread);
+      this.#giveBack(thread);
     }
   }
 
   close(): void {
-    this.isClosed = true;
-    for (const thread of this.all) thread.close();
+    this.#isClosed = true;
+    for (const thread of this.#all) thread.close();
   }
 
-  private take(): Promise<ScriptThread> | ScriptThread {
-    if (this.isClosed) throw new RedisError('ERR the store is shutting down');
-    for (let idle = this.idle.pop(); idle !== undefined; idle = this.idle.pop()) {
+  #take(): Promise<ScriptThread> | ScriptThread {
+    if (this.#isClosed) throw new RedisError('ERR the store is shutting down');
+    for (let idle = this.#idle.pop(); idle !== undefined; idle = this.#idle.pop()) {
       if (!idle.isOver) return idle;
-      this.all.delete(idle);
+      this.#all.delete(idle);
     }
-    if (this.all.size >= scriptThreadsMax) return new Promise((resolve) => this.waiting.push(resolve));
-    return this.start();
+    if (this.#all.size >= scriptThreadsMax) return new Promise((resolve) => this.#waiting.push(resolve));
+    return this.#start();
   }
 
-  private start(): ScriptThread {
-    const thread = new ScriptThread(this.runtime);
-    this.all.add(thread);
+  #start(): ScriptThread {
+    const thread = new ScriptThread(this.#runtime);
+    this.#all.add(thread);
     return thread;
   }
 
-  private giveBack(thread: ScriptThread): void {
+  #giveBack(thread: ScriptThread): void {
     let next = thread;
     if (thread.isOver) {
-      this.all.delete(thread);
-      if (this.isClosed || this.waiting.length === 0) return;
-      next = this.start();
+      this.#all.delete(thread);
+      if (this.#isClosed || this.#waiting.length === 0) return;
+      next = this.#start();
     }
-    const taker = this.waiting.shift();
-    if (taker === undefined) this.idle.push(next);
+    const taker = this.#waiting.shift();
+    if (taker === undefined) this.#idle.push(next);
     else taker(next);
   }
 }

@@ -43,55 +43,55 @@ export const plainCommands = {
  * stores.
  */
 export class Scripts {
-  private readonly client: SkerryClient;
-  private readonly threads: ScriptThreads;
-  private readonly logger: Logger;
-  private readonly callable: Commands;
+  readonly #client: SkerryClient;
+  readonly #threads: ScriptThreads;
+  readonly #logger: Logger;
+  readonly #callable: Commands;
   /** An LRU cache of sources by digest, least recently used first. */
-  private readonly known = new Map<string, string>();
-  private knownBytes = 0;
+  readonly #known = new Map<string, string>();
+  #knownBytes = 0;
 
   /** `known` has the commands that scripts may call. */
   constructor(client: SkerryClient, threads: ScriptThreads, logger: Logger, known: Commands) {
-    this.callable = known;
-    this.client = client;
-    this.threads = threads;
-    this.logger = logger;
+    this.#callable = known;
+    this.#client = client;
+    this.#threads = threads;
+    this.#logger = logger;
     this.functions = new Functions(client, threads);
   }
 
   /** The loaded libraries, whose functions also run as scripts. */
   readonly functions: Functions;
   readonly commands: Commands = {
-    EVAL: this.evaluating('both', (text) => this.remember(text)),
-    EVAL_RO: this.evaluating('read', (text) => this.remember(text)),
-    EVALSHA: this.evaluating('both', (text) => this.find(text)),
-    EVALSHA_RO: this.evaluating('read', (text) => this.find(text)),
-    FCALL: this.evaluating('both', (name) => this.functions.scriptOf(name)),
-    FCALL_RO: this.evaluating('read', (name) => this.functions.scriptOf(name)),
+    EVAL: this.#evaluating('both', (text) => this.#remember(text)),
+    EVAL_RO: this.#evaluating('read', (text) => this.#remember(text)),
+    EVALSHA: this.#evaluating('both', (text) => this.#find(text)),
+    EVALSHA_RO: this.#evaluating('read', (text) => this.#find(text)),
+    FCALL: this.#evaluating('both', (name) => this.functions.scriptOf(name)),
+    FCALL_RO: this.#evaluating('read', (name) => this.functions.scriptOf(name)),
   };
 
   /** Caches a script and returns its digest. With `isForAll` it also stores the script for other stores. */
   async load(source: Buffer, isForAll: boolean): Promise<string> {
-    const text = this.remember(source.toString('latin1'));
+    const text = this.#remember(source.toString('latin1'));
     const digest = digestOf(text);
-    if (isForAll) await this.client.set(scriptRow(digest), source);
+    if (isForAll) await this.#client.set(scriptRow(digest), source);
     return digest;
   }
 
   async exist(digests: readonly string[]): Promise<number[]> {
-    const found = await Promise.all(digests.map((digest) => this.sourceOf(digest.toLowerCase())));
+    const found = await Promise.all(digests.map((digest) => this.#sourceOf(digest.toLowerCase())));
     return found.map((source) => (source === null ? 0 : 1));
   }
 
   /** Removes the loaded scripts. Other stores keep the scripts in their caches. */
   async flush(): Promise<void> {
-    this.known.clear();
-    this.knownBytes = 0;
-    await this.client.deleteRange({ prefix: scriptRows });
+    this.#known.clear();
+    this.#knownBytes = 0;
+    await this.#client.deleteRange({ prefix: scriptRows });
   }
 
-  private evaluating(access: RedisCommand['access'], find: (text: string) => string | Promise<string>): RedisCommand {
+  #evaluating(access: RedisCommand['access'], find: (text: string) => string | Promise<string>): RedisCommand {
     return {
       arity: -3,
       keys: keysOfScript,
@@ -100,30 +100,30 @@ export class Scripts {
         const [text = none, , ...rest] = args;
         const source = await find(text.toString('latin1'));
         const count = keysOfScript(args).length;
-        return this.run({ source, isReadOnly: access === 'read' }, rest, count, keys, caller);
+        return this.#run({ source, isReadOnly: access === 'read' }, rest, count, keys, caller);
       },
     };
   }
 
-  private async run(script: Script, values: Request, count: number, keys: Keys, caller: RedisCaller): Promise<Reply> {
+  async #run(script: Script, values: Request, count: number, keys: Keys, caller: RedisCaller): Promise<Reply> {
     const { source, isReadOnly } = withoutShebang(script);
     const texts = values.map((value) => value.toString('latin1'));
     let digest: string | null = null;
     const host: ScriptHost = {
       call: async (call) => {
-        const reply = await this.call(call, isReadOnly, keys, caller);
+        const reply = await this.#call(call, isReadOnly, keys, caller);
         if (reply instanceof RedisError) return { ok: false, error: reply.message };
         return { ok: true, value: replyToLua(reply, call.protocol) };
       },
       log: (text) =>
-        this.logger.info({ script: (digest ??= digestOf(script.source)), text }, 'message from redis.log()'),
+        this.#logger.info({ script: (digest ??= digestOf(script.source)), text }, 'message from redis.log()'),
     };
-    const end = await this.threads.run({ source, keys: texts.slice(0, count), args: texts.slice(count) }, host);
+    const end = await this.#threads.run({ source, keys: texts.slice(0, count), args: texts.slice(count) }, host);
     return resultOf(end, script.source);
   }
 
   /** A failed command is rolled back and returns its RedisError. Any other error aborts the script. */
-  private async call({ args }: ScriptCall, isReadOnly: boolean, keys: Keys, caller: RedisCaller): Promise<Reply> {
+  async #call({ args }: ScriptCall, isReadOnly: boolean, keys: Keys, caller: RedisCaller): Promise<Reply> {
     const [name = '', ...rest] = args;
     const word = name.toUpperCase();
     const request = rest.map((arg) => Buffer.from(arg, 'latin1'));
@@ -133,7 +133,7 @@ export class Scripts {
     try {
       const plain = (plainCommands as Readonly<Record<string, PlainCommand>>)[word];
       if (plain !== undefined) return plain(request, keys.nowMs);
-      const command = allowed(word, this.callable[word], isReadOnly);
+      const command = allowed(word, this.#callable[word], isReadOnly);
       checkArguments(word, command, request);
       caller.judge(word, command, keysOf(command, request));
       // The reply is handed to the script, which has its own memory limit.
@@ -148,32 +148,32 @@ export class Scripts {
     }
   }
 
-  private remember(source: string, digest = digestOf(source)): string {
-    this.forget(digest);
-    this.known.set(digest, source);
-    this.knownBytes += source.length;
-    for (const oldest of this.known.keys()) {
-      if (this.known.size <= scriptsKnownMax && this.knownBytes <= scriptsKnownBytesMax) break;
-      this.forget(oldest);
+  #remember(source: string, digest = digestOf(source)): string {
+    this.#forget(digest);
+    this.#known.set(digest, source);
+    this.#knownBytes += source.length;
+    for (const oldest of this.#known.keys()) {
+      if (this.#known.size <= scriptsKnownMax && this.#knownBytes <= scriptsKnownBytesMax) break;
+      this.#forget(oldest);
     }
     return source;
   }
 
-  private forget(digest: string): void {
-    this.knownBytes -= this.known.get(digest)?.length ?? 0;
-    this.known.delete(digest);
+  #forget(digest: string): void {
+    this.#knownBytes -= this.#known.get(digest)?.length ?? 0;
+    this.#known.delete(digest);
   }
 
-  private async find(digest: string): Promise<string> {
-    const source = await this.sourceOf(digest.toLowerCase());
+  async #find(digest: string): Promise<string> {
+    const source = await this.#sourceOf(digest.toLowerCase());
     if (source === null) throw new RedisError('NOSCRIPT No matching script. Please use EVAL.');
-    return this.remember(source, digest.toLowerCase());
+    return this.#remember(source, digest.toLowerCase());
   }
 
-  private async sourceOf(digest: string): Promise<string | null> {
-    const known = this.known.get(digest);
+  async #sourceOf(digest: string): Promise<string | null> {
+    const known = this.#known.get(digest);
     if (known !== undefined || !/^[0-9a-f]{40}$/.test(digest)) return known ?? null;
-    return (await this.client.get(scriptRow(digest)))?.toString('latin1') ?? null;
+    return (await this.#client.get(scriptRow(digest)))?.toString('latin1') ?? null;
   }
 }
 

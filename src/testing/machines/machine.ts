@@ -60,17 +60,17 @@ export abstract class Machine {
   /**
    * How far the machine's wall clock is ahead. Unlike a step of the runtime's clock, it survives a restart.
    */
-  private clockErrorMs = 0;
-  private failSyncs = false;
+  #clockErrorMs = 0;
+  #failSyncs = false;
   protected logPath = logDirectory;
   /** Callbacks for when the process starts serving or exits. */
-  private readonly waiting: (() => void)[] = [];
+  readonly #waiting: (() => void)[] = [];
 
   constructor(name: Name, around: MachineEnvironment, seed: number) {
     this.name = name;
     this.around = around;
     this.prng = new Prng(seed);
-    this.disk = this.newDisk();
+    this.disk = this.#newDisk();
     this.engine = this.newEngine();
   }
 
@@ -81,28 +81,28 @@ export abstract class Machine {
     const { clockDrift, clock } = this.around;
     const rate = 1 + clockDrift * (2 * this.prng.random() - 1);
     const runtime = new VirtualRuntime(clock, this.prng.nextU32(), { rate, offsetMs: this.prng.int(1, 1_000_000) });
-    runtime.stepWall(this.clockErrorMs);
+    runtime.stepWall(this.#clockErrorMs);
     this.runtime = runtime;
     this.around.note(`${this.name} boots`);
     this.startProcess(runtime).then(
       () => {
         if (this.runtime !== runtime) return;
-        this.is('running');
+        this.#is('running');
         this.around.note(`${this.name} runs`);
       },
-      (error: unknown) => this.ended(runtime, toError(error)),
+      (error: unknown) => this.#ended(runtime, toError(error)),
     );
   }
 
   /** Resolves when a booting process has started serving or has exited. */
   async booted(): Promise<void> {
-    if (this.state === 'booting') await new Promise<void>((resolve) => this.waiting.push(resolve));
+    if (this.state === 'booting') await new Promise<void>((resolve) => this.#waiting.push(resolve));
   }
 
   /** Cuts the power. Data that was not synced may be lost. */
   powerCut(): void {
     if (this.state === 'down') return;
-    this.die('loses its power');
+    this.#die('loses its power');
     this.disk.powerCut();
     this.engine = this.engine.crash(() => this.prng.random());
   }
@@ -110,19 +110,19 @@ export abstract class Machine {
   /** Kills the process. The machine stays up, so no written data is lost. */
   kill(): void {
     if (this.state === 'down') return;
-    this.die('is killed');
+    this.#die('is killed');
     this.disk.killProcess();
     this.engine = this.engine.crash(() => 1 - Number.EPSILON);
   }
 
   /** Pauses the event loop. The clocks keep running. */
   pause(): void {
-    this.stall('stands still', (runtime) => runtime.pause());
+    this.#stall('stands still', (runtime) => runtime.pause());
   }
 
   /** Suspends the whole machine, which also stops its monotonic clock. */
   sleep(): void {
-    this.stall('sleeps', (runtime) => runtime.sleep());
+    this.#stall('sleeps', (runtime) => runtime.sleep());
   }
 
   resume(): void {
@@ -133,21 +133,21 @@ export abstract class Machine {
 
   /** Sets the wall clock `errorMs` ahead of the true time, for this process and for later ones. */
   setClockError(errorMs: number): void {
-    this.runtime?.stepWall(errorMs - this.clockErrorMs);
-    this.clockErrorMs = errorMs;
+    this.runtime?.stepWall(errorMs - this.#clockErrorMs);
+    this.#clockErrorMs = errorMs;
     this.around.note(`the clock of ${this.name} is off by ${errorMs} ms`);
   }
 
   /** Makes the next sync fail. The process must then exit. */
   failNextSync(): void {
-    this.failSyncs = true;
+    this.#failSyncs = true;
     this.excuses.add('failedSync');
   }
 
   /** Replaces the disk with an empty one. */
   loseDisk(): void {
     if (this.state !== 'down') this.powerCut();
-    this.disk = this.newDisk();
+    this.disk = this.#newDisk();
     this.engine = this.newEngine();
     this.excuses.clear();
     this.around.note(`${this.name} loses its disk`);
@@ -172,12 +172,12 @@ export abstract class Machine {
     return { disk, log: await openRaftLog(options) };
   }
 
-  private is(state: 'running' | 'down'): void {
+  #is(state: 'running' | 'down'): void {
     this.state = state;
-    for (const resolve of this.waiting.splice(0)) resolve();
+    for (const resolve of this.#waiting.splice(0)) resolve();
   }
 
-  private stall(how: string, stop: (runtime: VirtualRuntime) => void): void {
+  #stall(how: string, stop: (runtime: VirtualRuntime) => void): void {
     const { runtime } = this;
     if (runtime === null || runtime.isPaused) return;
     stop(runtime);
@@ -195,10 +195,10 @@ export abstract class Machine {
     (runtime: VirtualRuntime) =>
     (error: Error): void => {
       // The teardown must not run in the middle of the failing call.
-      runtime.nextTurn(() => this.ended(runtime, error));
+      runtime.nextTurn(() => this.#ended(runtime, error));
     };
 
-  private ended(runtime: VirtualRuntime, error: Error): void {
+  #ended(runtime: VirtualRuntime, error: Error): void {
     if (this.runtime !== runtime) return;
     this.around.note(`${this.name} ends itself: ${error.message}`);
     if (this.excuses.size === 0) this.around.unexpected(error);
@@ -210,26 +210,26 @@ export abstract class Machine {
     this.around.clock.addTimer(restartAfterMs, () => this.boot());
   }
 
-  private die(how: string): void {
+  #die(how: string): void {
     this.around.note(`${this.name} ${how}`);
     const runtime = must(this.runtime, 'a running process');
-    this.is('down');
+    this.#is('down');
     this.runtime = null;
-    this.failSyncs = false;
+    this.#failSyncs = false;
     runtime.kill();
     this.around.net.leave(this.name);
     this.forgetProcess();
   }
 
-  private newDisk(): MemoryDisk {
+  #newDisk(): MemoryDisk {
     const disk = new MemoryDisk({
       prng: new Prng(this.prng.nextU32()),
       totalBytes: this.around.diskBytes ?? diskBytes,
-      latencyMs: (operation) => this.latencyMs(operation),
+      latencyMs: (operation) => this.#latencyMs(operation),
     });
     disk.intercept = (operation) => {
-      if (operation !== 'datasync' || !this.failSyncs) return;
-      this.failSyncs = false;
+      if (operation !== 'datasync' || !this.#failSyncs) return;
+      this.#failSyncs = false;
       throw Object.assign(new Error('EIO: i/o error, fdatasync'), { code: 'EIO' });
     };
     return disk;
@@ -239,7 +239,7 @@ export abstract class Machine {
     return new MemoryEngine({ settle: (run) => this.runtime?.after(operationMs, run) });
   }
 
-  private latencyMs(operation: DiskOperation): number {
+  #latencyMs(operation: DiskOperation): number {
     if (operation !== 'datasync' && operation !== 'syncDirectory') return operationMs;
     return this.slowSyncMs + this.around.syncMs * this.prng.random();
   }

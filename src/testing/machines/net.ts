@@ -18,66 +18,66 @@ export class SimNet {
   readonly storeRaft: MemoryNetwork;
   readonly placementRaft: MemoryNetwork;
   readonly rpc: MemoryRpc;
-  private readonly cuts = new Set<string>();
+  readonly #cuts = new Set<string>();
   /** The Raft network and host id of each machine. */
-  private readonly hosts = new Map<Name, { readonly network: MemoryNetwork; readonly hostId: number }>();
-  private readonly runtimes = new Map<MemoryNetwork, Map<number, VirtualRuntime>>();
-  private readonly prng: Prng;
+  readonly #hosts = new Map<Name, { readonly network: MemoryNetwork; readonly hostId: number }>();
+  readonly #runtimes = new Map<MemoryNetwork, Map<number, VirtualRuntime>>();
+  readonly #prng: Prng;
   /** The network's own clock. */
   readonly runtime: VirtualRuntime;
-  private weather = calmWeather;
+  #weather = calmWeather;
 
   constructor(clock: VirtualClock, seed: number) {
-    this.prng = new Prng(seed);
-    this.runtime = new VirtualRuntime(clock, this.prng.nextU32());
-    this.storeRaft = this.network();
-    this.placementRaft = this.network();
+    this.#prng = new Prng(seed);
+    this.runtime = new VirtualRuntime(clock, this.#prng.nextU32());
+    this.storeRaft = this.#network();
+    this.placementRaft = this.#network();
     this.rpc = new MemoryRpc({
       runtime: this.runtime,
-      isCut: (from, to) => this.cuts.has(`${from}>${to}`),
-      delayMs: () => this.weather.leastMs + this.weather.delayMs * this.prng.random(),
+      isCut: (from, to) => this.#cuts.has(`${from}>${to}`),
+      delayMs: () => this.#weather.leastMs + this.#weather.delayMs * this.#prng.random(),
     });
   }
 
   /** Attaches the machine's current process to a Raft network under this host id. */
   join(name: Name, network: MemoryNetwork, hostId: number, runtime: VirtualRuntime): void {
-    this.hosts.set(name, { network, hostId });
-    const known = this.runtimes.get(network) ?? new Map<number, VirtualRuntime>();
+    this.#hosts.set(name, { network, hostId });
+    const known = this.#runtimes.get(network) ?? new Map<number, VirtualRuntime>();
     known.set(hostId, runtime);
-    this.runtimes.set(network, known);
-    this.applyCuts();
+    this.#runtimes.set(network, known);
+    this.#applyCuts();
   }
 
   /** Detaches a machine whose process has exited. */
   leave(name: Name): void {
     this.rpc.drop(name);
-    const host = this.hosts.get(name);
+    const host = this.#hosts.get(name);
     if (host === undefined) return;
     host.network.unlisten(name, host.hostId);
-    this.disconnectAll(name);
+    this.#disconnectAll(name);
   }
 
   /** Breaks the connections of a paused process after a delay, when its peers would notice the pause. */
   stalled(name: Name, runtime: VirtualRuntime): void {
     this.runtime.after(stallBreaksAfterMs, () => {
-      if (runtime.isPaused && runtime.isAlive) this.disconnectAll(name);
+      if (runtime.isPaused && runtime.isAlive) this.#disconnectAll(name);
     });
   }
 
   cut(from: Name, to: Name): void {
-    this.cuts.add(`${from}>${to}`);
-    this.applyCuts();
+    this.#cuts.add(`${from}>${to}`);
+    this.#applyCuts();
   }
 
   healAll(): void {
-    this.cuts.clear();
+    this.#cuts.clear();
     this.storeRaft.healAll();
     this.placementRaft.healAll();
     this.rpc.healed();
   }
 
   get cutCount(): number {
-    return this.cuts.size;
+    return this.#cuts.size;
   }
 
   /**
@@ -85,7 +85,7 @@ export class SimNet {
    * also of those that are duplicated or reordered.
    */
   setWeather(delayMs: number, loss: number, leastMs = calmWeather.leastMs): void {
-    this.weather = { delayMs, loss, leastMs };
+    this.#weather = { delayMs, loss, leastMs };
     const policy: LinkPolicy = {
       delayMinMs: leastMs,
       delayMaxMs: leastMs + delayMs,
@@ -101,33 +101,33 @@ export class SimNet {
     this.setWeather(calmWeather.delayMs, calmWeather.loss);
   }
 
-  private network(): MemoryNetwork {
+  #network(): MemoryNetwork {
     const network: MemoryNetwork = new MemoryNetwork({
       runtime: this.runtime,
       deliver: (hostId, receive) => {
-        const host = this.runtimes.get(network)?.get(hostId);
+        const host = this.#runtimes.get(network)?.get(hostId);
         if (host === undefined) receive();
         else host.run(receive);
       },
     });
-    this.runtimes.set(network, new Map());
+    this.#runtimes.set(network, new Map());
     return network;
   }
 
-  private disconnectAll(name: Name): void {
-    const host = this.hosts.get(name);
+  #disconnectAll(name: Name): void {
+    const host = this.#hosts.get(name);
     if (host === undefined) return;
-    for (const other of this.hosts.values()) {
+    for (const other of this.#hosts.values()) {
       if (other.network === host.network && other.hostId !== host.hostId) {
         host.network.disconnect(host.hostId, other.hostId);
       }
     }
   }
 
-  private applyCuts(): void {
-    for (const cut of this.cuts) {
+  #applyCuts(): void {
+    for (const cut of this.#cuts) {
       const [from = '', to = ''] = cut.split('>');
-      const [a, b] = [this.hosts.get(from), this.hosts.get(to)];
+      const [a, b] = [this.#hosts.get(from), this.#hosts.get(to)];
       if (a !== undefined && b !== undefined && a.network === b.network) a.network.cut(a.hostId, b.hostId);
     }
   }

@@ -50,7 +50,7 @@ export class PlacementMachine extends Machine {
   raftLog: RaftLog | null = null;
   settings = settingsDefault;
   readonly audited: AuditEntry[] = [];
-  private incarnation = 0;
+  #incarnation = 0;
 
   /** 0 until a member that joins a running group has learned its id. */
   memberId = this.around.placementAddresses.indexOf(this.name) + 1;
@@ -64,11 +64,11 @@ export class PlacementMachine extends Machine {
   isSwitchedOff = false;
   recovery: Recovery | null = null;
   transportId = firstTransportId;
-  private isRecovered = false;
+  #isRecovered = false;
   /** The contents of the identity file of a member that has joined. */
-  private joined: { readonly clusterId: number } | null = null;
+  #joined: { readonly clusterId: number } | null = null;
   /** Only a recovery follows the loss of a disk here, so the members skip the handshake of directories. */
-  private readonly directories = new MemberDirectories(
+  readonly #directories = new MemberDirectories(
     { kind: 'placement', format: 1, memberId: 0, directoryId: this.name, takesPart: true, firstDirectories: [] },
     () => Promise.resolve(),
   );
@@ -78,13 +78,14 @@ export class PlacementMachine extends Machine {
   }
 
   protected async startProcess(runtime: VirtualRuntime): Promise<void> {
-    if (this.recovery !== null) await this.recover(runtime, this.recovery);
+    if (this.recovery !== null) await this.#recover(runtime, this.recovery);
     const { net, placementAddresses } = this.around;
     let members: readonly MemberAddress[] = placementAddresses.map((address, at) => ({ memberId: at + 1, address }));
-    if (this.isRecovered) members = [{ memberId: this.memberId, address: this.name }];
-    else if (!placementAddresses.includes(this.name)) members = await this.join(runtime);
-    const { memberId, joined, transportId } = this;
-    const host = { hostId: memberId, clusterId: transportId, incarnation: ++this.incarnation };
+    if (this.#isRecovered) members = [{ memberId: this.memberId, address: this.name }];
+    else if (!placementAddresses.includes(this.name)) members = await this.#join(runtime);
+    const { memberId, transportId } = this;
+    const joined = this.#joined;
+    const host = { hostId: memberId, clusterId: transportId, incarnation: ++this.#incarnation };
     const parts = await this.raftParts(runtime, net.placementRaft, host);
     const member = await PlacementMember.open({
       runtime,
@@ -92,7 +93,7 @@ export class PlacementMachine extends Machine {
       memberId,
       members,
       transportId,
-      directories: this.directories,
+      directories: this.#directories,
       joined,
       settings: this.settings,
       lines: new MemberConnections(members, net.rpc.dial(this.name, runtime)),
@@ -100,7 +101,7 @@ export class PlacementMachine extends Machine {
       ...parts,
       engine: this.engine,
       fatal: this.fatal(runtime),
-      removed: () => this.removed(runtime),
+      removed: () => this.#removed(runtime),
       audit: (entry) => void this.audited.push(entry),
     });
     net.rpc.listen(this.name, runtime, [
@@ -119,7 +120,7 @@ export class PlacementMachine extends Machine {
   }
 
   /** Like the command, this writes a new engine and log, and switches to them when they are durable. */
-  private async recover(runtime: VirtualRuntime, recovery: Recovery): Promise<void> {
+  async #recover(runtime: VirtualRuntime, recovery: Recovery): Promise<void> {
     const old = await this.openLog(runtime, this.logPath);
     const group = await recovery.run(runtime, await readSurvivor({ engine: this.engine, log: old.log }));
     await old.log.close();
@@ -132,28 +133,28 @@ export class PlacementMachine extends Machine {
     this.engine = engine;
     this.logPath = logPath;
     this.transportId = transportId;
-    this.joined = { clusterId: state.clusterId };
-    this.isRecovered = true;
+    this.#joined = { clusterId: state.clusterId };
+    this.#isRecovered = true;
     this.recovery = null;
     recovery.done(group);
   }
 
   /** Learns the member's identity on the first start. Returns the member list that the group reports. */
-  private async join(runtime: VirtualRuntime): Promise<readonly MemberAddress[]> {
+  async #join(runtime: VirtualRuntime): Promise<readonly MemberAddress[]> {
     const dial = this.around.net.rpc.dial(this.name, runtime);
     const cluster = await findCluster(dial, this.joinAddresses(), this.name, runtime);
-    if (this.joined === null) {
+    if (this.#joined === null) {
       if (cluster === null || cluster.memberId === 0)
         throw new Error('this placement member has not been added to the cluster');
       this.memberId = cluster.memberId;
-      this.joined = { clusterId: cluster.clusterId };
+      this.#joined = { clusterId: cluster.clusterId };
       this.transportId = cluster.transportId;
     }
     return cluster?.members ?? [];
   }
 
   /** Handles the removal of this member from the group: the process exits and the machine stays down. */
-  private removed(runtime: VirtualRuntime): void {
+  #removed(runtime: VirtualRuntime): void {
     runtime.nextTurn(() => {
       if (this.runtime !== runtime) return;
       this.wasRemoved = true;

@@ -19,20 +19,20 @@ export class StoreMachine extends Machine {
   storeId = 0;
   clusterId = 0;
   clusterVersion = initialClusterVersion;
-  private directoryId = this.newDirectoryId();
-  private incarnation = 0;
+  #directoryId = this.#newDirectoryId();
+  #incarnation = 0;
 
   /** With an empty disk, the machine registers as a new store. */
   override loseDisk(): void {
     super.loseDisk();
     this.storeId = 0;
     this.clusterVersion = initialClusterVersion;
-    this.directoryId = this.newDirectoryId();
+    this.#directoryId = this.#newDirectoryId();
   }
 
   protected async startProcess(runtime: VirtualRuntime): Promise<void> {
     const { net } = this.around;
-    const incarnation = ++this.incarnation;
+    const incarnation = ++this.#incarnation;
     const connector = new RpcPlacementConnector(net.rpc.dial(this.name, runtime));
     const members = new PlacementCalls(this.around.placementToAsk(), runtime);
     const registration = new Registration({
@@ -40,8 +40,8 @@ export class StoreMachine extends Machine {
       logger: silentLogger,
       members,
       connector,
-      store: () => this.asRegistered(),
-      refused: (refusal) => this.refused(runtime, refusal),
+      store: () => this.#asRegistered(),
+      refused: (refusal) => this.#refused(runtime, refusal),
     });
     if (this.storeId === 0) Object.assign(this, await registration.waitForIds());
     const { clusterId, storeId } = this;
@@ -74,7 +74,7 @@ export class StoreMachine extends Machine {
       store,
       logger: silentLogger,
       fatal: this.fatal(runtime),
-      description: () => this.asRegistered(),
+      description: () => this.#asRegistered(),
       serversAreKnown: false,
     });
     net.rpc.listen(this.name, runtime, [kvGrpcService(store.kv), recovery]);
@@ -92,7 +92,7 @@ export class StoreMachine extends Machine {
   /**
    * An operator would reuse the machine of a removed store with an empty disk. Any other rejection is fatal.
    */
-  private refused(runtime: VirtualRuntime, error: PlacementRefusal): void {
+  #refused(runtime: VirtualRuntime, error: PlacementRefusal): void {
     if (error.typed.detail?.$case !== 'failedPrecondition') {
       this.fatal(runtime)(error);
       return;
@@ -108,12 +108,13 @@ export class StoreMachine extends Machine {
     this.boot();
   }
 
-  private asRegistered(): StoreDescription {
-    const { clusterId, storeId, directoryId, name } = this;
+  #asRegistered(): StoreDescription {
+    const { clusterId, storeId, name } = this;
+    const directoryId = this.#directoryId;
     return { clusterId, storeId, address: name, labels: [], version: 'sim', engine: 'memory', directoryId };
   }
 
-  private newDirectoryId(): string {
+  #newDirectoryId(): string {
     return `${this.name}-${this.prng.nextU32()}`;
   }
 }

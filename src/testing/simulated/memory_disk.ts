@@ -84,36 +84,36 @@ export class MemoryDisk implements Disk {
   /** The number of modifying operations so far. */
   changes = 0;
   readonly counts = new Map<DiskOperation, number>();
-  private names = new Map<string, Inode>();
-  private durableNames = new Map<string, Inode>();
-  private nameChanges: NameChange[] = [];
-  private readonly prng: Prng;
+  #names = new Map<string, Inode>();
+  #durableNames = new Map<string, Inode>();
+  #nameChanges: NameChange[] = [];
+  readonly #prng: Prng;
   /** The size of the disk. If it is set below the used space, no file can grow. */
   totalBytes: number;
-  private runtime: Runtime | null = null;
-  private readonly options: MemoryDiskOptions;
+  #runtime: Runtime | null = null;
+  readonly #options: MemoryDiskOptions;
   /** Incremented by every power cut and kill. Handles from an earlier value are invalid. */
-  private generation = 0;
+  #generation = 0;
 
   constructor(options: MemoryDiskOptions = {}) {
-    this.options = options;
-    this.prng = options.prng ?? new Prng(1);
+    this.#options = options;
+    this.#prng = options.prng ?? new Prng(1);
     this.totalBytes = options.totalBytes ?? 2 ** 40;
   }
 
   /** Turns the power off and on again. */
   powerCut(): void {
     this.killProcess();
-    const kept = this.prng.int(0, this.nameChanges.length);
-    for (const change of this.nameChanges.slice(0, kept)) applyName(this.durableNames, change);
-    this.nameChanges = [];
-    this.names = new Map(this.durableNames);
-    for (const inode of new Set(this.names.values())) this.loseUnsynced(inode);
+    const kept = this.#prng.int(0, this.#nameChanges.length);
+    for (const change of this.#nameChanges.slice(0, kept)) applyName(this.#durableNames, change);
+    this.#nameChanges = [];
+    this.#names = new Map(this.#durableNames);
+    for (const inode of new Set(this.#names.values())) this.#loseUnsynced(inode);
   }
 
   /** Simulates a process crash: open handles become invalid, but the page cache survives. */
   killProcess(): void {
-    this.generation++;
+    this.#generation++;
     this.crashAfter = Number.POSITIVE_INFINITY;
   }
 
@@ -122,10 +122,10 @@ export class MemoryDisk implements Disk {
    * interfere with the next process.
    */
   mount(runtime: Runtime | null = null): Disk {
-    this.runtime = runtime;
-    const generation = this.generation;
+    this.#runtime = runtime;
+    const generation = this.#generation;
     const alive = async <T>(call: () => Promise<T>): Promise<T> => {
-      if (generation !== this.generation) throw new PowerLoss();
+      if (generation !== this.#generation) throw new PowerLoss();
       return call();
     };
     return {
@@ -141,99 +141,99 @@ export class MemoryDisk implements Disk {
 
   usedBytes(): number {
     let bytes = 0;
-    for (const inode of this.names.values()) bytes += inode.current.length;
+    for (const inode of this.#names.values()) bytes += inode.current.length;
     return bytes;
   }
 
   /** Returns a disk with the same contents, all of them synced. */
   clone(): MemoryDisk {
-    const twin = new MemoryDisk(this.options);
-    for (const [path, inode] of this.names) {
+    const twin = new MemoryDisk(this.#options);
+    for (const [path, inode] of this.#names) {
       const copy = new Inode();
       copy.current = Buffer.from(inode.current);
       copy.durable = Buffer.from(inode.current);
-      twin.names.set(path, copy);
+      twin.#names.set(path, copy);
     }
-    twin.durableNames = new Map(twin.names);
+    twin.#durableNames = new Map(twin.#names);
     return twin;
   }
 
   paths(): string[] {
-    return [...this.names.keys()].sort();
+    return [...this.#names.keys()].sort();
   }
 
   /** Syncs a file and returns its buffer. Changing the buffer changes the file durably. */
   contents(path: string): Buffer {
-    const inode = this.inode(path);
+    const inode = this.#inode(path);
     inode.durable = inode.current;
     inode.unsynced = [];
     return inode.current;
   }
 
   async open(path: string, options: { create: boolean }): Promise<DiskFile> {
-    await this.begin('open', path, options.create);
-    let inode = this.names.get(path);
+    await this.#begin('open', path, options.create);
+    let inode = this.#names.get(path);
     if (inode === undefined) {
       if (!options.create) throw notFound(path);
       inode = new Inode();
-      this.change({ kind: 'link', path, inode });
+      this.#change({ kind: 'link', path, inode });
     }
-    return this.handle(path, inode);
+    return this.#handle(path, inode);
   }
 
   async list(directory: string): Promise<string[]> {
-    await this.begin('list', directory, false);
-    const found = [...this.names.keys()].filter((path) => directoryOf(path) === directory);
+    await this.#begin('list', directory, false);
+    const found = [...this.#names.keys()].filter((path) => directoryOf(path) === directory);
     return found.map((path) => path.slice(directory.length + 1)).sort();
   }
 
   /** Directories are not modelled: any path may hold files. */
   async makeDirectory(directory: string): Promise<void> {
-    await this.begin('makeDirectory', directory, false);
+    await this.#begin('makeDirectory', directory, false);
   }
 
   async rename(from: string, to: string): Promise<void> {
-    await this.begin('rename', from, true);
-    if (!this.names.has(from)) throw notFound(from);
-    this.change({ kind: 'rename', from, to });
+    await this.#begin('rename', from, true);
+    if (!this.#names.has(from)) throw notFound(from);
+    this.#change({ kind: 'rename', from, to });
   }
 
   async unlink(path: string): Promise<void> {
-    await this.begin('unlink', path, true);
-    if (!this.names.has(path)) throw notFound(path);
-    this.change({ kind: 'unlink', path });
+    await this.#begin('unlink', path, true);
+    if (!this.#names.has(path)) throw notFound(path);
+    this.#change({ kind: 'unlink', path });
   }
 
   async syncDirectory(directory: string): Promise<void> {
-    await this.begin('syncDirectory', directory, true);
+    await this.#begin('syncDirectory', directory, true);
     const rest: NameChange[] = [];
-    for (const change of this.nameChanges) {
+    for (const change of this.#nameChanges) {
       const path = change.kind === 'rename' ? change.to : change.path;
-      if (directoryOf(path) === directory) applyName(this.durableNames, change);
+      if (directoryOf(path) === directory) applyName(this.#durableNames, change);
       else rest.push(change);
     }
-    this.nameChanges = rest;
+    this.#nameChanges = rest;
   }
 
   space(): Promise<{ freeBytes: number; totalBytes: number }> {
     return Promise.resolve({ freeBytes: this.totalBytes - this.usedBytes(), totalBytes: this.totalBytes });
   }
 
-  private handle(path: string, inode: Inode): DiskFile {
-    const generation = this.generation;
+  #handle(path: string, inode: Inode): DiskFile {
+    const generation = this.#generation;
     let closed = false;
     const begin = (operation: DiskOperation, changes: boolean): Promise<void> | null => {
       assert(!closed, () => `${path} is closed once, and not used after that: ${operation}`);
       // close() releases the descriptor even if it fails.
       closed = operation === 'close';
-      if (generation !== this.generation) throw new PowerLoss();
-      return this.begin(operation, path, changes);
+      if (generation !== this.#generation) throw new PowerLoss();
+      return this.#begin(operation, path, changes);
     };
     const sync = async (): Promise<void> => {
       try {
         await begin('datasync', true);
       } catch (error) {
-        if (generation === this.generation && !(error instanceof PowerLoss)) this.dropDirty(inode);
+        if (generation === this.#generation && !(error instanceof PowerLoss)) this.#dropDirty(inode);
         throw error;
       }
     };
@@ -249,16 +249,16 @@ export class MemoryDisk implements Disk {
       write: async (buffers, position) => {
         const bytes = Buffer.concat(buffers);
         await begin('write', true);
-        this.takeWrite(inode, bytes, position);
+        this.#takeWrite(inode, bytes, position);
       },
       // As in the kernel, the bytes are visible and may be torn before they are synced. This counts as two
       // operations.
       writeThrough: async (buffers, position) => {
         const bytes = Buffer.concat(buffers);
         await begin('write', true);
-        const change = this.takeWrite(inode, bytes, position);
+        const change = this.#takeWrite(inode, bytes, position);
         await sync();
-        this.syncOne(inode, change);
+        this.#syncOne(inode, change);
       },
       datasync: async () => {
         // The sync does not cover writes that arrive while it runs.
@@ -276,7 +276,7 @@ export class MemoryDisk implements Disk {
    * Syncs only this write. Older unsynced writes must not overlap it, because a power cut could apply them
    * over it.
    */
-  private syncOne(inode: Inode, change: Write): void {
+  #syncOne(inode: Inode, change: Write): void {
     const at = inode.unsynced.indexOf(change);
     const end = change.position + change.bytes.length;
     const older = inode.unsynced.slice(0, Math.max(0, at));
@@ -287,7 +287,7 @@ export class MemoryDisk implements Disk {
     inode.durable = applyTo(inode.durable, change);
   }
 
-  private takeWrite(inode: Inode, bytes: Buffer, position: number): Write {
+  #takeWrite(inode: Inode, bytes: Buffer, position: number): Write {
     const growth = Math.max(0, position + bytes.length - inode.current.length);
     if (growth > 0 && this.usedBytes() + growth > this.totalBytes) {
       throw Object.assign(new Error('ENOSPC: no space left on device, write'), { code: 'ENOSPC' });
@@ -302,27 +302,27 @@ export class MemoryDisk implements Disk {
    * Starts an operation. Returns null if it can proceed immediately, which saves a promise in runs without
    * latency or interception.
    */
-  private begin(operation: DiskOperation, path: string, changes: boolean): Promise<void> | null {
-    if (this.intercept !== null || this.options.latencyMs !== undefined)
-      return this.beginLater(operation, path, changes);
-    this.take(operation, changes);
+  #begin(operation: DiskOperation, path: string, changes: boolean): Promise<void> | null {
+    if (this.intercept !== null || this.#options.latencyMs !== undefined)
+      return this.#beginLater(operation, path, changes);
+    this.#take(operation, changes);
     return null;
   }
 
-  private async beginLater(operation: DiskOperation, path: string, changes: boolean): Promise<void> {
-    const generation = this.generation;
-    const { runtime } = this;
-    const { latencyMs } = this.options;
+  async #beginLater(operation: DiskOperation, path: string, changes: boolean): Promise<void> {
+    const generation = this.#generation;
+    const runtime = this.#runtime;
+    const { latencyMs } = this.#options;
     if (runtime !== null && latencyMs !== undefined) {
       await new Promise<void>((resolve) => void runtime.after(latencyMs(operation, path), resolve));
     }
-    if (generation !== this.generation) throw new PowerLoss();
+    if (generation !== this.#generation) throw new PowerLoss();
     await this.intercept?.(operation, path);
-    if (generation !== this.generation) throw new PowerLoss();
-    this.take(operation, changes);
+    if (generation !== this.#generation) throw new PowerLoss();
+    this.#take(operation, changes);
   }
 
-  private take(operation: DiskOperation, changes: boolean): void {
+  #take(operation: DiskOperation, changes: boolean): void {
     this.counts.set(operation, (this.counts.get(operation) ?? 0) + 1);
     if (this.crashAfter <= 0) throw new PowerLoss();
     if (!changes) return;
@@ -330,30 +330,30 @@ export class MemoryDisk implements Disk {
     this.changes++;
   }
 
-  private change(change: NameChange): void {
-    applyName(this.names, change);
-    this.nameChanges.push(change);
+  #change(change: NameChange): void {
+    applyName(this.#names, change);
+    this.#nameChanges.push(change);
   }
 
   /** Simulates a failed sync: some sectors are durable, and the rest never will be unless rewritten. */
-  private dropDirty(inode: Inode): void {
+  #dropDirty(inode: Inode): void {
     const seen = inode.current;
-    this.loseUnsynced(inode);
+    this.#loseUnsynced(inode);
     inode.current = Buffer.from(seen);
   }
 
-  private loseUnsynced(inode: Inode): void {
+  #loseUnsynced(inode: Inode): void {
     // Real disks keep all unsynced writes, none of them, or a random subset of the sectors.
-    const keep = [0, 0.5, 1][this.prng.int(0, 2)] ?? 0;
-    for (const { bytes, position } of inode.unsynced) this.tear(inode, bytes, position, keep);
+    const keep = [0, 0.5, 1][this.#prng.int(0, 2)] ?? 0;
+    for (const { bytes, position } of inode.unsynced) this.#tear(inode, bytes, position, keep);
     inode.unsynced = [];
     inode.current = Buffer.from(inode.durable);
   }
 
-  private tear(inode: Inode, bytes: Buffer, position: number, keep: number): void {
+  #tear(inode: Inode, bytes: Buffer, position: number, keep: number): void {
     for (let at = position; at < position + bytes.length;) {
       const end = Math.min(position + bytes.length, (Math.floor(at / sectorBytes) + 1) * sectorBytes);
-      if (this.prng.chance(keep)) {
+      if (this.#prng.chance(keep)) {
         const part = bytes.subarray(at - position, end - position);
         inode.durable = applyTo(inode.durable, { position: at, bytes: part });
       }
@@ -361,8 +361,8 @@ export class MemoryDisk implements Disk {
     }
   }
 
-  private inode(path: string): Inode {
-    const inode = this.names.get(path);
+  #inode(path: string): Inode {
+    const inode = this.#names.get(path);
     if (inode === undefined) throw notFound(path);
     return inode;
   }

@@ -50,49 +50,51 @@ const keepaliveChecksMax = 2;
 const streamBytesMax = 1024 * 1024;
 
 export class MemoryRpc {
-  private readonly options: MemoryRpcOptions;
-  private readonly hosts = new Map<string, Host>();
-  private readonly connections = new Set<Connection>();
+  readonly #options: MemoryRpcOptions;
+  readonly #hosts = new Map<string, Host>();
+  readonly #connections = new Set<Connection>();
 
   constructor(options: MemoryRpcOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   listen(address: string, runtime: VirtualRuntime, services: readonly RpcService[]): void {
-    this.hosts.set(address, { runtime, services });
+    this.#hosts.set(address, { runtime, services });
   }
 
   /** Resets the connections of the process with this address or name, which has exited. */
   drop(name: string): void {
-    this.hosts.delete(name);
-    for (const connection of [...this.connections]) {
+    this.#hosts.delete(name);
+    for (const connection of [...this.#connections]) {
       if (connection.from === name || connection.to === name) connection.break('the connection was reset');
     }
   }
 
   /** Resumes delivery on the links that are no longer cut. Call it when the cuts have changed. */
   healed(): void {
-    for (const connection of this.connections) connection.healed();
+    for (const connection of this.#connections) connection.healed();
   }
 
   /** Returns the dialer of the process named `from`. It adds `headers` to each call. */
   dial(from: string, runtime: VirtualRuntime, headers: Headers = {}): Dial {
-    return (address) => new MemoryChannel(() => this.connect(from, runtime, address), runtime, headers);
+    return (address) => new MemoryChannel(() => this.#connect(from, runtime, address), runtime, headers);
   }
 
   /** Resolves to a connection, or to the reason for the failure. */
-  private connect(from: string, runtime: VirtualRuntime, address: string): Promise<Connection | string> {
-    const net = this.options;
+  #connect(from: string, runtime: VirtualRuntime, address: string): Promise<Connection | string> {
+    const net = this.#options;
     return new Promise((resolve) => {
       net.runtime.after(net.delayMs(from, address) * 2, () => {
-        const host = this.hosts.get(address);
+        const host = this.#hosts.get(address);
         if (net.isCut(from, address) || net.isCut(address, from) || host?.runtime.isPaused === true) return;
         if (host === undefined) {
           runtime.run(() => resolve(`no connection to ${address}`));
           return;
         }
-        const connection = new Connection(net, from, runtime, address, host, () => this.connections.delete(connection));
-        this.connections.add(connection);
+        const connection = new Connection(net, from, runtime, address, host, () =>
+          this.#connections.delete(connection),
+        );
+        this.#connections.add(connection);
         runtime.run(() => resolve(connection));
       });
     });
@@ -105,13 +107,13 @@ class Connection {
   readonly to: string;
   readonly host: Host;
   broken: string | null = null;
-  private readonly net: MemoryRpcOptions;
-  private readonly runtime: VirtualRuntime;
-  private readonly forth: Direction;
-  private readonly back: Direction;
-  private readonly onBreak: () => void;
-  private readonly watchers = new Set<{ client(reason: string): void; server(): void }>();
-  private missed = 0;
+  readonly #net: MemoryRpcOptions;
+  readonly #runtime: VirtualRuntime;
+  readonly #forth: Direction;
+  readonly #back: Direction;
+  readonly #onBreak: () => void;
+  readonly #watchers = new Set<{ client(reason: string): void; server(): void }>();
+  #missed = 0;
 
   constructor(
     net: MemoryRpcOptions,
@@ -121,96 +123,96 @@ class Connection {
     host: Host,
     onBreak: () => void,
   ) {
-    this.net = net;
+    this.#net = net;
     this.from = from;
-    this.runtime = runtime;
+    this.#runtime = runtime;
     this.to = to;
     this.host = host;
-    this.onBreak = onBreak;
+    this.#onBreak = onBreak;
     const direction = (a: string, b: string): Direction =>
       new Direction({ runtime: net.runtime, isCut: () => net.isCut(a, b), delayMs: () => net.delayMs(a, b) });
-    this.forth = direction(from, to);
-    this.back = direction(to, from);
-    this.watchContact();
+    this.#forth = direction(from, to);
+    this.#back = direction(to, from);
+    this.#watchContact();
   }
 
   toServer(arrive: () => void): void {
-    this.forth.send(() => {
+    this.#forth.send(() => {
       if (this.broken === null) this.host.runtime.run(arrive);
     });
   }
 
   toClient(arrive: () => void): void {
-    this.back.send(() => {
-      if (this.broken === null) this.runtime.run(arrive);
+    this.#back.send(() => {
+      if (this.broken === null) this.#runtime.run(arrive);
     });
   }
 
   /** Notifies both ends of a call when the connection breaks. Returns a function that unsubscribes. */
   watch(watcher: { client(reason: string): void; server(): void }): () => void {
-    this.watchers.add(watcher);
-    return () => void this.watchers.delete(watcher);
+    this.#watchers.add(watcher);
+    return () => void this.#watchers.delete(watcher);
   }
 
   healed(): void {
-    this.forth.heal();
-    this.back.heal();
+    this.#forth.heal();
+    this.#back.heal();
   }
 
   break(reason: string): void {
     if (this.broken !== null) return;
     this.broken = reason;
-    this.onBreak();
-    for (const watcher of [...this.watchers]) {
-      this.net.runtime.nextTurn(() => {
-        this.runtime.run(() => watcher.client(reason));
+    this.#onBreak();
+    for (const watcher of [...this.#watchers]) {
+      this.#net.runtime.nextTurn(() => {
+        this.#runtime.run(() => watcher.client(reason));
         this.host.runtime.run(() => watcher.server());
       });
     }
-    this.watchers.clear();
+    this.#watchers.clear();
   }
 
-  private watchContact(): void {
-    this.net.runtime.after(keepaliveCheckMs, () => {
+  #watchContact(): void {
+    this.#net.runtime.after(keepaliveCheckMs, () => {
       if (this.broken !== null) return;
       const silent =
-        this.net.isCut(this.from, this.to) ||
-        this.net.isCut(this.to, this.from) ||
+        this.#net.isCut(this.from, this.to) ||
+        this.#net.isCut(this.to, this.from) ||
         this.host.runtime.isPaused ||
-        this.runtime.isPaused;
-      this.missed = silent ? this.missed + 1 : 0;
-      if (this.missed >= keepaliveChecksMax) this.break('no answer to keepalive');
-      else this.watchContact();
+        this.#runtime.isPaused;
+      this.#missed = silent ? this.#missed + 1 : 0;
+      if (this.#missed >= keepaliveChecksMax) this.break('no answer to keepalive');
+      else this.#watchContact();
     });
   }
 }
 
 class MemoryChannel implements RpcChannel {
-  private readonly connect: () => Promise<Connection | string>;
-  private readonly runtime: VirtualRuntime;
-  private readonly headers: Headers;
-  private connection: Connection | null = null;
-  private closed = false;
+  readonly #connect: () => Promise<Connection | string>;
+  readonly #runtime: VirtualRuntime;
+  readonly #headers: Headers;
+  #connection: Connection | null = null;
+  #closed = false;
 
   constructor(connect: () => Promise<Connection | string>, runtime: VirtualRuntime, headers: Headers) {
-    this.headers = headers;
-    this.connect = connect;
-    this.runtime = runtime;
+    this.#headers = headers;
+    this.#connect = connect;
+    this.#runtime = runtime;
   }
 
   async connected(timeoutMs: number): Promise<string | null> {
-    if (this.closed) return 'the channel was closed';
-    if (this.connection !== null && this.connection.broken === null) return null;
+    if (this.#closed) return 'the channel was closed';
+    if (this.#connection !== null && this.#connection.broken === null) return null;
     const late = `no connection within ${Math.round(timeoutMs)} ms`;
-    const found = (await within(this.runtime, timeoutMs, this.connect())) ?? late;
+    const found = (await within(this.#runtime, timeoutMs, this.#connect())) ?? late;
     if (typeof found === 'string') return found;
     // The connection may have broken while this process was paused.
     if (found.broken !== null) return found.broken;
-    if (this.isClosed()) {
+    if (this.#isClosed()) {
       found.break('the channel was closed');
       return 'the channel was closed';
     }
-    if (this.connection === null || this.connection.broken !== null) this.connection = found;
+    if (this.#connection === null || this.#connection.broken !== null) this.#connection = found;
     return null;
   }
 
@@ -220,12 +222,12 @@ class MemoryChannel implements RpcChannel {
     options: UnaryOptions,
   ): Promise<Reply> {
     const bytes = method.requestSerialize(request);
-    const untilMs = this.runtime.nowMs() + options.timeoutMs;
+    const untilMs = this.#runtime.nowMs() + options.timeoutMs;
     const problem = await this.connected(options.timeoutMs);
-    if (problem !== null || this.connection === null) throw new RpcError('failed', problem ?? 'not connected');
-    const { connection: line } = this;
+    if (problem !== null || this.#connection === null) throw new RpcError('failed', problem ?? 'not connected');
+    const line = this.#connection;
     return new Promise((resolve, reject) => {
-      const leftMs = Math.max(0, untilMs - this.runtime.nowMs());
+      const leftMs = Math.max(0, untilMs - this.#runtime.nowMs());
       const over = (settle: () => void): void => {
         timer.cancel();
         unwatch();
@@ -233,8 +235,8 @@ class MemoryChannel implements RpcChannel {
       };
       const failed = (reason: string, failure: RpcFailure = 'failed'): void =>
         over(() => reject(new RpcError(failure, reason)));
-      const timer = this.runtime.after(leftMs, () => failed(`no answer within ${options.timeoutMs} ms`, 'deadline'));
-      const call = new ServerCall(line, { ...this.headers, ...options.headers }, leftMs, {
+      const timer = this.#runtime.after(leftMs, () => failed(`no answer within ${options.timeoutMs} ms`, 'deadline'));
+      const call = new ServerCall(line, { ...this.#headers, ...options.headers }, leftMs, {
         frame: (reply) => over(() => resolve(method.responseDeserialize(reply))),
         ended: failed,
       });
@@ -249,37 +251,37 @@ class MemoryChannel implements RpcChannel {
     handlers: StreamHandlers<Reply>,
     headers: Headers = {},
   ): RpcStream<never> {
-    return this.stream(method, handlers, headers, method.requestSerialize(request));
+    return this.#stream(method, handlers, headers, method.requestSerialize(request));
   }
 
   duplex<Request, Reply>(method: RpcMethod<Request, Reply>, handlers: StreamHandlers<Reply>): RpcStream<Request> {
-    return this.stream(method, handlers, {}, null);
+    return this.#stream(method, handlers, {}, null);
   }
 
   close(): void {
-    this.closed = true;
-    this.connection?.break('the channel was closed');
+    this.#closed = true;
+    this.#connection?.break('the channel was closed');
   }
 
   // A method avoids type narrowing: close() may have been called during an await.
-  private isClosed(): boolean {
-    return this.closed;
+  #isClosed(): boolean {
+    return this.#closed;
   }
 
-  private stream<Request, Reply>(
+  #stream<Request, Reply>(
     method: RpcMethod<Request, Reply>,
     handlers: StreamHandlers<Reply>,
     headers: Headers,
     request: Buffer | null,
   ): RpcStream<Request> {
     const stream = new ClientStream(method, handlers);
-    const begin = (connection: Connection): void => stream.begin(connection, { ...this.headers, ...headers }, request);
-    if (this.connection !== null && this.connection.broken === null) begin(this.connection);
+    const begin = (connection: Connection): void => stream.begin(connection, { ...this.#headers, ...headers }, request);
+    if (this.#connection !== null && this.#connection.broken === null) begin(this.#connection);
     else {
       // As with gRPC, a stream can be opened before the connection is established.
       void this.connected(keepaliveCheckMs * keepaliveChecksMax).then((problem) => {
-        if (problem !== null || this.connection === null) stream.end(problem ?? 'not connected');
-        else begin(this.connection);
+        if (problem !== null || this.#connection === null) stream.end(problem ?? 'not connected');
+        else begin(this.#connection);
       });
     }
     return stream;
@@ -287,73 +289,74 @@ class MemoryChannel implements RpcChannel {
 }
 
 class ClientStream<Request, Reply> implements RpcStream<Request> {
-  private readonly method: RpcMethod<Request, Reply>;
-  private readonly handlers: StreamHandlers<Reply>;
-  private connection: Connection | null = null;
-  private call: ServerCall | null = null;
-  private over = false;
-  private unwatch: () => void = () => undefined;
-  private early: Buffer[] = [];
-  private inFlightBytes = 0;
-  private blocked = false;
+  readonly #method: RpcMethod<Request, Reply>;
+  readonly #handlers: StreamHandlers<Reply>;
+  #connection: Connection | null = null;
+  #call: ServerCall | null = null;
+  #over = false;
+  #unwatch: () => void = () => undefined;
+  #early: Buffer[] = [];
+  #inFlightBytes = 0;
+  #blocked = false;
 
   constructor(method: RpcMethod<Request, Reply>, handlers: StreamHandlers<Reply>) {
-    this.method = method;
-    this.handlers = handlers;
+    this.#method = method;
+    this.#handlers = handlers;
   }
 
   begin(connection: Connection, headers: Headers, request: Buffer | null): void {
-    if (this.over) return;
-    this.connection = connection;
+    if (this.#over) return;
+    this.#connection = connection;
     const call = new ServerCall(connection, headers, Infinity, {
       frame: (bytes) => {
-        if (!this.over) this.handlers.frame(this.method.responseDeserialize(bytes));
+        if (!this.#over) this.#handlers.frame(this.#method.responseDeserialize(bytes));
       },
       ended: (reason) => this.end(reason),
     });
-    this.call = call;
-    this.unwatch = connection.watch({ client: (reason) => this.end(reason), server: () => call.cancel() });
-    connection.toServer(() => call.open(this.method.path, request));
-    for (const bytes of this.early.splice(0)) this.send(connection, call, bytes);
+    this.#call = call;
+    this.#unwatch = connection.watch({ client: (reason) => this.end(reason), server: () => call.cancel() });
+    connection.toServer(() => call.open(this.#method.path, request));
+    for (const bytes of this.#early.splice(0)) this.#send(connection, call, bytes);
   }
 
   write(request: Request): boolean {
-    if (this.over) return true;
-    const bytes = this.method.requestSerialize(request);
-    if (this.connection === null || this.call === null) this.early.push(bytes);
-    else this.send(this.connection, this.call, bytes);
-    return !this.blocked;
+    if (this.#over) return true;
+    const bytes = this.#method.requestSerialize(request);
+    if (this.#connection === null || this.#call === null) this.#early.push(bytes);
+    else this.#send(this.#connection, this.#call, bytes);
+    return !this.#blocked;
   }
 
   cancel(): void {
-    if (this.over) return;
-    this.over = true;
-    this.unwatch();
-    const { connection: line, call } = this;
+    if (this.#over) return;
+    this.#over = true;
+    this.#unwatch();
+    const line = this.#connection;
+    const call = this.#call;
     if (line !== null && call !== null) line.toServer(() => call.cancel());
   }
 
   end(reason: string): void {
-    if (this.over) return;
-    this.over = true;
-    this.unwatch();
-    this.handlers.closed(reason);
+    if (this.#over) return;
+    this.#over = true;
+    this.#unwatch();
+    this.#handlers.closed(reason);
   }
 
-  private send(connection: Connection, call: ServerCall, bytes: Buffer): void {
-    this.inFlightBytes += bytes.length;
-    this.blocked = this.inFlightBytes > streamBytesMax;
+  #send(connection: Connection, call: ServerCall, bytes: Buffer): void {
+    this.#inFlightBytes += bytes.length;
+    this.#blocked = this.#inFlightBytes > streamBytesMax;
     connection.toServer(() => {
       call.receive(bytes);
-      connection.toClient(() => this.taken(bytes.length));
+      connection.toClient(() => this.#taken(bytes.length));
     });
   }
 
-  private taken(bytes: number): void {
-    this.inFlightBytes -= bytes;
-    if (!this.blocked || this.over || this.inFlightBytes > streamBytesMax) return;
-    this.blocked = false;
-    this.handlers.drained?.();
+  #taken(bytes: number): void {
+    this.#inFlightBytes -= bytes;
+    if (!this.#blocked || this.#over || this.#inFlightBytes > streamBytesMax) return;
+    this.#blocked = false;
+    this.#handlers.drained?.();
   }
 }
 
@@ -371,28 +374,28 @@ class ServerCall extends EventEmitter {
   readonly metadata: Metadata;
   request: unknown = null;
   destroyed = false;
-  private readonly connection: Connection;
-  private readonly leftMs: number;
-  private deadlineMs = Infinity;
-  private readonly sink: ReplySink;
-  private readonly waiting: Buffer[] = [];
-  private paused = false;
-  private method: ServiceDefinition[string] | null = null;
+  readonly #connection: Connection;
+  readonly #leftMs: number;
+  #deadlineMs = Infinity;
+  readonly #sink: ReplySink;
+  readonly #waiting: Buffer[] = [];
+  #paused = false;
+  #method: ServiceDefinition[string] | null = null;
 
   /** `leftMs` is the caller's remaining timeout, or Infinity for a stream. */
   constructor(connection: Connection, headers: Headers, leftMs: number, sink: ReplySink) {
     super();
-    this.connection = connection;
-    this.leftMs = leftMs;
-    this.sink = sink;
+    this.#connection = connection;
+    this.#leftMs = leftMs;
+    this.#sink = sink;
     this.metadata = new Metadata();
     for (const [name, value] of Object.entries(headers)) this.metadata.set(name, value);
     // grpc-js ends the stream with the status that a handler emits.
-    this.on('error', (error: HandlerError) => this.finish(error.details ?? 'the handler failed'));
+    this.on('error', (error: HandlerError) => this.#finish(error.details ?? 'the handler failed'));
   }
 
   getDeadline(): number {
-    return this.deadlineMs;
+    return this.#deadlineMs;
   }
 
   /** This network has no TLS, but a test can simulate a certificate with the `certificateKey` header. */
@@ -402,15 +405,15 @@ class ServerCall extends EventEmitter {
   }
 
   open(path: string, request: Buffer | null): void {
-    const { services, runtime } = this.connection.host;
+    const { services, runtime } = this.#connection.host;
     const service = services.find(({ definition }) => Object.values(definition).some((one) => one.path === path));
     const [name, method] = Object.entries(service?.definition ?? {}).find(([, one]) => one.path === path) ?? [];
     if (service === undefined || name === undefined || method === undefined) {
-      this.finish(`UNIMPLEMENTED: ${path}`, 'unimplemented');
+      this.#finish(`UNIMPLEMENTED: ${path}`, 'unimplemented');
       return;
     }
-    this.deadlineMs = runtime.wallMs() + this.leftMs;
-    this.method = method;
+    this.#deadlineMs = runtime.wallMs() + this.#leftMs;
+    this.#method = method;
     if (request !== null) this.request = method.requestDeserialize(request);
     const handle = must(service.implementation[name], `a handler of ${path}`) as (...args: unknown[]) => void;
     // Only the handler of a unary call responds through the callback.
@@ -421,30 +424,30 @@ class ServerCall extends EventEmitter {
   }
 
   receive(bytes: Buffer): void {
-    if (this.destroyed || this.method === null) return;
-    if (this.paused) this.waiting.push(bytes);
-    else this.emit('data', this.method.requestDeserialize(bytes));
+    if (this.destroyed || this.#method === null) return;
+    if (this.#paused) this.#waiting.push(bytes);
+    else this.emit('data', this.#method.requestDeserialize(bytes));
   }
 
   write(reply: unknown): boolean {
-    if (this.destroyed || this.method === null) return false;
-    const bytes = this.method.responseSerialize(reply);
-    this.connection.toClient(() => this.sink.frame(bytes));
+    if (this.destroyed || this.#method === null) return false;
+    const bytes = this.#method.responseSerialize(reply);
+    this.#connection.toClient(() => this.#sink.frame(bytes));
     return true;
   }
 
   end(): void {
-    this.finish('the other side ended the stream');
+    this.#finish('the other side ended the stream');
   }
 
   pause(): void {
-    this.paused = true;
+    this.#paused = true;
   }
 
   resume(): void {
-    this.paused = false;
-    while (!this.paused) {
-      const bytes = this.waiting.shift();
+    this.#paused = false;
+    while (!this.#paused) {
+      const bytes = this.#waiting.shift();
       if (bytes === undefined) return;
       this.receive(bytes);
     }
@@ -458,10 +461,10 @@ class ServerCall extends EventEmitter {
     this.emit('close');
   }
 
-  private finish(reason: string, failure?: RpcFailure): void {
+  #finish(reason: string, failure?: RpcFailure): void {
     if (this.destroyed) return;
     this.destroyed = true;
-    this.connection.toClient(() => this.sink.ended(reason, failure));
+    this.#connection.toClient(() => this.#sink.ended(reason, failure));
     this.emit('close');
   }
 }

@@ -23,7 +23,7 @@ interface Timers {
  */
 export class VirtualClock {
   protected now = 0;
-  private sequence = 0;
+  #sequence = 0;
   /** Ordered by due time, then by creation. */
   protected readonly timers: Timers = new BTree([], (a: Timer, b: Timer) => {
     return a.atMs - b.atMs || a.sequence - b.sequence;
@@ -37,7 +37,7 @@ export class VirtualClock {
   }
 
   addTimer(delayMs: number, fn: () => void): Timer {
-    const timer = { atMs: this.now + Math.max(0, delayMs), sequence: this.sequence++, fn, cancelled: false };
+    const timer = { atMs: this.now + Math.max(0, delayMs), sequence: this.#sequence++, fn, cancelled: false };
     this.timers.set(timer, true);
     return timer;
   }
@@ -107,30 +107,30 @@ interface VirtualClockSkew {
 
 /** One process's view of a virtual clock. After kill(), none of its scheduled callbacks run. */
 export class VirtualRuntime implements Runtime {
-  private readonly clock: VirtualClock;
-  private readonly prng: Prng;
-  private readonly rate: number;
-  private readonly offsetMs: number;
+  readonly #clock: VirtualClock;
+  readonly #prng: Prng;
+  readonly #rate: number;
+  readonly #offsetMs: number;
   isAlive = true;
   isPaused = false;
   /** The virtual time at which the machine was suspended, or null if it is not suspended. */
-  private asleepSinceMs: number | null = null;
+  #asleepSinceMs: number | null = null;
   /** The time that the monotonic clock has missed during suspensions, at this process's clock rate. */
-  private sleptMs = 0;
-  private wallStepMs = 0;
+  #sleptMs = 0;
+  #wallStepMs = 0;
   /** The callbacks that became due while the process was paused. */
-  private backlog: (() => void)[] = [];
+  #backlog: (() => void)[] = [];
 
   constructor(clock: VirtualClock, seed: number, skew: VirtualClockSkew = { rate: 1, offsetMs: 0 }) {
-    this.clock = clock;
-    this.prng = new Prng(seed);
-    this.rate = skew.rate;
-    this.offsetMs = skew.offsetMs;
+    this.#clock = clock;
+    this.#prng = new Prng(seed);
+    this.#rate = skew.rate;
+    this.#offsetMs = skew.offsetMs;
   }
 
   kill(): void {
     this.isAlive = false;
-    this.backlog = [];
+    this.#backlog = [];
   }
 
   /** Pauses the event loop. Due callbacks wait until resume(), and the clocks keep running. */
@@ -141,52 +141,52 @@ export class VirtualRuntime implements Runtime {
   /** Like pause(), but also stops the monotonic clock and its timers. The wall clock keeps running. */
   sleep(): void {
     this.pause();
-    this.asleepSinceMs ??= this.clock.nowMs;
+    this.#asleepSinceMs ??= this.#clock.nowMs;
   }
 
   resume(): void {
-    if (this.asleepSinceMs !== null) this.sleptMs += (this.clock.nowMs - this.asleepSinceMs) * this.rate;
-    this.asleepSinceMs = null;
+    if (this.#asleepSinceMs !== null) this.#sleptMs += (this.#clock.nowMs - this.#asleepSinceMs) * this.#rate;
+    this.#asleepSinceMs = null;
     this.isPaused = false;
-    const { backlog } = this;
-    this.backlog = [];
-    for (const fn of backlog) this.clock.addTurn(() => this.run(fn));
+    const backlog = this.#backlog;
+    this.#backlog = [];
+    for (const fn of backlog) this.#clock.addTurn(() => this.run(fn));
   }
 
   nowMs(): number {
-    return this.offsetMs + (this.asleepSinceMs ?? this.clock.nowMs) * this.rate - this.sleptMs;
+    return this.#offsetMs + (this.#asleepSinceMs ?? this.#clock.nowMs) * this.#rate - this.#sleptMs;
   }
 
   /** Like the monotonic clock, but it includes the time in which the machine was suspended. */
   uptimeMs(): number {
-    return this.offsetMs + this.clock.nowMs * this.rate;
+    return this.#offsetMs + this.#clock.nowMs * this.#rate;
   }
 
   /** Runs at the same rate as the monotonic clock, because one oscillator drives both. */
   wallMs(): number {
-    return this.clock.wallOriginMs + Math.floor(this.clock.nowMs * this.rate) + this.wallStepMs;
+    return this.#clock.wallOriginMs + Math.floor(this.#clock.nowMs * this.#rate) + this.#wallStepMs;
   }
 
   /** Steps the wall clock, as an operator or NTP would. */
   stepWall(ms: number): void {
-    this.wallStepMs += ms;
+    this.#wallStepMs += ms;
   }
 
   nextTurn(fn: () => void): void {
-    this.clock.addTurn(() => this.run(fn));
+    this.#clock.addTurn(() => this.run(fn));
   }
 
   after(delayMs: number, fn: () => void): TimerHandle {
     const dueMs = this.nowMs() + delayMs;
     let timer: Timer;
     const arm = (remainingMs: number): void => {
-      const { sleptMs } = this;
-      timer = this.clock.addTimer(remainingMs / this.rate, () =>
+      const sleptMs = this.#sleptMs;
+      timer = this.#clock.addTimer(remainingMs / this.#rate, () =>
         this.run(() => {
           // The timer may have been cancelled while the event loop was paused.
           if (timer.cancelled) return;
           const leftMs = dueMs - this.nowMs();
-          if (this.sleptMs > sleptMs && leftMs > 0) arm(leftMs);
+          if (this.#sleptMs > sleptMs && leftMs > 0) arm(leftMs);
           else fn();
         }),
       );
@@ -208,13 +208,13 @@ export class VirtualRuntime implements Runtime {
   }
 
   random(): number {
-    return this.prng.random();
+    return this.#prng.random();
   }
 
   /** Runs an external event in the process: now, after resume() if it is paused, or never if it is dead. */
   run(fn: () => void): void {
     if (!this.isAlive) return;
-    if (this.isPaused) this.backlog.push(fn);
+    if (this.isPaused) this.#backlog.push(fn);
     else fn();
   }
 }

@@ -18,13 +18,13 @@ export type FrameHandler = (stream: FakeStream, request: BatchRequest) => void;
 
 /** The port of a fake store: batch streams over TCP and over gRPC. */
 export class FakePort {
-  private readonly server: GrpcServer;
-  private readonly streams: Set<FakeStream>;
-  private closed: Promise<void> | null = null;
+  readonly #server: GrpcServer;
+  readonly #streams: Set<FakeStream>;
+  #closed: Promise<void> | null = null;
 
   private constructor(server: GrpcServer, streams: Set<FakeStream>) {
-    this.server = server;
-    this.streams = streams;
+    this.#server = server;
+    this.#streams = streams;
   }
 
   static async open(port: number, handle: FrameHandler): Promise<FakePort> {
@@ -41,18 +41,18 @@ export class FakePort {
   }
 
   get port(): number {
-    return this.server.port;
+    return this.#server.port;
   }
 
   breakStreams(): void {
-    for (const stream of this.streams) stream.break();
+    for (const stream of this.#streams) stream.break();
   }
 
   /** Simulates a crash: all connections break, and new ones are refused. Resolves once the port is free. */
   kill(): Promise<void> {
     this.breakStreams();
-    this.server.server.forceShutdown();
-    return (this.closed ??= this.server.close());
+    this.#server.server.forceShutdown();
+    return (this.#closed ??= this.#server.close());
   }
 }
 

@@ -16,7 +16,7 @@ import { keyspaceName } from '../../sim/workload.js';
 export class SimWorld {
   readonly clock = new VirtualClock();
   readonly cluster: SimCluster;
-  private clients = 0;
+  #clients = 0;
 
   static async start(keyspace: CreateKeyspaceOptions): Promise<SimWorld> {
     const world = new SimWorld();
@@ -35,11 +35,11 @@ export class SimWorld {
   }
 
   newProcess(rate = 1): VirtualRuntime {
-    return new VirtualRuntime(this.clock, ++this.clients, { rate, offsetMs: 0 });
+    return new VirtualRuntime(this.clock, ++this.#clients, { rate, offsetMs: 0 });
   }
 
   /** Returns the options for a client in a simulated process. `name` is its name on the network. */
-  options(runtime = this.newProcess(), name = `client-${this.clients}`): ConnectOptions & { keyspace: string } {
+  options(runtime = this.newProcess(), name = `client-${this.#clients}`): ConnectOptions & { keyspace: string } {
     const { net, placementAddresses: placement } = this.cluster.around;
     return { placement, keyspace: keyspaceName, runtime, dial: net.rpc.dial(name, runtime) };
   }

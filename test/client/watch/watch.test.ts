@@ -21,7 +21,7 @@ class Consumer {
   readonly revisions = new Map<string, number>();
 
   constructor(changes: Changes) {
-    this.done = this.run(changes).catch((error: unknown) => {
+    this.done = this.#run(changes).catch((error: unknown) => {
       this.problem = error instanceof SkerryError ? error.code : String(error);
     });
   }
@@ -30,7 +30,7 @@ class Consumer {
     return this.told.splice(0);
   }
 
-  private async run(changes: Changes): Promise<void> {
+  async #run(changes: Changes): Promise<void> {
     for await (const list of changes) {
       if (list.length === 0) this.told.push('-');
       for (const change of list) {

@@ -29,11 +29,11 @@ export class FaultCluster {
   readonly stores: TestProcess[] = [];
   readonly clients: TestProcess[] = [];
   readonly placement: string[] = [];
-  private readonly network: FaultyNetwork;
-  private readonly hasTls: boolean;
-  private readonly directory = mkdtempSync(join(tmpdir(), 'skerry-faults-'));
-  private readonly endpoints: Endpoint[] = [];
-  private readonly ports: Record<keyof ClientSettings['ports'], string[]> = {
+  readonly #network: FaultyNetwork;
+  readonly #hasTls: boolean;
+  readonly #directory = mkdtempSync(join(tmpdir(), 'skerry-faults-'));
+  readonly #endpoints: Endpoint[] = [];
+  readonly #ports: Record<keyof ClientSettings['ports'], string[]> = {
     redis: [],
     denoKv: [],
     dashboard: [],
@@ -41,8 +41,8 @@ export class FaultCluster {
   };
 
   constructor(network: FaultyNetwork, hasTls: boolean) {
-    this.network = network;
-    this.hasTls = hasTls;
+    this.#network = network;
+    this.#hasTls = hasTls;
   }
 
   get processes(): TestProcess[] {
@@ -51,8 +51,8 @@ export class FaultCluster {
 
   /** The certificate files of a client, or undefined without TLS. */
   get tls(): ClientSettings['tls'] {
-    return this.hasTls
-      ? { ca: filesOf(this.directory, 'ca').cert, ...filesOf(this.directory, 'user-admin') }
+    return this.#hasTls
+      ? { ca: filesOf(this.#directory, 'ca').cert, ...filesOf(this.#directory, 'user-admin') }
       : undefined;
   }
 
@@ -60,17 +60,17 @@ export class FaultCluster {
   async start(memberCount: number): Promise<void> {
     const members: Server[] = [];
     const stores: Server[] = [];
-    for (let id = 1; id <= memberCount; id++) members.push(await this.reserveMember(id));
-    for (let id = 1; id <= 3; id++) stores.push(await this.reserveStore(id));
+    for (let id = 1; id <= memberCount; id++) members.push(await this.#reserveMember(id));
+    for (let id = 1; id <= 3; id++) stores.push(await this.#reserveStore(id));
     this.placement.push(...members.map(({ main }) => main.dial));
-    if (this.hasTls) {
+    if (this.#hasTls) {
       const hosts = new Set([...members, ...stores].map(({ main }) => main.dial.replace(/:\d+$/, '')));
-      await writeCertificates({ directory: this.directory, hosts: [...hosts], users: ['admin'], days: 2 });
+      await writeCertificates({ directory: this.#directory, hosts: [...hosts], users: ['admin'], days: 2 });
     }
     const memberList = this.placement.map((address, index) => `${index + 1}=${address}`).join(',');
-    this.members.push(...members.map((server) => this.launch(server, 'placement', ['--members', memberList])));
+    this.members.push(...members.map((server) => this.#launch(server, 'placement', ['--members', memberList])));
     this.stores.push(
-      ...stores.map((server) => this.launch(server, 'store', ['--placement', this.placement.join(',')])),
+      ...stores.map((server) => this.#launch(server, 'store', ['--placement', this.placement.join(',')])),
     );
     for (const server of this.processes) await server.reply('"ready"', () => this.assertRunning());
   }
@@ -79,8 +79,8 @@ export class FaultCluster {
     program: 'application' | 'port_clients',
     given: Pick<ClientSettings, 'name' | 'seed' | 'storeProtocol' | 'movesReplicas'>,
   ): Promise<TestProcess> {
-    const { launcher } = await this.network.addHost(given.name, 'client');
-    const settings: ClientSettings = { ...given, root, placement: this.placement, tls: this.tls, ports: this.ports };
+    const { launcher } = await this.#network.addHost(given.name, 'client');
+    const settings: ClientSettings = { ...given, root, placement: this.placement, tls: this.tls, ports: this.#ports };
     const script = fileURLToPath(new URL(`${program}.js`, import.meta.url));
     const client = new TestProcess(given.name, [script, JSON.stringify(settings)], launcher);
     this.clients.push(client);
@@ -89,8 +89,8 @@ export class FaultCluster {
 
   /** Starts a fourth or further store. */
   async addStore(): Promise<void> {
-    const server = await this.reserveStore(this.stores.length + 1);
-    const store = this.launch(server, 'store', ['--placement', this.placement.join(',')]);
+    const server = await this.#reserveStore(this.stores.length + 1);
+    const store = this.#launch(server, 'store', ['--placement', this.placement.join(',')]);
     this.stores.push(store);
     await store.reply('"ready"');
   }
@@ -110,7 +110,7 @@ export class FaultCluster {
     const deadlineMs = performance.now() + hangMs;
     for (;;) {
       this.assertRunning();
-      const leaks = this.findLeaks();
+      const leaks = this.#findLeaks();
       if (leaks.length === 0 || performance.now() > deadlineMs) return leaks;
       await sleep(500);
     }
@@ -118,18 +118,18 @@ export class FaultCluster {
 
   async close(): Promise<void> {
     await Promise.all(this.processes.map((one) => one.kill()));
-    await this.network.close();
-    rmSync(this.directory, { recursive: true, force: true });
+    await this.#network.close();
+    rmSync(this.#directory, { recursive: true, force: true });
   }
 
-  private findLeaks(): string[] {
+  #findLeaks(): string[] {
     const leaks: string[] = [];
     const all = this.processes.flatMap((owner) => openSockets(owner.pid).map((socket) => ({ ...socket, owner })));
     for (const { owner, state, local, remote } of all) {
       if (state !== 'LISTEN' && state !== 'ESTABLISHED') leaks.push(`${owner.name}: ${state} ${local} ${remote}`);
     }
     const established = all.filter(({ state }) => state === 'ESTABLISHED');
-    for (const { listen, dial } of this.endpoints) {
+    for (const { listen, dial } of this.#endpoints) {
       const dialled = established.filter(({ remote }) => remote === dial);
       const accepted = established.filter(({ local }) => local === listen);
       if (accepted.length > dialled.length) {
@@ -145,39 +145,39 @@ export class FaultCluster {
     return leaks;
   }
 
-  private async reserve(host: Host, kind: keyof ClientSettings['ports'] | 'main'): Promise<Endpoint> {
+  async #reserve(host: Host, kind: keyof ClientSettings['ports'] | 'main'): Promise<Endpoint> {
     const endpoint = await host.endpoint(kind === 'main');
-    this.endpoints.push(endpoint);
-    if (kind !== 'main') this.ports[kind].push(endpoint.dial);
+    this.#endpoints.push(endpoint);
+    if (kind !== 'main') this.#ports[kind].push(endpoint.dial);
     return endpoint;
   }
 
-  private async reserveMember(id: number): Promise<Server> {
+  async #reserveMember(id: number): Promise<Server> {
     const name = `placement-${id}`;
-    const host = await this.network.addHost(name, 'placement');
-    const dashboard = id === 1 ? (await this.reserve(host, 'dashboard')).listen : '';
+    const host = await this.#network.addHost(name, 'placement');
+    const dashboard = id === 1 ? (await this.#reserve(host, 'dashboard')).listen : '';
     const flags = ['--member-id', String(id), '--metrics-address', '', '--dashboard-address', dashboard];
-    return { name, host, main: await this.reserve(host, 'main'), flags };
+    return { name, host, main: await this.#reserve(host, 'main'), flags };
   }
 
-  private async reserveStore(id: number): Promise<Server> {
+  async #reserveStore(id: number): Promise<Server> {
     const name = `store-${id}`;
-    const host = await this.network.addHost(name, 'store');
-    const main = await this.reserve(host, 'main');
+    const host = await this.#network.addHost(name, 'store');
+    const main = await this.#reserve(host, 'main');
     const flags = ['--advertise-address', main.dial, '--labels', `host=${name}`];
-    flags.push('--metrics-address', id === 3 ? (await this.reserve(host, 'metrics')).listen : '127.0.0.1:0');
-    if (id === 2) flags.push('--deno-kv-address', (await this.reserve(host, 'denoKv')).listen);
+    flags.push('--metrics-address', id === 3 ? (await this.#reserve(host, 'metrics')).listen : '127.0.0.1:0');
+    if (id === 2) flags.push('--deno-kv-address', (await this.#reserve(host, 'denoKv')).listen);
     if (id <= 2) {
-      const redis = await this.reserve(host, 'redis');
+      const redis = await this.#reserve(host, 'redis');
       flags.push('--redis-address', redis.listen, '--redis-advertise-address', redis.dial);
     }
     return { name, host, main, flags };
   }
 
-  private launch({ name, host, main, flags }: Server, role: 'placement' | 'store', more: string[]): TestProcess {
-    const { cert, key } = filesOf(this.directory, role);
+  #launch({ name, host, main, flags }: Server, role: 'placement' | 'store', more: string[]): TestProcess {
+    const { cert, key } = filesOf(this.#directory, role);
     const security = this.tls ? ['--tls-cert', cert, '--tls-key', key, '--tls-ca', this.tls.ca] : ['--insecure'];
-    const common = ['--address', main.listen, '--data-dir', join(this.directory, name), '--exit-on-stdin-end'];
+    const common = ['--address', main.listen, '--data-dir', join(this.#directory, name), '--exit-on-stdin-end'];
     const args = [join(root, `bin/skerry-${role}.js`), ...common, ...flags, ...more, ...security];
     return new TestProcess(name, args, host.launcher);
   }

@@ -20,10 +20,10 @@ export function missingForNamespaces(): string | null {
 class Namespace {
   readonly pid: number;
   readonly launcher: readonly string[];
-  private readonly holder: ChildProcess;
+  readonly #holder: ChildProcess;
 
   private constructor(holder: ChildProcess, pid: number) {
-    this.holder = holder;
+    this.#holder = holder;
     this.pid = pid;
     this.launcher = ['nsenter', `--net=/proc/${pid}/ns/net`];
   }
@@ -45,7 +45,7 @@ class Namespace {
   }
 
   close(): void {
-    this.holder.stdin?.end();
+    this.#holder.stdin?.end();
   }
 }
 
@@ -58,12 +58,12 @@ interface Machine {
 
 /** Each process has a network namespace. One more routes between them and has the nftables rules. */
 export class NamespaceNetwork implements FaultyNetwork {
-  private readonly router: Namespace;
-  private readonly machines: Machine[] = [];
-  private partitions = 0;
+  readonly #router: Namespace;
+  readonly #machines: Machine[] = [];
+  #partitions = 0;
 
   private constructor(router: Namespace) {
-    this.router = router;
+    this.#router = router;
   }
 
   static async create(): Promise<NamespaceNetwork> {
@@ -74,11 +74,11 @@ export class NamespaceNetwork implements FaultyNetwork {
 
   async addHost(name: string, role: Role): Promise<Host> {
     const namespace = await Namespace.create();
-    const link = `veth${this.machines.length}`;
-    const [gateway, address] = [`10.77.${this.machines.length}.1`, `10.77.${this.machines.length}.2`];
-    this.machines.push({ name, role, address, namespace });
+    const link = `veth${this.#machines.length}`;
+    const [gateway, address] = [`10.77.${this.#machines.length}.1`, `10.77.${this.#machines.length}.2`];
+    this.#machines.push({ name, role, address, namespace });
     const pair = `ip link add name ${link} type veth peer name eth0 netns ${namespace.pid}`;
-    await this.router.run('sh', '-ec', `${pair}; ip address add ${gateway}/24 dev ${link}; ip link set ${link} up`);
+    await this.#router.run('sh', '-ec', `${pair}; ip address add ${gateway}/24 dev ${link}; ip link set ${link} up`);
     const up = `ip link set lo up; ip address add ${address}/24 dev eth0; ip link set eth0 up`;
     await namespace.run('sh', '-ec', `${up}; ip route add default via ${gateway}`);
     let port = 4_000;
@@ -90,7 +90,7 @@ export class NamespaceNetwork implements FaultyNetwork {
   }
 
   begin(random: Prng): Fault[] {
-    const { machines } = this;
+    const machines = this.#machines;
     const withRole = (wanted: Role): Machine[] => machines.filter(({ role }) => role === wanted);
     const one = (role: Role): Machine => pick(random, withRole(role));
     const sides = [
@@ -112,26 +112,26 @@ export class NamespaceNetwork implements FaultyNetwork {
       const chosen = direction === 'all' ? [...rules.outgoing, ...rules.incoming] : rules[direction];
       const durationMs = outageMs(random) + random.int(0, 4_000);
       const name = `drop ${direction} packets of ${side.map((machine) => machine.name).join(', ')} for ${durationMs} ms`;
-      return { name, run: () => this.partition(chosen, durationMs) };
+      return { name, run: () => this.#partition(chosen, durationMs) };
     });
   }
 
   heal(): Promise<string> {
-    return Promise.resolve(`${this.partitions} partitions`);
+    return Promise.resolve(`${this.#partitions} partitions`);
   }
 
   close(): Promise<void> {
-    for (const namespace of [this.router, ...this.machines.map((machine) => machine.namespace)]) namespace.close();
+    for (const namespace of [this.#router, ...this.#machines.map((machine) => machine.namespace)]) namespace.close();
     return Promise.resolve();
   }
 
   /** Each partition has a table of its own, so that partitions can overlap. */
-  private async partition(rules: readonly string[], durationMs: number): Promise<void> {
-    const table = `ip partition${++this.partitions}`;
+  async #partition(rules: readonly string[], durationMs: number): Promise<void> {
+    const table = `ip partition${++this.#partitions}`;
     const chain = `add chain ${table} crossing { type filter hook forward priority 0; }`;
     const added = rules.map((rule) => `add rule ${table} crossing ${rule}`);
-    await this.router.run('nft', [`add table ${table}`, chain, ...added].join('; '));
+    await this.#router.run('nft', [`add table ${table}`, chain, ...added].join('; '));
     await sleep(durationMs);
-    await this.router.run('nft', `delete table ${table}`);
+    await this.#router.run('nft', `delete table ${table}`);
   }
 }

@@ -27,16 +27,16 @@ export class ProxiedHost implements Host {
   readonly launcher = [];
   readonly name: string;
   readonly role: Role;
-  private readonly frozen = new Int32Array(new SharedArrayBuffer(4));
-  private readonly worker = new Worker(new URL('proxy_worker.js', import.meta.url), {
+  readonly #frozen = new Int32Array(new SharedArrayBuffer(4));
+  readonly #worker = new Worker(new URL('proxy_worker.js', import.meta.url), {
     execArgv: [],
-    workerData: this.frozen,
+    workerData: this.#frozen,
   });
   /** The connections that fill the backlog during an outage. */
-  private fillers: Socket[] = [];
-  private outages = 0;
-  private readonly ports: number[] = [];
-  private lastReply: Promise<unknown> = Promise.resolve();
+  #fillers: Socket[] = [];
+  #outages = 0;
+  readonly #ports: number[] = [];
+  #lastReply: Promise<unknown> = Promise.resolve();
 
   constructor(name: string, role: Role) {
     this.name = name;
@@ -46,14 +46,14 @@ export class ProxiedHost implements Host {
   async endpoint(hasKeepalive: boolean): Promise<Endpoint> {
     const target = await reservePort();
     const port = Number(await this.command({ kind: 'listen', target, backlog, hasKeepalive }));
-    this.ports.push(port);
+    this.#ports.push(port);
     return { listen: `127.0.0.1:${target}`, dial: `127.0.0.1:${port}` };
   }
 
   command(command: ProxyCommand): Promise<unknown> {
-    return (this.lastReply = this.lastReply.then(async () => {
-      this.worker.postMessage(command);
-      return ((await once(this.worker, 'message')) as unknown[])[0];
+    return (this.#lastReply = this.#lastReply.then(async () => {
+      this.#worker.postMessage(command);
+      return ((await once(this.#worker, 'message')) as unknown[])[0];
     }));
   }
 
@@ -62,25 +62,25 @@ export class ProxiedHost implements Host {
    * @param resets whether open connections are reset first, so that their clients dial again immediately
    */
   async dropPackets(resets: boolean): Promise<void> {
-    if (this.outages++ > 0) return;
-    Atomics.store(this.frozen, 0, 1);
+    if (this.#outages++ > 0) return;
+    Atomics.store(this.#frozen, 0, 1);
     await this.command({ kind: 'freeze', resets });
-    this.fillers = this.ports.flatMap((port) =>
+    this.#fillers = this.#ports.flatMap((port) =>
       Array.from({ length: backlog + 2 }, () => connect(port, '127.0.0.1').on('error', () => undefined)),
     );
   }
 
   /** Packets pass again once every overlapping outage has ended. */
   restore(): void {
-    if (--this.outages > 0) return;
-    for (const filler of this.fillers.splice(0)) filler.destroy();
-    Atomics.store(this.frozen, 0, 0);
-    Atomics.notify(this.frozen, 0);
+    if (--this.#outages > 0) return;
+    for (const filler of this.#fillers.splice(0)) filler.destroy();
+    Atomics.store(this.#frozen, 0, 0);
+    Atomics.notify(this.#frozen, 0);
   }
 
   async close(): Promise<void> {
-    for (const filler of this.fillers) filler.destroy();
-    await this.worker.terminate();
+    for (const filler of this.#fillers) filler.destroy();
+    await this.#worker.terminate();
   }
 }
 

@@ -11,49 +11,49 @@ export class TestProcess {
   readonly name: string;
   /** The exit code or the signal, or null while the process runs. */
   exit: number | string | null = null;
-  private readonly child: ChildProcessWithoutNullStreams;
-  private readonly replies: string[] = [];
-  private readonly lastLines: string[] = [];
+  readonly #child: ChildProcessWithoutNullStreams;
+  readonly #replies: string[] = [];
+  readonly #lastLines: string[] = [];
 
   /** @param launcher a command that executes Node.js in its own process, such as nsenter */
   constructor(name: string, args: readonly string[], launcher: readonly string[] = []) {
     this.name = name;
     const [command = '', ...rest] = [...launcher, process.execPath, ...args];
-    this.child = spawn(command, rest);
+    this.#child = spawn(command, rest);
     const kill = (): void => this.signal('SIGKILL');
     process.setMaxListeners(process.getMaxListeners() + 1).once('exit', kill);
-    this.child.on('error', (error) => this.keep(error.message));
-    this.child.stdin.on('error', (error) => this.keep(error.message));
-    this.child.once('close', (code, signal) => {
+    this.#child.on('error', (error) => this.#keep(error.message));
+    this.#child.stdin.on('error', (error) => this.#keep(error.message));
+    this.#child.once('close', (code, signal) => {
       process.off('exit', kill).setMaxListeners(process.getMaxListeners() - 1);
       this.exit = code ?? signal;
     });
-    createInterface({ input: this.child.stderr }).on('line', (line) => this.keep(line));
-    createInterface({ input: this.child.stdout }).on('line', (line) => {
-      this.replies.push(line);
-      this.keep(line);
+    createInterface({ input: this.#child.stderr }).on('line', (line) => this.#keep(line));
+    createInterface({ input: this.#child.stdout }).on('line', (line) => {
+      this.#replies.push(line);
+      this.#keep(line);
     });
   }
 
   get pid(): number {
-    return this.child.pid ?? 0;
+    return this.#child.pid ?? 0;
   }
 
   /** The last lines of its output. */
   get output(): string {
-    return this.lastLines.join('\n');
+    return this.#lastLines.join('\n');
   }
 
   signal(signal: NodeJS.Signals): void {
-    this.child.kill(signal);
+    this.#child.kill(signal);
   }
 
   send(line: string): void {
-    this.child.stdin.write(`${line}\n`);
+    this.#child.stdin.write(`${line}\n`);
   }
 
   endInput(): void {
-    this.child.stdin.end();
+    this.#child.stdin.end();
   }
 
   assertRunning(): void {
@@ -62,17 +62,17 @@ export class TestProcess {
 
   /** Waits for a line on standard output that contains the text, and consumes the lines up to it. */
   async reply(text: string, check: () => void = () => this.assertRunning()): Promise<void> {
-    await this.until(`prints "${text}"`, () => {
-      const index = this.replies.findIndex((line) => line.includes(text));
+    await this.#until(`prints "${text}"`, () => {
+      const index = this.#replies.findIndex((line) => line.includes(text));
       if (index === -1) check();
-      this.replies.splice(0, index + 1);
+      this.#replies.splice(0, index + 1);
       return index !== -1;
     });
   }
 
   /** Waits until the process has exited by itself. */
   async exited(limitMs = hangMs): Promise<number | string | null> {
-    await this.until('exits', () => this.exit !== null, limitMs);
+    await this.#until('exits', () => this.exit !== null, limitMs);
     return this.exit;
   }
 
@@ -81,7 +81,7 @@ export class TestProcess {
     await this.exited();
   }
 
-  private async until(what: string, condition: () => boolean, limitMs = hangMs): Promise<void> {
+  async #until(what: string, condition: () => boolean, limitMs = hangMs): Promise<void> {
     const deadlineMs = performance.now() + limitMs;
     await eventually(`${this.name} ${what}`, () => condition() || performance.now() > deadlineMs || null, Infinity);
     if (performance.now() > deadlineMs) {
@@ -89,8 +89,8 @@ export class TestProcess {
     }
   }
 
-  private keep(line: string): void {
-    this.lastLines.push(line.slice(0, 1_000));
-    if (this.lastLines.length > linesKept) this.lastLines.shift();
+  #keep(line: string): void {
+    this.#lastLines.push(line.slice(0, 1_000));
+    if (this.#lastLines.length > linesKept) this.#lastLines.shift();
   }
 }

@@ -14,22 +14,22 @@ t.setTimeout(280_000);
 class Group {
   readonly up = new Set<number>();
   readonly disks = new Map<number, MemberIdentity>();
-  private readonly running = new Map<number, Introduced>();
+  readonly #running = new Map<number, Introduced>();
   /** The last index that the leader knows each member has acknowledged, and the last index in its log. */
   readonly acknowledged = new Map<number, number>();
   readonly lastIndex = new Map<number, number>();
   /** The members that were reported as belonging to a different group. */
   readonly strangers: number[] = [];
-  private readonly size: number;
-  private directories = 0;
+  readonly #size: number;
+  #directories = 0;
 
   constructor(size: number) {
-    this.size = size;
+    this.#size = size;
   }
 
   /** `transportId` stands for the member list with which the member is started. */
   start(memberId: number, transportId = 7): void {
-    const directoryId = `d${++this.directories}`;
+    const directoryId = `d${++this.#directories}`;
     const empty = {
       kind: 'placement',
       format: 1,
@@ -45,7 +45,7 @@ class Group {
         return Promise.resolve();
       },
     );
-    this.running.set(memberId, { memberId, transportId, directories });
+    this.#running.set(memberId, { memberId, transportId, directories });
     this.up.add(memberId);
   }
 
@@ -64,12 +64,12 @@ class Group {
 
   /** Introduces the member, and returns the outcome. */
   async introduce(memberId: number): Promise<'takes part' | 'waits' | 'refused'> {
-    const self = this.running.get(memberId);
+    const self = this.#running.get(memberId);
     if (self === undefined || !this.up.has(memberId)) throw new Error('it does not run');
     const lastIndex = this.lastIndex.get(memberId) ?? 0;
-    const others = Array.from({ length: this.size }, (_, at) => at + 1).filter((id) => id !== memberId);
+    const others = Array.from({ length: this.#size }, (_, at) => at + 1).filter((id) => id !== memberId);
     try {
-      const ask = (id: number, request: MembersMeetRequest): Promise<MembersMeetResponse> => this.ask(id, request);
+      const ask = (id: number, request: MembersMeetRequest): Promise<MembersMeetResponse> => this.#ask(id, request);
       const stranger = (id: number): void => void this.strangers.push(id);
       const takesPart = await introduce({ ...self, lastIndex, others, ask, stranger });
       return takesPart ? 'takes part' : 'waits';
@@ -80,8 +80,8 @@ class Group {
     }
   }
 
-  private ask(memberId: number, request: MembersMeetRequest): Promise<MembersMeetResponse> {
-    const other = this.running.get(memberId);
+  #ask(memberId: number, request: MembersMeetRequest): Promise<MembersMeetResponse> {
+    const other = this.#running.get(memberId);
     if (other === undefined || !this.up.has(memberId)) return Promise.reject(new RpcError('failed', 'nobody listens'));
     return answerIntroduction(other, request, this.acknowledged.get(request.memberId) ?? 0);
   }

@@ -16,7 +16,7 @@ class World {
   readonly state = new ClusterState();
   readonly view: ClusterView;
   /** The proposals that have not been applied yet. */
-  private readonly log: { command: PlacementCommand; settle: (applied: boolean) => void }[] = [];
+  readonly #log: { command: PlacementCommand; settle: (applied: boolean) => void }[] = [];
   readonly removals: MemberRemovals;
 
   constructor(members: number, stores: number) {
@@ -26,7 +26,7 @@ class World {
       this.state.apply({ kind: 'registerStore', storeId: 0, ...store });
     }
     this.view = new ClusterView({ state: () => this.state, leaders: new LeaderTable(), times, sinceMs: 0 });
-    this.removals = new MemberRemovals(this.view, (command) => this.propose(command));
+    this.removals = new MemberRemovals(this.view, (command) => this.#propose(command));
   }
 
   get listVersion(): number {
@@ -60,10 +60,10 @@ class World {
 
   /** Commits the oldest proposal, or drops it. */
   settle(applied: boolean): void {
-    this.log.shift()?.settle(applied);
+    this.#log.shift()?.settle(applied);
   }
 
-  private propose(command: PlacementCommand): Promise<number> {
+  #propose(command: PlacementCommand): Promise<number> {
     return new Promise((resolve, reject) => {
       const settle = (applied: boolean): void => {
         const error = { message: 'lost', detail: undefined };
@@ -71,7 +71,7 @@ class World {
         if (outcome.ok) resolve(outcome.value);
         else reject(new TypedFailure(outcome.error));
       };
-      this.log.push({ command, settle });
+      this.#log.push({ command, settle });
     });
   }
 }

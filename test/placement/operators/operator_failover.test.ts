@@ -69,11 +69,11 @@ class Stage {
       this.cluster.placements.find(({ member }) => member === leader),
       'its machine',
     );
-    this.stayAway(machine);
+    this.#stayAway(machine);
     await this.clock.until(() => this.cluster.placementLeader() !== null, 'another member leads');
   }
 
-  private stayAway(machine: PlacementMachine): void {
+  #stayAway(machine: PlacementMachine): void {
     // Keep its supervisor from restarting it.
     machine.boot = () => undefined;
     machine.kill();

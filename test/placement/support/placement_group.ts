@@ -14,8 +14,8 @@ import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/vir
  */
 export class PlacementGroup {
   readonly clock = new VirtualClock();
-  private readonly cluster: MachineCluster;
-  private readonly callers = new VirtualRuntime(this.clock, 99);
+  readonly #cluster: MachineCluster;
+  readonly #callers = new VirtualRuntime(this.clock, 99);
 
   /** Called when a process exits on a fatal error. */
   onUnexpected: (error: Error) => void = (error) => {
@@ -25,7 +25,7 @@ export class PlacementGroup {
   constructor(members: number, settings: Partial<LeaderWorkSettings> = {}) {
     const shape = { stores: 0, placements: members, clockDrift: 0, syncMs: 1 };
     const hooks = { note: () => undefined, unexpected: (error: Error) => this.onUnexpected(error) };
-    this.cluster = new MachineCluster(this.clock, shape, 7, hooks);
+    this.#cluster = new MachineCluster(this.clock, shape, 7, hooks);
     for (const machine of this.machines) machine.settings = { ...machine.settings, ...settings };
   }
 
@@ -38,20 +38,20 @@ export class PlacementGroup {
   }
 
   get net(): SimNet {
-    return this.cluster.net;
+    return this.#cluster.net;
   }
 
   get machines(): PlacementMachine[] {
-    return this.cluster.placements;
+    return this.#cluster.placements;
   }
 
   async untilLed(): Promise<PlacementMachine> {
-    await this.clock.until(() => this.leaderOrNull() !== null, 'a member leads a cluster with an id');
-    return must(this.leaderOrNull(), 'a leader');
+    await this.clock.until(() => this.#leaderOrNull() !== null, 'a member leads a cluster with an id');
+    return must(this.#leaderOrNull(), 'a leader');
   }
 
   get leader(): PlacementMachine {
-    return must(this.leaderOrNull(), 'a leader');
+    return must(this.#leaderOrNull(), 'a leader');
   }
 
   get others(): PlacementMachine[] {
@@ -65,7 +65,7 @@ export class PlacementGroup {
   /** Creates a machine for a joining member, without starting it. */
   newMachine(): PlacementMachine {
     const number = this.machines.length + 1;
-    const machine = new PlacementMachine(`placement-${number}:1`, this.cluster.around, number);
+    const machine = new PlacementMachine(`placement-${number}:1`, this.#cluster.around, number);
     machine.joinAddresses = () => this.machines.filter((m) => m !== machine).map((m) => m.name);
     this.machines.push(machine);
     return machine;
@@ -96,11 +96,11 @@ export class PlacementGroup {
   }
 
   clientOptions(machine?: PlacementMachine) {
-    const placement = machine === undefined ? this.cluster.around.placementAddresses : [machine.name];
-    return { placement, timeoutMs: 5_000, runtime: this.callers, dial: this.net.rpc.dial('caller', this.callers) };
+    const placement = machine === undefined ? this.#cluster.around.placementAddresses : [machine.name];
+    return { placement, timeoutMs: 5_000, runtime: this.#callers, dial: this.net.rpc.dial('caller', this.#callers) };
   }
 
-  private leaderOrNull(): PlacementMachine | null {
+  #leaderOrNull(): PlacementMachine | null {
     const leads = ({ member }: PlacementMachine): boolean =>
       member !== null && member.leading !== null && member.state.clusterId !== 0;
     return this.running.sort((a, b) => this.memberOf(b).term - this.memberOf(a).term).find(leads) ?? null;

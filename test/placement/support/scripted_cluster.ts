@@ -29,7 +29,7 @@ export class ScriptedCluster {
   readonly group: PlacementGroup;
   readonly world: World;
   readonly stores: ScriptedStore[] = [];
-  private readonly channels = new Map<string, RpcChannel>();
+  readonly #channels = new Map<string, RpcChannel>();
 
   constructor(group: PlacementGroup) {
     this.group = group;
@@ -66,8 +66,8 @@ export class ScriptedCluster {
 
   channel(machine: PlacementMachine = this.group.leader): RpcChannel {
     const { name } = machine;
-    const channel = this.channels.get(name) ?? this.group.clientOptions().dial(name);
-    this.channels.set(name, channel);
+    const channel = this.#channels.get(name) ?? this.group.clientOptions().dial(name);
+    this.#channels.set(name, channel);
     return channel;
   }
 

@@ -62,15 +62,15 @@ export class ScriptedStore {
   membersVersion: number | undefined = undefined;
   raftTiming: RaftTiming | undefined = undefined;
   ended = false;
-  private readonly world: World;
-  private readonly address: string;
-  private stream: RpcStream<StoreSessionRequest> | null = null;
-  private beat: TimerHandle | null = null;
+  readonly #world: World;
+  readonly #address: string;
+  #stream: RpcStream<StoreSessionRequest> | null = null;
+  #beat: TimerHandle | null = null;
 
   /** The store must already be registered with placement. */
   constructor(world: World, storeId: number, address: string) {
-    this.address = address;
-    this.world = world;
+    this.#address = address;
+    this.#world = world;
     this.storeId = storeId;
     world.stores.set(storeId, this);
   }
@@ -78,14 +78,14 @@ export class ScriptedStore {
   connect(member: RpcChannel, held: StoreSessionRequest['held'] = []): void {
     this.disconnect();
     this.ended = false;
-    this.stream = member.duplex(PlacementService.storeSession, {
-      frame: (frame) => this.receive(frame),
+    this.#stream = member.duplex(PlacementService.storeSession, {
+      frame: (frame) => this.#receive(frame),
       closed: () => void (this.ended = true),
     });
-    this.send({ store: this.storeReport(), held });
-    const led = [...this.world.shards.values()].filter((s) => s.leaderStoreId === this.storeId);
-    this.send({ shards: led.map((s) => this.reportOf(s.shard.shardId)) });
-    this.beat = this.world.runtime.every(beatMs, () => this.send({ store: this.storeReport() }));
+    this.send({ store: this.#storeReport(), held });
+    const led = [...this.#world.shards.values()].filter((s) => s.leaderStoreId === this.storeId);
+    this.send({ shards: led.map((s) => this.#reportOf(s.shard.shardId)) });
+    this.#beat = this.#world.runtime.every(beatMs, () => this.send({ store: this.#storeReport() }));
   }
 
   /** The version of the newest member list that it has received. */
@@ -94,71 +94,73 @@ export class ScriptedStore {
   }
 
   disconnect(): void {
-    this.beat?.cancel();
-    this.beat = null;
-    this.stream?.cancel();
-    this.stream = null;
+    this.#beat?.cancel();
+    this.#beat = null;
+    this.#stream?.cancel();
+    this.#stream = null;
   }
 
   send(part: Partial<StoreSessionRequest>): void {
-    const { storeId, world } = this;
-    this.stream?.write({ ...StoreSessionRequest.create(), clusterId: world.clusterId, storeId, ...part });
+    const { storeId } = this;
+    const world = this.#world;
+    this.#stream?.write({ ...StoreSessionRequest.create(), clusterId: world.clusterId, storeId, ...part });
   }
 
-  private storeReport(): StoreReport {
-    const { quarantined, address, raftTiming, membersVersion, supportedVersions, clusterVersion } = this;
+  #storeReport(): StoreReport {
+    const { quarantined, raftTiming, membersVersion, supportedVersions, clusterVersion } = this;
+    const address = this.#address;
     const quarantinedCount = quarantined.length;
     const told = membersVersion === undefined ? {} : { membersVersion };
     const report = { address, capacityBytes: 1_000_000, incarnation: 1, reportIntervalMs: beatMs, raftTiming, ...told };
     return StoreReport.create({ ...report, quarantined, quarantinedCount, supportedVersions, clusterVersion });
   }
 
-  private receive(frame: StoreSessionResponse): void {
+  #receive(frame: StoreSessionResponse): void {
     this.responses.push(frame);
     if (this.recordsVersion) this.clusterVersion = frame.clusterVersion ?? this.clusterVersion;
     for (const command of frame.commands) {
       this.commands.push(command);
-      if (command.command !== undefined && !this.ignored.has(command.command.$case)) this.execute(command);
+      if (command.command !== undefined && !this.ignored.has(command.command.$case)) this.#execute(command);
     }
   }
 
-  private execute({ command }: StoreCommand): void {
+  #execute({ command }: StoreCommand): void {
     switch (command?.$case) {
       case 'createShards':
         command.value.shards.forEach((shard, i) => {
           const first = shard.replicas.find((r) => r.replicaId === command.value.firstLeaders[i]);
-          if (first?.storeId !== this.storeId || this.world.shards.has(shard.shardId)) return;
+          if (first?.storeId !== this.storeId || this.#world.shards.has(shard.shardId)) return;
           this.lead({ ...shard }, 6);
         });
         return;
       case 'transferLeader': {
-        const at = this.ledHere(command.value.shardId);
+        const at = this.#ledHere(command.value.shardId);
         const successor = at?.shard.replicas.find((r) => r.replicaId === command.value.toReplicaId);
         if (at === null || successor === undefined) return;
-        this.world.stores.get(successor.storeId)?.lead(at.shard, at.term + 1);
+        this.#world.stores.get(successor.storeId)?.lead(at.shard, at.term + 1);
         this.send({ noLongerLed: [command.value.shardId] });
         return;
       }
       case 'changeReplicas':
-        this.change(command.value);
+        this.#change(command.value);
         return;
       case 'splitShard':
-        this.split(command.value);
+        this.#split(command.value);
         return;
       case 'verifyShard':
-        this.verify(command.value);
+        this.#verify(command.value);
         return;
       case 'mergeShard':
-        this.merge(command.value);
+        this.#merge(command.value);
         return;
       case 'cancelMerge':
-        this.cancelMerge(command.value);
+        this.#cancelMerge(command.value);
         return;
       case 'surveyReplicas':
-        this.survey(command.value.surveyId);
+        this.#survey(command.value.surveyId);
         return;
       case 'forceReplica':
-        this.goOnAlone(command.value);
+        this.#goOnAlone(command.value);
         return;
       case 'destroyReplica':
       case 'dropKeyspace':
@@ -173,17 +175,17 @@ export class ScriptedStore {
    * a command can arrive late: placement resends a command after a few seconds without a response, possibly
    * just as the first one is executed.
    */
-  private ledHere(shardId: number, epoch?: Epoch): Led | null {
-    const at = this.world.shards.get(shardId);
+  #ledHere(shardId: number, epoch?: Epoch): Led | null {
+    const at = this.#world.shards.get(shardId);
     if (at?.leaderStoreId !== this.storeId) return null;
     const { confVer, version } = must(at.shard.epoch, 'an epoch');
     return epoch === undefined || (confVer === epoch.confVer && version === epoch.version) ? at : null;
   }
 
   /** Every connected store reports the checksum of its replica. */
-  private verify({ shardId, checkId }: VerifyShard): void {
-    for (const { replicaId, storeId } of this.world.shards.get(shardId)?.shard.replicas ?? []) {
-      const store = must(this.world.stores.get(storeId), 'the store');
+  #verify({ shardId, checkId }: VerifyShard): void {
+    for (const { replicaId, storeId } of this.#world.shards.get(shardId)?.shard.replicas ?? []) {
+      const store = must(this.#world.stores.get(storeId), 'the store');
       const { checksum } = store;
       store.send({ checksums: [{ ...ReplicaChecksum.create(), checkId, shardId, replicaId, index: 9, checksum }] });
     }
@@ -191,12 +193,12 @@ export class ScriptedStore {
 
   /** Makes this store the leader of a shard, and reports that. */
   lead(shard: Shard, term: number): void {
-    this.world.shards.set(shard.shardId, { shard, leaderStoreId: this.storeId, term });
-    this.send({ shards: [this.reportOf(shard.shardId)] });
+    this.#world.shards.set(shard.shardId, { shard, leaderStoreId: this.storeId, term });
+    this.send({ shards: [this.#reportOf(shard.shardId)] });
   }
 
-  private change({ shardId, epoch, changes, joint }: ChangeReplicas): void {
-    const at = this.ledHere(shardId);
+  #change({ shardId, epoch, changes, joint }: ChangeReplicas): void {
+    const at = this.#ledHere(shardId);
     if (at === null || at.shard.epoch?.confVer !== epoch?.confVer) return;
     let replicas: Replica[] = at.shard.replicas.map((r) => ({ ...r }));
     for (const { role, replicaId, storeId } of changes) {
@@ -216,8 +218,8 @@ export class ScriptedStore {
     this.lead({ ...at.shard, replicas, epoch: { confVer: confVer + 1, version } }, at.term);
   }
 
-  private split({ shardId, epoch: asked, splitKey, into }: SplitShard): void {
-    const at = this.ledHere(shardId, asked);
+  #split({ shardId, epoch: asked, splitKey, into }: SplitShard): void {
+    const at = this.#ledHere(shardId, asked);
     if (at === null) return;
     const { confVer, version } = must(at.shard.epoch, 'an epoch');
     const epoch = { confVer, version: version + 1 };
@@ -228,8 +230,8 @@ export class ScriptedStore {
   }
 
   /** Reports every replica on this store as up to date. */
-  private survey(surveyId: number): void {
-    const replicas = [...this.world.shards.values()].flatMap(({ shard, term }) => {
+  #survey(surveyId: number): void {
+    const replicas = [...this.#world.shards.values()].flatMap(({ shard, term }) => {
       const own = shard.replicas.find((r) => r.storeId === this.storeId);
       const at = { term, lastTerm: term, lastIndex: 9, commitIndex: 9, appliedIndex: 9 };
       return own === undefined ? [] : [{ replicaId: own.replicaId, shard, unusable: false, ...at }];
@@ -237,16 +239,16 @@ export class ScriptedStore {
     this.send({ surveys: [{ surveyId, replicas, last: true }] });
   }
 
-  private goOnAlone({ shardId, replicaId, epoch, term }: ForceReplica): void {
-    const { shard } = must(this.world.shards.get(shardId), 'the shard');
+  #goOnAlone({ shardId, replicaId, epoch, term }: ForceReplica): void {
+    const { shard } = must(this.#world.shards.get(shardId), 'the shard');
     this.lead({ ...shard, epoch, replicas: [{ replicaId, storeId: this.storeId, role: ReplicaRole.VOTER }] }, term + 1);
   }
 
   /** Merges instantly, unlike real stores. */
-  private merge({ shardId, epoch, targetShardId }: MergeShard): void {
-    const { shards } = this.world;
-    const source = this.ledHere(shardId, epoch);
-    const at = this.ledHere(targetShardId);
+  #merge({ shardId, epoch, targetShardId }: MergeShard): void {
+    const { shards } = this.#world;
+    const source = this.#ledHere(shardId, epoch);
+    const at = this.#ledHere(targetShardId);
     if (source === null || at === null) return;
     const { confVer, version: own } = must(at.shard.epoch, 'an epoch');
     const version = Math.max(own, source.shard.epoch?.version ?? 0) + 1;
@@ -261,15 +263,15 @@ export class ScriptedStore {
   }
 
   /** Merges are instant here, so none is in progress. This only advances the version. */
-  private cancelMerge({ shardId, epoch }: CancelMerge): void {
-    const at = this.world.shards.get(shardId);
+  #cancelMerge({ shardId, epoch }: CancelMerge): void {
+    const at = this.#world.shards.get(shardId);
     if (at?.leaderStoreId !== this.storeId || at.shard.epoch?.version !== epoch?.version) return;
     const { confVer, version } = must(at.shard.epoch, 'an epoch');
     this.lead({ ...at.shard, epoch: { confVer, version: version + 1 } }, at.term);
   }
 
-  private reportOf(shardId: number): ShardReport {
-    const { shard, term } = must(this.world.shards.get(shardId), 'the shard');
+  #reportOf(shardId: number): ShardReport {
+    const { shard, term } = must(this.#world.shards.get(shardId), 'the shard');
     const own = must(
       shard.replicas.find((r) => r.storeId === this.storeId),
       'a replica of its own',

@@ -74,8 +74,8 @@ export class Peer {
     this.readStates.push(...ready.readStates);
     if (!this.config.asyncStorageWrites) {
       if (ready.hardState !== null) this.storage.hardState = ready.hardState;
-      this.store(ready.entries, ready.snapshot);
-      this.apply(ready.committedEntries);
+      this.#store(ready.entries, ready.snapshot);
+      this.#apply(ready.committedEntries);
     }
     for (const m of ready.messages) {
       if (m.to === appendThread) this.appendQueue.push(m);
@@ -103,29 +103,29 @@ export class Peer {
   sync(): void {
     const m = must(this.appendQueue.shift(), 'append work');
     if (m.term !== 0) this.storage.hardState = { term: m.term, vote: m.vote, commit: m.commit };
-    this.store(m.entries, m.snapshot);
-    this.respond(m);
+    this.#store(m.entries, m.snapshot);
+    this.#respond(m);
   }
 
   applyOne(): void {
     const m = must(this.applyQueue.shift(), 'apply work');
-    this.apply(m.entries);
-    this.respond(m);
+    this.#apply(m.entries);
+    this.#respond(m);
   }
 
-  private respond(m: Letter): void {
+  #respond(m: Letter): void {
     for (const response of m.responses ?? []) {
       if (response.to === this.id) this.node.step(response);
       else this.outgoing.push(response);
     }
   }
 
-  private store(entries: readonly Entry[], snapshot: SnapshotMeta | null): void {
+  #store(entries: readonly Entry[], snapshot: SnapshotMeta | null): void {
     if (snapshot !== null) this.storage.reset(snapshot);
     this.storage.append(entries);
   }
 
-  private apply(entries: readonly Entry[]): void {
+  #apply(entries: readonly Entry[]): void {
     for (const entry of entries) {
       if (entry.type !== EntryType.EntryNormal) {
         const change = must(decodeConfChange(entry.data), 'a membership change');

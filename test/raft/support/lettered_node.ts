@@ -34,41 +34,42 @@ export interface LetteredReady extends Ready {
  */
 export class LetteredNode extends RawNode {
   readonly id: number;
-  private readonly isAsync: boolean;
+  readonly #isAsync: boolean;
   /** The messages that advance() will step, or null if no Ready is outstanding. */
-  private onAdvance: readonly Message[] | null = null;
+  #onAdvance: readonly Message[] | null = null;
   /** The state reported by the last Ready. */
-  private told: Pick<RaftStatus, 'leaderId' | 'role' | 'term' | 'vote'>;
+  #told: Pick<RaftStatus, 'leaderId' | 'role' | 'term' | 'vote'>;
 
   constructor(config: RaftConfig, storage: RaftStorage) {
     super(config, config, storage);
     this.id = config.id;
-    this.isAsync = config.asyncStorageWrites;
-    this.told = this.status();
+    this.#isAsync = config.asyncStorageWrites;
+    this.#told = this.status();
   }
 
   override ready(): LetteredReady {
-    assert(this.onAdvance === null, 'raft: advance() comes before the next ready()');
-    const ready = this.withNews(super.ready());
-    const deferred = [...ready.messagesAfterSync, ...this.storedLetter(ready)];
-    if (this.isAsync) return { ...ready, messages: [...ready.messages, ...this.workOf(ready, deferred)] };
-    this.onAdvance = [...deferred.filter((m) => m.to === this.id), ...this.appliedLetter(ready.committedEntries)];
+    assert(this.#onAdvance === null, 'raft: advance() comes before the next ready()');
+    const ready = this.#withNews(super.ready());
+    const deferred = [...ready.messagesAfterSync, ...this.#storedLetter(ready)];
+    if (this.#isAsync) return { ...ready, messages: [...ready.messages, ...this.#workOf(ready, deferred)] };
+    this.#onAdvance = [...deferred.filter((m) => m.to === this.id), ...this.#appliedLetter(ready.committedEntries)];
     return { ...ready, messages: [...ready.messages, ...deferred.filter((m) => m.to !== this.id)] };
   }
 
-  private withNews(ready: Ready): LetteredReady {
-    const { told, leaderId, role } = this;
+  #withNews(ready: Ready): LetteredReady {
+    const { leaderId, role } = this;
+    const told = this.#told;
     const { term, vote } = ready.hardState ?? told;
-    this.told = { leaderId, role, term, vote };
+    this.#told = { leaderId, role, term, vote };
     const softState = leaderId === told.leaderId && role === told.role ? null : { leaderId, role };
     return { ...ready, softState, mustSync: ready.entries.length > 0 || term !== told.term || vote !== told.vote };
   }
 
   /** Reports that the work of the last Ready is done. */
   advance(): void {
-    const steps = this.onAdvance;
+    const steps = this.#onAdvance;
     assert(steps !== null, 'raft: advance() follows a ready()');
-    this.onAdvance = null;
+    this.#onAdvance = null;
     for (const m of steps) this.step(m);
   }
 
@@ -83,7 +84,7 @@ export class LetteredNode extends RawNode {
     return { ok: true };
   }
 
-  private workOf({ hardState, entries, snapshot, committedEntries }: Ready, deferred: readonly Message[]): Letter[] {
+  #workOf({ hardState, entries, snapshot, committedEntries }: Ready, deferred: readonly Message[]): Letter[] {
     const work: Letter[] = [];
     if (entries.length > 0 || hardState !== null || snapshot !== null || deferred.length > 0) {
       const append = newMessage(MsgType.MsgStorageAppend, this.id, appendThread);
@@ -91,16 +92,16 @@ export class LetteredNode extends RawNode {
     }
     if (committedEntries.length > 0) {
       const apply = newMessage(MsgType.MsgStorageApply, this.id, applyThread);
-      work.push({ ...apply, entries: committedEntries, responses: this.appliedLetter(committedEntries) });
+      work.push({ ...apply, entries: committedEntries, responses: this.#appliedLetter(committedEntries) });
     }
     return work;
   }
 
-  private storedLetter({ mark }: Ready): Message[] {
+  #storedLetter({ mark }: Ready): Message[] {
     return mark === null ? [] : [{ ...newMessage(MsgType.MsgStorageAppendResp, appendThread, this.id), ...mark }];
   }
 
-  private appliedLetter(entries: readonly Entry[]): Message[] {
+  #appliedLetter(entries: readonly Entry[]): Message[] {
     if (entries.length === 0) return [];
     return [{ ...newMessage(MsgType.MsgStorageApplyResp, applyThread, this.id), entries }];
   }

@@ -10,7 +10,7 @@ const yearMs = 365 * 24 * hourMs;
 class Clocks {
   readonly time = new VirtualClock();
   readonly stores: ({ runtime: VirtualRuntime; clock: ClusterClock } | null)[];
-  private seed = 0;
+  #seed = 0;
 
   /** null: the store is registered but down. */
   constructor(errorsMs: readonly (number | null)[]) {
@@ -19,7 +19,7 @@ class Clocks {
   }
 
   start(id: number, errorMs: number) {
-    const runtime = new VirtualRuntime(this.time, ++this.seed, { rate: 1, offsetMs: 1_000 * this.seed });
+    const runtime = new VirtualRuntime(this.time, ++this.#seed, { rate: 1, offsetMs: 1_000 * this.#seed });
     runtime.stepWall(errorMs);
     const others = () => [...this.stores.keys()].filter((other) => other !== id);
     this.stores[id] = { runtime, clock: new ClusterClock(runtime, () => runtime.uptimeMs(), others) };

@@ -9,14 +9,14 @@ class Probe implements Due {
   wheelPrevious: WheelEntry | null = null;
   dueTick = -1;
   expiredAtMs = -1;
-  private readonly clock: VirtualClock;
+  readonly #clock: VirtualClock;
 
   constructor(clock: VirtualClock) {
-    this.clock = clock;
+    this.#clock = clock;
   }
 
   expire(): void {
-    this.expiredAtMs = this.clock.nowMs;
+    this.expiredAtMs = this.#clock.nowMs;
   }
 }
 

@@ -33,11 +33,11 @@ async function oneShard(): Promise<StoreWorld> {
 class SlowClient {
   readonly load = new Load();
   readonly answers: string[] = [];
-  private readonly kv: KvService;
-  private heldBytes = 0;
+  readonly #kv: KvService;
+  #heldBytes = 0;
 
   constructor(kv: KvService) {
-    this.kv = kv;
+    this.#kv = kv;
   }
 
   ask(kind: OpKind, key: string | Buffer, timeoutMs = 60_000): void {
@@ -54,17 +54,17 @@ class SlowClient {
     };
     const answer: Caller['answer'] = (_op, result, body) => {
       this.answers.push(result === ResultKind.error ? (decodeErrorResult(body).detail?.$case ?? '') : 'value');
-      this.heldBytes += body.length;
-      this.kv.holdAnswers(this.load, body.length);
+      this.#heldBytes += body.length;
+      this.#kv.holdAnswers(this.load, body.length);
     };
-    this.kv.execute(op, { identity: anonymous, load: this.load, answer });
-    this.kv.flush();
+    this.#kv.execute(op, { identity: anonymous, load: this.load, answer });
+    this.#kv.flush();
   }
 
   take(): void {
-    const { heldBytes } = this;
-    this.heldBytes = 0;
-    this.kv.holdAnswers(this.load, -heldBytes);
+    const heldBytes = this.#heldBytes;
+    this.#heldBytes = 0;
+    this.#kv.holdAnswers(this.load, -heldBytes);
   }
 }
 

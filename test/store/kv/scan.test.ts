@@ -52,11 +52,11 @@ t.test('a prefix scan in a hash keyspace takes few steps, even with a small limi
 
 /** Returns rows for the first scan and none for the next, as when many deleted rows follow. */
 class SlowEngine extends MemoryEngine {
-  private wasAsked = false;
+  #wasAsked = false;
 
   override async scan(options: Parameters<MemoryEngine['scan']>[0]): ReturnType<MemoryEngine['scan']> {
-    if (this.wasAsked) return { rows: [], more: false };
-    this.wasAsked = true;
+    if (this.#wasAsked) return { rows: [], more: false };
+    this.#wasAsked = true;
     return { ...(await super.scan(options)), more: true };
   }
 }

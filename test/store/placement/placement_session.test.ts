@@ -78,12 +78,12 @@ class Line {
   readonly clock = new VirtualClock();
   readonly sent: StoreSessionRequest[] = [];
   readonly session: PlacementSession;
-  private handlers: StreamHandlers<StoreSessionResponse> | null = null;
+  #handlers: StreamHandlers<StoreSessionResponse> | null = null;
 
   constructor() {
     const runtime = new VirtualRuntime(this.clock, 1);
     const openSession: PlacementConnector['openSession'] = (_address, handlers) => {
-      this.handlers = handlers;
+      this.#handlers = handlers;
       return { write: (request) => this.sent.push(request) > 0, cancel: () => undefined };
     };
     const connector = {
@@ -99,7 +99,7 @@ class Line {
 
   async receive(version: number): Promise<void> {
     const memberList = MemberList.create({ members: [{ memberId: 1, address: 'a:1' }], version });
-    this.handlers?.frame({ ...StoreSessionResponse.create(), memberList });
+    this.#handlers?.frame({ ...StoreSessionResponse.create(), memberList });
     await this.clock.settle();
   }
 
@@ -109,7 +109,7 @@ class Line {
   }
 
   drop(): void {
-    this.handlers?.closed('broken');
+    this.#handlers?.closed('broken');
   }
 }
 

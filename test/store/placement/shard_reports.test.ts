@@ -31,12 +31,12 @@ class LedShards {
     const group = (shardId: number): unknown => ({
       isLeader: () => true,
       membershipSettled: () => true,
-      status: () => ({ groupId: shardId, replicaId: 1, term: 1, lastIndex: 9, progress: this.progress(shardId) }),
+      status: () => ({ groupId: shardId, replicaId: 1, term: 1, lastIndex: 9, progress: this.#progress(shardId) }),
     });
     return { machine, group, quarantined: () => [].values(), machines: () => ids.map(machine).values() } as never;
   }
 
-  private progress(shardId: number): Progress[] {
+  #progress(shardId: number): Progress[] {
     const of = (replicaId: number, match: number): Progress => ({
       replicaId,
       match,

@@ -152,8 +152,8 @@ export class MachineDriver {
   stampMs = 0;
   /** The cluster version that the leader puts on its entries. */
   clusterVersion = supportedVersions.max;
-  private index: number = initialPosition.index;
-  private readonly term: number = 6;
+  #index: number = initialPosition.index;
+  readonly #term: number = 6;
 
   constructor(engine: Engine, shard: Shard = testShard()) {
     this.engine = engine;
@@ -180,7 +180,7 @@ export class MachineDriver {
     const batch = this.engine.newBatch();
     const pass = new ApplyPass(batch, keys.length === 0 ? null : overlay);
     pass.stamp = { ...plainStamp(this.stampMs), clusterVersion: this.clusterVersion };
-    const results = entries.map((commands) => [...this.machine.apply(++this.index, this.term, commands, pass)]);
+    const results = entries.map((commands) => [...this.machine.apply(++this.#index, this.#term, commands, pass)]);
     this.machine.finishBatch(pass);
     await this.engine.write(batch);
     pass.runEffects();
@@ -191,7 +191,7 @@ export class MachineDriver {
     if (!this.machine.acceptConfChange(change)) return 'refused';
     const batch = this.engine.newBatch();
     const pass = new ApplyPass(batch, null);
-    const result = this.machine.applyConfChange(++this.index, this.term, change, confState);
+    const result = this.machine.applyConfChange(++this.#index, this.#term, change, confState);
     this.machine.finishBatch(pass);
     await this.engine.write(batch);
     pass.runEffects();
@@ -207,7 +207,7 @@ export class MachineDriver {
   async restarted(engine: Engine = this.engine): Promise<MachineDriver> {
     const record = must(await recordOf(engine, this.machine.shardId), 'a replica record');
     const driver = new MachineDriver(engine);
-    driver.index = record.appliedIndex;
+    driver.#index = record.appliedIndex;
     driver.machine = new ShardStateMachine(driver.host, {
       replicaId: record.replicaId,
       shard: must(record.shard, 'a descriptor'),

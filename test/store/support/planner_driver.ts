@@ -30,12 +30,12 @@ export class PlannerDriver {
   readonly view: ClusterView;
   readonly finished: Operator[] = [];
   readonly scrubber: Scrubber;
-  private readonly world: StoreWorld;
-  private readonly planner: Planner;
-  private heard = 0;
+  readonly #world: StoreWorld;
+  readonly #planner: Planner;
+  #heard = 0;
 
   constructor(world: StoreWorld, replicaCount: number, bytesPerSecond = 64 * 1024 * 1024, sizes = shardSizesDefault) {
-    this.world = world;
+    this.#world = world;
     const state = (): ClusterState => this.state;
     this.view = new ClusterView({ state, leaders: new LeaderTable(), times, sinceMs: world.clock.nowMs });
     const send = (storeId: number, command: StoreCommand): void =>
@@ -45,7 +45,7 @@ export class PlannerDriver {
       ids.give(nextId, count);
       nextId += count;
     });
-    this.planner = new Planner({
+    this.#planner = new Planner({
       view: this.view,
       ids,
       limits: moveLimitsDefault,
@@ -71,11 +71,11 @@ export class PlannerDriver {
 
   /** Lets time pass in ticks of the planner until the condition holds. */
   async until(condition: () => boolean, what: string, maxMs = 60_000): Promise<void> {
-    const endMs = this.world.clock.nowMs + maxMs;
+    const endMs = this.#world.clock.nowMs + maxMs;
     while (!condition()) {
-      if (this.world.clock.nowMs >= endMs) throw new Error(`not within ${maxMs} ms of virtual time: ${what}`);
-      await this.world.clock.advance(tickMs);
-      this.tick();
+      if (this.#world.clock.nowMs >= endMs) throw new Error(`not within ${maxMs} ms of virtual time: ${what}`);
+      await this.#world.clock.advance(tickMs);
+      this.#tick();
     }
   }
 
@@ -87,25 +87,25 @@ export class PlannerDriver {
     return must(check.verdict, 'a verdict');
   }
 
-  private tick(): void {
-    this.view.setTime(this.world.clock.nowMs);
-    const { frames } = this.world.placement;
-    for (; this.heard < frames.length; this.heard++) this.hear(must(frames[this.heard], 'a frame'));
-    this.planner.tick();
+  #tick(): void {
+    this.view.setTime(this.#world.clock.nowMs);
+    const { frames } = this.#world.placement;
+    for (; this.#heard < frames.length; this.#heard++) this.#hear(must(frames[this.#heard], 'a frame'));
+    this.#planner.tick();
     this.scrubber.tick();
   }
 
   /** Forgets the shards that were merged into others. */
-  private forgetGone(): void {
+  #forgetGone(): void {
     for (const shardId of this.state.takeChanges().shards) {
       if (this.state.shards.get(shardId) !== undefined) continue;
-      this.planner.shardGone(shardId);
-      this.planner.controller.shardChanged(shardId);
+      this.#planner.shardGone(shardId);
+      this.#planner.controller.shardChanged(shardId);
       this.view.forgetShard(shardId);
     }
   }
 
-  private hear(frame: StoreSessionRequest): void {
+  #hear(frame: StoreSessionRequest): void {
     const { storeId, store, shards, noLongerLed, results, checksums } = frame;
     if (this.state.stores.get(storeId) === undefined) {
       const record = { storeId, address: `store-${storeId}`, labels: [], version: '', engine: '' };
@@ -113,7 +113,7 @@ export class PlannerDriver {
       this.view.noticeStore(storeId);
     }
     for (const shardId of store === undefined ? [] : this.view.storeHeartbeat(storeId, store)) {
-      this.planner.shardChanged(shardId);
+      this.#planner.shardChanged(shardId);
     }
     for (const report of shards) {
       const shard = must(report.shard, 'a shard');
@@ -122,13 +122,13 @@ export class PlannerDriver {
       const known = this.state.shards.get(shard.shardId);
       if (known === undefined || epochIsNewer(epoch, known.epoch)) {
         this.state.apply({ kind: 'updateShards', shards: [shard] });
-        this.forgetGone();
+        this.#forgetGone();
       }
-      this.planner.shardChanged(shard.shardId);
+      this.#planner.shardChanged(shard.shardId);
     }
     for (const shardId of noLongerLed) this.view.noLongerLed(storeId, shardId);
     for (const { commandId, error } of results) {
-      this.planner.controller.commandResult(commandId, error);
+      this.#planner.controller.commandResult(commandId, error);
       this.scrubber.commandResult(commandId, error);
     }
     for (const checksum of checksums) this.scrubber.checksumReported(storeId, checksum);

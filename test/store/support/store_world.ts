@@ -57,12 +57,12 @@ export class FakePlacement {
   /** Errors of commands that failed, by command id. */
   readonly failures = new Map<number, string>();
   reachable = true;
-  private readonly stores = new Map<number, StoreInfo>();
-  private nextCommandId = 1;
+  readonly #stores = new Map<number, StoreInfo>();
+  #nextCommandId = 1;
 
   addStore(storeId: number): void {
-    this.stores.set(storeId, { ...StoreInfo.create(), storeId, address: `store-${storeId}` });
-    this.broadcastStores();
+    this.#stores.set(storeId, { ...StoreInfo.create(), storeId, address: `store-${storeId}` });
+    this.#broadcastStores();
   }
 
   connector(storeId: number, runtime: VirtualRuntime): PlacementConnector {
@@ -87,11 +87,11 @@ export class FakePlacement {
           }
           this.sessions.set(storeId, handlers);
           const access = AccessRules.create();
-          handlers.frame({ ...StoreSessionResponse.create(), stores: [...this.stores.values()], access });
+          handlers.frame({ ...StoreSessionResponse.create(), stores: [...this.#stores.values()], access });
         });
         return {
           write: (request) => {
-            if (open && this.reachable) this.hear(request);
+            if (open && this.reachable) this.#hear(request);
             return true;
           },
           cancel: () => {
@@ -106,7 +106,7 @@ export class FakePlacement {
 
   /** Sends a command and returns its id, which is the key in `failures`. */
   command(storeId: number, command: NonNullable<StoreCommand['command']>): number {
-    const commandId = this.nextCommandId++;
+    const commandId = this.#nextCommandId++;
     const session = must(this.sessions.get(storeId), `a session of store ${storeId}`);
     session.frame({ ...StoreSessionResponse.create(), commands: [{ commandId, command }] });
     return commandId;
@@ -117,7 +117,7 @@ export class FakePlacement {
     session.frame({ ...StoreSessionResponse.create(), clusterVersion: { active: version, required: version } });
   }
 
-  private hear(request: StoreSessionRequest): void {
+  #hear(request: StoreSessionRequest): void {
     this.frames.push(request);
     for (const report of request.shards) {
       const shardId = report.shard?.shardId ?? 0;
@@ -126,9 +126,9 @@ export class FakePlacement {
     for (const { commandId, error } of request.results) this.failures.set(commandId, error?.detail?.$case ?? 'none');
   }
 
-  private broadcastStores(): void {
+  #broadcastStores(): void {
     for (const session of this.sessions.values()) {
-      session.frame({ ...StoreSessionResponse.create(), stores: [...this.stores.values()] });
+      session.frame({ ...StoreSessionResponse.create(), stores: [...this.#stores.values()] });
     }
   }
 }
@@ -167,17 +167,17 @@ export class StoreWorld {
   readonly placement = new FakePlacement();
   readonly network: MemoryNetwork;
   readonly stores = new Map<number, WorldStore>();
-  private readonly options: WorldOptions;
-  private readonly prng: Prng;
-  private readonly disks = new Map<number, MemoryDisk>();
-  private readonly engines = new Map<number, MemoryEngine>();
-  private incarnation = 0;
-  private nextOpId = 1;
+  readonly #options: WorldOptions;
+  readonly #prng: Prng;
+  readonly #disks = new Map<number, MemoryDisk>();
+  readonly #engines = new Map<number, MemoryEngine>();
+  #incarnation = 0;
+  #nextOpId = 1;
 
   private constructor(seed: number, options: WorldOptions) {
-    this.options = options;
-    this.prng = new Prng(seed);
-    this.network = new MemoryNetwork({ runtime: new VirtualRuntime(this.clock, this.prng.nextU32()) });
+    this.#options = options;
+    this.#prng = new Prng(seed);
+    this.network = new MemoryNetwork({ runtime: new VirtualRuntime(this.clock, this.#prng.nextU32()) });
   }
 
   static async start(stores = 3, seed = 1, options: WorldOptions = {}): Promise<StoreWorld> {
@@ -200,7 +200,7 @@ export class StoreWorld {
 
   async startStore(storeId: number, lostRows: LostRows | null = null): Promise<void> {
     this.placement.addStore(storeId);
-    await this.clock.resolve(this.open(storeId, lostRows));
+    await this.clock.resolve(this.#open(storeId, lostRows));
   }
 
   /** Simulates a power failure, which may lose unsynced data. */
@@ -210,11 +210,11 @@ export class StoreWorld {
     this.placement.sessions.delete(storeId);
     runtime.kill();
     this.network.unlisten(`store-${storeId}`, storeId);
-    for (const other of this.disks.keys()) if (other !== storeId) this.network.disconnect(storeId, other);
+    for (const other of this.#disks.keys()) if (other !== storeId) this.network.disconnect(storeId, other);
     disk.powerCut();
-    this.engines.set(
+    this.#engines.set(
       storeId,
-      engine.crash(() => this.prng.random()),
+      engine.crash(() => this.#prng.random()),
     );
     await this.clock.settle();
   }
@@ -224,7 +224,7 @@ export class StoreWorld {
     this.stores.delete(storeId);
     await this.clock.resolve(store.close());
     await this.clock.resolve(engine.close());
-    this.engines.set(storeId, engine.reopen());
+    this.#engines.set(storeId, engine.reopen());
   }
 
   async close(): Promise<void> {
@@ -294,7 +294,7 @@ export class StoreWorld {
   /** Submits one operation to a store. The caller must advance the clock. */
   submit(storeId: number, kind: OpKind, body: Buffer, change: Partial<WireOp> = {}): Promise<OpResult> {
     const op: WireOp = {
-      id: this.nextOpId++,
+      id: this.#nextOpId++,
       shardId: 1,
       confVer: 0,
       version: 0,
@@ -327,23 +327,23 @@ export class StoreWorld {
     return this.op(storeId, OpKind.get, Buffer.from(key), change);
   }
 
-  private async open(storeId: number, lostRows: LostRows | null): Promise<void> {
-    const runtime = new VirtualRuntime(this.clock, this.prng.nextU32());
-    const disk = this.disks.get(storeId) ?? new MemoryDisk({ prng: new Prng(this.prng.nextU32()) });
-    const engine = this.engines.get(storeId) ?? new MemoryEngine();
-    this.disks.set(storeId, disk);
-    this.engines.set(storeId, engine);
+  async #open(storeId: number, lostRows: LostRows | null): Promise<void> {
+    const runtime = new VirtualRuntime(this.clock, this.#prng.nextU32());
+    const disk = this.#disks.get(storeId) ?? new MemoryDisk({ prng: new Prng(this.#prng.nextU32()) });
+    const engine = this.#engines.get(storeId) ?? new MemoryEngine();
+    this.#disks.set(storeId, disk);
+    this.#engines.set(storeId, engine);
     const fatals: Error[] = [];
     const fatal = (error: Error): void => void fatals.push(error);
     const log = { disk, directory: '/raftlog', runtime, logger: silentLogger, segmentBytes: 128 * 1024 };
-    const { raftLogCacheBytes: cacheBytesMax } = this.options;
+    const { raftLogCacheBytes: cacheBytesMax } = this.#options;
     const cache = cacheBytesMax === undefined ? {} : { cacheBytesMax };
     const raftLog = await openRaftLog({ ...log, ...cache, onFatal: fatal });
-    const incarnation = ++this.incarnation;
+    const incarnation = ++this.#incarnation;
     const address = `store-${storeId}`;
     const host = { hostId: storeId, clusterId, incarnation, runtime, logger: silentLogger };
     const transport = new MemoryTransport({ ...host, network: this.network, address });
-    const { clusterVersion: version = supportedVersions.max } = this.options;
+    const { clusterVersion: version = supportedVersions.max } = this.#options;
     const store = await Store.open({
       clusterId,
       storeId,
@@ -364,7 +364,7 @@ export class StoreWorld {
       stagingDirectory: '/staging',
       reportIntervalMs: 1_000,
       capacityBytes: 0,
-      diskReserveBytes: this.options.diskReserveBytes ?? 0,
+      diskReserveBytes: this.#options.diskReserveBytes ?? 0,
       fatal,
     });
     await store.start();

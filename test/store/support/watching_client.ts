@@ -37,14 +37,14 @@ export class WatchingClient {
   /** Set to false to apply backpressure. */
   writable = true;
   readonly stream: BatchStream;
-  private readonly kv: KvService;
+  readonly #kv: KvService;
 
   constructor(kv: KvService) {
-    this.kv = kv;
+    this.#kv = kv;
     this.stream = new BatchStream(kv, {
       identity: anonymous,
       write: (frame) => {
-        for (const result of decodeBatchResponse(frame)) this.hear(result);
+        for (const result of decodeBatchResponse(frame)) this.#hear(result);
         return this.writable;
       },
       pause: () => undefined,
@@ -56,12 +56,12 @@ export class WatchingClient {
   /** Opens a watch. `allow` is the credit that is granted after the first result. */
   watch(id: number, range: Partial<ScanOp>, allow = 1_000, change: Partial<WireOp> = {}): void {
     this.heard.set(id, []);
-    this.send({ ...head, id, kind: OpKind.watch, body: encodeScanOp({ ...anyKeys, ...range }), ...change });
-    if (allow > 0) this.allowLater.set(id, allow);
+    this.#send({ ...head, id, kind: OpKind.watch, body: encodeScanOp({ ...anyKeys, ...range }), ...change });
+    if (allow > 0) this.#allowLater.set(id, allow);
   }
 
   allow(id: number, results: number): void {
-    this.send({ ...head, id, kind: OpKind.watchMore, body: encodeWatchMore(results) });
+    this.#send({ ...head, id, kind: OpKind.watchMore, body: encodeWatchMore(results) });
   }
 
   /** Returns the events of a watch since the last call. */
@@ -69,13 +69,13 @@ export class WatchingClient {
     return this.heard.get(id)?.splice(0) ?? [];
   }
 
-  private readonly allowLater = new Map<number, number>();
+  readonly #allowLater = new Map<number, number>();
 
-  private send(op: WireOp): void {
-    this.stream.frame(encodeBatchRequest(this.kv.clusterId, this.kv.storeId, [op]));
+  #send(op: WireOp): void {
+    this.stream.frame(encodeBatchRequest(this.#kv.clusterId, this.#kv.storeId, [op]));
   }
 
-  private hear({ id, kind, body }: WireResult): void {
+  #hear({ id, kind, body }: WireResult): void {
     const heard = this.heard.get(id);
     if (kind === ResultKind.error) heard?.push(decodeErrorResult(body).detail?.$case ?? 'an error');
     if (kind !== ResultKind.watch) return;
@@ -88,8 +88,8 @@ export class WatchingClient {
       );
       this.revisions.push(revisionOf(row));
     }
-    const allowed = this.allowLater.get(id) ?? 0;
-    this.allowLater.delete(id);
+    const allowed = this.#allowLater.get(id) ?? 0;
+    this.#allowLater.delete(id);
     if (allowed > 0) queueMicrotask(() => this.allow(id, allowed));
   }
 }

@@ -39,9 +39,9 @@ export class RawStream extends EventEmitter {
   readonly socket: Socket;
   /** Resolves to how the peer closed the stream. */
   readonly over: Promise<RawEnd>;
-  private refusal: string | null = null;
+  #refusal: string | null = null;
   /** Frames of data that next() has not returned; several may come in one read. */
-  private readonly received: Buffer[] = [];
+  readonly #received: Buffer[] = [];
 
   /** The local preamble must already have been written to the socket. */
   constructor(socket: Socket) {
@@ -50,9 +50,9 @@ export class RawStream extends EventEmitter {
     const taker: FrameTaker = {
       preamble: () => undefined,
       frame: (frameKind, payload) => {
-        if (frameKind === 'refusal') this.refusal = payload.toString();
+        if (frameKind === 'refusal') this.#refusal = payload.toString();
         if (frameKind !== 'data') return;
-        this.received.push(payload);
+        this.#received.push(payload);
         this.emit('data', payload);
       },
     };
@@ -65,7 +65,7 @@ export class RawStream extends EventEmitter {
     this.over = new Promise((resolve) => {
       socket.once('close', () => clearInterval(alive));
       socket.once('close', () =>
-        resolve(this.refusal === null ? { kind: 'closed', reason: '' } : { kind: 'refused', reason: this.refusal }),
+        resolve(this.#refusal === null ? { kind: 'closed', reason: '' } : { kind: 'refused', reason: this.#refusal }),
       );
     });
   }
@@ -79,7 +79,7 @@ export class RawStream extends EventEmitter {
   /** The next frame of data. */
   async next(): Promise<Buffer> {
     for (;;) {
-      const payload = this.received.shift();
+      const payload = this.#received.shift();
       if (payload !== undefined) return payload;
       await once(this, 'data');
     }
@@ -151,11 +151,11 @@ export async function nextEnvelope(stream: RawStream): Promise<Envelope> {
 export class Proxy {
   readonly address: string;
   connections = 0;
-  private readonly server: ReturnType<typeof createServer>;
-  private readonly sockets = new Set<Socket>();
+  readonly #server: ReturnType<typeof createServer>;
+  readonly #sockets = new Set<Socket>();
 
   private constructor(server: ReturnType<typeof createServer>, target: string) {
-    this.server = server;
+    this.#server = server;
     this.address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
     const port = Number(target.split(':')[1]);
     server.on('connection', (inner) => {
@@ -165,11 +165,11 @@ export class Proxy {
         [inner, outer],
         [outer, inner],
       ] as const) {
-        this.sockets.add(from);
+        this.#sockets.add(from);
         from.pipe(to);
         from.on('error', () => to.destroy());
         from.on('close', () => {
-          this.sockets.delete(from);
+          this.#sockets.delete(from);
           to.destroy();
         });
       }
@@ -184,23 +184,23 @@ export class Proxy {
   }
 
   get open(): number {
-    return this.sockets.size / 2;
+    return this.#sockets.size / 2;
   }
 
   freeze(): void {
-    for (const socket of this.sockets) {
+    for (const socket of this.#sockets) {
       socket.unpipe();
       socket.pause();
     }
   }
 
   cut(): void {
-    for (const socket of this.sockets) socket.destroy();
+    for (const socket of this.#sockets) socket.destroy();
   }
 
   async stop(): Promise<void> {
-    this.server.close();
+    this.#server.close();
     this.cut();
-    await once(this.server, 'close');
+    await once(this.#server, 'close');
   }
 }

@@ -32,34 +32,34 @@ export type Event =
 export class Recorder implements TransportHandlers {
   readonly events: Event[] = [];
   onSnapshot: TransportHandlers['snapshot'] = () => Promise.reject(new Error('no snapshots here'));
-  private readonly emitter = new EventEmitter();
+  readonly #emitter = new EventEmitter();
 
   peerUp(hostId: number, incarnation: number): void {
-    this.record({ type: 'peerUp', hostId, incarnation });
+    this.#record({ type: 'peerUp', hostId, incarnation });
   }
 
   peerDown(hostId: number): void {
-    this.record({ type: 'peerDown', hostId });
+    this.#record({ type: 'peerDown', hostId });
   }
 
   messages(from: number, messages: readonly GroupMessage[]): void {
-    for (const { groupId, message } of messages) this.record({ type: 'message', from, groupId, message });
+    for (const { groupId, message } of messages) this.#record({ type: 'message', from, groupId, message });
   }
 
   beat(from: number, beat: Beat): void {
-    this.record({ type: 'beat', from, beat });
+    this.#record({ type: 'beat', from, beat });
   }
 
   forward(from: number, id: number, payload: Buffer): void {
-    this.record({ type: 'forward', from, id, payload });
+    this.#record({ type: 'forward', from, id, payload });
   }
 
   forwardResponse(from: number, id: number, payload: Buffer): void {
-    this.record({ type: 'forwardResponse', from, id, payload });
+    this.#record({ type: 'forwardResponse', from, id, payload });
   }
 
   gone(from: number, gone: GoneNotice): void {
-    this.record({ type: 'gone', from, gone });
+    this.#record({ type: 'gone', from, gone });
   }
 
   snapshot(from: number, head: SnapshotHeadInfo): Promise<SnapshotSink> {
@@ -76,12 +76,12 @@ export class Recorder implements TransportHandlers {
   }
 
   async untilTrue(condition: () => boolean): Promise<void> {
-    while (!condition()) await once(this.emitter, 'event');
+    while (!condition()) await once(this.#emitter, 'event');
   }
 
-  private record(event: Event): void {
+  #record(event: Event): void {
     this.events.push(event);
-    this.emitter.emit('event');
+    this.#emitter.emit('event');
   }
 }
 
@@ -163,15 +163,15 @@ export function snapshotHead(groupId: number): SnapshotHeadInfo {
 export class ListSource implements SnapshotSource {
   readonly head: SnapshotHeadInfo;
   closes = 0;
-  private readonly chunks: Buffer[];
+  readonly #chunks: Buffer[];
 
   constructor(groupId: number, chunks: readonly Buffer[]) {
     this.head = snapshotHead(groupId);
-    this.chunks = [...chunks];
+    this.#chunks = [...chunks];
   }
 
   next(): Promise<Buffer | null> {
-    return Promise.resolve(this.chunks.shift() ?? null);
+    return Promise.resolve(this.#chunks.shift() ?? null);
   }
 
   close(): Promise<void> {
@@ -194,18 +194,18 @@ export class ListSink implements SnapshotSink {
   }
 
   finish(): Promise<void> {
-    return this.settle('finished');
+    return this.#settle('finished');
   }
 
   abort(): Promise<void> {
-    return this.settle('aborted');
+    return this.#settle('aborted');
   }
 
   async ended(): Promise<void> {
     while (this.outcome === null) await once(this.emitter, 'end');
   }
 
-  private settle(outcome: 'finished' | 'aborted'): Promise<void> {
+  #settle(outcome: 'finished' | 'aborted'): Promise<void> {
     this.outcome = outcome;
     this.ends++;
     this.emitter.emit('end');

@@ -44,134 +44,134 @@ interface LinkWorld {
  * lose it without breaking.
  */
 export class MemoryLink {
-  private readonly world: LinkWorld;
+  readonly #world: LinkWorld;
   /** False for snapshot streams, which may break but never lose frames in the middle. */
-  private readonly faulty: boolean;
-  private readonly direction: Direction;
-  private frames = 0;
-  private from: MemoryStream | null = null;
-  private deliver: (packet: Packet) => void = () => undefined;
+  readonly #faulty: boolean;
+  readonly #direction: Direction;
+  #frames = 0;
+  #from: MemoryStream | null = null;
+  #deliver: (packet: Packet) => void = () => undefined;
 
   constructor(world: LinkWorld, faulty: boolean) {
-    this.world = world;
-    this.faulty = faulty;
+    this.#world = world;
+    this.#faulty = faulty;
     const delayMs = (): number => {
       const { delayMinMs, delayMaxMs } = world.policy();
       return delayMinMs + (delayMaxMs - delayMinMs) * world.runtime.random();
     };
-    this.direction = new Direction({ runtime: world.runtime, isCut: () => world.isCut(), delayMs });
+    this.#direction = new Direction({ runtime: world.runtime, isCut: () => world.isCut(), delayMs });
   }
 
   /** Connects the two ends. `deliver` receives the packets, and `from` is notified of their arrival. */
   join(from: MemoryStream, deliver: (packet: Packet) => void): void {
-    this.from = from;
-    this.deliver = deliver;
+    this.#from = from;
+    this.#deliver = deliver;
   }
 
   send(packet: Packet): void {
-    if (packet.kind === 'frame' && this.faulty && this.frames++ > 0) this.sendFaulty(packet);
-    else this.enqueue(packet);
+    if (packet.kind === 'frame' && this.#faulty && this.#frames++ > 0) this.#sendFaulty(packet);
+    else this.#enqueue(packet);
   }
 
   /** Resumes delivery after a cut. */
   heal(): void {
-    this.direction.heal();
+    this.#direction.heal();
   }
 
-  private sendFaulty(packet: Extract<Packet, { kind: 'frame' }>): void {
-    const { runtime } = this.world;
-    const policy = this.world.policy();
+  #sendFaulty(packet: Extract<Packet, { kind: 'frame' }>): void {
+    const { runtime } = this.#world;
+    const policy = this.#world.policy();
     if (runtime.random() < policy.dropRate) {
-      runtime.after(policy.delayMaxMs, () => this.from?.taken(packet.bytes.length));
+      runtime.after(policy.delayMaxMs, () => this.#from?.taken(packet.bytes.length));
       return;
     }
     if (runtime.random() < policy.reorderRate) {
       runtime.after(policy.delayMaxMs * (1 + runtime.random() * reorderDelays), () => {
-        if (this.world.isCut()) this.enqueue(packet);
-        else this.arrive(packet);
+        if (this.#world.isCut()) this.#enqueue(packet);
+        else this.#arrive(packet);
       });
-    } else this.enqueue(packet);
-    if (runtime.random() < policy.duplicateRate) this.duplicate(packet.bytes);
+    } else this.#enqueue(packet);
+    if (runtime.random() < policy.duplicateRate) this.#duplicate(packet.bytes);
   }
 
-  private duplicate(frame: Buffer): void {
+  #duplicate(frame: Buffer): void {
     const { messages, beat } = decodeEnvelope(frame);
     if (messages.length === 0 && beat === null) return;
     const bytes = encodeEnvelope({ hello: null, messages, beat, forwards: [], forwardResponses: [], gone: [] });
-    const { delayMaxMs } = this.world.policy();
-    this.world.runtime.after(delayMaxMs * (1 + this.world.runtime.random() * reorderDelays), () => {
-      if (!this.world.isCut()) this.deliver({ kind: 'frame', bytes });
+    const { delayMaxMs } = this.#world.policy();
+    this.#world.runtime.after(delayMaxMs * (1 + this.#world.runtime.random() * reorderDelays), () => {
+      if (!this.#world.isCut()) this.#deliver({ kind: 'frame', bytes });
     });
   }
 
-  private enqueue(packet: Packet): void {
-    this.direction.send(() => this.arrive(packet));
+  #enqueue(packet: Packet): void {
+    this.#direction.send(() => this.#arrive(packet));
   }
 
-  private arrive(packet: Packet): void {
-    this.deliver(packet);
-    if (packet.kind === 'frame') this.from?.taken(packet.bytes.length);
+  #arrive(packet: Packet): void {
+    this.#deliver(packet);
+    if (packet.kind === 'frame') this.#from?.taken(packet.bytes.length);
   }
 }
 
 /** One end of a simulated stream. */
 export class MemoryStream implements FrameStream {
-  private readonly link: MemoryLink;
-  private listener: FrameListener | null = null;
-  private over = false;
-  private inFlightBytes = 0;
-  private blocked = false;
+  readonly #link: MemoryLink;
+  #listener: FrameListener | null = null;
+  #over = false;
+  #inFlightBytes = 0;
+  #blocked = false;
 
   constructor(link: MemoryLink) {
-    this.link = link;
+    this.#link = link;
   }
 
   listen(listener: FrameListener): void {
-    this.listener = listener;
+    this.#listener = listener;
   }
 
   write(frame: Buffer): boolean {
-    if (this.over) return true;
-    this.inFlightBytes += frame.length;
-    this.blocked = this.inFlightBytes > streamBytesInFlightMax;
-    this.link.send({ kind: 'frame', bytes: frame });
-    return !this.blocked;
+    if (this.#over) return true;
+    this.#inFlightBytes += frame.length;
+    this.#blocked = this.#inFlightBytes > streamBytesInFlightMax;
+    this.#link.send({ kind: 'frame', bytes: frame });
+    return !this.#blocked;
   }
 
   end(): void {
-    if (this.over) return;
-    this.link.send({ kind: 'close', close: { kind: 'ended', reason: 'the other side ended it' } });
+    if (this.#over) return;
+    this.#link.send({ kind: 'close', close: { kind: 'ended', reason: 'the other side ended it' } });
   }
 
   destroy(refusal?: string): void {
-    if (this.over) return;
-    this.over = true;
-    this.listener = null;
+    if (this.#over) return;
+    this.#over = true;
+    this.#listener = null;
     const givenUp: StreamClose = { kind: 'failed', reason: 'the stream was given up' };
-    this.link.send({ kind: 'close', close: refusal === undefined ? givenUp : { kind: 'refused', reason: refusal } });
+    this.#link.send({ kind: 'close', close: refusal === undefined ? givenUp : { kind: 'refused', reason: refusal } });
   }
 
   /** Handles a packet from the other end. */
   receive(packet: Packet): void {
-    if (this.over) return;
-    if (packet.kind === 'frame') this.listener?.frame(packet.bytes);
+    if (this.#over) return;
+    if (packet.kind === 'frame') this.#listener?.frame(packet.bytes);
     else if (packet.kind === 'close') this.fail(packet.close);
   }
 
   /** Called when bytes that this end wrote have arrived or were dropped. */
   taken(bytes: number): void {
-    this.inFlightBytes -= bytes;
-    if (this.over || !this.blocked || this.inFlightBytes > streamBytesInFlightMax) return;
-    this.blocked = false;
-    this.listener?.drained();
+    this.#inFlightBytes -= bytes;
+    if (this.#over || !this.#blocked || this.#inFlightBytes > streamBytesInFlightMax) return;
+    this.#blocked = false;
+    this.#listener?.drained();
   }
 
   /** Breaks this end without notifying the other one. */
   fail(close: StreamClose): void {
-    if (this.over) return;
-    this.over = true;
-    const { listener } = this;
-    this.listener = null;
+    if (this.#over) return;
+    this.#over = true;
+    const listener = this.#listener;
+    this.#listener = null;
     listener?.closed(close);
   }
 }

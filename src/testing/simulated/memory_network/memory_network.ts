@@ -40,29 +40,29 @@ const lostContact: StreamClose = { kind: 'failed', reason: 'nothing came for too
  * queue, reconnection, snapshot streams). Only the underlying streams are simulated.
  */
 export class MemoryNetwork {
-  private readonly runtime: Runtime;
-  private readonly deliver: (hostId: number, receive: () => void) => void;
-  private policy: LinkPolicy;
-  private readonly policies = new Map<string, LinkPolicy>();
-  private readonly cuts = new Set<string>();
-  private readonly acceptors = new Map<string, Acceptor>();
-  private readonly connections = new Set<MemoryConnection>();
+  readonly #runtime: Runtime;
+  readonly #deliver: (hostId: number, receive: () => void) => void;
+  #policy: LinkPolicy;
+  readonly #policies = new Map<string, LinkPolicy>();
+  readonly #cuts = new Set<string>();
+  readonly #acceptors = new Map<string, Acceptor>();
+  readonly #connections = new Set<MemoryConnection>();
 
   constructor(options: MemoryNetworkOptions) {
-    this.runtime = options.runtime;
-    this.deliver = options.deliver ?? ((_hostId, receive): void => receive());
-    this.policy = options.policy ?? calmLink;
+    this.#runtime = options.runtime;
+    this.#deliver = options.deliver ?? ((_hostId, receive): void => receive());
+    this.#policy = options.policy ?? calmLink;
   }
 
   /** Sets the behaviour of every direction without a policy of its own. */
   setDefaultPolicy(policy: LinkPolicy): void {
-    this.policy = policy;
+    this.#policy = policy;
   }
 
   /** Sets the policy from one host to another. null restores the default. */
   setPolicy(from: number, to: number, policy: LinkPolicy | null): void {
-    if (policy === null) this.policies.delete(direction(from, to));
-    else this.policies.set(direction(from, to), policy);
+    if (policy === null) this.#policies.delete(direction(from, to));
+    else this.#policies.set(direction(from, to), policy);
   }
 
   /**
@@ -70,8 +70,8 @@ export class MemoryNetwork {
    * silenceNoticedMs breaks at both ends.
    */
   cut(from: number, to: number): void {
-    this.cuts.add(direction(from, to));
-    for (const connection of this.between(from, to)) this.watchContact(connection);
+    this.#cuts.add(direction(from, to));
+    for (const connection of this.#between(from, to)) this.#watchContact(connection);
   }
 
   partition(a: number, b: number): void {
@@ -80,100 +80,100 @@ export class MemoryNetwork {
   }
 
   heal(a: number, b: number): void {
-    this.cuts.delete(direction(a, b));
-    this.cuts.delete(direction(b, a));
-    for (const { links } of this.between(a, b)) for (const link of links) link.heal();
+    this.#cuts.delete(direction(a, b));
+    this.#cuts.delete(direction(b, a));
+    for (const { links } of this.#between(a, b)) for (const link of links) link.heal();
   }
 
   healAll(): void {
-    this.cuts.clear();
-    for (const { links } of this.connections) for (const link of links) link.heal();
+    this.#cuts.clear();
+    for (const { links } of this.#connections) for (const link of links) link.heal();
   }
 
   /** Breaks the connection between two hosts, if there is one; they may connect again. */
   disconnect(a: number, b: number): void {
-    for (const connection of this.between(a, b)) {
-      this.breakConnection(connection, { kind: 'failed', reason: 'the connection was reset' });
+    for (const connection of this.#between(a, b)) {
+      this.#breakConnection(connection, { kind: 'failed', reason: 'the connection was reset' });
     }
   }
 
   /** The number of connections between two hosts, without those for snapshots. */
   connectionCount(a: number, b: number): number {
-    return this.between(a, b).filter(({ kind }) => kind === 'exchange').length;
+    return this.#between(a, b).filter(({ kind }) => kind === 'exchange').length;
   }
 
   listen(address: string, acceptor: Acceptor): void {
-    assert(!this.acceptors.has(address), () => `another host listens at ${address}`);
-    this.acceptors.set(address, acceptor);
+    assert(!this.#acceptors.has(address), () => `another host listens at ${address}`);
+    this.#acceptors.set(address, acceptor);
   }
 
   /** For MemoryTransport: stops listening at the address, unless another host has taken it over. */
   unlisten(address: string, hostId: number): void {
-    if (this.acceptors.get(address)?.hostId === hostId) this.acceptors.delete(address);
+    if (this.#acceptors.get(address)?.hostId === hostId) this.#acceptors.delete(address);
   }
 
   /** For MemoryTransport: opens a stream from one host to another. */
   open(from: number, to: number, address: string, kind: HostStreamKind): FrameStream {
-    const forth = new MemoryLink(this.world(from, to), kind === 'exchange');
-    const back = new MemoryLink(this.world(to, from), kind === 'exchange');
+    const forth = new MemoryLink(this.#world(from, to), kind === 'exchange');
+    const back = new MemoryLink(this.#world(to, from), kind === 'exchange');
     const [dialler, acceptor] = [new MemoryStream(forth), new MemoryStream(back)];
     const connection: MemoryConnection = { from, to, kind, dialler, acceptor, links: [forth, back] };
-    this.connections.add(connection);
-    if (this.isCut(from, to) || this.isCut(to, from)) this.watchContact(connection);
+    this.#connections.add(connection);
+    if (this.#isCut(from, to) || this.#isCut(to, from)) this.#watchContact(connection);
     forth.join(dialler, (packet) => {
-      this.deliver(to, () => {
-        if (packet.kind === 'open') this.acceptAt(address, connection);
+      this.#deliver(to, () => {
+        if (packet.kind === 'open') this.#acceptAt(address, connection);
         else acceptor.receive(packet);
       });
-      if (packet.kind === 'close') this.connections.delete(connection);
+      if (packet.kind === 'close') this.#connections.delete(connection);
     });
     back.join(acceptor, (packet) => {
-      this.deliver(from, () => dialler.receive(packet));
-      if (packet.kind === 'close') this.connections.delete(connection);
+      this.#deliver(from, () => dialler.receive(packet));
+      if (packet.kind === 'close') this.#connections.delete(connection);
     });
     forth.send({ kind: 'open' });
     return dialler;
   }
 
   /** Handles the first packet of a stream when it reaches its address. */
-  private acceptAt(address: string, { kind, acceptor }: MemoryConnection): void {
-    const host = this.acceptors.get(address);
+  #acceptAt(address: string, { kind, acceptor }: MemoryConnection): void {
+    const host = this.#acceptors.get(address);
     if (host === undefined) acceptor.destroy();
     else host[kind](acceptor);
   }
 
-  private breakConnection(connection: MemoryConnection, close: StreamClose): void {
-    this.connections.delete(connection);
+  #breakConnection(connection: MemoryConnection, close: StreamClose): void {
+    this.#connections.delete(connection);
     const { from, to, dialler, acceptor } = connection;
-    this.runtime.nextTurn(() => {
-      this.deliver(from, () => dialler.fail(close));
-      this.deliver(to, () => acceptor.fail(close));
+    this.#runtime.nextTurn(() => {
+      this.#deliver(from, () => dialler.fail(close));
+      this.#deliver(to, () => acceptor.fail(close));
     });
   }
 
   /** Breaks the connection if it is still cut after silenceNoticedMs. */
-  private watchContact(connection: MemoryConnection): void {
+  #watchContact(connection: MemoryConnection): void {
     const { from, to } = connection;
-    this.runtime.after(silenceNoticedMs, () => {
-      if (!this.connections.has(connection)) return;
-      if (this.isCut(from, to) || this.isCut(to, from)) this.breakConnection(connection, lostContact);
+    this.#runtime.after(silenceNoticedMs, () => {
+      if (!this.#connections.has(connection)) return;
+      if (this.#isCut(from, to) || this.#isCut(to, from)) this.#breakConnection(connection, lostContact);
     });
   }
 
-  private world(from: number, to: number): ConstructorParameters<typeof MemoryLink>[0] {
+  #world(from: number, to: number): ConstructorParameters<typeof MemoryLink>[0] {
     return {
-      runtime: this.runtime,
-      isCut: () => this.isCut(from, to),
-      policy: () => this.policies.get(direction(from, to)) ?? this.policy,
+      runtime: this.#runtime,
+      isCut: () => this.#isCut(from, to),
+      policy: () => this.#policies.get(direction(from, to)) ?? this.#policy,
     };
   }
 
-  private isCut(from: number, to: number): boolean {
-    return this.cuts.has(direction(from, to));
+  #isCut(from: number, to: number): boolean {
+    return this.#cuts.has(direction(from, to));
   }
 
-  private between(a: number, b: number): MemoryConnection[] {
-    return [...this.connections].filter(({ from, to }) => (from === a && to === b) || (from === b && to === a));
+  #between(a: number, b: number): MemoryConnection[] {
+    return [...this.#connections].filter(({ from, to }) => (from === a && to === b) || (from === b && to === a));
   }
 }
 
@@ -191,7 +191,7 @@ interface MemoryTransportOptions extends StreamTransportOptions {
  * all others.
  */
 export class MemoryTransport extends StreamTransport {
-  private readonly unlisten: () => void;
+  readonly #unlisten: () => void;
 
   constructor(options: MemoryTransportOptions) {
     const { network, address, hostId } = options;
@@ -201,11 +201,11 @@ export class MemoryTransport extends StreamTransport {
       exchange: (stream) => this.acceptExchange(stream),
       snapshot: (stream) => this.acceptSnapshot(stream),
     });
-    this.unlisten = () => network.unlisten(address, hostId);
+    this.#unlisten = () => network.unlisten(address, hostId);
   }
 
   override async close(): Promise<void> {
-    this.unlisten();
+    this.#unlisten();
     await super.close();
   }
 }
