@@ -19,6 +19,18 @@ function lastAnswer(peer: Peer): Message | undefined {
   return peer.outgoing.splice(0).at(-1);
 }
 
+// This test comes first, because a leader that repeats its probe never finishes a Ready in the later tests.
+void t.test('an unreachable follower is probed, not flooded', (t) => {
+  const group = new Group(2, { eager: true });
+  group.elect(1);
+  const leader = group.peer(1);
+  leader.node.reportUnreachable(2);
+  for (let i = 0; i < 5; i++) leader.node.propose(Buffer.from('v'));
+  leader.work();
+  t.equal(leader.outgoing.filter((m) => m.type === MsgType.MsgApp).length, 1);
+  t.end();
+});
+
 void t.test('proposed entries are applied on every replica, in order', (t) => {
   for (const asyncStorageWrites of [false, true]) {
     const group = new Group(5, { eager: true, asyncStorageWrites });
@@ -215,17 +227,6 @@ void t.test('a heartbeat response triggers the resend of a lost append', (t) => 
   group.peer(1).tick(2);
   group.settle();
   t.strictSame(group.peer(2).values, ['lost']);
-  t.end();
-});
-
-void t.test('an unreachable follower is probed, not flooded', (t) => {
-  const group = new Group(2);
-  group.elect(1);
-  const leader = group.peer(1);
-  leader.node.reportUnreachable(2);
-  for (let i = 0; i < 5; i++) leader.node.propose(Buffer.from('v'));
-  leader.work();
-  t.equal(leader.outgoing.filter((m) => m.type === MsgType.MsgApp).length, 1);
   t.end();
 });
 
