@@ -108,3 +108,16 @@ t.test('assertions are never compiled out: nothing reads NODE_ENV', async (t) =>
     t.notOk(content.includes('NODE_ENV'), file);
   }
 });
+
+t.test('only the test rigs assemble servers', async (t) => {
+  const assembles = /\bnew (MultiRaft|SimNet|StoreMachine|PlacementMachine)\(|\b(Store|PlacementMember)\.open\(/;
+  t.same(files.filter((file) => file.startsWith('test') && assembles.test(text.get(file) ?? '')).sort(), [
+    // Raft groups on hosts, with a toy state machine.
+    'test/multiraft/cluster.ts',
+    // These two add joining placement members to the simulated cluster of src/testing.
+    'test/placement/support/placement_group.ts',
+    'test/sim/cluster.ts',
+    // Stores whose placement service is scripted by the test.
+    'test/store/support/store_world.ts',
+  ]);
+});
