@@ -37,9 +37,9 @@
  *   any voter. A `stale` read returns whatever the contacted replica has applied.
  * - One client's writes to the same key (set, delete, compareAndSwap, batches) are applied in call order,
  *   whether or not they are awaited. A write that fails with UNDETERMINED is applied before the next one or
- *   not at all. Such writes are sent one at a time (router/key_queues.ts), except that queued sets and
- *   deletes are sent together (router/write_run.ts). Each acknowledged write was applied and has its own
- *   revision.
+ *   not at all. Such writes are sent one at a time (router/key_queues.ts), except that queued writes to
+ *   the same keys are sent together (router/write_run.ts). Each acknowledged write was applied and has its
+ *   own revision.
  * - There is no other ordering. A read, a deleteRange or a write to another key may overtake a write that was
  *   not awaited, and the operations of different clients are not ordered.
  * - At most inFlightOps operations and inFlightBytes bytes are in flight, and fewer at startup or while

@@ -68,7 +68,7 @@ export const timeoutMsDefault = 10_000;
 /** The longest allowed timeout, one day. A longer one is most likely a mistake in units. */
 export const timeoutMsMax = 24 * 60 * 60 * 1000;
 
-/** An upper bound for the encoding overhead of a set or delete, excluding its key and value. */
+/** An upper bound for the encoding overhead of a mutation or check, excluding its key and value. */
 export const writeFramingBytesMax = 128;
 /** The size of the hash table of per-key write queues. It is a power of two, and matches inFlightOpsMax. */
 export const keyTurnSlots = 4_096;

@@ -25,13 +25,17 @@ import type { RevisionBounds } from '../clock/revision_bounds.js';
 export function authorizeOperation(
   rights: Rights,
   machine: ShardStateMachine,
-  { kind, body }: WireOp,
+  { kind, body, followingWrites = [] }: WireOp,
   revisions: Pick<RevisionBounds, 'allows'>,
 ): TypedError | null {
   const { shard, shardKeys } = machine;
   switch (kind) {
     case OpKind.write:
-      return authorizeWrite(rights, machine, new ShardWrite(decodeWriteCommand(body), shardKeys), revisions);
+      for (const bytes of [body, ...followingWrites]) {
+        const error = authorizeWrite(rights, machine, new ShardWrite(decodeWriteCommand(bytes), shardKeys), revisions);
+        if (error !== null) return error;
+      }
+      return null;
     case OpKind.get:
     case OpKind.exists:
       return authorizeReads(rights, shard, [body]);

@@ -6,7 +6,6 @@ import type { Runtime } from '../../src/base/runtime.js';
 import {
   clusterMismatch,
   diskFull,
-  failedPrecondition,
   invalidArgument,
   keyLocked,
   serverIsBusy,
@@ -31,12 +30,14 @@ import {
   encodeErrorResult,
   encodeOp,
   encodeResult,
+  encodeRunResult,
   encodeWriteResult,
   encodeWritten,
   OpKind,
   ResultKind,
   WireError,
   type WireOp,
+  type WireResult,
 } from '../../src/wire/kv_codec.js';
 import { viewOf } from '../../src/wire/rare_messages.js';
 import {
@@ -70,7 +71,7 @@ import { checkKeys, checkSpan, checkWrite, writeTooLarge } from './kv_checks.js'
 import { KvReads } from './kv_reads.js';
 import { ReadBatcher } from './read_batcher.js';
 import { type Load, StoreAdmission } from './store_admission.js';
-import { followingCommands, revisionsOf } from './write_run.js';
+import { type FinalOutcome, finalOutcomes, followingCommands, isPlainRun, revisionsOf } from './write_run.js';
 import { droppedError, epochError, leaderError, needsLeader, routedByEpoch } from './wrong_replica.js';
 import type { ClusterClock } from '../clock/cluster_clock.js';
 import { RevisionBounds } from '../clock/revision_bounds.js';
@@ -271,13 +272,12 @@ export class KvService {
         if (waitMs > 0) return serverIsBusy('write_delay', waitMs);
         if (op.body.length > writeBytesMax) return writeTooLarge();
         const write = new ShardWrite(decodeWriteCommand(op.body), keys);
-        const denied = rights === null ? null : authorizeWrite(rights, machine, write, this.revisionBounds);
-        const wrong = denied ?? this.checkProposal(machine, write);
+        const wrong = this.checkProposal(machine, write, rights);
         if (wrong !== null) return wrong;
         const following =
           op.followingWrites === undefined
             ? noCommands
-            : followingCommands(op, write, keys, (one) => this.checkProposal(machine, one) === null);
+            : followingCommands(op, write, keys, (one) => this.checkProposal(machine, one, rights) === null);
         if ('message' in following) return following;
         return this.admit(op, caller, machine, group, (call) => {
           this.counters.writes += 1 + following.length;
@@ -377,6 +377,14 @@ export class KvService {
     following: readonly Command[],
     [first, ...rest]: readonly [WriteOutcome, ...WriteOutcome[]],
   ): void {
+    const outcomes = isPlainRun(write, following) ? [] : finalOutcomes([first, ...rest]);
+    if (outcomes.length > 0) {
+      const finish = (): void => call.settle(ResultKind.run, encodeRunResult(outcomes.map(toRunEntry)));
+      // The response may be large, so it waits until its client has capacity for it.
+      if (outcomes.length * write.mutations.length <= findingsAtOnceMax) finish();
+      else this.batcher.answer({ call, engineKeys: [], finish });
+      return;
+    }
     if (first.kind !== 'written') {
       this.finishWrite(call, write, following, first);
       return;
@@ -454,8 +462,9 @@ export class KvService {
     });
   }
 
-  private checkProposal(machine: ShardStateMachine, write: ShardWrite): TypedError | null {
+  private checkProposal(machine: ShardStateMachine, write: ShardWrite, rights: Rights | null): TypedError | null {
     return (
+      (rights === null ? null : authorizeWrite(rights, machine, write, this.revisionBounds)) ??
       checkWrite(machine.shard, machine.shardKeys, write, this.revisionBounds) ??
       checkTime(this.options.clock, machine, write) ??
       this.checkSpace(machine, write)
@@ -487,6 +496,18 @@ function timeoutOf(op: WireOp): number {
   return op.timeoutMs === 0 ? opTimeoutDefaultMs : Math.min(op.timeoutMs, opTimeoutMaxMs);
 }
 
+function counterError({ reason, key }: Extract<WriteOutcome, { kind: 'notFoldable' }>): TypedError {
+  return { message: foldErrors[reason], detail: { $case: 'failedPrecondition', value: { reason, storeIds: [], key } } };
+}
+
+/** Encodes the outcome of one write of a run. */
+function toRunEntry(outcome: FinalOutcome): WireResult {
+  if (outcome.kind === 'notFoldable')
+    return { id: 0, kind: ResultKind.error, body: encodeErrorResult(counterError(outcome)) };
+  const result = { ...nothingWritten, ...outcome, applied: outcome.kind === 'written' };
+  return { id: 0, kind: ResultKind.write, body: encodeWriteResult(result) };
+}
+
 /** Returns the encoded WriteResult or error, or null for an outcome that a client write cannot have. */
 function writeAnswerOf(
   result: Exclude<WriteOutcome, { kind: 'keyNotInShard' | 'conflict' | 'locked' }>,
@@ -506,7 +527,7 @@ function writeAnswerOf(
       return encodeWriteResult({ ...nothingWritten, applied: fate !== 'open', revision, lockedKeys });
     }
     case 'notFoldable':
-      return failedPrecondition(result.reason, foldErrors[result.reason]);
+      return counterError(result);
     case 'sessionExpired':
       return sessionExpired(result.sessionId);
     case 'removed':

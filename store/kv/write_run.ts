@@ -2,15 +2,15 @@ import { followingWritesMax, writeRunBytesMax } from '../../src/base/limits.js';
 import { invalidArgument, type TypedError } from '../../src/base/wire_errors.js';
 import type { Command } from '../../src/wire/entry_codec.js';
 import { contentBytesOf, decodeWriteCommand, type WireOp } from '../../src/wire/kv_codec.js';
+import { mayBeInRun, writesSameKeys } from '../../src/wire/write_run_rules.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import { ShardWrite } from '../shard/shard_write.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
 
 /**
- * A write run is several unconditional writes of one session to one key, sent as one operation
+ * A write run is several writes of one session to the same keys, sent as one operation
  * (docs/protocol.md). Each becomes an ordinary command with its own sequence and revision, so the log needs
- * no new format. The commands are adjacent in one Raft entry. A lock or a split that stops one of them
- * therefore stops all later ones too, and none can overtake another.
+ * no new format. src/wire/write_run_rules.ts explains why none of them can overtake another.
  */
 
 /**
@@ -35,7 +35,7 @@ export function followingCommands(
     const write = new ShardWrite(decodeWriteCommand(bytes), keys);
     if (!mayFollow(previous, write)) {
       const message =
-        'a write run allows only unconditional sets and deletes of one key and session, in sequence order';
+        'a write run allows only sets, deletes and counter operations on the same keys, of one session and in sequence order';
       return invalidArgument('following_writes', 'MALFORMED', message);
     }
     if (!isAcceptable(write)) break;
@@ -45,17 +45,35 @@ export function followingCommands(
   return commands;
 }
 
-/** With one key and one session, the authorization of the first write holds for all. */
-function mayFollow(previous: ShardWrite, write: ShardWrite): boolean {
-  if (!isUnconditional(previous) || !isUnconditional(write) || !write.keyAt(0).equals(previous.keyAt(0))) return false;
-  const { sessionId, sequence } = previous.command;
-  return write.command.sessionId === sessionId && write.command.sequence > sequence;
+function mayFollow({ command: previous }: ShardWrite, { command }: ShardWrite): boolean {
+  if (!mayBeInRun(previous.mutations, previous) || !mayBeInRun(command.mutations, command)) return false;
+  if (!writesSameKeys(previous.mutations, command.mutations)) return false;
+  return command.sessionId === previous.sessionId && command.sequence > previous.sequence;
 }
 
-function isUnconditional({ command, mutations, checkKeys, step }: ShardWrite): boolean {
-  const kind = mutations.length === 1 ? mutations[0]?.kind : null;
-  const hasConditions = checkKeys.length > 0 || step !== null || command.report === true || (command.after ?? 0) > 0;
-  return (kind === 'set' || kind === 'delete') && !hasConditions;
+/**
+ * Whether a run consists of single unconditional sets and deletes. Their revisions are then the whole result,
+ * and clients of earlier releases, which send only such runs, can read it.
+ */
+export function isPlainRun(first: ShardWrite, following: readonly Command[]): boolean {
+  return isPlain(first) && following.every(({ content }) => isPlain(content as ShardWrite));
+}
+
+function isPlain({ command, mutations, checkKeys }: ShardWrite): boolean {
+  return mutations.length === 1 && mutations[0]?.kind !== 'fold' && checkKeys.length === 0 && command.report !== true;
+}
+
+/** An outcome that is final. The client sends a write with any other outcome again. */
+export type FinalOutcome = Extract<WriteOutcome, { kind: 'written' | 'conflict' | 'notFoldable' }>;
+
+/** Returns the outcomes of a run up to the first one that is not final. */
+export function finalOutcomes(outcomes: readonly WriteOutcome[]): FinalOutcome[] {
+  const final: FinalOutcome[] = [];
+  for (const outcome of outcomes) {
+    if (outcome.kind !== 'written' && outcome.kind !== 'conflict' && outcome.kind !== 'notFoldable') break;
+    final.push(outcome);
+  }
+  return final;
 }
 
 /** Returns the revisions of the leading writes of a run that were applied. */

@@ -3,13 +3,13 @@ import type { TimingWheel } from '../../base/timing_wheel.js';
 import type { SkerryError } from '../errors.js';
 import { ClientAdmission } from '../load/client_admission.js';
 import type { LoadControl } from '../load/load_control.js';
-import { KeyQueues } from './key_queues.js';
+import { type KeyQueueEntry, KeyQueues } from './key_queues.js';
 import { type Operation, WriteOperation } from './operation.js';
 import { overloadedError } from './operation_errors.js';
 import type { RouterLimits } from './router_port.js';
 
 /** The router's callbacks for admission control. */
-interface Inside {
+interface RouterCallbacks {
   /** Starts an operation that has an in-flight slot and, if it is a write, heads the queues of its keys. */
   start(operation: Operation): void;
   fail(operation: Operation, error: SkerryError): void;
@@ -19,28 +19,28 @@ interface Inside {
  * Client-side admission control. It limits the operations in flight, and sends writes to the same key one at
  * a time.
  *
- *     enter() ─▶ in-flight slot ─▶ per-key queue ─▶ start ... leave() ─▶ letIn()
+ *     enter() ─▶ in-flight slot ─▶ per-key queue ─▶ start ... leaveWrite() ─▶ letIn()
  */
 export class AdmissionControl {
-  readonly #inside: Inside;
+  readonly #router: RouterCallbacks;
   readonly #runtime: Pick<Runtime, 'nowMs'>;
   readonly #load: LoadControl;
   /** Times out each operation at its deadline. */
   readonly #wheel: TimingWheel<Operation>;
   /** Tracks the in-flight slots. The router reports when an operation waits for anything but a response. */
   readonly admission: ClientAdmission<Operation>;
-  readonly #turns = new KeyQueues<WriteOperation>();
+  readonly #keyQueues = new KeyQueues<KeyQueueEntry<WriteOperation>>();
   /** True while letIn() runs. Slots that are freed meanwhile are filled by the same loop. */
   #lettingIn = false;
 
   constructor(
-    inside: Inside,
+    router: RouterCallbacks,
     runtime: Pick<Runtime, 'nowMs'>,
     load: LoadControl,
     wheel: TimingWheel<Operation>,
     { inFlightBytes, waitingBytes, waitingOps = Infinity }: RouterLimits,
   ) {
-    this.#inside = inside;
+    this.#router = router;
     this.#runtime = runtime;
     this.#load = load;
     this.#wheel = wheel;
@@ -64,7 +64,7 @@ export class AdmissionControl {
   /** Fails the operation and returns true if it has too little time left. */
   endsTooLate(operation: Operation, nowMs: number): boolean {
     const error = this.#load.comesTooLate(operation, nowMs);
-    if (error !== null) this.#inside.fail(operation, error);
+    if (error !== null) this.#router.fail(operation, error);
     return error !== null;
   }
 
@@ -76,22 +76,32 @@ export class AdmissionControl {
 
   /** Replaces a write by its parts in the queues of its keys. */
   divide(whole: WriteOperation, groups: readonly (readonly number[])[], parts: readonly WriteOperation[]): void {
-    if (whole.takesTurns) this.#turns.divide(whole, groups, parts);
+    if (whole.takesTurns)
+      this.#keyQueues.divide(
+        whole.queueEntry,
+        groups,
+        parts.map((part) => part.queueEntry),
+      );
   }
 
-  /** Returns the writes that are queued behind this one for its key. */
-  behind(write: WriteOperation): Iterable<WriteOperation> {
-    return this.#turns.behind(write);
+  /** Yields the writes that wait only for this one and for each other, in order. */
+  *successors(write: WriteOperation): Generator<WriteOperation, void> {
+    for (const entry of this.#keyQueues.successors(write.queueEntry)) yield entry.write;
   }
 
   /** Removes a write from the queues of its keys, so that later writes can start. */
-  endTurn(write: WriteOperation): void {
-    this.#turns.leave(write);
+  leaveKeyQueues(write: WriteOperation): void {
+    this.#keyQueues.leave(write.queueEntry);
   }
 
-  /** Frees a finished operation's slot and queue positions. The caller must then call letIn(). */
+  /** Frees a finished write's slot and queue positions. The caller must then call letIn(). */
+  leaveWrite(write: WriteOperation): void {
+    if (!write.isCoordinated) this.leaveKeyQueues(write);
+    this.leave(write);
+  }
+
+  /** Frees a finished operation's slot. The caller must then call letIn(). */
   leave(operation: Operation): void {
-    if (operation instanceof WriteOperation && !operation.isCoordinated) this.#turns.leave(operation);
     if (!operation.isBackground) this.admission.leave(operation);
   }
 
@@ -101,12 +111,12 @@ export class AdmissionControl {
     this.#lettingIn = true;
     const nowMs = this.#runtime.nowMs();
     for (;;) {
-      const write = this.#turns.next();
+      const write = this.#keyQueues.next()?.write ?? null;
       const next = write ?? this.admission.next();
       if (next === null) break;
       if (next.done || this.endsTooLate(next, nowMs)) continue;
       if (write === null) this.#begin(next);
-      else this.#inside.start(write);
+      else this.#router.start(write);
     }
     this.#lettingIn = false;
     if (this.admission.waiting === 0) this.#load.waiting.end(nowMs);
@@ -118,8 +128,9 @@ export class AdmissionControl {
   }
 
   #begin(operation: Operation): void {
-    const waits = operation instanceof WriteOperation && operation.takesTurns && !this.#turns.enter(operation);
+    const waits =
+      operation instanceof WriteOperation && operation.takesTurns && !this.#keyQueues.enter(operation.queueEntry);
     if (waits) this.admission.stepAside(operation);
-    else this.#inside.start(operation);
+    else this.#router.start(operation);
   }
 }

@@ -83,7 +83,7 @@ function partsBy<T, R>(
 
 function startRead(context: BatchContext, items: readonly BatchItem<Buffer>[]): BatchPart<readonly KeyRow[]> {
   /** Requests the remaining keys if the values did not fit into one response. */
-  const goOn = async (rows: readonly KeyRow[], keysRead: number): Promise<readonly KeyRow[]> => {
+  const readRest = async (rows: readonly KeyRow[], keysRead: number): Promise<readonly KeyRow[]> => {
     const rest = startRead(context, items.slice(keysRead));
     context.core.submit(rest.operation, context.signal);
     return [...rows, ...(await rest.result)];
@@ -93,7 +93,7 @@ function startRead(context: BatchContext, items: readonly BatchItem<Buffer>[]): 
     (resolve, reject) => {
       const userKeys = items.map((i) => i.content);
       const operation = batchGetOperation(initOf(context, items, reject), userKeys, (rows, keysRead) =>
-        resolve(keysRead === items.length ? rows : goOn(rows, keysRead)),
+        resolve(keysRead === items.length ? rows : readRest(rows, keysRead)),
       );
       operation.moreKeys = moreKeysOf(items);
       return operation;

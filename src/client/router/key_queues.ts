@@ -18,12 +18,36 @@ export interface KeyPlace {
   behind: KeyPlace | null;
 }
 
-/** A write is itself the node for its first key, so that a single-key write needs no extra allocation. */
+/** A write's entry is also the node for its first key, so that a single-key write needs only one object. */
 export interface QueuedWrite extends KeyPlace {
   readonly moreKeys: readonly Buffer[];
   moreKeyPlaces: readonly KeyPlace[] | null;
   /** The number of queues in which another write is ahead of this one. */
   turnsMissing: number;
+}
+
+/** The queue positions of a write. */
+export class KeyQueueEntry<
+  W extends { readonly key: Buffer; readonly moreKeys: readonly Buffer[] },
+> implements QueuedWrite {
+  readonly write: W;
+  readonly key: Buffer;
+  readonly holder = this;
+  keyHash = -1;
+  nextKey: KeyPlace | null = null;
+  ahead: KeyPlace | null = null;
+  behind: KeyPlace | null = null;
+  moreKeyPlaces: readonly KeyPlace[] | null = null;
+  turnsMissing = 0;
+
+  constructor(write: W) {
+    this.write = write;
+    this.key = write.key;
+  }
+
+  get moreKeys(): readonly Buffer[] {
+    return this.write.moreKeys;
+  }
 }
 
 /**
@@ -58,9 +82,19 @@ export class KeyQueues<T extends QueuedWrite> {
     return this.#ready.pop() ?? null;
   }
 
-  /** Yields the writes that are queued behind this one for its first key, in order. */
-  *behind(write: T): Generator<T, void> {
-    for (let place = write.behind; place !== null; place = place.behind) yield place.holder as T;
+  /**
+   * Yields the writes that are queued behind this one for its first key, in order. It stops at a write that
+   * also waits for another write than its predecessor.
+   */
+  *successors(write: T): Generator<T, void> {
+    let previous: QueuedWrite = write;
+    const followsPrevious = ({ ahead }: KeyPlace): boolean => ahead === null || ahead.holder === previous;
+    for (let place = write.behind; place !== null; place = place.behind) {
+      const { holder } = place;
+      if (!followsPrevious(holder) || holder.moreKeyPlaces?.every(followsPrevious) === false) return;
+      yield holder as T;
+      previous = holder;
+    }
   }
 
   /** Removes a write that has finished and can no longer be applied. The call is idempotent. */
@@ -116,7 +150,7 @@ export class KeyQueues<T extends QueuedWrite> {
     }
     ahead.behind = behind;
     const next = behind ?? this.#firstOf(keyHash, place.key);
-    assert(next !== null, 'who waits for a turn has somebody ahead');
+    assert(next !== null, 'a queue with a waiting write has a head');
     next.ahead = ahead;
     clear(place);
   }

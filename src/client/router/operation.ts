@@ -1,5 +1,6 @@
 import { assert } from '../../base/assert.js';
 import { lastKeyBelow } from '../../base/encoded_key.js';
+import type { Error as ErrorReply } from '../../gen/skerry/v1/error.js';
 import {
   decodeWriteResult,
   encodeWriteCommand,
@@ -7,20 +8,22 @@ import {
   OpKind,
   ResultKind,
   type WireOp,
+  type WireResult,
   type WriteCommand,
   type WriteResult,
 } from '../../wire/kv_codec.js';
+import { mayBeInRun, writesSameKeys } from '../../wire/write_run_rules.js';
 import type { SkerryError } from '../errors.js';
-import type { KeyPlace, QueuedWrite } from './key_queues.js';
+import { writeFramingBytesMax } from '../limits.js';
+import { KeyQueueEntry } from './key_queues.js';
 import type { FailureKind } from './retry_table.js';
-import type { Session, SequencedWrite, WritePlace } from './session.js';
+import { type Session, SessionEntry, type WritePlace } from './session.js';
 import type { CachedShard, ShardCache } from './shard_cache.js';
 import type { WheelEntry } from '../../base/timing_wheel.js';
 
 /**
  * An Operation represents one call from submission to completion, across all attempts. To allocate only one
- * object and one promise per call, it also serves as the wire message (BatchOp), the timing wheel entry, the
- * session's record of the write, and the node in the per-key queue.
+ * object and one promise per read, it also serves as the wire message (BatchOp) and the timing wheel entry.
  *
  *     waiting ─▶ routing ⇄ sent ─▶ done
  *                   ▲         │
@@ -43,7 +46,6 @@ export interface LastFailure {
 }
 
 export const noKeys: readonly Buffer[] = [];
-const noSequences: readonly number[] = [];
 const noBody: Buffer = Buffer.alloc(0);
 
 export interface OperationInit {
@@ -156,28 +158,19 @@ export function detached(value: Buffer): Buffer {
 /** The writes that are sent together with one attempt of an earlier write. See write_run.ts. */
 export interface AttemptRun {
   readonly followers: readonly WriteOperation[];
-  /** The revisions of the followers that were applied, from the store's response. */
-  revisions: readonly number[];
+  /** The outcomes of the leading followers, from the store's response. The others were not applied. */
+  outcomes: readonly (WriteResult | ErrorReply)[];
+  /** Reads the outcomes from a RunResult, and returns the result of the first write. @throws WireError */
+  unpack(body: Buffer): WireResult | null;
   end(isUncertain: boolean): void;
   separate(): void;
 }
 
-export class WriteOperation extends Operation implements SequencedWrite, QueuedWrite {
+/** A write. Its session and its per-key queues keep their state in separate entries. */
+export class WriteOperation extends Operation {
   readonly kind = OpKind.write;
-  sequence = 0;
-  partOf: readonly number[] = noSequences;
-  /** The shard for which the sequence number was assigned. */
-  sequenceShardId = 0;
-  place: WritePlace | null = null;
-  morePlaces: WritePlace[] | null = null;
-  givenUp = false;
-  readonly holder = this;
-  keyHash = -1;
-  nextKey: KeyPlace | null = null;
-  ahead: KeyPlace | null = null;
-  behind: KeyPlace | null = null;
-  moreKeyPlaces: readonly KeyPlace[] | null = null;
-  turnsMissing = 0;
+  readonly sessionEntry: SessionEntry<WriteOperation> = new SessionEntry(this);
+  readonly queueEntry: KeyQueueEntry<WriteOperation> = new KeyQueueEntry(this);
   /** The writes that follow it in the attempt that is in flight. */
   run: AttemptRun | null = null;
   /** True while it is in flight in the run of an earlier write. */
@@ -212,6 +205,11 @@ export class WriteOperation extends Operation implements SequencedWrite, QueuedW
     this.settle = settle;
   }
 
+  /** Its node in the session, or null if no shard can apply the write any more. */
+  get place(): WritePlace | null {
+    return this.sessionEntry.place;
+  }
+
   get mutations(): readonly Mutation[] {
     return this.#mutations;
   }
@@ -224,24 +222,29 @@ export class WriteOperation extends Operation implements SequencedWrite, QueuedW
     return this.run?.followers.map(({ body }) => body);
   }
 
-  /** True for a single unconditional set or delete, which may be a part of a run. */
-  get isPlain(): boolean {
-    const { mutations } = this;
-    if (mutations.length !== 1 || this.#conditions !== noConditions || this.partOf.length > 0) return false;
-    return mutations[0]?.kind === 'set' || mutations[0]?.kind === 'delete';
+  /** Whether this write and `other` may be in one run. See write_run_rules.ts. */
+  canRunWith(other: WriteOperation): boolean {
+    if (this.sessionEntry.partOf.length > 0 || !writesSameKeys(this.mutations, other.mutations)) return false;
+    return mayBeInRun(this.mutations, this.conditions);
+  }
+
+  /** An upper bound for the size of the encoded command. */
+  get encodedBytesMax(): number {
+    return this.bytes + writeFramingBytesMax * (this.mutations.length + (this.conditions.checks?.length ?? 0));
   }
 
   override encode(session: Session): void {
     const ackedBelow = session.ackedBelow(this.shardId);
-    assert(this.sequence > 0 && ackedBelow <= this.sequence, 'a write is outstanding in the shard that it is sent to');
+    const { sequence, partOf } = this.sessionEntry;
+    assert(sequence > 0 && ackedBelow <= sequence, 'a write is outstanding in the shard that it is sent to');
     this.body = encodeWriteCommand({
       sessionId: session.id,
-      sequence: this.sequence,
+      sequence,
       ackedBelow,
       retry: this.maybeApplied,
-      isRecent: this.maybeApplied && session.isRecent(this),
+      isRecent: this.maybeApplied && session.isRecent(this.sessionEntry),
       mutations: this.mutations,
-      partOf: this.partOf,
+      partOf,
       ...this.conditions,
     });
   }
@@ -249,7 +252,10 @@ export class WriteOperation extends Operation implements SequencedWrite, QueuedW
   override accept(kind: ResultKind, body: Buffer): boolean {
     if (kind !== ResultKind.write) return false;
     const result = decodeWriteResult(body);
-    if (this.run !== null) this.run.revisions = result.followingRevisions ?? [];
+    if (this.run !== null && result.followingRevisions !== undefined) {
+      const applied = { applied: true, current: null, failedChecks: [], findings: [] };
+      this.run.outcomes = result.followingRevisions.map((revision) => ({ ...applied, revision }));
+    }
     this.settle(result.current === null ? result : { ...result, current: detached(result.current) });
     return true;
   }

@@ -19,7 +19,7 @@ export class RouteLookups {
 
   want(operation: Operation): void {
     this.#next.add(operation);
-    this.goOn();
+    this.startNext();
   }
 
   forget(operation: Operation): void {
@@ -28,7 +28,8 @@ export class RouteLookups {
   }
 
   /**
-   * Ends the running lookup and returns the operations that waited for it. The caller must then call goOn().
+   * Ends the running lookup and returns the operations that waited for it. The caller must then call
+   * startNext().
    */
   done(): Operation[] {
     assert(this.#underWay, 'a look-up is under way');
@@ -37,7 +38,7 @@ export class RouteLookups {
   }
 
   /** Starts the next lookup if operations are waiting and no lookup is running. */
-  goOn(): void {
+  startNext(): void {
     if (this.#underWay || this.#next.size === 0) return;
     this.#underWay = true;
     this.#now = this.#next;

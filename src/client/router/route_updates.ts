@@ -32,7 +32,7 @@ export function learnRoutes(
 }
 
 /** Whether the failure yielded a new route or leader, so that an immediate retry is worthwhile. */
-export function mayGoOnAtOnce(
+export function canRetryImmediately(
   cache: ShardCache,
   stores: StoreChoice,
   operation: Operation,
@@ -49,7 +49,7 @@ export function mayGoOnAtOnce(
 }
 
 /** Whether the response names a leader that is not a known replica, which means that the route is stale. */
-export function namesStranger(operation: Operation, reply: ErrorReply | null): boolean {
+export function namesUnknownLeader(operation: Operation, reply: ErrorReply | null): boolean {
   const named = reply?.detail?.$case === 'notLeader' ? reply.detail.value.leaderStoreId : 0;
   return named !== 0 && operation.shard?.replicas.some((r) => r.storeId === named) === false;
 }

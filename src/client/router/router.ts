@@ -11,26 +11,24 @@ import { redirectsMax, retryDelays } from '../limits.js';
 import { LoadControl } from '../load/load_control.js';
 import type { OverloadRefusal } from '../load/overload_budget.js';
 import { RouteLookups } from './route_lookups.js';
-import { type AttemptRun, type Operation, WriteOperation } from './operation.js';
+import { type Operation, WriteOperation } from './operation.js';
 import {
   busyError,
   type CloseCode,
-  deadlineError,
   finalError,
   givenUpError,
-  heldUpError,
   isUncertain,
-  noSessionError,
   keysInSeveralShardsError,
 } from './operation_errors.js';
+import { idempotentPolicy, type OperationPolicy } from './operation_policy.js';
 import { type FailureKind, classifyFailure, retryTable } from './retry_table.js';
-import { learnRoutes, mayGoOnAtOnce, namesStranger } from './route_updates.js';
+import { learnRoutes, canRetryImmediately, namesUnknownLeader } from './route_updates.js';
 import type { RouterLimits, RouterPort, RouterStats } from './router_port.js';
-import type { SequencedWrite, Session } from './session.js';
+import type { Session } from './session.js';
 import { SessionWrites } from './session_writes.js';
 import { ShardCache } from './shard_cache.js';
 import { StoreChoice } from './store_choice.js';
-import { WriteRun } from './write_run.js';
+import { WritePolicy } from './write_policy.js';
 import { TimingWheel } from '../../base/timing_wheel.js';
 
 /**
@@ -41,6 +39,8 @@ import { TimingWheel } from '../../base/timing_wheel.js';
  *     submit ─▶ admission ─▶ key queue ─▶ dispatch ─▶ port.send ─▶ answered / failed ─▶ update routes
  *                                            │           ─▶ retry table ─▶ dispatch, back off or fail
  *                                            └ no route: port.lookUp ─▶ lookUpDone
+ *
+ * It treats all operations alike. What only writes need is in write_policy.ts.
  */
 export class Router {
   readonly cache: ShardCache;
@@ -53,8 +53,8 @@ export class Router {
   readonly #admissionControl: AdmissionControl;
   readonly #writes: SessionWrites;
   readonly #wheel: TimingWheel<Operation>;
-  /** Abandoned writes may use half of the in-flight slots. The rest is kept for shards that respond. */
-  readonly #abandonedMax: number;
+  readonly #idempotentPolicy: OperationPolicy;
+  readonly #writePolicy: WritePolicy;
   readonly #routeLookups: RouteLookups;
   /** Creates the error for new operations. It is null while the router is open. */
   #closedError: (() => SkerryError) | null = null;
@@ -69,16 +69,27 @@ export class Router {
     this.#load = new LoadControl(limits.inFlightOps);
     this.stores = new StoreChoice((storeId) => port.connect(storeId));
     this.#wheel = new TimingWheel(runtime.nowMs());
-    const inside = {
+    const callbacks = {
       start: (operation: Operation) => this.#start(operation),
       fail: (operation: Operation, error: SkerryError) => this.#fail(operation, error),
     };
-    this.#admissionControl = new AdmissionControl(inside, runtime, this.#load, this.#wheel, limits);
-    const over = (write: SequencedWrite): void => {
-      if (write instanceof WriteOperation) this.#admissionControl.leave(write);
-    };
-    this.#writes = new SessionWrites(this.cache, () => port.openSession(), over);
-    this.#abandonedMax = Math.ceil(limits.inFlightOps / 2);
+    this.#admissionControl = new AdmissionControl(callbacks, runtime, this.#load, this.#wheel, limits);
+    const admissionControl = this.#admissionControl;
+    this.#writes = new SessionWrites(
+      this.cache,
+      () => port.openSession(),
+      (write) => admissionControl.leaveWrite(write),
+    );
+    this.#idempotentPolicy = idempotentPolicy((operation) => admissionControl.leave(operation));
+    this.#writePolicy = new WritePolicy({
+      runtime,
+      admissionControl,
+      writes: this.#writes,
+      load: this.#load,
+      // Abandoned writes may use half of the in-flight slots. The rest is kept for shards that respond.
+      abandonedMax: Math.ceil(limits.inFlightOps / 2),
+      finish: (write) => this.#finish(write),
+    });
     this.#routeLookups = new RouteLookups((startKey, endKey) => port.lookUp(startKey, endKey));
   }
 
@@ -107,7 +118,11 @@ export class Router {
   }
 
   #start(operation: Operation): void {
-    if (!this.#writes.waits(operation)) this.#dispatch(operation);
+    if (!this.#policyFor(operation).hold(operation)) this.#dispatch(operation);
+  }
+
+  #policyFor(operation: Operation): OperationPolicy {
+    return operation instanceof WriteOperation ? this.#writePolicy : this.#idempotentPolicy;
   }
 
   get session(): Session {
@@ -139,13 +154,10 @@ export class Router {
       this.#divide(operation);
       return;
     }
-    if (operation instanceof WriteOperation) {
-      const isNew = operation.attempts === 0 && !operation.maybeApplied;
-      if (isNew && this.session.isHeldUp(shard.shardId, this.#abandonedMax)) {
-        this.#refuse(operation, heldUpError());
-        return;
-      }
-      this.#writes.settleIn(operation, shard.shardId);
+    const error = this.#policyFor(operation).routed(operation, shard.shardId);
+    if (error !== null) {
+      this.#refuse(operation, error);
+      return;
     }
     const storeId = operation.pinnedStoreId || this.stores.choose(shard, operation, this.#runtime.nowMs());
     if (storeId === 0) {
@@ -175,25 +187,15 @@ export class Router {
       this.#lookUp(operation);
       return;
     }
+    const policy = this.#policyFor(operation);
+    const indexes = [...groups.values()];
     if (operation.divide === null) {
-      if (operation instanceof WriteOperation && operation.coordinate !== null && !operation.maybeApplied) {
-        this.#coordinate(operation, [...groups.values()]);
-      } else this.#fail(operation, keysInSeveralShardsError(operation));
+      if (!policy.coordinate(operation, indexes)) this.#fail(operation, keysInSeveralShardsError(operation));
       return;
     }
-    const parts = operation.divide([...groups.values()], [...groups.keys()]);
-    if (operation instanceof WriteOperation) {
-      const writes = parts.filter((part) => part instanceof WriteOperation);
-      this.#admissionControl.divide(operation, [...groups.values()], writes);
-    }
+    const parts = operation.divide(indexes, [...groups.keys()]);
+    policy.divided(operation, indexes, parts);
     for (const part of parts) {
-      if (operation instanceof WriteOperation && part instanceof WriteOperation && operation.maybeApplied) {
-        // Both halves of a split inherit the deduplication state of the original write, so each can check its
-        // part.
-        part.partOf = [...operation.partOf, operation.sequence];
-        part.maybeApplied = true;
-        this.session.number(part);
-      }
       this.#admissionControl.add(part);
       // If one signal aborts several batches, this one can start before its abort is processed. Its parts are
       // then already done.
@@ -203,16 +205,6 @@ export class Router {
     // This must come last: until the parts are registered in the session, the original operation holds back
     // the shards' low watermarks.
     this.#finish(operation);
-  }
-
-  /** Hands a write over to two-phase commit, which later calls goOn() or concluded(). */
-  #coordinate(write: WriteOperation, groups: readonly (readonly number[])[]): void {
-    this.#writes.renumber(write);
-    write.state = 'coordinated';
-    write.isCoordinated = true;
-    // The transaction's steps count towards the window instead.
-    this.#admissionControl.admission.stepAside(write);
-    write.coordinate?.(groups);
   }
 
   /** Submits a transaction step. It bypasses the admission queue, because its write was already admitted. */
@@ -244,7 +236,7 @@ export class Router {
   concluded(write: WriteOperation, error?: SkerryError): void {
     write.isCoordinated = false;
     if (write.done) {
-      this.#admissionControl.endTurn(write);
+      this.#admissionControl.leaveKeyQueues(write);
       this.#admissionControl.letIn();
       return;
     }
@@ -270,9 +262,7 @@ export class Router {
     operation.confVer = shard.confVer;
     operation.version = shard.version;
     operation.timeoutMs = Math.max(1, Math.ceil(operation.deadlineMs - nowMs));
-    if (operation instanceof WriteOperation && operation.behind !== null) {
-      operation.run = WriteRun.begin(operation, this.#admissionControl.behind(operation), this.#writes, nowMs);
-    }
+    this.#policyFor(operation).beginAttempt(operation, nowMs);
     operation.encode(this.session);
     operation.written = true;
     operation.writtenMs = nowMs;
@@ -286,11 +276,15 @@ export class Router {
     let reply: ErrorReply | null = null;
     let problem = 'the client cannot decode the response';
     try {
+      if (kind === ResultKind.run) {
+        const own = this.#policyFor(operation).unpackRun(operation, body);
+        if (own !== null) ({ kind, body } = own);
+      }
       if (kind === ResultKind.error) reply = withKeyspaceName(decodeErrorResult(body), this.#keyspace);
       else if (operation.accept(kind, body)) {
         this.#load.served(operation, this.#runtime.nowMs());
         this.#learnFromSuccess(operation);
-        this.#finishFollowers(operation);
+        this.#policyFor(operation).attemptSucceeded(operation);
         this.#finish(operation);
         return;
       }
@@ -300,22 +294,6 @@ export class Router {
     }
     if (reply === null) this.#handle(operation, 'unknown', null, problem);
     else this.#handle(operation, classifyFailure(reply), reply, reply.message);
-  }
-
-  /** Completes the writes that were applied in the same run as a successful operation. */
-  #finishFollowers(operation: Operation): void {
-    const run = takeRun(operation);
-    if (run === null) return;
-    const nowMs = this.#runtime.nowMs();
-    for (const [at, revision] of run.revisions.entries()) {
-      const follower = run.followers[at];
-      if (follower === undefined || follower.done) continue;
-      follower.settle({ applied: true, current: null, revision, failedChecks: [], findings: [] });
-      this.#load.waiting.answered(nowMs);
-      this.#finish(follower);
-    }
-    if (run.revisions.length === 0) run.separate();
-    run.end(false);
   }
 
   /** Handles an attempt that gets no response because the connection was lost or could not be opened. */
@@ -336,31 +314,25 @@ export class Router {
     const { action, certain, code } = retryTable[kind];
     this.#failures[kind] = (this.#failures[kind] ?? 0) + 1;
     operation.lastFailure = { kind, storeId: operation.storeId, message };
-    const run = takeRun(operation);
-    run?.end(!certain);
-    if (kind === 'sessionExpired' && operation instanceof WriteOperation && !operation.maybeApplied) {
-      // No attempt can have been applied, but the shard has evicted the sequence number because too many
-      // later writes were applied meanwhile. Retry with a new one.
-      this.#writes.renumber(operation);
-      this.#rest(operation, 0, false);
+    if (this.#policyFor(operation).attemptFailed(operation, kind, reply)) {
+      this.#backOff(operation, 0, false);
       return;
     }
     if (!certain) operation.maybeApplied = true;
     learnRoutes(this.cache, this.#writes, operation, kind, reply);
     switch (action) {
       case 'fail':
-        run?.separate();
         this.#fail(operation, finalError(operation, code, reply, message));
         return;
       case 'redirect':
-        if (mayGoOnAtOnce(this.cache, this.stores, operation, kind)) this.#dispatch(operation);
-        else this.#rest(operation, 0, namesStranger(operation, reply));
+        if (canRetryImmediately(this.cache, this.stores, operation, kind)) this.#dispatch(operation);
+        else this.#backOff(operation, 0, namesUnknownLeader(operation, reply));
         return;
       case 'refresh':
         if (operation.pinnedStoreId !== 0) this.#fail(operation, finalError(operation, code, reply, message));
-        else if (mayGoOnAtOnce(this.cache, this.stores, operation, kind)) this.#dispatch(operation);
+        else if (canRetryImmediately(this.cache, this.stores, operation, kind)) this.#dispatch(operation);
         else if (operation.attemptsSincePause <= redirectsMax && reply !== null) this.#lookUp(operation);
-        else this.#rest(operation, 0, true);
+        else this.#backOff(operation, 0, true);
         return;
       case 'backOff':
       case 'rotate':
@@ -368,7 +340,7 @@ export class Router {
           this.#fail(operation, finalError(operation, code, reply, message));
           return;
         }
-        if (reply?.detail?.$case !== 'serverIsBusy') this.#rest(operation, 0, false);
+        if (reply?.detail?.$case !== 'serverIsBusy') this.#backOff(operation, 0, false);
         else {
           this.#load.refused(operation, reply.detail.value, this.#runtime.nowMs());
           this.#waitForStore(operation, reply.detail.value);
@@ -377,7 +349,7 @@ export class Router {
   }
 
   /** Backs off before the next attempt. With `wantsLookUp`, the route is looked up again before the retry. */
-  #rest(operation: Operation, atLeastMs: number, wantsLookUp: boolean): void {
+  #backOff(operation: Operation, atLeastMs: number, wantsLookUp: boolean): void {
     const pauseMs = Math.max(atLeastMs, backoffMs(operation.pauses, retryDelays, this.#runtime.random()));
     operation.pauses++;
     operation.attemptsSincePause = 0;
@@ -397,7 +369,7 @@ export class Router {
    */
   #waitForStore(operation: Operation, refusal: OverloadRefusal): void {
     if (operation.maybeApplied || this.#runtime.nowMs() + refusal.retryAfterMs < operation.deadlineMs) {
-      this.#rest(operation, refusal.retryAfterMs, false);
+      this.#backOff(operation, refusal.retryAfterMs, false);
       return;
     }
     this.#refuse(operation, busyError(operation, refusal));
@@ -413,7 +385,7 @@ export class Router {
   #lookUp(operation: Operation): void {
     operation.state = 'routing';
     operation.wantsLookUp = false;
-    if (operation instanceof WriteOperation && operation.sequence > 0) this.#writes.place(operation);
+    this.#policyFor(operation).unrouted(operation);
     this.#admissionControl.admission.stepAside(operation);
     this.#routeLookups.want(operation);
     this.#admissionControl.letIn();
@@ -430,10 +402,10 @@ export class Router {
       if (operation.locate(this.cache) !== null) this.#dispatch(operation);
       else {
         operation.lastFailure = { kind: 'placementUnavailable', storeId: 0, message: problem };
-        this.#rest(operation, 0, false);
+        this.#backOff(operation, 0, false);
       }
     }
-    this.#routeLookups.goOn();
+    this.#routeLookups.startNext();
   }
 
   /**
@@ -444,7 +416,7 @@ export class Router {
     for (const operation of this.#routeLookups.done()) {
       if (operation.state === 'routing') this.#fail(operation, finalError(operation, 'KEYSPACE_NOT_FOUND', null, text));
     }
-    this.#routeLookups.goOn();
+    this.#routeLookups.startNext();
   }
 
   /** Adds routes from a lookup or a push to the cache. */
@@ -461,9 +433,7 @@ export class Router {
     this.#wheel.advance(nowMs, (operation) => {
       if (nowMs >= operation.deadlineMs) {
         this.#load.expired(operation, nowMs);
-        const lacksSession =
-          operation instanceof WriteOperation && operation.state === 'waiting' && this.session.id === 0;
-        this.#fail(operation, lacksSession ? noSessionError(operation) : deadlineError(operation));
+        this.#fail(operation, this.#policyFor(operation).timeoutError(operation));
         return;
       }
       this.#wheel.add(operation, operation.deadlineMs);
@@ -491,38 +461,19 @@ export class Router {
   }
 
   #fail(operation: Operation, error: SkerryError): void {
-    const isOpen = isUncertain(operation);
+    const isAbandoned = isUncertain(operation);
     operation.reject(error);
-    this.#finish(operation, isOpen);
+    this.#finish(operation, isAbandoned);
   }
 
-  /**
-   * `isOpen` means that the write was abandoned but may still reach a store. It then keeps its in-flight slot
-   * and its queue positions until it can no longer be applied.
-   */
-  #finish(operation: Operation, isOpen = false): void {
+  /** `isAbandoned` means that the operation is a write that may still reach a store. */
+  #finish(operation: Operation, isAbandoned = false): void {
     if (operation.written) this.#port.withdraw(operation.storeId, operation);
-    takeRun(operation)?.end(true);
     operation.state = 'done';
     operation.detach?.();
     this.#wheel.remove(operation);
     this.#routeLookups.forget(operation);
-    this.#writes.forget(operation);
-    if (operation instanceof WriteOperation && isOpen) {
-      this.#admissionControl.admission.stepAside(operation);
-      this.session.giveUp(operation);
-    } else {
-      if (operation instanceof WriteOperation) this.session.remove(operation);
-      this.#admissionControl.leave(operation);
-    }
+    this.#policyFor(operation).release(operation, isAbandoned);
     this.#admissionControl.letIn();
   }
-}
-
-/** Detaches the run of the attempt that has just ended. */
-function takeRun(operation: Operation): AttemptRun | null {
-  if (!(operation instanceof WriteOperation)) return null;
-  const { run } = operation;
-  operation.run = null;
-  return run;
 }

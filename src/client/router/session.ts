@@ -37,6 +37,24 @@ export interface SequencedWrite {
   givenUp: boolean;
 }
 
+const noSequences: readonly number[] = [];
+
+/** The deduplication state of a write. */
+export class SessionEntry<W> implements SequencedWrite {
+  readonly write: W;
+  sequence = 0;
+  partOf = noSequences;
+  /** The shard for which the sequence number was assigned. */
+  shardId = 0;
+  place: WritePlace | null = null;
+  morePlaces: WritePlace[] | null = null;
+  givenUp = false;
+
+  constructor(write: W) {
+    this.write = write;
+  }
+}
+
 /** A node in one shard's list of outstanding writes, which is sorted by sequence number. */
 export interface WritePlace {
   readonly write: SequencedWrite;

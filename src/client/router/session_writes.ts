@@ -1,5 +1,6 @@
-import { type Operation, WriteOperation } from './operation.js';
-import { Session, type SequencedWrite } from './session.js';
+import { assert } from '../../base/assert.js';
+import { WriteOperation } from './operation.js';
+import { type SequencedWrite, Session } from './session.js';
 import type { CachedShard, ShardCache } from './shard_cache.js';
 
 /**
@@ -10,12 +11,12 @@ export class SessionWrites {
   readonly session: Session;
   readonly #cache: ShardCache;
   readonly #request: () => void;
-  readonly #waiting = new Set<Operation>();
+  readonly #waiting = new Set<WriteOperation>();
   #opening = false;
 
-  /** `request` requests a session id. For `over`, see Session. */
-  constructor(cache: ShardCache, request: () => void, over: (write: SequencedWrite) => void) {
-    this.session = new Session(over);
+  /** `request` requests a session id. `over` is called when an abandoned write can no longer be applied. */
+  constructor(cache: ShardCache, request: () => void, over: (write: WriteOperation) => void) {
+    this.session = new Session((entry) => over(ownerOf(entry)));
     this.#cache = cache;
     this.#request = request;
   }
@@ -27,16 +28,16 @@ export class SessionWrites {
     this.#request();
   }
 
-  /** Holds the operation and returns true if it is a write and the session has no id yet. */
-  waits(operation: Operation): boolean {
-    if (!(operation instanceof WriteOperation) || this.session.id !== 0) return false;
-    this.#waiting.add(operation);
+  /** Holds the write and returns true if the session has no id yet. */
+  waitForSession(write: WriteOperation): boolean {
+    if (this.session.id !== 0) return false;
+    this.#waiting.add(write);
     this.open();
     return true;
   }
 
-  /** Completes the request, with a null id if it failed. Returns the operations that were waiting for it. */
-  opened(sessionId: number | null): Operation[] {
+  /** Completes the request, with a null id if it failed. Returns the writes that were waiting for it. */
+  opened(sessionId: number | null): WriteOperation[] {
     this.#opening = false;
     if (sessionId !== null) this.session.open(sessionId);
     const waited = [...this.#waiting];
@@ -44,39 +45,43 @@ export class SessionWrites {
     return waited;
   }
 
-  /** Stops holding an operation that has finished. */
-  forget(operation: Operation): void {
-    this.#waiting.delete(operation);
+  /** Stops holding a write that has finished. */
+  forget(write: WriteOperation): void {
+    this.#waiting.delete(write);
   }
 
   /** Makes the write take a new sequence number when it is resent. No attempt may have been applied. */
-  renumber(write: WriteOperation): void {
-    this.session.remove(write);
-    write.sequence = 0;
+  renumber({ sessionEntry }: WriteOperation): void {
+    this.session.remove(sessionEntry);
+    sessionEntry.sequence = 0;
   }
 
   /**
    * Numbers a write and assigns it to its shard. If the shard has changed, its low watermark may be above the
    * old sequence number, so the write gets a new one unless it may already have been applied.
    */
-  settleIn(write: WriteOperation, shardId: number): void {
-    if (write.sequence > 0 && write.sequenceShardId !== shardId && !write.maybeApplied) this.renumber(write);
-    if (write.sequence === 0) this.session.number(write);
-    write.sequenceShardId = shardId;
-    this.session.placeIn(write, shardId);
+  assignToShard(write: WriteOperation, shardId: number): void {
+    const entry = write.sessionEntry;
+    if (entry.sequence > 0 && entry.shardId !== shardId && !write.maybeApplied) this.renumber(write);
+    if (entry.sequence === 0) this.session.number(entry);
+    entry.shardId = shardId;
+    this.session.placeIn(entry, shardId);
   }
 
   /** Reassigns the writes of shards whose ranges have changed. */
   displaced(shards: readonly (CachedShard | null)[] | null): void {
     if (shards === null) return;
     const shardIds = shards.flatMap((s) => (s === null ? [] : [s.shardId]));
-    for (const write of this.session.displace(shardIds)) {
-      if (write instanceof WriteOperation) this.place(write);
-    }
+    for (const entry of this.session.displace(shardIds)) this.place(ownerOf(entry));
   }
 
   place(write: WriteOperation): void {
     const shardIds = [write.key, ...write.moreKeys].map((key) => this.#cache.find(key)?.shardId ?? null);
-    this.session.placeAmong(write, shardIds);
+    this.session.placeAmong(write.sessionEntry, shardIds);
   }
+}
+
+function ownerOf(entry: SequencedWrite): WriteOperation {
+  assert('write' in entry && entry.write instanceof WriteOperation, 'an entry of the session belongs to a write');
+  return entry.write;
 }

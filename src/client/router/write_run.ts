@@ -1,19 +1,28 @@
 import { followingWritesMax, writeRunBytesMax } from '../../base/limits.js';
-import { writeFramingBytesMax } from '../limits.js';
+import type { Error as ErrorReply } from '../../gen/skerry/v1/error.js';
+import {
+  decodeErrorResult,
+  decodeRunResult,
+  decodeWriteResult,
+  ResultKind,
+  WireError,
+  type WireResult,
+  type WriteResult,
+} from '../../wire/kv_codec.js';
 import type { AttemptRun, WriteOperation } from './operation.js';
 import type { SessionWrites } from './session_writes.js';
 
 /**
- * A write run batches the sets and deletes that are queued behind a write to the same key, and sends them
- * with one attempt of that write. Otherwise each would need its own Raft round. The store applies each with
- * its own sequence number and revision (docs/protocol.md, "Write runs").
+ * A write run batches the writes that are queued behind a write to the same keys, and sends them with one
+ * attempt of that write. Otherwise each would need its own Raft round. The store applies each with its own
+ * sequence number, and returns its own revision and result (docs/protocol.md, "Write runs").
  *
  * These followers keep their queue positions, deadlines and signals. Any that the attempt does not complete
  * are sent later, like other queued writes.
  */
 export class WriteRun implements AttemptRun {
   readonly followers: readonly WriteOperation[];
-  revisions: readonly number[] = [];
+  outcomes: readonly (WriteResult | ErrorReply)[] = [];
   readonly #writes: SessionWrites;
 
   private constructor(followers: readonly WriteOperation[], writes: SessionWrites) {
@@ -31,12 +40,12 @@ export class WriteRun implements AttemptRun {
     writes: SessionWrites,
     nowMs: number,
   ): WriteRun | null {
-    const followers = followersOf(first, queued, nowMs);
+    const followers = selectFollowers(first, queued, nowMs);
     if (followers.length === 0) return null;
     // A first attempt uses consecutive sequence numbers, so a shard's watermark cannot expire only a part of
     // the run.
     if (!first.maybeApplied) writes.renumber(first);
-    for (const write of [first, ...followers]) writes.settleIn(write, first.shardId);
+    for (const write of [first, ...followers]) writes.assignToShard(write, first.shardId);
     for (const follower of followers) {
       follower.isFollowing = true;
       follower.shardId = first.shardId;
@@ -44,6 +53,16 @@ export class WriteRun implements AttemptRun {
       follower.encode(writes.session);
     }
     return new WriteRun(followers, writes);
+  }
+
+  unpack(body: Buffer): WireResult | null {
+    const [first = null, ...rest] = decodeRunResult(body);
+    this.outcomes = rest.map((result) => {
+      if (result.kind === ResultKind.write) return decodeWriteResult(result.body);
+      if (result.kind === ResultKind.error) return decodeErrorResult(result.body);
+      throw new WireError('the result of a write run contains something other than a write or an error');
+    });
+    return first;
   }
 
   /** Ends the attempt for the unfinished followers. `isUncertain` means that it may have been applied. */
@@ -66,15 +85,15 @@ export class WriteRun implements AttemptRun {
   }
 }
 
-function followersOf(first: WriteOperation, queued: Iterable<WriteOperation>, nowMs: number): WriteOperation[] {
+function selectFollowers(first: WriteOperation, queued: Iterable<WriteOperation>, nowMs: number): WriteOperation[] {
   const followers: WriteOperation[] = [];
-  if (!first.isPlain || first.isSentAlone) return followers;
-  let bytes = first.bytes + writeFramingBytesMax;
+  if (!first.canRunWith(first) || first.isSentAlone) return followers;
+  let bytes = first.encodedBytesMax;
   for (const write of queued) {
-    bytes += write.bytes + writeFramingBytesMax;
+    bytes += write.encodedBytesMax;
     if (followers.length === followingWritesMax || bytes > writeRunBytesMax) break;
     // An abandoned write may still arrive, so later ones wait until the shard's watermark has passed it.
-    if (write.done || !write.isPlain || write.deadlineMs <= nowMs) break;
+    if (write.done || !write.canRunWith(first) || write.deadlineMs <= nowMs) break;
     // A shard may reject a retry as expired but apply a first attempt, so a run never mixes the two.
     if (write.maybeApplied !== first.maybeApplied) break;
     followers.push(write);

@@ -17,8 +17,8 @@ t.test('a commit with a lost response is not retried after a lock resolver has r
   const written = { current: null, failedChecks: [], findings: [], applied: true };
   const answer = (step: Operation): void => {
     if (step instanceof WriteOperation) {
-      session.number(step);
-      session.placeIn(step, step.shardId);
+      session.number(step.sessionEntry);
+      session.placeIn(step.sessionEntry, step.shardId);
     }
     step.encode(session);
     const content = TransactionStep.decode(decodeWriteCommand(step.body).transaction ?? Buffer.alloc(0)).step;

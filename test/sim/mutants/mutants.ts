@@ -70,8 +70,8 @@ export const simMutants: readonly SimMutant[] = [
     name: 'writes-without-turns',
     area: 'sessions',
     file: 'src/client/router/admission_control.js',
-    find: '!this.#turns.enter(operation)',
-    replace: '(this.#turns, false)',
+    find: '!this.#keyQueues.enter(operation.queueEntry)',
+    replace: '(this.#keyQueues, false)',
     about: 'a write overtakes an earlier one of its client to the same key, which rests or lies in a broken connection',
   },
   {

@@ -1,0 +1,164 @@
+import type { Runtime } from '../../base/runtime.js';
+import type { Error as ErrorReply } from '../../gen/skerry/v1/error.js';
+import type { WireResult } from '../../wire/kv_codec.js';
+import type { SkerryError } from '../errors.js';
+import type { LoadControl } from '../load/load_control.js';
+import type { AdmissionControl } from './admission_control.js';
+import type { AttemptRun, WriteOperation } from './operation.js';
+import { deadlineError, finalError, heldUpError, noSessionError } from './operation_errors.js';
+import type { KeyGroups, OperationPolicy } from './operation_policy.js';
+import { classifyFailure, type FailureKind, retryTable } from './retry_table.js';
+import type { SessionWrites } from './session_writes.js';
+import { WriteRun } from './write_run.js';
+
+/** The parts of the router that the write policy uses. */
+interface WritePolicyContext {
+  readonly runtime: Pick<Runtime, 'nowMs'>;
+  readonly writes: SessionWrites;
+  readonly admissionControl: AdmissionControl;
+  readonly load: LoadControl;
+  /** The limit on abandoned writes, above which new writes to their shards are rejected. */
+  readonly abandonedMax: number;
+  /** Finishes a write that already has its result. */
+  finish(write: WriteOperation): void;
+}
+
+/**
+ * What writes need beyond routing and retries:
+ *
+ * - Deduplication. A write gets a sequence number of the session, and keeps it while an attempt may have been
+ *   applied (session.ts).
+ * - Ordering. A write keeps its place in the queues of its keys until it can no longer be applied
+ *   (key_queues.ts).
+ * - Batching. The writes that are queued behind it are sent with it (write_run.ts).
+ * - Atomicity. A write whose keys span shards is handed to two-phase commit (../transactions).
+ */
+export class WritePolicy implements OperationPolicy<WriteOperation> {
+  readonly #context: WritePolicyContext;
+  readonly #writes: SessionWrites;
+  readonly #admissionControl: AdmissionControl;
+
+  constructor(context: WritePolicyContext) {
+    this.#context = context;
+    this.#writes = context.writes;
+    this.#admissionControl = context.admissionControl;
+  }
+
+  hold(write: WriteOperation): boolean {
+    return this.#writes.waitForSession(write);
+  }
+
+  timeoutError(write: WriteOperation): SkerryError {
+    const lacksSession = write.state === 'waiting' && this.#writes.session.id === 0;
+    return lacksSession ? noSessionError(write) : deadlineError(write);
+  }
+
+  unrouted(write: WriteOperation): void {
+    if (write.sessionEntry.sequence > 0) this.#writes.place(write);
+  }
+
+  /** The transaction later calls the router's goOn() or concluded(). */
+  coordinate(write: WriteOperation, groups: KeyGroups): boolean {
+    if (write.coordinate === null || write.maybeApplied) return false;
+    this.#writes.renumber(write);
+    write.state = 'coordinated';
+    write.isCoordinated = true;
+    // The transaction's steps count towards the window instead.
+    this.#admissionControl.admission.stepAside(write);
+    write.coordinate(groups);
+    return true;
+  }
+
+  divided(whole: WriteOperation, groups: KeyGroups, parts: readonly WriteOperation[]): void {
+    this.#admissionControl.divide(whole, groups, parts);
+    if (!whole.maybeApplied) return;
+    // Both halves of a split inherit the deduplication state of the original write, so each can check its
+    // part.
+    const { partOf, sequence } = whole.sessionEntry;
+    for (const part of parts) {
+      part.sessionEntry.partOf = [...partOf, sequence];
+      part.maybeApplied = true;
+      this.#writes.session.number(part.sessionEntry);
+    }
+  }
+
+  routed(write: WriteOperation, shardId: number): SkerryError | null {
+    const isNew = write.attempts === 0 && !write.maybeApplied;
+    if (isNew && this.#writes.session.isHeldUp(shardId, this.#context.abandonedMax)) return heldUpError();
+    this.#writes.assignToShard(write, shardId);
+    return null;
+  }
+
+  beginAttempt(write: WriteOperation, nowMs: number): void {
+    if (write.queueEntry.behind === null) return;
+    write.run = WriteRun.begin(write, this.#admissionControl.successors(write), this.#writes, nowMs);
+  }
+
+  unpackRun(write: WriteOperation, body: Buffer): WireResult | null {
+    return write.run?.unpack(body) ?? null;
+  }
+
+  attemptSucceeded(write: WriteOperation): void {
+    const run = takeRun(write);
+    if (run === null) return;
+    this.#completeFollowers(run);
+    if (run.outcomes.length === 0) run.separate();
+    run.end(false);
+  }
+
+  attemptFailed(write: WriteOperation, kind: FailureKind, reply: ErrorReply | null): boolean {
+    const { action, certain } = retryTable[kind];
+    const isExpiredUnapplied = kind === 'sessionExpired' && !write.maybeApplied;
+    const run = takeRun(write);
+    if (run !== null) {
+      this.#completeFollowers(run);
+      run.end(!certain);
+      if (action === 'fail' && !isExpiredUnapplied && run.outcomes.length === 0) run.separate();
+      if (reply?.detail?.$case === 'invalidArgument' && reply.detail.value.field === 'following_writes') {
+        // A store of an earlier release accepts only sets and deletes in a run, and has applied nothing.
+        write.isSentAlone = true;
+        return true;
+      }
+    }
+    // No attempt can have been applied, but the shard has evicted the sequence number because too many later
+    // writes were applied meanwhile. The retry needs a new one.
+    if (isExpiredUnapplied) this.#writes.renumber(write);
+    return isExpiredUnapplied;
+  }
+
+  /** Completes the followers for which the store has returned an outcome. */
+  #completeFollowers({ followers, outcomes }: AttemptRun): void {
+    const nowMs = this.#context.runtime.nowMs();
+    for (const [at, outcome] of outcomes.entries()) {
+      const follower = followers[at];
+      if (follower === undefined || follower.done) continue;
+      follower.isFollowing = false;
+      if ('applied' in outcome) follower.settle(outcome);
+      else follower.reject(finalError(follower, retryTable[classifyFailure(outcome)].code, outcome, outcome.message));
+      this.#context.load.waiting.answered(nowMs);
+      this.#context.finish(follower);
+    }
+  }
+
+  /**
+   * An abandoned write keeps its in-flight slot and its queue positions until it can no longer be applied.
+   */
+  release(write: WriteOperation, isAbandoned: boolean): void {
+    takeRun(write)?.end(true);
+    this.#writes.forget(write);
+    if (isAbandoned) {
+      this.#admissionControl.admission.stepAside(write);
+      this.#writes.session.giveUp(write.sessionEntry);
+    } else {
+      this.#writes.session.remove(write.sessionEntry);
+      this.#admissionControl.leaveWrite(write);
+    }
+  }
+}
+
+/** Detaches the run of the attempt that has just ended. */
+function takeRun(write: WriteOperation): AttemptRun | null {
+  const { run } = write;
+  write.run = null;
+  return run;
+}
