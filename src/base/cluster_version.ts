@@ -45,6 +45,9 @@ export const placementRecoveryVersion = 3;
 /** The first version with closed revisions, read snapshots and the change log. */
 export const historyVersion = 3;
 
+/** The first version in which a counter operation can set an expiry only when it creates the counter. */
+export const keepExpiryVersion = 3;
+
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });
 

@@ -67,7 +67,7 @@ export type { ClientStats, KnownShard } from './client_core.js';
 // eslint-disable-next-line @typescript-eslint/no-deprecated -- released programs import these names
 export type { BatchMutation, KeyValue } from './deprecated_types.js';
 export { SkerryError, type SkerryErrorCode } from './errors.js';
-export type { Atomic, CommitResult, Expiry, Held } from './kv/atomic.js';
+export type { Atomic, CommitResult, CounterExpiry, Expiry, Held } from './kv/atomic.js';
 export type { LogBatch, LoggedChange } from './history/change_reader.js';
 export type {
   HistoryHold,
@@ -81,7 +81,7 @@ export type { Snapshot, SnapshotListOptions, SnapshotOptions } from './kv/snapsh
 export { type Codec, codecs } from './kv/codecs.js';
 export type { Entry, MaybeEntry, NoEntry, Revision } from './kv/entry.js';
 export type { Key, KeyPart, KeyRange } from './kv/key_codec.js';
-export { connect, type Kv, type KvOptions, type WriteOptions } from './kv/kv.js';
+export { connect, type IncrementOptions, type Kv, type KvOptions, type WriteOptions } from './kv/kv.js';
 export type { List, ListOptions } from './kv/list.js';
 export type { Schema } from './kv/value_codec.js';
 export type { Change, Changes, KeyList, KvWatchOptions } from './kv/watch.js';

@@ -28,6 +28,8 @@ export type ClientMutation =
       readonly by: Folding;
       readonly operand: bigint;
       readonly expireInMs?: number;
+      /** If true, `expireInMs` applies only if the counter is created. */
+      readonly keepExpiry?: boolean;
     }
   /** Sets the expiry without changing the revision. A null TTL without `expiresAtMs` removes the expiry. */
   | {
@@ -70,6 +72,8 @@ export function wireMutation(mutation: ClientMutation): Mutation {
         by: mutation.by,
         operand: operandOf(mutation.operand),
         expireInMs: check.validateExpireIn(mutation.expireInMs ?? 0),
+        // Without a TTL, every counter keeps its expiry, at any cluster version.
+        keepExpiry: mutation.keepExpiry === true && (mutation.expireInMs ?? 0) > 0,
       };
     case 'touch':
       return {

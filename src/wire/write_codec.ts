@@ -44,6 +44,8 @@ export interface FoldMutation {
   readonly by: Folding;
   readonly operand: Buffer;
   readonly expireInMs?: number;
+  /** If true, the TTL applies only if the counter is created. */
+  readonly keepExpiry?: boolean;
 }
 
 /** Whether applying the mutation needs the whole existing entry, to rewrite it or to compare its value. */
@@ -252,6 +254,7 @@ const mutationTouchTag = (7 << 3) | 0;
 const mutationExpireInTag = (8 << 3) | 0;
 const mutationTagTag = (9 << 3) | 0;
 const mutationExpiresAtTag = (10 << 3) | 0;
+const mutationFoldKeepingExpiryTag = (11 << 3) | 2;
 const swapExpectedTag = (1 << 3) | 2;
 const swapValueTag = (2 << 3) | 2;
 const foldByTag = (1 << 3) | 0;
@@ -305,7 +308,10 @@ function writeMutation(writer: Writer, mutation: Mutation): void {
       writer.bytesField(mutationDeleteRangeTag, mutation.end);
       return;
     case 'fold':
-      writer.messageHead(mutationFoldTag, 2 + plainBytesFieldSize(mutation.operand));
+      writer.messageHead(
+        mutation.keepExpiry === true ? mutationFoldKeepingExpiryTag : mutationFoldTag,
+        2 + plainBytesFieldSize(mutation.operand),
+      );
       writer.numberField(foldByTag, foldings[mutation.by]);
       writer.plainBytesField(foldOperandTag, mutation.operand);
       writer.numberField(mutationExpireInTag, mutation.expireInMs ?? 0);
@@ -324,6 +330,7 @@ function readMutation(reader: Reader): Mutation {
   let expected: Buffer | null = null;
   let value: Buffer | null = null;
   let folding = 0;
+  let keepExpiry = false;
   let expireInMs = 0;
   let expiresAtMs = 0;
   let valueTag = 0;
@@ -345,8 +352,9 @@ function readMutation(reader: Reader): Mutation {
     } else if (tag === mutationSwapTag) {
       kind = 'swap';
       ({ expected, value } = reader.nested(readSwap));
-    } else if (tag === mutationFoldTag) {
+    } else if (tag === mutationFoldTag || tag === mutationFoldKeepingExpiryTag) {
       kind = 'fold';
+      keepExpiry = tag === mutationFoldKeepingExpiryTag;
       ({ folding, value } = reader.nested(readFold));
     } else if (tag === mutationExpireInTag) expireInMs = reader.varint();
     else if (tag === mutationExpiresAtTag) expiresAtMs = reader.varint();
@@ -365,7 +373,8 @@ function readMutation(reader: Reader): Mutation {
     case 'fold': {
       const by = foldingOf(folding);
       if (by === undefined || value?.length !== counterBytes) throw new WireError('a malformed counter operation');
-      return { kind, key, by, operand: value, expireInMs };
+      const fold = { kind, key, by, operand: value, expireInMs };
+      return keepExpiry ? { ...fold, keepExpiry } : fold;
     }
     case 'touch':
       return { kind, key, expireInMs, expiresAtMs };

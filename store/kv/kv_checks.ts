@@ -1,4 +1,5 @@
 import { must } from '../../src/base/assert.js';
+import { keepExpiryVersion } from '../../src/base/cluster_version.js';
 import {
   commandBytesMax,
   commandOpsMax,
@@ -9,7 +10,7 @@ import {
   wholeEntryBytes,
 } from '../../src/base/limits.js';
 import { type KeySpan, tokenBytes } from '../../src/base/encoded_key.js';
-import { invalidArgument, keyNotInShard, type TypedError } from '../../src/base/wire_errors.js';
+import { failedPrecondition, invalidArgument, keyNotInShard, type TypedError } from '../../src/base/wire_errors.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { type Mutation, takesEntry } from '../../src/wire/kv_codec.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
@@ -87,6 +88,14 @@ export function checkWrite(
     return wrong('BATCH_TOO_LARGE', `the keys and values of a write have at most ${commandBytesMax} bytes, ${what}`);
   }
   return null;
+}
+
+/** Rejects a counter operation that the replicas of an earlier release could not apply. */
+export function checkKeepExpiry({ mutations }: ShardWrite, activeVersion: number): TypedError | null {
+  if (activeVersion >= keepExpiryVersion) return null;
+  if (!mutations.some((mutation) => mutation.kind === 'fold' && mutation.keepExpiry === true)) return null;
+  const problem = `keepExpiry needs cluster version ${keepExpiryVersion}, but the cluster has version ${activeVersion}`;
+  return failedPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);
 }
 
 function wrong(reason: string, message: string): TypedError {

@@ -67,7 +67,7 @@ import type { WriteOutcome } from '../shard/write_outcome.js';
 import type { StoreParts } from '../store_parts.js';
 import { Watches } from '../watches/watches.js';
 import { type Caller, DeadlineWheel, KvCall, type LockListener, noKvCounts } from './kv_call.js';
-import { checkKeys, checkSpan, checkWrite, writeTooLarge } from './kv_checks.js';
+import { checkKeepExpiry, checkKeys, checkSpan, checkWrite, writeTooLarge } from './kv_checks.js';
 import { KvReads } from './kv_reads.js';
 import { ReadBatcher } from './read_batcher.js';
 import { type Load, StoreAdmission } from './store_admission.js';
@@ -466,6 +466,7 @@ export class KvService {
     return (
       (rights === null ? null : authorizeWrite(rights, machine, write, this.revisionBounds)) ??
       checkWrite(machine.shard, machine.shardKeys, write, this.revisionBounds) ??
+      checkKeepExpiry(write, this.options.clusterVersion.current.active) ??
       checkTime(this.options.clock, machine, write) ??
       this.checkSpace(machine, write)
     );

@@ -238,7 +238,8 @@ export function applyToRow(
       if (typeof counter === 'string') throw new Error(`an invalid write passed validation: ${counter}`);
       // An expiry in the mutation replaces the old one. Without one, the counter keeps its expiry.
       const earlierMs = row === null ? 0 : expiresAtMsOf(row);
-      const expiresAtMs = computeExpiry(mutation, timeUs) || earlierMs;
+      const isKept = row !== null && mutation.keepExpiry === true;
+      const expiresAtMs = isKept ? earlierMs : computeExpiry(mutation, timeUs) || earlierMs;
       rows.put(key, counter, rowHead(counterTag, revision, expiresAtMs), earlierMs);
       return { found: row !== null, counter };
     }

@@ -147,7 +147,9 @@ export function prepare(
   for (const [at, mutation] of write.mutations.entries()) {
     if (mutation.kind === 'deleteRange') throw new Error('a range is never prepared: see checkWrite()');
     const key = write.keyAt(at);
-    const expireInMs = 'expireInMs' in mutation ? (mutation.expireInMs ?? 0) : 0;
+    const keepsExpiry =
+      mutation.kind === 'fold' && mutation.keepExpiry === true && liveRow(key, now.timeUs, ctx) !== null;
+    const expireInMs = 'expireInMs' in mutation && !keepsExpiry ? (mutation.expireInMs ?? 0) : 0;
     /** The change that a commit will make to the entry, if any. */
     let prepared: PreparedWrite | undefined;
     const finding = applyToRow(mutation, key, now, report, ctx, {

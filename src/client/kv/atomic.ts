@@ -10,8 +10,11 @@ import {
 import { invalidArgument } from '../errors.js';
 import type { Lease } from '../locks/lease.js';
 import type { ClientMutation } from '../mutations.js';
+import { enqueueMutations, type Queue } from '../queue/queue.js';
+import type { EnqueueOptions } from '../queue/types.js';
 import type { WriteAnswer } from '../skerry_client.js';
 import { nameOf } from '../watch/watch_part.js';
+import { explainCounterError } from './counter_errors.js';
 import { revisionNumber, type Revision, type Scope } from './entry.js';
 import { KeyCodec, type Key } from './key_codec.js';
 
@@ -28,7 +31,17 @@ export interface Expiry {
   readonly lease?: Lease | undefined;
 }
 
+/** The expiry options of a counter operation. */
+export interface CounterExpiry extends Expiry {
+  /**
+   * If true, an existing counter keeps its expiry, and `expireIn` applies only when the counter is created.
+   * This gives a fixed window, as in a rate limit.
+   */
+  readonly keepExpiry?: boolean | undefined;
+}
+
 export const expiryNames: ReadonlySet<string> = new Set(['expireIn', 'lease']);
+export const counterExpiryNames: ReadonlySet<string> = new Set([...expiryNames, 'keepExpiry']);
 
 /**
  * Identifies a held lock or leadership term by its name and fencing token. It can be passed to another
@@ -101,27 +114,43 @@ export class Atomic<V = unknown> {
    * Adds to a counter. If the entry does not exist, sum(), min() and max() set it to the operand. If the
    * counter has a lease, pass the lease to each of them, or the counter expires within the lease's `ttl`.
    */
-  sum(key: Key, by: number | bigint, expiry?: Expiry): this {
+  sum(key: Key, by: number | bigint, expiry?: CounterExpiry): this {
     return this.#fold('sum', key, by, expiry);
   }
 
   /** Sets a counter to the minimum of its value and `to`. */
-  min(key: Key, to: number | bigint, expiry?: Expiry): this {
+  min(key: Key, to: number | bigint, expiry?: CounterExpiry): this {
     return this.#fold('min', key, to, expiry);
   }
 
   /** Sets a counter to the maximum of its value and `to`. */
-  max(key: Key, to: number | bigint, expiry?: Expiry): this {
+  max(key: Key, to: number | bigint, expiry?: CounterExpiry): this {
     return this.#fold('max', key, to, expiry);
   }
 
-  #fold(by: 'sum' | 'min' | 'max', key: Key, operand: number | bigint, expiry?: Expiry): this {
+  /**
+   * Adds a message to a queue if the write commits. Pass a Queue instead of a name if its subspace or its
+   * type of values differs from that of this write.
+   */
+  enqueue(name: Key, message: V, options?: EnqueueOptions): this;
+  enqueue<T>(queue: Queue<T>, message: T, options?: EnqueueOptions): this;
+  enqueue(queue: Key | Queue, message: unknown, options?: EnqueueOptions): this {
+    this.#mutations.push(...enqueueMutations(this.#scope, queue, message, options));
+    return this;
+  }
+
+  #fold(by: 'sum' | 'min' | 'max', key: Key, operand: number | bigint, options: CounterExpiry = noOptions): this {
+    checkOptionNames(options, counterExpiryNames);
+    const { keepExpiry = false, ...expiry } = options;
+    if (keepExpiry && expiry.lease !== undefined) {
+      throw invalidArgument('keepExpiry', 'WITH_LEASE', 'lease and keepExpiry cannot be used together');
+    }
     if (typeof operand === 'number' && !Number.isSafeInteger(operand)) {
       throw invalidArgument('operand', 'OUT_OF_RANGE', 'the operand must be a whole number; use a bigint beyond 2^53');
     }
     const encoded = this.#scope.keys.encode(key);
     const life = this.#lifeOf(encoded, expiry);
-    return this.#add({ type: 'fold', key: encoded, by, operand: BigInt(operand), ...life });
+    return this.#add({ type: 'fold', key: encoded, by, operand: BigInt(operand), keepExpiry, ...life });
   }
 
   #lifeOf(key: Buffer, expiry: Expiry = noOptions): { readonly expireInMs?: number } {
@@ -161,6 +190,8 @@ export class Atomic<V = unknown> {
       ({ revision } = answer);
       for (const { type, key } of this.#mutations) if (type !== 'touch') this.#scope.leases.replaced(key, revision);
       return answer;
+    } catch (error) {
+      throw explainCounterError(error, this.#scope.keys, this.#mutations);
     } finally {
       for (const end of begun) end(revision);
     }

@@ -29,7 +29,7 @@ import {
 import { Queue } from '../queue/queue.js';
 import type { EnqueueOptions } from '../queue/types.js';
 import { connectOptionNames, SkerryClient, type ConnectOptions, type WriteAnswer } from '../skerry_client.js';
-import { Atomic, expiryNames, toExpiryOptions, type Expiry } from './atomic.js';
+import { Atomic, type CounterExpiry, counterExpiryNames, expiryNames, toExpiryOptions, type Expiry } from './atomic.js';
 import { type ChangeBatch, type ChangesOptions, type Feed, followChanges, type TransactionBatch } from './changes.js';
 import { codecs, type Codec } from './codecs.js';
 import { maybeEntryOf, noEntry, type MaybeEntry, type Revision, type Scope } from './entry.js';
@@ -47,8 +47,11 @@ export interface KvOptions<T> extends ConnectOptions {
 
 export interface WriteOptions extends OperationOptions, Expiry {}
 
+export interface IncrementOptions extends OperationOptions, CounterExpiry {}
+
 const kvOptionNames: ReadonlySet<string> = new Set([...connectOptionNames, 'codec']);
 const entryOptionNames: ReadonlySet<string> = new Set([...expiryNames, ...writeOptionNames]);
+const incrementOptionNames: ReadonlySet<string> = new Set([...counterExpiryNames, ...writeOptionNames]);
 const leaseOptionNames: ReadonlySet<string> = new Set(['ttl']);
 
 /** Validates the options of a write. @throws SkerryError INVALID_ARGUMENT */
@@ -189,12 +192,13 @@ export class Kv<V = unknown> implements AsyncDisposable {
 
   /**
    * Atomically adds to a counter and returns the new value. A missing counter starts at 0. The counter keeps
-   * its expiry unless a new one is given. If it has a lease, pass the lease each time, or the counter is
-   * detached and expires within the lease's `ttl`.
+   * its expiry unless a new one is given. With `keepExpiry`, only the call that creates it sets the expiry.
+   * If it has a lease, pass the lease each time, or the counter is detached and expires within its `ttl`.
    */
-  async increment(key: Key, by: number | bigint = 1, options: WriteOptions = noOptions): Promise<bigint> {
-    const { expireIn, lease, ...call } = entryOptions(options);
-    const { findings } = await this.#write(this.atomic().sum(key, by, { expireIn, lease }), call);
+  async increment(key: Key, by: number | bigint = 1, options: IncrementOptions = noOptions): Promise<bigint> {
+    checkOptionNames(options, incrementOptionNames);
+    const { expireIn, lease, keepExpiry, ...call } = options;
+    const { findings } = await this.#write(this.atomic().sum(key, by, { expireIn, lease, keepExpiry }), call);
     return codecs.counter.decode(must(findings[0], 'what the sum made').counter);
   }
 

@@ -66,6 +66,36 @@ await world.test(t, 'atomic writes to the same keys share Raft entries and keep 
   t.ok(entries <= 6, `${entries} entries`);
 });
 
+await world.test(t, 'keepExpiry sets the expiry only when it creates the counter', async (t, kv) => {
+  const window = { expireIn: 1_000, keepExpiry: true };
+  // The second write spans shards.
+  const hit = (): Promise<unknown> =>
+    Promise.all([kv.increment('e', 1, window), kv.atomic().sum('f', 1, window).sum('x', 1, window).commit()]);
+  const expiries = async (): Promise<unknown> => (await kv.getMany(['e', 'f', 'x'])).map((one) => one.expiresAt);
+  await hit();
+  const first = await expiries();
+  await world.pass(600);
+  await hit();
+  t.same(await expiries(), first);
+  await world.pass(600);
+  await hit();
+  t.match(await kv.getMany(['e', 'f', 'x']), Array(3).fill({ value: 1n, expiresAt: Number }), 'a new window begins');
+  await kv.increment('permanent');
+  await kv.increment('permanent', 1, window);
+  t.equal((await kv.get('permanent')).expiresAt, null);
+  const lease = await kv.lease({ ttl: 1_000 });
+  t.match(await errorOf(kv.increment('e', 1, { lease, keepExpiry: true })), { details: { reason: 'WITH_LEASE' } });
+});
+
+await world.test(t, 'the error for a value that is not a counter names the key', async (t, kv) => {
+  const stats = kv.at('stats');
+  await stats.set(['views', 7], 3);
+  const expected = { code: 'FAILED_PRECONDITION', message: 'at ["views", 7]: the value is not a counter' };
+  t.match(await errorOf(stats.increment(['views', 7])), { ...expected, details: { key: ['views', 7] } });
+  const acrossShards = kv.atomic().sum('g', 1).sum(['stats', 'views', 7], 1).commit();
+  t.match(await errorOf(acrossShards), { details: { key: ['stats', 'views', 7] } });
+});
+
 await world.test(t, 'a retried run of increments is applied once, and returns its first results', async (t) => {
   await using kv = await connect(world.options(world.newProcess(), 'cut-off'));
   await kv.set('hh', 1);

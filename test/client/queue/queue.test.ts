@@ -39,7 +39,7 @@ for (const [name, where] of Object.entries({ ordered: world, hashed })) {
     t.same([await kv.count({}), await all(kv.list({})), await queue.count()], [0, [], 6]);
     t.match(await all(queue.list({ limit: 1 })), [{ id: ids[0], value: 0, attempt: 1, isLeased: false }]);
     const seen: number[] = [];
-    queue.consume(({ value }) => seen.push(value));
+    await using _consumer = queue.consume(({ value }) => seen.push(value));
     await where.pass(1_000);
     t.same(seen, [0, 1, 2, 3, 4], 'the delayed message is not due yet');
     await queue.enqueue(5);
@@ -59,7 +59,7 @@ await world.test(t, 'a failed message is retried with backoff, and then dead-let
     attempts.push({ atMs: world.clock.nowMs, attempt, lastError });
     throw new Error(`failure ${attempt}`);
   };
-  queue.consume(fail, {
+  await using _consumer = queue.consume(fail, {
     maxAttempts: 4,
     backoff: [100, 1_000],
     onError: (_, at) => errors.push(at),
@@ -80,9 +80,8 @@ await world.test(t, 'deadLetter names another queue or discards, also for an unr
   for (const deadLetter of ['failed', null]) {
     await unreadable.enqueue('custom', 1);
     const queue = kv.queue('custom');
-    const consumer = queue.consume(() => t.fail('delivered'), { ...quiet, maxAttempts: 1, deadLetter });
+    await using _consumer = queue.consume(() => t.fail('delivered'), { ...quiet, maxAttempts: 1, deadLetter });
     await drained(queue);
-    await consumer.stop();
     t.match(await all(unreadable.queue('failed').list()), { length: 1, 0: { value: 1, lastError: /codec tag 16/ } });
     t.equal(await queue.deadLetters.count(), 0);
   }
@@ -95,7 +94,7 @@ await world.test(t, 'a message stays hidden while its handler runs, until its co
   await kv.enqueue('slow', 'job');
   const { signal } = await started;
   const seen: unknown[] = [];
-  kv.queue('slow').consume(({ attempt }) => seen.push({ attempt, aborted: signal.aborted }));
+  await using _consumer = kv.queue('slow').consume(({ attempt }) => seen.push({ attempt, aborted: signal.aborted }));
   await world.pass(4_000);
   t.same([seen, signal.aborted], [[], false]);
   for (const { name } of world.cluster.stores) world.cluster.net.cut('isolated', name);

@@ -1,0 +1,31 @@
+import { SkerryError } from '../errors.js';
+import type { ClientMutation } from '../mutations.js';
+import type { Key, KeyCodec } from './key_codec.js';
+
+/**
+ * Adds what the store cannot know to the error of a failed counter operation: the key as the caller wrote it.
+ * Any other error is returned unchanged.
+ */
+export function explainCounterError(error: unknown, keys: KeyCodec, mutations: readonly ClientMutation[]): unknown {
+  if (!(error instanceof SkerryError)) return error;
+  const { reason, field, key } = error.details;
+  const counters = mutations.filter((mutation) => mutation.type === 'fold');
+  if (reason === 'MALFORMED' && field === 'op' && counters.some(({ keepExpiry }) => keepExpiry === true)) {
+    const message = 'the store does not support keepExpiry: upgrade the cluster, and see `skerry cluster version`';
+    return new SkerryError('FAILED_PRECONDITION', message, { cause: error, details: { reason: 'VERSION_TOO_LOW' } });
+  }
+  if (reason !== 'NOT_A_COUNTER' && reason !== 'COUNTER_OVERFLOW') return error;
+  // Stores of earlier releases do not report the key, so it can be any of the write's counters.
+  const suspects = key instanceof Uint8Array ? [key] : counters.map((counter) => counter.key);
+  const named = suspects.map((suspect) => keys.decode(Buffer.from(suspect)));
+  const details = { ...error.details, key: named.length === 1 ? named[0] : undefined };
+  const message = `cannot update the counter at ${named.map(formatKey).join(' or ')}: ${error.message}`;
+  return new SkerryError(error.code, message, { cause: error.cause, details });
+}
+
+function formatKey(key: Key | number | bigint | boolean): string {
+  if (key instanceof Uint8Array) return `0x${Buffer.from(key).toString('hex')}`;
+  if (typeof key === 'object') return `[${key.map(formatKey).join(', ')}]`;
+  if (typeof key === 'string') return JSON.stringify(key);
+  return typeof key === 'bigint' ? `${key}n` : String(key);
+}
