@@ -59,12 +59,23 @@ export const revisionLeadUsMax: number = 50 * 366 * 24 * 60 * 60 * 1_000_000;
 export const writeBytesMax: number = 2 * commandBytesMax + 1024 * 1024;
 /** Range deletes per write. Each is compared with all locks and watches of its shard. */
 export const deletedRangesMax = 8;
-/** Locks and commit records per shard. At this limit, a new transaction must wait for the oldest. */
-export const shardLocksMax = 16_384;
+/**
+ * The number and size of a shard's locks and commit records, including the prepared values. At this limit, a
+ * new transaction must wait. From cluster version 3 on, there is room for the largest transaction and others.
+ */
+export const lockTableLimits = Object.freeze({ count: 16_384, bytes: 2 * commandBytesMax });
+export const largeLockTableLimits = Object.freeze({ count: 300_000, bytes: 320 * 1024 * 1024 });
+/** The same limit for range locks, with which every write to the shard is compared. */
+export const rangeLockLimits = Object.freeze({ count: 16_384, bytes: 8 * 1024 * 1024 });
+/** Keys and bytes of locks that one step resolves, so that applying it does not delay other shards. */
+export const resolvedKeysMax = 1_024;
+export const resolvedBytesMax = 4 * 1024 * 1024;
+/** The memory of all reservations of a store. Above it, transactions are told to retry later. */
+export const reservedBytesMax = 64 * 1024 * 1024;
+/** How long a reservation can be renewed, in milliseconds. It bounds the delay from a stuck client. */
+export const reservationHoldMsMax = 60_000;
 /** Read locks on one key. Their row must fit in a snapshot chunk. */
 export const keyLocksMax = 1_024;
-/** Total bytes of a shard's locks and commit records, including the prepared values. */
-export const shardLockedBytesMax = 2 * commandBytesMax;
 /** Bytes charged for a lock in addition to its key and value. */
 export const lockOverheadBytes = 64;
 /** How long an operation waits for a lock, in milliseconds. It is several times a typical transaction. */
@@ -281,7 +292,7 @@ export const mergeBlindMs = 2_000;
 export const splitSamplesMax = 4_096;
 
 assert(commandBytesMax + opOverheadBytes <= shardBytesMax, 'the largest command fits the bounds of a shard');
-assert(Math.max(writeBytesMax, shardLockedBytesMax) * 1.25 <= engineValueBytesMax, 'the locks of a key fit a row');
+assert(Math.max(writeBytesMax, lockTableLimits.bytes) * 1.25 <= engineValueBytesMax, 'the locks of a key fit a row');
 assert(writeBytesMax * 1.5 <= frameBytesMax, 'the largest write fits a frame between stores, with room');
 assert(shardBytesMax <= storeBytesMax, 'one shard fits the bounds of the store');
 assert(streamBytesMax >= commandBytesMax, 'the largest command fits the bounds of a stream');

@@ -36,7 +36,7 @@ export const shardTimeVersion = 2;
 /** The first version in which the sessions of idle clients expire. */
 export const sessionExpiryVersion = 3;
 
-/** The first version with range locks, exclusive locks and large transactions. */
+/** The first version with range locks and large transactions. */
 export const interactiveTransactionVersion = 3;
 
 /** The first version in which the stores keep a catalog from which placement can be rebuilt. */
@@ -45,7 +45,7 @@ export const placementRecoveryVersion = 3;
 /** The first version with closed revisions, read snapshots and the change log. */
 export const historyVersion = 3;
 
-/** The first version in which a counter operation can set an expiry only when it creates the counter. */
+/** The first version in which a write can keep the expiry of an existing entry. */
 export const keepExpiryVersion = 3;
 
 /** The version of a cluster that has never been raised. */

@@ -19,6 +19,14 @@ export const wholeEntryBytes: number = commandBytesMax / wholeEntriesMax;
  * the shards' clocks. It allows for an election. All stores and clients of a cluster need the same value.
  */
 export const transactionMsMax: number = 5_000;
+/** The most to which a large transaction may extend transactionMsMax. */
+export const transactionLifetimeMsMax = 60_000;
+/** Ranges that one step of a transaction locks. A transaction may have many steps. */
+export const lockedRangesMax = 256;
+/** Keys and ranges of a reservation in one shard. A transaction with more reserves one range around them. */
+export const reservedKeysMax = commandOpsMax;
+/** How long a reservation lasts without renewal, and thus how long a dead client delays others. */
+export const reservationMs = 1_000;
 /** Writes that may follow the first one in a write run: a quarter of what a shard remembers of a session. */
 export const followingWritesMax = 1_023;
 /** Bytes of a write run with more than one write. It is one Raft entry, whose usual limit this is. */

@@ -8,7 +8,9 @@ import { wheelTickMs, placementCallTimeoutMs } from '../base/limits.js';
 import type { Operation, WriteOperation } from './router/operation.js';
 import { LockReleaser } from './transactions/lock_releaser.js';
 import type { TransactionPort } from './transactions/steps.js';
-import { Transactions } from './transactions/transaction.js';
+import type { WriteContent } from './transactions/commit_plan.js';
+import { Coordinator } from './transactions/coordinator.js';
+import type { TransactionId } from '../gen/skerry/v1/kv.js';
 import type { StreamDial } from '../rpc/channel.js';
 import type { OwnStore } from '../rpc/own_store.js';
 import { PlacementClient, type PlacementOptions } from './connections/placement_client.js';
@@ -42,6 +44,21 @@ export interface ClientStats extends RouterStats {
   readonly stores: readonly StoreTraffic[];
 }
 
+/** The part of the client that multi-key operations use. */
+export type OperationSink = Pick<
+  ClientCore,
+  | 'keyspace'
+  | 'runtime'
+  | 'submit'
+  | 'submitStep'
+  | 'followSignal'
+  | 'allowTwoPhaseCommit'
+  | 'clusterVersion'
+  | 'encodedKey'
+  | 'shardOf'
+  | 'shardStarts'
+>;
+
 /** Provides the router with I/O: connections and timers. An idle client has no timer running. */
 export class ClientCore implements RouterPort, TransactionPort {
   readonly keyspace: Keyspace;
@@ -56,7 +73,7 @@ export class ClientCore implements RouterPort, TransactionPort {
   readonly #pool: StorePool;
   readonly #ownStore: OwnStore | undefined;
   readonly locks = new LockReleaser(this);
-  readonly transactions = new Transactions(this, this.locks);
+  #lastTransactionNumber = 0;
   readonly #signals = new Signals<Operation>((operation, reason) => this.#router.abort(operation, reason));
   #timer: TimerHandle | null = null;
   #closed = false;
@@ -154,6 +171,10 @@ export class ClientCore implements RouterPort, TransactionPort {
     return others.every((shard) => shard === first);
   }
 
+  shardStartOf(key: Buffer): Buffer {
+    return this.#router.cache.find(key)?.startKey ?? key;
+  }
+
   /** Returns the encoded start keys of the cached shards that begin inside a span. */
   shardStarts({ startKey, endKey }: KeySpan): Buffer[] {
     const starts = this.#router.cache.shards.map((shard) => shard.startKey);
@@ -177,7 +198,23 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.#armTimer();
   }
 
-  submitStep(step: Operation): void {
+  /** Lets a write use two-phase commit if it needs to. */
+  allowTwoPhaseCommit(write: WriteOperation, content: WriteContent): void {
+    Coordinator.attach(this, this.locks, write, content);
+  }
+
+  newTransactionId(): TransactionId {
+    return { sessionId: this.sessionId, number: ++this.#lastTransactionNumber };
+  }
+
+  /** Returns the active cluster version. It asks placement only if the known version is below `wanted`. */
+  clusterVersion(wanted: number, deadlineMs: number): Promise<number> {
+    return this.#placement.activeVersion(wanted, deadlineMs);
+  }
+
+  submitStep(step: Operation, signal?: AbortSignal): void {
+    if (signal !== undefined) this.followSignal(step, signal);
+    if (step.done) return;
     this.#router.submitStep(step);
     this.#armTimer();
   }

@@ -20,7 +20,7 @@
  * - connections/: framed TCP connections to stores, and gRPC connections to the placement service.
  * - watch/: watches that span any number of shards.
  * - history/: consistent snapshots and the change feed.
- * - transactions/: two-phase commit for atomic writes across shards (transaction.ts).
+ * - transactions/: optimistic transactions (runner.ts) and two-phase commit (commit_attempt.ts).
  * - locks/: leases, locks and leader election, built on entries whose TTL the client keeps renewing.
  * - queue/: durable message queues, built on ordered keys and checked writes (queue_consumer.ts).
  * - load/: admission control, which limits the operations in flight and sheds load early.
@@ -104,3 +104,7 @@ export { SkerryClient } from './skerry_client.js';
 export type { ClientMutation } from './mutations.js';
 export type { KeyChange } from './watch/watch_part.js';
 export type { ConnectOptions, KeyEntry, SwapResult, WriteAnswer, WriteRequest } from './skerry_client.js';
+export type { RawTransactionOptions } from './skerry_client.js';
+export type { RawTransaction, TransactionReadOptions, TransactionScanOptions } from './transactions/raw_transaction.js';
+export type { Committed } from './transactions/runner.js';
+export type { ReadOnlyTransaction, Transaction, TransactionListOptions, TransactionOptions } from './kv/transaction.js';

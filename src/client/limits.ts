@@ -1,6 +1,6 @@
 import { assert } from '../base/assert.js';
 import type { DelayBounds } from '../base/backoff.js';
-import { commandBytesMax, commandOpsMax, frameBytesMax } from '../base/limits.js';
+import { commandBytesMax, commandOpsMax, frameBytesMax, reservationMs } from '../base/limits.js';
 
 /** The default limit on operations in flight. It is enough to fill several frames for every store. */
 export const inFlightOpsMax: number = 4_096;
@@ -91,6 +91,42 @@ export const memberConnectMs = 500;
 export const readyWaitMs = 1_000;
 /** The backoff after a lock conflict. The first delay is about the duration of a transaction. */
 export const lockDelays: DelayBounds = { firstMs: 4, maxMs: 128 };
+/** A two-phase commit reserves its keys after this many attempts have met a lock. */
+export const conflictsBeforeReserving = 2;
+/** The keys that one transaction may change, and also those that it may read outside of ranges. */
+export const transactionKeysMax = 131_072;
+/** The keys and values that one transaction may write: 64 MiB of values, and room for their keys. */
+export const transactionBytesMax = 80 * 1024 * 1024;
+/** The values that one transaction may read by key. They stay in memory until it ends. */
+export const transactionReadBytesMax = 256 * 1024 * 1024;
+/** The lists and counts of one transaction. Their entries are not limited. */
+export const transactionRangesMax = 4_096;
+/** The ranges that are validated or released concurrently. */
+export const validatedRangesMax = 16;
+/** The size of one step of a large transaction. A store applies it in a few milliseconds. */
+export const preparedKeysMax = 512;
+export const preparedBytesMax = 1024 * 1024;
+/** The steps that a large transaction has in flight. Other writes queue behind at most this many. */
+export const largePreparesMax = 4;
+/** The lock lifetime that a large transaction adds for its work: many times what a loaded cluster needs. */
+export const lifetimeMsPerKey = 0.25;
+export const lifetimeMsPerScannedKey = 0.05;
+export const lifetimeMsPerByte = 400 / (1024 * 1024);
+/** How often a reservation is renewed. It survives two late renewals. */
+export const reservationRenewalMs = reservationMs / 4;
+/** How long a transaction without a reservation may keep the client's other transactions waiting. */
+export const localTurnMs = 1_000;
+/** How often the deadlines of waiting transactions are checked. */
+export const localQueueCheckMs = 50;
+/** The transactions that may wait for their turn in one client. */
+export const waitingTransactionsMax = 250_000;
+/** A transaction that has lost this often to other clients despite its reservations also backs off. */
+export const conflictsWithoutBackoffMax = 2;
+/** A retry fetches the keys of its last attempt in one round trip, unless there are more than this. */
+export const prefetchedKeysMax = 64;
+/** How many keys, and for how long, a client remembers as contended. It reserves them before it reads. */
+export const contendedKeysMax = 4_096;
+export const contendedKeyMs = 1_000;
 /** How long a client tries to resolve a transaction's locks. After that, the stores resolve them. */
 export const settleTimeoutMs: number = 10_000;
 /** How long a graceful close waits for the locks of the last transactions to be resolved. */

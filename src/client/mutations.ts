@@ -13,6 +13,8 @@ export type ClientMutation =
       readonly expireInMs?: number;
       /** The expiry time in milliseconds since the Unix epoch. It cannot be combined with expireInMs. */
       readonly expiresAtMs?: number;
+      /** If true, an existing entry keeps its expiry, and the given one applies only to a new entry. */
+      readonly keepExpiry?: boolean;
     }
   | { readonly type: 'delete'; readonly key: KeyLike }
   | {
@@ -57,6 +59,7 @@ export function wireMutation(mutation: ClientMutation): Mutation {
         tag: check.validateWholeNumber(tag, 'tag', 0, 0xff),
         expireInMs: check.validateExpireIn(expireInMs),
         expiresAtMs: check.validateExpiryTime(expiresAtMs),
+        keepExpiry: mutation.keepExpiry === true,
       };
     }
     case 'delete':

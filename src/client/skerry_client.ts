@@ -40,6 +40,9 @@ import { parseSubject, Watch } from './watch/watch.js';
 import { type KeyChange, nameOf } from './watch/watch_part.js';
 import { checkedOptions, type ClusterOptions } from './connections/cluster_options.js';
 import { createStoreDial, type StoreProtocol } from './connections/dialling.js';
+import { commitAtomically } from './transactions/commit.js';
+import type { RawTransaction } from './transactions/raw_transaction.js';
+import { type Committed, TransactionRunner } from './transactions/runner.js';
 
 export interface ConnectOptions extends ClusterOptions {
   /** The name of the keyspace. Default: `default`. */
@@ -116,6 +119,26 @@ export interface WriteRequest {
   readonly after?: number;
 }
 
+export interface RawTransactionOptions extends OperationOptions {
+  /**
+   * Keys that the transaction will read and write. It waits for its turn on them before its first attempt.
+   */
+  readonly keys?: readonly KeyLike[] | undefined;
+  /** See WriteRequest. */
+  readonly report?: boolean | undefined;
+  readonly after?: number | undefined;
+  /** @internal See CommitRequest. */
+  readonly allowUnlockedRanges?: boolean | undefined;
+}
+
+const transactionOptionNames: ReadonlySet<string> = new Set([
+  ...check.writeOptionNames,
+  'keys',
+  'report',
+  'after',
+  'allowUnlockedRanges',
+]);
+
 /** The result of write(). */
 export type WriteAnswer =
   | { readonly ok: true; readonly revision: number; readonly findings: readonly Finding[] }
@@ -131,6 +154,8 @@ export class SkerryClient {
   /** The closed revisions and the change log of the keyspace. */
   readonly history: KeyspaceHistory;
   readonly #binding: KeyspaceBinding;
+  /** Created for the first transaction, and again after the keyspace was replaced. */
+  #runner: TransactionRunner | null = null;
   readonly #watches = new Signals<Watch>((watch, reason) => watch.abort(reason));
 
   private constructor(binding: KeyspaceBinding) {
@@ -348,7 +373,7 @@ export class SkerryClient {
     for (;;) {
       const found: (DecodedRow | null)[][] = [];
       const read = async (): Promise<void> => void found.push(await this.getEntries(keys, options));
-      await atomicWrite(context, items, { checks }, read);
+      await atomicWrite(context, items, { checks }, { whileLocked: read });
       const last = found.at(-1);
       if (last !== undefined && !areTogether()) return last;
       // Keys in one shard are read atomically, unless the shard has just split.
@@ -393,19 +418,42 @@ export class SkerryClient {
     check.checkOptionNames(options, check.writeOptionNames);
     const { report = false } = request;
     const after = check.validateRevision(request.after ?? 0);
-    const mutations = (request.mutations ?? []).map((mutation) => this.#batchItem(mutation, true));
+    const mutations = (request.mutations ?? []).map(wireMutation);
     const checks = (request.checks ?? []).map(({ key, revision }) => ({
       key: check.keyOf(key),
       revision: check.validateRevision(revision),
     }));
-    checkBatchSize(mutations.length + checks.length, 'mutations', true);
-    const items = [...mutations, ...checks.map(({ key }) => itemOf(this.#core, key, null))];
-    check.checkCommandBytes(items);
-    if (items.length === 0) throw invalidArgument('mutations', 'BATCH_EMPTY', 'a write needs a mutation or a check');
-    const context = this.#batchContext(options);
-    const { applied, revision, findings, failedChecks } = await atomicWrite(context, items, { checks, report, after });
+    if (mutations.length + checks.length === 0) {
+      throw invalidArgument('mutations', 'BATCH_EMPTY', 'a write needs a mutation or a check');
+    }
+    const commit = { mutations, checks, report, after };
+    const { applied, revision, findings, failedChecks } = await commitAtomically(this.#batchContext(options), commit);
     if (applied) return { ok: true, revision, findings };
     return { ok: false, conflicts: failedChecks.flatMap((at) => checks[at]?.key ?? []) };
+  }
+
+  /**
+   * Runs `body` as a strictly serializable transaction, and commits its writes. After a conflict, `body` runs
+   * again, until the timeout. If it throws, nothing is written. See docs/transactions.md.
+   */
+  async transaction<T>(
+    body: (transaction: RawTransaction) => T | Promise<T>,
+    options: RawTransactionOptions = noOptions,
+  ): Promise<Committed<T>> {
+    check.checkOptionNames(options, transactionOptionNames);
+    const { report, allowUnlockedRanges } = options;
+    const keys = options.keys?.map((key) => check.keyOf(key)) ?? [];
+    const after = check.validateRevision(options.after ?? 0);
+    if (this.#binding.isStale) await this.#binding.rebind();
+    if (this.#runner?.core !== this.#core) this.#runner = new TransactionRunner(this.#core);
+    return this.#runner.run({
+      body,
+      keys,
+      context: this.#batchContext(options),
+      report,
+      after,
+      allowUnlockedRanges,
+    });
   }
 
   #batchItem(mutation: ClientMutation, atomic: boolean): BatchItem<Mutation> {
@@ -553,6 +601,7 @@ export class SkerryClient {
   /** Closes all connections. Outstanding operations fail with CLIENT_CLOSED. The call is idempotent. */
   close(): void {
     void this.history.closeSnapshots();
+    this.#runner?.close();
     this.#binding.close();
   }
 }

@@ -1,4 +1,4 @@
-import type { CommitRecord, Lock, PreparedWrite, TransactionId } from '../gen/skerry/v1/kv.js';
+import { type CommitRecord, KeyLocks, type Lock, type PreparedWrite, type TransactionId } from '../gen/skerry/v1/kv.js';
 import { bytesFieldSize, numberFieldSize, Writer } from './writer.js';
 
 /**
@@ -8,12 +8,17 @@ import { bytesFieldSize, numberFieldSize, Writer } from './writer.js';
 interface Content {
   readonly locks: readonly Lock[];
   readonly records: readonly CommitRecord[];
+  readonly ranges?: readonly Lock[];
 }
 
 const locksTag = (1 << 3) | 2;
 const recordsTag = (2 << 3) | 2;
 
-export function encodeKeyLocks({ locks, records }: Content): Buffer {
+export function encodeKeyLocks({ locks, records, ranges = [] }: Content): Buffer {
+  // Rows with ranges are rare enough for the generated encoder.
+  if (ranges.length > 0 || records.some(({ span }) => span !== undefined)) {
+    return Buffer.from(KeyLocks.encode({ locks: [...locks], records: [...records], ranges: [...ranges] }).finish());
+  }
   let size = 0;
   for (const lock of locks) size += bytesFieldSize(lockSize(lock));
   for (const record of records) size += bytesFieldSize(recordSize(record));
@@ -25,6 +30,7 @@ export function encodeKeyLocks({ locks, records }: Content): Buffer {
     writer.numberField((3 << 3) | 0, lock.revision);
     if (lock.write !== undefined) writePrepared(writer, lock.write);
     writer.numberField((5 << 3) | 0, lock.timeMs);
+    writer.numberField((6 << 3) | 0, lock.lifetimeMs ?? 0);
   }
   for (const record of records) {
     writer.messageHead(recordsTag, recordSize(record));
@@ -35,12 +41,13 @@ export function encodeKeyLocks({ locks, records }: Content): Buffer {
   return writer.finish();
 }
 
-function lockSize({ id, primaryKey, revision, write, timeMs }: Lock): number {
+function lockSize({ id, primaryKey, revision, write, timeMs, lifetimeMs = 0 }: Lock): number {
   return (
     idFieldSize(id) +
     (primaryKey.length === 0 ? 0 : bytesFieldSize(primaryKey.length)) +
     numberFieldSize(revision) +
     numberFieldSize(timeMs) +
+    numberFieldSize(lifetimeMs) +
     (write === undefined ? 0 : bytesFieldSize(preparedSize(write)))
   );
 }

@@ -35,6 +35,8 @@ interface SetMutation {
   readonly expireInMs?: number;
   /** The expiry by the shard's clock, in milliseconds since the Unix epoch. Zero means that it is not set. */
   readonly expiresAtMs?: number;
+  /** If true, the expiry applies only if the entry is created. */
+  readonly keepExpiry?: boolean;
 }
 
 /** An atomic counter operation. The counter and the operand are signed 64-bit big-endian integers. */
@@ -46,6 +48,19 @@ export interface FoldMutation {
   readonly expireInMs?: number;
   /** If true, the TTL applies only if the counter is created. */
   readonly keepExpiry?: boolean;
+}
+
+/** Returns the value of a counter after an operation, or null if a sum overflows. */
+export function foldCounter({ by, operand }: FoldMutation, value: Buffer): Buffer | null {
+  const present = value.readBigInt64BE();
+  const other = operand.readBigInt64BE();
+  if (by === 'min') return other < present ? operand : value;
+  if (by === 'max') return other > present ? operand : value;
+  const sum = present + other;
+  if (BigInt.asIntN(64, sum) !== sum) return null;
+  const counter = Buffer.allocUnsafe(counterBytes);
+  counter.writeBigInt64BE(sum);
+  return counter;
 }
 
 /** Whether applying the mutation needs the whole existing entry, to rewrite it or to compare its value. */
@@ -88,6 +103,8 @@ export interface WriteCommand {
   readonly rangeEnd?: Buffer;
   /** The write's revision will be greater than this one, which may come from another shard. */
   readonly after?: number;
+  /** The number of the session's reservation (ReserveStep in kv.proto). Absent or 0 if there is none. */
+  readonly reservation?: number;
 }
 
 /** The result of a mutation: whether the entry existed and, for a fold, the new counter value. */
@@ -113,10 +130,14 @@ export interface WriteResult {
   readonly lockedKeys?: readonly Buffer[];
   /** Only for a write run: the revisions of the following writes that took effect, in their order. */
   readonly followingRevisions?: readonly number[];
+  /** For a release step that has not finished its range, the encoded key at which to continue. */
+  readonly resumeKey?: Buffer | undefined;
 }
 
 /** Bytes of a counter. */
 export const counterBytes = 8;
+/** The tag of a counter value (Mutation.tag in kv.proto). */
+export const counterTag = 4;
 /** Empty lists that all writes share. */
 const noNumbers: readonly number[] = [];
 const noChecks: readonly Check[] = [];
@@ -136,10 +157,12 @@ const transactionTag = (9 << 3) | 2;
 const rangeEndTag = (10 << 3) | 2;
 const afterTag = (11 << 3) | 0;
 const isRecentTag = (15 << 3) | 0;
+const reservationTag = (12 << 3) | 0;
 
 /** Encodes a WriteCommand as it is stored in a Raft entry. */
 export function encodeWriteCommand(command: WriteCommand): Buffer {
   const { checks = noChecks, report = false, transaction = null, rangeEnd = null, after = 0 } = command;
+  const { reservation = 0 } = command;
   let size =
     numberFieldSize(command.sessionId) +
     numberFieldSize(command.sequence) +
@@ -150,7 +173,8 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
     (report ? 2 : 0) +
     optionalBytesFieldSize(transaction) +
     optionalBytesFieldSize(rangeEnd) +
-    numberFieldSize(after);
+    numberFieldSize(after) +
+    numberFieldSize(reservation);
   for (const mutation of command.mutations) size += bytesFieldSize(mutationSize(mutation));
   for (const check of checks) size += bytesFieldSize(checkSize(check));
   const writer = new Writer(size);
@@ -173,6 +197,7 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
   writer.optionalBytesField(transactionTag, transaction);
   writer.optionalBytesField(rangeEndTag, rangeEnd);
   writer.numberField(afterTag, after);
+  writer.numberField(reservationTag, reservation);
   return writer.finish();
 }
 
@@ -191,6 +216,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
   let transaction: Buffer | undefined;
   let rangeEnd: Buffer | undefined;
   let after = 0;
+  let reservation = 0;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === sessionIdTag) sessionId = reader.varint();
@@ -205,6 +231,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
     else if (tag === transactionTag) transaction = reader.bytes();
     else if (tag === rangeEndTag) rangeEnd = reader.bytes();
     else if (tag === afterTag) after = reader.varint();
+    else if (tag === reservationTag) reservation = reader.varint();
     else reader.skip(tag);
   }
   // No spreads: V8 copies an object that is spread in the middle of another one property by property.
@@ -222,6 +249,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
   if (transaction !== undefined) command.transaction = transaction;
   if (rangeEnd !== undefined) command.rangeEnd = rangeEnd;
   if (after !== 0) command.after = after;
+  if (reservation !== 0) command.reservation = reservation;
   return command;
 }
 
@@ -255,6 +283,7 @@ const mutationExpireInTag = (8 << 3) | 0;
 const mutationTagTag = (9 << 3) | 0;
 const mutationExpiresAtTag = (10 << 3) | 0;
 const mutationFoldKeepingExpiryTag = (11 << 3) | 2;
+const mutationSetKeepingExpiryTag = (12 << 3) | 2;
 const swapExpectedTag = (1 << 3) | 2;
 const swapValueTag = (2 << 3) | 2;
 const foldByTag = (1 << 3) | 0;
@@ -291,7 +320,7 @@ function writeMutation(writer: Writer, mutation: Mutation): void {
   writer.plainBytesField(mutationKeyTag, mutation.key);
   switch (mutation.kind) {
     case 'set':
-      writer.bytesField(mutationSetTag, mutation.value);
+      writer.bytesField(mutation.keepExpiry === true ? mutationSetKeepingExpiryTag : mutationSetTag, mutation.value);
       writer.numberField(mutationExpireInTag, mutation.expireInMs ?? 0);
       writer.numberField(mutationTagTag, mutation.tag ?? 0);
       writer.numberField(mutationExpiresAtTag, mutation.expiresAtMs ?? 0);
@@ -337,8 +366,9 @@ function readMutation(reader: Reader): Mutation {
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === mutationKeyTag) key = reader.bytes();
-    else if (tag === mutationSetTag) {
+    else if (tag === mutationSetTag || tag === mutationSetKeepingExpiryTag) {
       kind = 'set';
+      keepExpiry = tag === mutationSetKeepingExpiryTag;
       value = reader.bytes();
     } else if (tag === mutationDeleteRangeTag) {
       kind = 'deleteRange';
@@ -362,8 +392,10 @@ function readMutation(reader: Reader): Mutation {
     else reader.skip(tag);
   }
   switch (kind) {
-    case 'set':
-      return { kind, key, value: value ?? emptyBytes, tag: valueTag, expireInMs, expiresAtMs };
+    case 'set': {
+      const set = { kind, key, value: value ?? emptyBytes, tag: valueTag, expireInMs, expiresAtMs };
+      return keepExpiry ? { ...set, keepExpiry } : set;
+    }
     case 'delete':
       return { kind, key };
     case 'deleteRange':
@@ -421,6 +453,7 @@ const writeFindingsTag = (5 << 3) | 2;
 const writeLockedKeysTag = (6 << 3) | 2;
 const writeFollowingTag = (7 << 3) | 2;
 const writeFollowingUnpackedTag = (7 << 3) | 0;
+const writeResumeKeyTag = (8 << 3) | 2;
 const findingFoundTag = (1 << 3) | 0;
 const findingCounterTag = (2 << 3) | 2;
 const findingExpiryTag = (3 << 3) | 0;
@@ -430,13 +463,14 @@ function findingSize({ found, counter, expiresAtMs = 0 }: Finding): number {
 }
 
 export function encodeWriteResult(result: WriteResult): Buffer {
-  const { lockedKeys = noKeys, followingRevisions = noNumbers } = result;
+  const { lockedKeys = noKeys, followingRevisions = noNumbers, resumeKey = null } = result;
   let size =
     (result.applied ? 2 : 0) +
     optionalBytesFieldSize(result.current) +
     numberFieldSize(result.revision) +
     numbersFieldSize(result.failedChecks) +
-    numbersFieldSize(followingRevisions);
+    numbersFieldSize(followingRevisions) +
+    optionalBytesFieldSize(resumeKey);
   for (const finding of result.findings) size += bytesFieldSize(findingSize(finding));
   for (const key of lockedKeys) size += bytesFieldSize(key.length);
   const writer = new Writer(size);
@@ -452,6 +486,7 @@ export function encodeWriteResult(result: WriteResult): Buffer {
   }
   for (const key of lockedKeys) writer.bytesField(writeLockedKeysTag, key);
   writer.numbersField(writeFollowingTag, followingRevisions);
+  writer.optionalBytesField(writeResumeKeyTag, resumeKey);
   return writer.finish();
 }
 
@@ -473,6 +508,7 @@ export function decodeWriteResult(body: Buffer): WriteResult {
   let findings: Finding[] | null = null;
   let lockedKeys: Buffer[] | null = null;
   let followingRevisions: number[] | null = null;
+  let resumeKey: Buffer | null = null;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === writeAppliedTag) applied = reader.bool();
@@ -483,6 +519,7 @@ export function decodeWriteResult(body: Buffer): WriteResult {
     else if (tag === writeFindingsTag) findings = added(findings ?? [], reader.nested(readFinding));
     else if (tag === writeFollowingTag || tag === writeFollowingUnpackedTag)
       reader.numbers(tag, (followingRevisions ??= []));
+    else if (tag === writeResumeKeyTag) resumeKey = reader.bytes();
     else if (tag === writeLockedKeysTag) {
       reader.countItem();
       lockedKeys = added(lockedKeys ?? [], reader.bytes());
@@ -495,6 +532,7 @@ export function decodeWriteResult(body: Buffer): WriteResult {
     failedChecks: failedChecks ?? noNumbers,
     findings: findings ?? noFindings,
   };
+  if (resumeKey !== null) return { ...result, resumeKey };
   const whole = lockedKeys === null ? result : { ...result, lockedKeys };
   return followingRevisions === null ? whole : { ...whole, followingRevisions };
 }

@@ -1,15 +1,17 @@
-import { endOfPrefix, type KeySpan, partitioningHash, tokenBytes } from '../../src/base/encoded_key.js';
-import type { KeyspaceRights, Reach, Rights } from '../../src/access/rights.js';
+import { decodeKey, endOfPrefix, type KeySpan, partitioningHash, tokenBytes } from '../../src/base/encoded_key.js';
+import type { Reach, Rights } from '../../src/access/rights.js';
 import { isSessionOf, mayUseSession } from '../../src/access/session_owner.js';
 import { type TypedError, invalidArgument, permissionDenied } from '../../src/base/wire_errors.js';
-import type { TransactionId } from '../../src/gen/skerry/v1/kv.js';
+import type { EncodedRange, TransactionId } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Mutation, WireOp } from '../../src/wire/kv_codec.js';
 import { decodeCopyOp, decodeKeyList, decodeScanOp, decodeWriteCommand, OpKind } from '../../src/wire/kv_codec.js';
 import { nonAdminRevisionLeadMsMax } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import { highestStepRevision, type KeyedStep, ShardWrite } from '../shard/shard_write.js';
+import { ShardWrite } from '../shard/shard_write.js';
+import { highestStepRevision, type KeyedStep } from '../transactions/keyed_step.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
+import { viewOf } from '../../src/wire/rare_messages.js';
 
 /**
  * Authorizes an operation against every key and range that it touches. These functions return the error, or
@@ -104,7 +106,7 @@ export function authorizeWrite(
     return invalidArgument('revision', 'REVISION_TOO_LATE', 'a revision is too far ahead of the clock');
   }
   if (step === null) return null;
-  return mayStep(there, rights.userNumber, step) ? null : denied(rights, 'write', shard);
+  return mayStep(rights, shard, step) ? null : denied(rights, 'write', shard);
 }
 
 /**
@@ -114,10 +116,17 @@ export function authorizeWrite(
  *   user must be allowed to write or check the key that holds the commit record. The user must also be
  *   allowed to write the keys that the record lists in other shards, because the lock resolver will commit
  *   them.
+ * - Locking or reserving a range needs the same grant as scanning it.
  * - Only the user who started a transaction may query its status or resolve its locks. If the client crashes,
  *   the stores do this.
  */
-function mayStep({ read, write }: KeyspaceRights, userNumber: number, { content }: KeyedStep): boolean {
+function mayStep(rights: Rights, shard: Shard, { content }: KeyedStep): boolean {
+  const { userNumber } = rights;
+  const { read, write } = rights.in(shard.keyspaceId);
+  const mayScan = ({ startKey, endKey, prefix }: EncodedRange): boolean =>
+    authorizeScan(rights, shard, { startKey: viewOf(startKey), endKey: viewOf(endKey), prefix: viewOf(prefix) }) ===
+    null;
+  const userKey = (encoded: Uint8Array): Buffer => decodeKey(shard.partitioning, viewOf(encoded));
   const mayUse = (id: TransactionId | undefined): boolean => mayUseSession(id?.sessionId ?? 0, userNumber);
   const hasBegun = (id: TransactionId | undefined): boolean => isSessionOf(id?.sessionId ?? 0, userNumber);
   const mayWrite = (key: Uint8Array): boolean => write.has(Buffer.from(key));
@@ -129,7 +138,17 @@ function mayStep({ read, write }: KeyspaceRights, userNumber: number, { content 
       const mayDecide = mayWrite(primaryKey) || read.has(Buffer.from(primaryKey));
       return mayUse(id) && mayDecide && keys.every(mayWrite);
     }
+    case 'lockRanges':
+      return mayUse(content.value.id) && content.value.ranges.every(mayScan);
+    case 'reserve': {
+      const { id, reads, ranges, writes } = content.value;
+      const mayTouch = (key: Uint8Array): boolean => read.has(userKey(key)) || write.has(userKey(key));
+      return (
+        hasBegun(id) && reads.every(mayTouch) && ranges.every(mayScan) && writes.every((key) => write.has(userKey(key)))
+      );
+    }
     case 'ask':
+    case 'release':
       return hasBegun(content.value.id);
     case 'settle':
       return content.value.settlements.every(({ id }) => hasBegun(id));

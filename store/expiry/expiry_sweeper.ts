@@ -21,6 +21,7 @@ import { proposeWrite } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 import { hintSecondOf } from './ttl_index.js';
+import { mayRemoveExpired } from '../transactions/visibility.js';
 
 interface ExpirySweeperOptions extends Pick<StoreParts, 'runtime' | 'logger'> {
   readonly replicas: Pick<Replicas, 'engine' | 'hints' | 'ranges' | 'machine' | 'machines' | 'group'>;
@@ -170,7 +171,7 @@ export class ExpirySweeper {
     const expiresAtMs = row === null ? 0 : expiresAtMsOf(row);
     const isOver = machine !== undefined && row !== null && isExpired(row, machine.timeUs);
     const isLater = expiresAtMs === 0 || hintSecondOf(expiresAtMs) > second;
-    const mayGo = isOver ? machine.locks.inWayOfWriter(key, null) === null : isLater;
+    const mayGo = isOver ? mayRemoveExpired(machine.locks, key) : isLater;
     if (!mayGo || machine === undefined || unchanged.get(machine)?.has(name) !== true) {
       replicas.hints.scanFrom(second);
       return false;

@@ -36,6 +36,7 @@ import { changePageBytesMax, changeWaitMsMax, holdIdLengthMax, holdsMax } from '
 import { positionHeadBytes } from './log_rows.js';
 import { type ChangePage, readChanges } from './read_changes.js';
 import { listStreams, resolvedRevision } from './shard_history.js';
+import { pendingWrites } from '../transactions/visibility.js';
 
 const noKey: Buffer = Buffer.alloc(0);
 const noChanges: ChangePage = { changes: [], resolved: 0, position: noKey, more: false };
@@ -169,7 +170,7 @@ export class HistoryService {
     const waitForLocks = (): void => {
       const older = writeLocksIn(machine, op).find(({ lock }) => lock.revision < revision);
       if (older === undefined) this.#respond(call, op);
-      else call.waitForLock(older, waitForLocks);
+      else call.waitForLock(older, waitForLocks, []);
     };
     if (machine.revision >= revision) {
       waitForLocks();
@@ -368,8 +369,7 @@ function timeOfRevision(revision: number): string {
 }
 
 function writeLocksIn({ locks, shardKeys }: ShardStateMachine, span: KeySpan): LockConflict[] {
-  const { start, end } = shardKeys.rangeOfScan(span);
-  return locks.within(start, end).filter(({ lock }) => lock.write !== undefined);
+  return [...pendingWrites(locks, shardKeys.rangeOfScan(span))];
 }
 
 /** All history commands are idempotent, so the client retries one whose outcome is unknown. */

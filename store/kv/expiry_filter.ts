@@ -13,7 +13,7 @@ export type Rows = readonly (Buffer | null)[];
 export class ExpiryFilter {
   /** True if a row has expired by the leader's clock but not yet by the shard's. */
   isClockBehind = false;
-  private readonly timeUs: number;
+  readonly timeUs: number;
   private readonly leaderTimeMs: (() => number) | null;
 
   /**

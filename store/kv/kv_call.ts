@@ -10,6 +10,7 @@ import { lockWaitMs } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { LockConflict } from '../transactions/lock_table.js';
 import type { StoreAdmission, Load } from './store_admission.js';
+import type { EncodedRange } from '../../src/gen/skerry/v1/kv.js';
 
 /** Something with a deadline. */
 export interface Due extends WheelEntry {
@@ -97,6 +98,9 @@ export interface KvCallContext {
   readonly deadlines: DeadlineWheel;
   readonly counters: KvCounters;
   readonly lockConflict: LockListener;
+  readonly reservations: {
+    protect(call: KvCall, engineKeys: readonly Buffer[], ranges: readonly EncodedRange[]): void;
+  };
 }
 
 /** An admitted operation. It completes exactly once, with its outcome or at its deadline. */
@@ -112,6 +116,8 @@ export class KvCall implements Due {
   proposed = false;
   settled = false;
   private readonly context: KvCallContext;
+  #lockWaits = 0;
+  #cleanups: (() => void)[] | null = null;
 
   constructor(context: KvCallContext, op: WireOp, caller: Caller, machine: ShardStateMachine, group: Group) {
     this.context = context;
@@ -133,6 +139,11 @@ export class KvCall implements Due {
     context.deadlines.remove(this);
     context.admission.release(caller.load, op.shardId, contentBytesOf(op));
     caller.answer(op, kind, body, tail);
+    if (this.#cleanups !== null) for (const cleanup of this.#cleanups) cleanup();
+  }
+
+  whenSettled(cleanup: () => void): void {
+    (this.#cleanups ??= []).push(cleanup);
   }
 
   fail(error: TypedError): void {
@@ -147,27 +158,32 @@ export class KvCall implements Due {
   }
 
   /**
-   * Calls `resume` once a transaction's lock is released, which usually takes a few milliseconds. If the lock
+   * Calls `retry` once a transaction's lock is released, which usually takes a few milliseconds. If the lock
    * stays, its coordinator may have crashed (lock_resolver.ts). The call then fails with `keyLocked`, and the
    * client retries.
+   *
+   * A call on many keys could meet a new lock after each wait. From its second wait on, it therefore keeps
+   * new locks off `engineKeys` and `range`.
    */
-  waitForLock(conflict: LockConflict, resume: () => void): void {
+  waitForLock(conflict: LockConflict, retry: () => void, engineKeys: readonly Buffer[], range?: EncodedRange): void {
+    if (this.settled) return;
     const { machine, context } = this;
-    const check = (): void => {
+    if (++this.#lockWaits === 2) context.reservations.protect(this, engineKeys, range === undefined ? [] : [range]);
+    const recheck = (): void => {
       if (this.settled) return;
-      if (machine.locks.has(conflict)) machine.locks.whenSettled(check);
+      if (machine.locks.has(conflict)) machine.locks.addWaiter(recheck);
       else {
         context.deadlines.remove(timeout);
-        resume();
+        retry();
       }
     };
     const expire = (): void => {
-      machine.locks.waitsNoMore(check);
+      machine.locks.removeWaiter(recheck);
       context.lockConflict(machine, conflict);
       this.fail(keyLocked());
     };
     const timeout = { ...notInWheel, expire };
     context.deadlines.add(timeout, lockWaitMs);
-    machine.locks.whenSettled(check);
+    machine.locks.addWaiter(recheck);
   }
 }

@@ -1,5 +1,9 @@
 import { must } from '../../src/base/assert.js';
-import { keepExpiryVersion } from '../../src/base/cluster_version.js';
+import {
+  type ClusterVersion,
+  interactiveTransactionVersion,
+  keepExpiryVersion,
+} from '../../src/base/cluster_version.js';
 import {
   commandBytesMax,
   commandOpsMax,
@@ -10,12 +14,20 @@ import {
   wholeEntryBytes,
 } from '../../src/base/limits.js';
 import { type KeySpan, tokenBytes } from '../../src/base/encoded_key.js';
-import { failedPrecondition, invalidArgument, keyNotInShard, type TypedError } from '../../src/base/wire_errors.js';
+import {
+  failedPrecondition,
+  invalidArgument,
+  keyNotInShard,
+  serverIsBusy,
+  type TypedError,
+} from '../../src/base/wire_errors.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { type Mutation, takesEntry } from '../../src/wire/kv_codec.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
-import { highestStepRevision, endsOrAsks, type KeyedStep, type ShardWrite } from '../shard/shard_write.js';
-import { clockAheadMsMax, deletedRangesMax, sessionSequencesMax, writeBytesMax } from '../limits.js';
+import type { ShardWrite } from '../shard/shard_write.js';
+import { needsInteractiveVersion } from '../transactions/keyed_step.js';
+import { carriesWrite, checkStep } from '../transactions/step_checks.js';
+import { busyRetryAfterMs, deletedRangesMax, sessionSequencesMax, writeBytesMax } from '../limits.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
 
 /** Validates the key range, then the sizes. A rejected write can never succeed in this shard. */
@@ -32,12 +44,7 @@ export function checkWrite(
   }
   if (step !== null) {
     const wrongStep = checkStep(shard, keys, write, step, revisions);
-    if (wrongStep !== null) return wrongStep;
-    // These steps skip the validation below, so they must not carry mutations or checks into the log.
-    if (endsOrAsks(step)) {
-      if (mutations.length + checks.length === 0) return null;
-      return invalidArgument('transaction', 'MALFORMED', 'a settle or ask step must not have mutations or checks');
-    }
+    if (wrongStep !== null || !carriesWrite(step)) return wrongStep;
   }
   if (mutations.length + checks.length === 0)
     return wrong('BATCH_EMPTY', 'a write needs at least one mutation or check');
@@ -90,11 +97,17 @@ export function checkWrite(
   return null;
 }
 
-/** Rejects a counter operation that the replicas of an earlier release could not apply. */
-export function checkKeepExpiry({ mutations }: ShardWrite, activeVersion: number): TypedError | null {
-  if (activeVersion >= keepExpiryVersion) return null;
-  if (!mutations.some((mutation) => mutation.kind === 'fold' && mutation.keepExpiry === true)) return null;
-  const problem = `keepExpiry needs cluster version ${keepExpiryVersion}, but the cluster has version ${activeVersion}`;
+/** Rejects a write that the replicas of an earlier release could not apply. */
+export function checkVersion({ mutations, step }: ShardWrite, { active, required }: ClusterVersion): TypedError | null {
+  if (active >= Math.max(keepExpiryVersion, interactiveTransactionVersion)) return null;
+  const keepsExpiry = mutations.some((mutation) => 'keepExpiry' in mutation && mutation.keepExpiry);
+  if (!keepsExpiry && (step === null || !needsInteractiveVersion(step))) return null;
+  const [feature, version] = keepsExpiry
+    ? ['keepExpiry', keepExpiryVersion]
+    : ['this transaction', interactiveTransactionVersion];
+  // The client may have learned of the raise before this store.
+  if (required >= version) return serverIsBusy('cluster_version', busyRetryAfterMs);
+  const problem = `${feature} needs cluster version ${version}, but the cluster has version ${active}`;
   return failedPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);
 }
 
@@ -105,32 +118,6 @@ function wrong(reason: string, message: string): TypedError {
 /** The error for a write that exceeds the size limit before it is decoded. */
 export function writeTooLarge(): TypedError {
   return wrong('BATCH_TOO_LARGE', `a write has at most ${writeBytesMax} bytes when encoded`);
-}
-
-function checkStep(
-  shard: Shard,
-  keys: ShardKeys,
-  { mutations }: ShardWrite,
-  step: KeyedStep,
-  revisions: Pick<RevisionBounds, 'allows'>,
-): TypedError | null {
-  const outside = step.keys.find((key) => !keys.contains(key));
-  if (outside !== undefined) return keyNotInShard(shard, keys.userKey(outside));
-  const { content } = step;
-  // The keys that the transaction has locked in other shards.
-  const others = content.$case === 'commit' ? content.value.keys : [];
-  if (Math.max(others.length, step.keys.length) > commandOpsMax) {
-    return invalidArgument('transaction', 'BATCH_TOO_LARGE', `a transaction step has at most ${commandOpsMax} keys`);
-  }
-  for (const key of others) {
-    const wrongKey = checkKey(key);
-    if (wrongKey !== null) return wrongKey;
-  }
-  if (!revisions.allows(highestStepRevision(step), clockAheadMsMax)) {
-    return invalidArgument('transaction', 'REVISION_TOO_LATE', 'a revision is more than a year ahead of the clock');
-  }
-  if (content.$case !== 'prepare' || mutations.every(({ kind }) => kind !== 'deleteRange')) return null;
-  return wrong('RANGE_IN_TRANSACTION', 'a range delete cannot be part of a write that spans shards');
 }
 
 /** Validates the fields that are stored in the row header. */
@@ -153,7 +140,8 @@ function checkHead(mutation: Mutation): TypedError | null {
  * mutation.
  */
 function changesTwice(mutations: readonly Mutation[]): boolean {
-  const looks = ({ kind }: Mutation): boolean => kind === 'fold' || kind === 'touch';
+  const looks = (one: Mutation): boolean =>
+    one.kind === 'fold' || one.kind === 'touch' || (one.kind === 'set' && one.keepExpiry === true);
   if (mutations.length === 1 || !mutations.some(looks)) return false;
   /** For each key, whether one of its mutations reads the entry. */
   const known = new Map<string, boolean>();

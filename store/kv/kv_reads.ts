@@ -18,11 +18,12 @@ import { proposeWrite } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { LockConflict } from '../transactions/lock_table.js';
 import type { Caller, KvCall, KvCallContext } from './kv_call.js';
-import { lockOnExpired, lockOnKeys, type ReadBatcher, type ShardRead } from './read_batcher.js';
+import type { ReadBatcher, ShardRead } from './read_batcher.js';
 import { anyMayExpire, ExpiryFilter, type Rows } from './expiry_filter.js';
 import { scanShard } from './scan_shard.js';
 import { ShardCopies } from './shard_copies.js';
 import { droppedError, epochError, needsLeader, type OpDemand } from './wrong_replica.js';
+import { blockerOfKeys, blockerOfRows, pendingWrites } from '../transactions/visibility.js';
 
 /** Serves reads that the KV service has validated. The batcher obtains their read index and rows. */
 export class KvReads {
@@ -71,7 +72,8 @@ export class KvReads {
     const found = this.replicas.engine.getNow(engineKeys, fetchBytesMax);
     if (found === null) return null;
     if (!machine.locks.isEmpty && op.consistency !== Consistency.STALE) {
-      const conflict = lockOnKeys(machine, engineKeys) ?? lockOnExpired(machine, engineKeys, found, machine.timeUs);
+      const conflict =
+        blockerOfKeys(machine.locks, engineKeys) ?? blockerOfRows(machine.locks, engineKeys, found, machine.timeUs);
       if (conflict !== null) return null;
     }
     let values: Rows = found;
@@ -109,13 +111,19 @@ export class KvReads {
       epochOf(machine.shard).version === epochOf(shard).version &&
       machine.timeEpoch === timeEpoch;
     const locks = op.consistency === Consistency.STALE ? null : machine.locks;
-    this.startRead(call, [], async (_found, filter, again) => {
-      const result = unchanged() ? await scanShard(this.replicas.engine, shard, filter, scan, locks) : null;
-      if (filter.isClockBehind) again();
-      else if (result === null || !unchanged()) call.fail(epochError(this.replicas, machine));
-      else if ('rows' in result) call.settle(ResultKind.rows, encodeRowsResult(countIfRequested(scan, result)));
-      else again(result);
-    });
+    const range = { ...scan, prefix: machine.shardKeys.hashed ? scan.prefix : Buffer.alloc(0) };
+    this.startRead(
+      call,
+      [],
+      async (_found, filter, again) => {
+        const result = unchanged() ? await scanShard(this.replicas.engine, shard, filter, scan, locks) : null;
+        if (filter.isClockBehind) again();
+        else if (result === null || !unchanged()) call.fail(epochError(this.replicas, machine));
+        else if ('rows' in result) call.settle(ResultKind.rows, encodeRowsResult(countIfRequested(scan, result)));
+        else again(result);
+      },
+      range,
+    );
   }
 
   /** The first page must include every acknowledged write, so it waits for the write locks that exist. */
@@ -124,7 +132,7 @@ export class KvReads {
     let before: readonly LockConflict[] | null = null;
     const finish = (): void | Promise<void> => {
       const { start, end } = machine.shardKeys.rangeOfScan(op);
-      before ??= op.view === 0 ? machine.locks.within(start, end).filter(({ lock }) => lock.write !== undefined) : [];
+      before ??= op.view === 0 ? [...pendingWrites(machine.locks, { start, end })] : [];
       const conflict = before.find((one) => machine.locks.has(one));
       if (conflict === undefined) return this.copies.page(call, op);
       this.batcher.waitForLock(read, conflict);
@@ -142,6 +150,7 @@ export class KvReads {
     call: KvCall,
     engineKeys: readonly Buffer[],
     answer: (found: Rows, filter: ExpiryFilter, again: (conflict?: LockConflict) => void) => void | Promise<void>,
+    range?: ShardRead['range'],
   ): void {
     let leaderTimeMs = leaderTimeFor(call.op, call.machine);
     const again = (conflict?: LockConflict): void => {
@@ -160,7 +169,7 @@ export class KvReads {
       }
       return answer(found, new ExpiryFilter(timeUs, leaderTimeMs), again);
     };
-    const read = { call, engineKeys, finish };
+    const read = { call, engineKeys, range, finish };
     this.countConsistency(call.op);
     if (call.op.consistency === Consistency.STALE) this.batcher.run(read);
     else this.batcher.add(read);

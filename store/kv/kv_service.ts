@@ -39,7 +39,6 @@ import {
   type WireOp,
   type WireResult,
 } from '../../src/wire/kv_codec.js';
-import { viewOf } from '../../src/wire/rare_messages.js';
 import {
   authorizeOperation,
   authorizeReads,
@@ -67,7 +66,7 @@ import type { WriteOutcome } from '../shard/write_outcome.js';
 import type { StoreParts } from '../store_parts.js';
 import { Watches } from '../watches/watches.js';
 import { type Caller, DeadlineWheel, KvCall, type LockListener, noKvCounts } from './kv_call.js';
-import { checkKeepExpiry, checkKeys, checkSpan, checkWrite, writeTooLarge } from './kv_checks.js';
+import { checkKeys, checkSpan, checkVersion, checkWrite, writeTooLarge } from './kv_checks.js';
 import { KvReads } from './kv_reads.js';
 import { ReadBatcher } from './read_batcher.js';
 import { type Load, StoreAdmission } from './store_admission.js';
@@ -77,6 +76,8 @@ import type { ClusterClock } from '../clock/cluster_clock.js';
 import { RevisionBounds } from '../clock/revision_bounds.js';
 import { checkTime } from './time_checks.js';
 import { addsData } from '../shard/adds_data.js';
+import { Reservations } from '../transactions/reservations.js';
+import { lateCommitToResult, statusToResult } from '../../src/wire/transaction_status.js';
 
 const noCommands: readonly Command[] = [];
 const linearizableGet = { kind: OpKind.get, consistency: Consistency.LINEARIZABLE };
@@ -122,6 +123,7 @@ export class KvService {
   readonly watches: Watches;
   readonly history: HistoryService;
   readonly readSnapshots: ReadSnapshots;
+  readonly reservations: Reservations;
   readonly lockConflict: LockListener;
   /** True while only the disk reserve is left. Writes that need space are rejected. */
   diskFull = false;
@@ -146,6 +148,7 @@ export class KvService {
     this.lockConflict = options.lockConflict;
     this.load = new LoadMeter(this.counters, runtime.nowMs());
     this.deadlines = new DeadlineWheel(runtime);
+    this.reservations = new Reservations(runtime, this.deadlines);
     this.batcher = new ReadBatcher(replicas, options.fatal);
     this.watches = new Watches(replicas, access, this.admission);
     this.reads = new KvReads(runtime, replicas, this, this.batcher);
@@ -274,6 +277,10 @@ export class KvService {
         const write = new ShardWrite(decodeWriteCommand(op.body), keys);
         const wrong = this.checkProposal(machine, write, rights);
         if (wrong !== null) return wrong;
+        const step = write.step?.content;
+        if (step?.$case === 'reserve') {
+          return this.admit(op, caller, machine, group, (call) => this.reservations.execute(call, step.value));
+        }
         const following =
           op.followingWrites === undefined
             ? noCommands
@@ -281,7 +288,8 @@ export class KvService {
         if ('message' in following) return following;
         return this.admit(op, caller, machine, group, (call) => {
           this.counters.writes += 1 + following.length;
-          this.write(call, write, following);
+          if (this.reservations.isIdle) this.write(call, write, following);
+          else this.reservations.admit(call, write, () => this.write(call, write, following));
         });
       }
       case OpKind.get:
@@ -407,12 +415,18 @@ export class KvService {
       this.batcher.answer({ call, engineKeys: [], finish });
     } else if (result.kind !== 'locked') {
       // A small write can have a large response: the results of an earlier attempt, or a transaction's keys.
-      const items = result.kind === 'fate' ? result.keys : result.kind === 'written' ? result.findings : [];
+      const items =
+        result.kind === 'written'
+          ? result.findings
+          : result.kind === 'status' && result.status.kind === 'committed'
+            ? result.status.keys
+            : [];
+      if (result.kind === 'written' && write.step === null) this.reservations.committed(machine.shardId, write);
       if (items.length <= findingsAtOnceMax) this.answerWrite(call, result);
       else this.batcher.answer({ call, engineKeys: [], finish: () => this.answerWrite(call, result) });
     } else if (write.step === null) {
       call.proposed = false;
-      call.waitForLock(result, () => this.write(call, write, following));
+      call.waitForLock(result, () => this.write(call, write, following), [...write.keys, ...write.checkKeys]);
     } else {
       // A transaction may hold locks itself, so it fails instead of waiting. This prevents deadlocks.
       this.lockConflict(machine, result);
@@ -466,7 +480,7 @@ export class KvService {
     return (
       (rights === null ? null : authorizeWrite(rights, machine, write, this.revisionBounds)) ??
       checkWrite(machine.shard, machine.shardKeys, write, this.revisionBounds) ??
-      checkKeepExpiry(write, this.options.clusterVersion.current.active) ??
+      checkVersion(write, this.options.clusterVersion.current) ??
       checkTime(this.options.clock, machine, write) ??
       this.checkSpace(machine, write)
     );
@@ -521,12 +535,11 @@ function writeAnswerOf(
       return encodeWriteResult({ ...nothingWritten, applied: true, revision, findings });
     }
     case 'late':
-      return encodeWriteResult({ ...nothingWritten, revision: result.clock });
-    case 'fate': {
-      const { fate, revision, keys } = result;
-      const lockedKeys = keys.map(viewOf);
-      return encodeWriteResult({ ...nothingWritten, applied: fate !== 'open', revision, lockedKeys });
-    }
+      return encodeWriteResult(lateCommitToResult(result.clock));
+    case 'status':
+      return encodeWriteResult(statusToResult(result.status));
+    case 'released':
+      return encodeWriteResult({ ...nothingWritten, ...result, applied: true });
     case 'notFoldable':
       return counterError(result);
     case 'sessionExpired':

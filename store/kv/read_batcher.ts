@@ -4,14 +4,13 @@ import { keyNotInShard, serverIsBusy, shardNotFound, type TypedError } from '../
 import { EngineError, isDamage } from '../../src/engine/engine.js';
 import { getManyKeysMax } from '../../src/engine/limits.js';
 import { keyAfter } from '../../src/engine/scan_options.js';
-import { Consistency } from '../../src/gen/skerry/v1/kv.js';
+import { Consistency, type EncodedRange } from '../../src/gen/skerry/v1/kv.js';
 import type { Group, ReadFailure } from '../../src/multiraft/host.js';
 import { OpKind } from '../../src/wire/kv_codec.js';
 import { rowHeadBytesMax } from '../../src/wire/row_codec.js';
 import { busyRetryAfterMs, existsBytesMax, fetchBytesMax, fetchesInFlightMax, scansInFlightMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
-import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import { expiredMeanwhile } from '../transactions/apply_step.js';
+import { blockerOfKeys, blockerOfRows } from '../transactions/visibility.js';
 import type { LockConflict } from '../transactions/lock_table.js';
 import type { KvCall } from './kv_call.js';
 import type { Rows } from './expiry_filter.js';
@@ -22,6 +21,8 @@ export interface ShardRead {
   readonly call: KvCall;
   /** The engine keys to read. Empty for a scan. */
   readonly engineKeys: readonly Buffer[];
+  /** The range of a scan. */
+  readonly range?: EncodedRange | undefined;
   /**
    * Receives the values of `engineKeys`, or only the first ones if they do not all fit in one response. A
    * scan does its own reading here. `timeUs` is the shard's time just before the values were read.
@@ -234,20 +235,21 @@ export class ReadBatcher {
   private mayRead(read: ShardRead): boolean {
     const refusal = findRejection(read);
     if (refusal !== null) read.call.fail(refusal);
-    const conflict = refusal === null && seesLocks(read) ? lockOnKeys(read.call.machine, read.engineKeys) : null;
+    const conflict =
+      refusal === null && seesLocks(read) ? blockerOfKeys(read.call.machine.locks, read.engineKeys) : null;
     if (conflict !== null) this.waitForLock(read, conflict);
     return refusal === null && conflict === null;
   }
 
   private finish(read: ShardRead, values: Rows, timeUs: number): void | Promise<void> {
-    const conflict = seesLocks(read) ? lockOnExpired(read.call.machine, read.engineKeys, values, timeUs) : null;
+    const conflict = seesLocks(read) ? blockerOfRows(read.call.machine.locks, read.engineKeys, values, timeUs) : null;
     if (conflict === null) return read.finish(values, timeUs);
     this.waitForLock(read, conflict);
   }
 
   /** Repeats the read when a lock is released. Its read index remains valid. */
   waitForLock(read: ShardRead, conflict: LockConflict): void {
-    read.call.waitForLock(conflict, () => this.run(read));
+    read.call.waitForLock(conflict, () => this.run(read), read.engineKeys, read.range);
   }
 
   /** Divides reads whose values are too large to be read at once. */
@@ -298,32 +300,6 @@ export class ReadBatcher {
     this.replicas.damaged(shardId, replicaId);
     read.call.fail(shardNotFound(shardId));
   }
-}
-
-/** Returns the first lock that blocks reading these keys, or null. */
-export function lockOnKeys({ locks }: ShardStateMachine, engineKeys: readonly Buffer[]): LockConflict | null {
-  if (locks.isEmpty) return null;
-  for (const key of engineKeys) {
-    const conflict = locks.inWayOfReader(key);
-    if (conflict !== null) return conflict;
-  }
-  return null;
-}
-
-/** Returns a lock on an entry that expired while it was locked, or null. The read must wait for that lock. */
-export function lockOnExpired(
-  { locks }: ShardStateMachine,
-  engineKeys: readonly Buffer[],
-  rows: Rows,
-  timeUs: number,
-): LockConflict | null {
-  if (locks.isEmpty) return null;
-  for (const [at, row] of rows.entries()) {
-    const key = engineKeys[at];
-    const conflict = key === undefined ? null : expiredMeanwhile(key, row, timeUs, locks);
-    if (conflict !== null) return conflict;
-  }
-  return null;
 }
 
 function seesLocks({ call }: ShardRead): boolean {

@@ -1,15 +1,16 @@
 import { hasPrefix } from '../../src/base/encoded_key.js';
-import type { Engine, RangePage } from '../../src/engine/engine.js';
+import type { Engine } from '../../src/engine/engine.js';
 import { keyAfter } from '../../src/engine/scan_options.js';
 import { encodedKeyOf } from '../../src/engine/keys.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { KeyRow, RowsResult, ScanOp } from '../../src/wire/kv_codec.js';
-import { isExpired, rowHeadBytesMax, rowHeadOf } from '../../src/wire/row_codec.js';
+import { rowHeadBytesMax, rowHeadOf } from '../../src/wire/row_codec.js';
 import { scanBytesMax, scanRowsDefault, scanRowsMax } from '../../src/base/limits.js';
 import type { ExpiryFilter } from './expiry_filter.js';
 import { scanStepRowsMax, scanVisitedRowsMax } from '../limits.js';
 import { ShardKeys } from '../shard/shard_keys.js';
-import { type LockConflict, type LockTable, prepareTimeUs } from '../transactions/lock_table.js';
+import type { LockConflict, LockTable } from '../transactions/lock_table.js';
+import { blockerOfRange } from '../transactions/visibility.js';
 
 /**
  * Reads one page of a scan within the shard, and omits expired entries. The bounds are encoded keys.
@@ -24,7 +25,7 @@ import { type LockConflict, type LockTable, prepareTimeUs } from '../transaction
 export async function scanShard(
   engine: Engine,
   shard: Shard,
-  judge: ExpiryFilter,
+  expiry: ExpiryFilter,
   scan: ScanOp,
   locks: LockTable | null,
 ): Promise<RowsResult | LockConflict> {
@@ -41,7 +42,7 @@ export async function scanShard(
     const wanted = filter === null ? limit : Math.min(Math.max(limit, visited), scanVisitedRowsMax - visited);
     const rowsMax = Math.min(wanted, scanStepRowsMax);
     // Capture the locks at the same point in time as the rows.
-    const held = locks === null || locks.isEmpty ? [] : locks.within(start, end);
+    const held = locks === null || locks.isEmpty ? null : locks.snapshot();
     const page = await engine.scan({
       start,
       end,
@@ -52,11 +53,12 @@ export async function scanShard(
       ...(scan.keysOnly ? { valueBytesMax: rowHeadBytesMax } : {}),
     });
     more = page.more;
+    const visitedBefore = visited;
     for (const [at, { key, value: row }] of page.rows.entries()) {
       visited++;
       last = key;
       const userKey = keys.userKey(key);
-      if (judge.hasExpired(row) || (filter !== null && !hasPrefix(userKey, filter))) continue;
+      if (expiry.hasExpired(row) || (filter !== null && !hasPrefix(userKey, filter))) continue;
       const found = { key: userKey, row: scan.keysOnly ? rowHeadOf(row) : row };
       rows.push(found);
       bytes += userKey.length + found.row.length;
@@ -65,8 +67,13 @@ export async function scanShard(
         break;
       }
     }
-    const conflict = held.find((one) => isInWay(one, page, last, scan.reverse, judge));
-    if (conflict !== undefined) return conflict;
+    if (held !== null) {
+      // A lock beyond the last row that was examined concerns the next page.
+      const bound = !more || last === null ? {} : scan.reverse ? { start: last } : { end: keyAfter(last) };
+      const range = { start, end, prefix: filter ?? undefined, ...bound };
+      const conflict = blockerOfRange(held, range, page.rows.slice(0, visited - visitedBefore), expiry.timeUs);
+      if (conflict !== null) return conflict;
+    }
     // An unfiltered page must be a consistent snapshot, so it is read in a single step.
     if (last === null || filter === null) break;
     if (scan.reverse) end = last;
@@ -74,23 +81,4 @@ export async function scanShard(
   }
   const next = more && last !== null ? (scan.reverse ? last : keyAfter(last)) : null;
   return { rows, more: next !== null, nextKey: next === null ? Buffer.alloc(0) : encodedKeyOf(next) };
-}
-
-/**
- * Whether a lock is on a row of the page, or on a key that could appear in it. `last` is the last row that
- * was examined. If this page is empty, it may belong to an earlier page.
- */
-function isInWay(
-  { key, lock }: LockConflict,
-  { rows, more }: RangePage,
-  last: Buffer | null,
-  reverse: boolean,
-  judge: ExpiryFilter,
-): boolean {
-  const isPast = last !== null && (reverse ? key.compare(last) < 0 : key.compare(last) > 0);
-  const isCutShort = rows.length > 0 && rows.at(-1)?.key !== last;
-  if (isPast && (more || isCutShort)) return false;
-  if (lock.write !== undefined) return true;
-  const row = rows.find((one) => one.key.equals(key))?.value;
-  return row !== undefined && judge.hasExpired(row) && !isExpired(row, prepareTimeUs(lock));
 }

@@ -3,13 +3,14 @@ import type { ClusterClock } from '../clock/cluster_clock.js';
 import { clockCheckMs, clockProblemMs } from '../clock/limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { ShardWrite } from '../shard/shard_write.js';
+import { takesLocks } from '../transactions/keyed_step.js';
 
 /** The share of an entry's lifetime that a shard's lead may take before the write is rejected. */
 const lifetimeLossMax = 0.25;
 
 /** Rejects a write whose entries would expire early because the time is unknown or wrong. */
 export function checkTime(clock: ClusterClock, machine: ShardStateMachine, write: ShardWrite): TypedError | null {
-  if (machine.isAwaitingRepair && write.step?.content.$case === 'prepare') return keyLocked();
+  if (machine.isAwaitingRepair && takesLocks(write.step)) return keyLocked();
   for (const mutation of write.mutations) {
     if (!clock.isVerified) {
       if ('expireInMs' in mutation && (mutation.expireInMs ?? 0) > 0) return clockUnverified();

@@ -3,14 +3,16 @@ import { lockKey, type RowRange } from '../../src/engine/keys.js';
 import type { ApplyContext } from '../../src/multiraft/host.js';
 import type { Finding } from '../../src/wire/kv_codec.js';
 import { clockLeadUsMax, revisionLeadUsMax } from '../limits.js';
-import { conclude, findWriteBlocker, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
+import { applyIdempotentStep, lockRanges, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
+import { highestStepRevision, isIdempotent } from '../transactions/keyed_step.js';
+import { findWriteBlocker } from '../transactions/lock_conflicts.js';
 import type { LockTable } from '../transactions/lock_table.js';
 import type { AppliedChanges } from './applied_changes.js';
 import type { SessionTable } from './session_table.js';
 import type { ShardInstant } from './shard_clock.js';
 import type { ShardKeys } from './shard_keys.js';
 import type { RowWriter, ShardWrite } from './shard_write.js';
-import { applyToRow, checkConditions, endsOrAsks, highestStepRevision } from './shard_write.js';
+import { applyToRow, checkConditions } from './shard_write.js';
 import type { WriteOutcome } from './write_outcome.js';
 
 const noKey: Buffer = Buffer.alloc(0);
@@ -39,7 +41,7 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   if ('kind' in ranges) return ranges;
   if (step !== null) {
     clock.pass(highestStepRevision(step));
-    if (endsOrAsks(step)) return conclude(step, clock, ctx, stepTarget(shard, ctx));
+    if (isIdempotent(step)) return applyIdempotentStep(step, clock, ctx, stepTarget(shard, ctx));
   } else if (command.after !== undefined && mayPass(clock, command.after)) clock.pass(command.after);
   const verdict = sessions.deduplicate(command);
   if (verdict === 'duplicate') return { kind: 'written', ...sessions.toAppliedWrite(command) };
@@ -71,6 +73,7 @@ function applyMutations(
   const { revision } = clock;
   const { mutations, step } = write;
   if (step?.content.$case === 'prepare') return prepare(write, step.content.value, clock, ctx, stepTarget(shard, ctx));
+  if (step?.content.$case === 'lockRanges') lockRanges(step.content.value, clock, stepTarget(shard, ctx));
   const { report = false } = write.command;
   const findings: Finding[] = [];
   let rows = rowWriter(shard.changes, revision, ctx);
@@ -107,6 +110,7 @@ export function rowWriter(
 
 function stepTarget(shard: WriteTarget, ctx: ApplyContext): StepTarget {
   return {
+    shardKeys: shard.shardKeys,
     locks: shard.locks,
     rowsAt: (revision) => rowWriter(shard.changes, revision, ctx),
     writeLocks: (key, value) => {

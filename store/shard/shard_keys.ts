@@ -45,6 +45,22 @@ export class ShardKeys {
     return !isBelow(engineKey, this.start) && isBelow(engineKey, this.end);
   }
 
+  /** Returns the first of these engine keys, or the start of the first range, that is not in the shard. */
+  firstOutside(items: {
+    readonly keys: readonly Buffer[];
+    readonly lockedRanges: readonly RowRange[];
+  }): Buffer | undefined {
+    return (
+      items.keys.find((key) => !this.contains(key)) ??
+      items.lockedRanges.find(({ end }) => isBelow(this.end, end))?.start
+    );
+  }
+
+  /** Returns the engine range for two encoded bounds. It may extend beyond the shard. */
+  rangeOfEncoded(startKey: Uint8Array, endKey: Uint8Array): RowRange {
+    return dataRange(this.shard.keyspaceId, startKey, endKey);
+  }
+
   /** Returns the engine range for two encoded bounds, or null if part of it is outside the shard. */
   rangeWithin(startKey: Buffer, endKey: Buffer): RowRange | null {
     const { start, end } = dataRange(this.shard.keyspaceId, startKey, endKey);

@@ -1,6 +1,6 @@
 import { assert } from '../../src/base/assert.js';
 import { describeVersionRange, supportedVersions } from '../../src/base/cluster_version.js';
-import { replicaKey, sessionKey } from '../../src/engine/keys.js';
+import { lockKey, replicaKey, sessionKey } from '../../src/engine/keys.js';
 import type { ChecksumCommand, CommitMergeCommand, SessionRecord, SplitCommand } from '../../src/gen/skerry/v1/kv.js';
 import { ConfChangeContext, ReplicaState } from '../../src/gen/skerry/v1/kv.js';
 import type { HistoryCommand } from '../../src/gen/skerry/v1/history.js';
@@ -442,13 +442,14 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     const { left, right } = split;
     const history = splitHistory(this.sessions.history, this);
     this.setShard(left);
-    const locks = this.lockTable.splitAt(this.shardKeys.end);
+    const { right: locks, boundaryRow } = this.lockTable.splitAt(this.shardKeys.end);
     const own = right.replicas.find((r) => r.storeId === this.host.storeId);
     assert(own !== undefined, 'the new shard has a replica wherever the old one has one');
     if (this.host.reserveChild(right.shardId, own.replicaId)) {
       const sessions = this.sessions.copyFor(initialPosition.index);
       sessions.setHistory(history);
       addReplica(ctx.batch, right, own.replicaId, sessions.rows());
+      if (boundaryRow !== null) ctx.batch.put(lockKey(this.shardKeys.end), boundaryRow);
       const child = { parentShardId: left.shardId, shard: right, replicaId: own.replicaId, sessions, locks };
       ctx.after(() => this.host.splitDone(child));
     } else dropRows(ctx.batch, right);

@@ -1,18 +1,25 @@
 import { must } from '../../src/base/assert.js';
-import { keyBytesMax, wholeEntriesMax } from '../../src/base/limits.js';
+import { wholeEntriesMax } from '../../src/base/limits.js';
 import type { RowRange } from '../../src/engine/keys.js';
-import { TransactionStep } from '../../src/gen/skerry/v1/kv.js';
 import type { ApplyContext } from '../../src/multiraft/host.js';
 import { hostLimits } from '../../src/multiraft/limits.js';
 import type { Command } from '../../src/wire/entry_codec.js';
 import type { Check, Finding, FoldMutation, Mutation, WriteCommand } from '../../src/wire/kv_codec.js';
-import { anyRevision, counterBytes, decodeWriteCommand, takesEntry, WireError } from '../../src/wire/kv_codec.js';
-import { decoded } from '../../src/wire/rare_messages.js';
+import {
+  anyRevision,
+  counterBytes,
+  counterTag,
+  decodeWriteCommand,
+  foldCounter,
+  takesEntry,
+  WireError,
+} from '../../src/wire/kv_codec.js';
 import { decodeRow, expiresAtMsOf, isExpired, rowHead } from '../../src/wire/row_codec.js';
 import type { ShardKeys } from './shard_keys.js';
 import type { WriteOutcome } from './write_outcome.js';
 import type { ShardInstant } from './shard_clock.js';
 import { UnknownCommandError } from './unknown_command.js';
+import { decodeStep, type KeyedStep } from '../transactions/keyed_step.js';
 
 const noChecks: readonly Check[] = [];
 const noKeys: readonly Buffer[] = [];
@@ -70,7 +77,7 @@ export class ShardWrite {
       (ranges ??= []).push(range);
     }
     const isOutside = (key: Buffer): boolean => !shard.contains(key);
-    const outside = this.checkKeys.find(isOutside) ?? this.step?.keys.find(isOutside);
+    const outside = this.checkKeys.find(isOutside) ?? (this.step === null ? undefined : shard.firstOutside(this.step));
     return outside === undefined ? (ranges ?? noRanges) : { kind: 'keyNotInShard', key: shard.userKey(outside) };
   }
 }
@@ -84,54 +91,11 @@ function decode(bytes: Buffer, keys: ShardKeys): ShardWrite {
   }
 }
 
-/** A step of a transaction, with the engine keys that it names in its shard. */
-export interface KeyedStep {
-  readonly content: NonNullable<TransactionStep['step']>;
-  /** For a settle step, the key of each settlement. Otherwise the primary key, if it is in this shard. */
-  readonly keys: readonly Buffer[];
-}
-
-/** @throws WireError */
-function decodeStep(bytes: Buffer, keys: ShardKeys): KeyedStep {
-  const content = decoded(TransactionStep, bytes).step;
-  if (content === undefined) throw new WireError('a transaction step of an unknown kind');
-  const { $case, value } = content;
-  const names = $case === 'settle' ? value.settlements : [{ key: value.primaryKey, id: value.id }];
-  if (names.some(({ key }) => key.length === 0 || key.length > keyBytesMax))
-    throw new WireError('a transaction without a key');
-  if (names.some(({ id }) => id === undefined || id.sessionId === 0))
-    throw new WireError('a transaction without an id');
-  // The primary key of a prepare step is in another shard.
-  const named = $case === 'prepare' ? [] : names;
-  return { content, keys: named.map(({ key }) => keys.engineKey(Buffer.from(key))) };
-}
-
-/** Returns the revision above which the step raises the shard's clock. */
-export function highestStepRevision({ content }: KeyedStep): number {
-  switch (content.$case) {
-    case 'prepare':
-      return content.value.clock;
-    case 'commit':
-      return content.value.latest;
-    case 'ask':
-      return Math.max(content.value.revision, content.value.clock);
-    case 'settle':
-      return content.value.settlements.reduce((latest, { revision }) => Math.max(latest, revision), 0);
-  }
-}
-
-/** True for the idempotent steps, which need no session. */
-export function endsOrAsks({ content }: KeyedStep): boolean {
-  return content.$case === 'settle' || content.$case === 'ask';
-}
-
 /**
  * What a client's write does to the rows of its shard. It depends only on the rows and on the shard's
  * clock, so every replica computes the same result.
  */
 
-/** The tag of a counter value (Mutation.tag in kv.proto). */
-export const counterTag = 4;
 const none: Buffer = Buffer.alloc(0);
 const noPlaces: readonly number[] = [];
 const nothingFound: Finding = Object.freeze({ found: false, counter: none });
@@ -152,7 +116,10 @@ export function addKeysToRead(write: ShardWrite, into: Buffer[], isWhole: boolea
   if (!isWhole) for (const key of write.checkKeys) into.push(key);
   for (let at = 0; at < write.mutations.length; at++) {
     const mutation = must(write.mutations[at], 'a mutation');
-    const readsHead = mutation.kind === 'fold' || (mutation.kind === 'delete' && report);
+    const readsHead =
+      mutation.kind === 'fold' ||
+      (mutation.kind === 'delete' && report) ||
+      (mutation.kind === 'set' && mutation.keepExpiry === true);
     if (takesEntry(mutation) || (readsHead && !isWhole)) into.push(write.keyAt(at));
   }
 }
@@ -207,7 +174,8 @@ export function applyToRow(
 ): Finding {
   switch (mutation.kind) {
     case 'set': {
-      const expiresAtMs = computeExpiry(mutation, timeUs);
+      const kept = mutation.keepExpiry === true ? liveRow(key, timeUs, ctx) : null;
+      const expiresAtMs = kept === null ? computeExpiry(mutation, timeUs) : expiresAtMsOf(kept);
       rows.put(key, mutation.value, rowHead(mutation.tag ?? 0, revision, expiresAtMs));
       return report && hasOwnTime && expiresAtMs > 0 ? { ...nothingFound, expiresAtMs } : nothingFound;
     }
@@ -260,17 +228,9 @@ export function computeExpiry(
 }
 
 /** Returns the new counter value, or the reason for the failure. */
-function fold({ by, operand }: FoldMutation, row: Buffer | null): Buffer | 'NOT_A_COUNTER' | 'COUNTER_OVERFLOW' {
-  if (row === null) return operand;
+function fold(mutation: FoldMutation, row: Buffer | null): Buffer | 'NOT_A_COUNTER' | 'COUNTER_OVERFLOW' {
+  if (row === null) return mutation.operand;
   const { tag, value } = decodeRow(row);
   if (tag !== counterTag || value.length !== counterBytes) return 'NOT_A_COUNTER';
-  const present = value.readBigInt64BE();
-  const other = operand.readBigInt64BE();
-  if (by === 'min') return other < present ? operand : value;
-  if (by === 'max') return other > present ? operand : value;
-  const sum = present + other;
-  if (BigInt.asIntN(64, sum) !== sum) return 'COUNTER_OVERFLOW';
-  const counter = Buffer.allocUnsafe(counterBytes);
-  counter.writeBigInt64BE(sum);
-  return counter;
+  return foldCounter(mutation, value) ?? 'COUNTER_OVERFLOW';
 }

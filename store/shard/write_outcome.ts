@@ -2,6 +2,7 @@ import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { LockConflict } from '../transactions/lock_table.js';
 import type { MergeRefusal } from './merge_rules.js';
 import type { AppliedWrite } from './session_table.js';
+import type { TransactionStatus } from '../../src/wire/transaction_status.js';
 
 /** The `result` of an applied ProposalOutcome. The command had no effect unless its kind says otherwise. */
 export type WriteOutcome =
@@ -18,16 +19,10 @@ export type WriteOutcome =
   | ({ readonly kind: 'locked' } & LockConflict)
   /** A transaction missed its commit deadline. */
   | { readonly kind: 'late'; readonly clock: number }
-  /** The status of a transaction, and the keys that it has locked in other shards. */
-  | {
-      readonly kind: 'fate';
-      readonly fate: 'committed' | 'undone' | 'open';
-      readonly revision: number;
-      /**
-       * Shared with the commit record, because they can be megabytes and many queries can run concurrently.
-       */
-      readonly keys: readonly Uint8Array[];
-    }
+  /** The keys of `status` are shared with the commit record, because they can be megabytes. */
+  | { readonly kind: 'status'; readonly status: TransactionStatus }
+  /** A release step was applied. `resumeKey` is the encoded key at which its range continues, if it does. */
+  | { readonly kind: 'released'; readonly revision: number; readonly resumeKey: Buffer | undefined }
   /** The shard was split. */
   | { readonly kind: 'split'; readonly left: Shard; readonly right: Shard }
   /** The checksum of the state as of this entry is being computed. */

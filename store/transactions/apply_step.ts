@@ -1,37 +1,37 @@
 import { assert, must } from '../../src/base/assert.js';
-import { transactionMsMax } from '../../src/base/limits.js';
+import { encodedKeyOf } from '../../src/engine/keys.js';
 import type {
+  AskStep,
   CommitStep,
+  EncodedRange,
   Lock,
+  LockRangesStep,
   PreparedWrite,
   PrepareStep,
-  Settlement,
+  ReleaseStep,
   TransactionId,
 } from '../../src/gen/skerry/v1/kv.js';
-import type { RowRange } from '../../src/engine/keys.js';
 import type { ApplyContext } from '../../src/multiraft/host.js';
 import type { Finding } from '../../src/wire/kv_codec.js';
-import { decodeRow, isExpired, rowHead } from '../../src/wire/row_codec.js';
-import { lockOverheadBytes } from '../limits.js';
-import {
-  applyToRow,
-  computeExpiry,
-  type KeyedStep,
-  liveRow,
-  type RowWriter,
-  type ShardWrite,
-} from '../shard/shard_write.js';
+import { viewOf } from '../../src/wire/rare_messages.js';
+import { decodeRow, rowHead } from '../../src/wire/row_codec.js';
+import type { TransactionStatus } from '../../src/wire/transaction_status.js';
+import { resolvedBytesMax, resolvedKeysMax } from '../limits.js';
 import type { ShardInstant } from '../shard/shard_clock.js';
+import type { ShardKeys } from '../shard/shard_keys.js';
+import { applyToRow, computeExpiry, liveRow, type RowWriter, type ShardWrite } from '../shard/shard_write.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
-import { type LockConflict, type LockTable, prepareTimeUs } from './lock_table.js';
+import type { KeyedStep } from './keyed_step.js';
+import { lifetimeMsOf, type LockTable, prepareTimeUs } from './lock_table.js';
 
 /**
- * Applies the steps of two-phase commit to a shard, and detects conflicts between writes and locks. Like all
+ * Applies the steps of two-phase commit to a shard. Like all
  * of the state machine, it depends only on the replicated state.
  */
 
 /** Receives the changes of a step. */
 export interface StepTarget {
+  readonly shardKeys: ShardKeys;
   readonly locks: LockTable;
   /** Returns a writer for rows with this revision. */
   rowsAt(revision: number): RowWriter;
@@ -39,107 +39,40 @@ export interface StepTarget {
   writeLocks(key: Buffer, row: Buffer | null): void;
 }
 
-/**
- * Returns the outcome of a write or step that is blocked, or null. `ranges` are the ranges that it deletes.
- */
-export function findWriteBlocker(
-  write: ShardWrite,
-  ranges: readonly RowRange[],
-  { revision, timeUs }: ShardInstant,
-  locks: LockTable,
-  ctx: ApplyContext,
-): WriteOutcome | null {
-  const { step } = write;
-  if (step?.content.$case === 'commit' && isPast(step.content.value.earliest, revision)) {
-    return { kind: 'late', clock: revision };
-  }
-  const met =
-    lockConflict(write, ranges, timeUs, locks, ctx) ?? (hasRoom(write, timeUs, locks, ctx) ? null : locks.oldest());
-  return met === null ? null : { kind: 'locked', ...met };
+/** Whether the commit deadline, counted from the revision of a lock, has passed. No commit succeeds later. */
+export function isPastDeadline(lockRevision: number, step: AskStep | CommitStep, revision: number): boolean {
+  return revision > lockRevision + lifetimeMsOf(step) * 1000;
 }
 
-/** Whether the commit deadline, counted from the first prepare step, has passed. No commit succeeds later. */
-function isPast(prepareRevision: number, revision: number): boolean {
-  return revision > prepareRevision + transactionMsMax * 1000;
+/** The fields that all locks of a step share. */
+function newLock({ id, primaryKey, lifetimeMs }: PrepareStep | LockRangesStep, now: ShardInstant): Lock {
+  const timeMs = now.hasOwnTime ? now.timeUs / 1000 : 0;
+  const lock = { id, primaryKey: Buffer.from(primaryKey), revision: now.revision, write: undefined, timeMs };
+  return lifetimeMs === undefined ? lock : { ...lock, lifetimeMs };
 }
 
-function lockConflict(
-  write: ShardWrite,
-  ranges: readonly RowRange[],
-  timeUs: number,
-  locks: LockTable,
-  ctx: ApplyContext,
-): LockConflict | null {
-  if (locks.isEmpty) return null;
-  const content = write.step?.content;
-  const own = content === undefined || content.$case === 'settle' ? null : (content.value.id ?? null);
-  for (let at = 0; at < write.mutations.length; at++) {
-    // Range deletes are checked below.
-    if (write.mutations[at]?.kind === 'deleteRange') continue;
-    const met = locks.inWayOfWriter(write.keyAt(at), own);
-    if (met !== null) return met;
-  }
-  for (const { start, end } of ranges) {
-    const [met] = locks.within(start, end);
-    if (met !== undefined) return met;
-  }
-  for (const key of write.checkKeys) {
-    const met = locks.inWayOfReader(key) ?? expiredMeanwhile(key, ctx.read(key), timeUs, locks, own);
-    if (met !== null) return met;
-    const crowd = content?.$case === 'prepare' ? locks.crowdAt(key) : null;
-    if (crowd !== null) return crowd;
-  }
-  return null;
+/** The decoder returns views, which would keep the whole log entry in memory. */
+function copyRange({ startKey, endKey, prefix }: EncodedRange): EncodedRange {
+  return { startKey: Buffer.from(startKey), endKey: Buffer.from(endKey), prefix: Buffer.from(prefix) };
 }
 
-/**
- * Returns the lock on an entry that expired while it was locked. A transaction that checked the entry relies
- * on it until it commits or aborts, so no other request may see it as expired. Returns null if the entry is
- * live, is unlocked, or had expired before it was locked. In the last case, only some replicas may still have
- * its row.
- */
-export function expiredMeanwhile(
-  key: Buffer,
-  row: Buffer | null,
-  timeUs: number,
-  locks: LockTable,
-  except: TransactionId | null = null,
-): LockConflict | null {
-  if (row === null || !isExpired(row, timeUs)) return null;
-  const met = locks.inWayOfWriter(key, except);
-  return met === null || isExpired(row, prepareTimeUs(met.lock)) ? null : met;
-}
-
-function hasRoom(write: ShardWrite, timeUs: number, locks: LockTable, ctx: ApplyContext): boolean {
-  const { command, step, mutations } = write;
-  if (step?.content.$case === 'commit') {
-    const { keys } = step.content.value;
-    return keys.length === 0 || locks.hasRoomFor(1, bytesOf(keys));
+export function lockRanges(step: LockRangesStep, now: ShardInstant, target: StepTarget): void {
+  const lock = newLock(step, now);
+  for (const range of step.ranges) {
+    const key = target.shardKeys.ofEncoded(range.startKey);
+    target.writeLocks(key, target.locks.lock(key, { ...lock, range: copyRange(range) }));
   }
-  if (step?.content.$case !== 'prepare') return true;
-  const keys = [...mutations, ...(command.checks ?? [])].map(({ key }) => key);
-  let valueBytes = 0;
-  for (const [at, mutation] of mutations.entries()) {
-    if (mutation.kind === 'touch') valueBytes += liveRow(write.keyAt(at), timeUs, ctx)?.length ?? 0;
-    else if ('value' in mutation) valueBytes += mutation.value?.length ?? 0;
-  }
-  return locks.hasRoomFor(keys.length, bytesOf(keys) + valueBytes);
-}
-
-function bytesOf(parts: readonly Uint8Array[]): number {
-  return parts.reduce((sum, part) => sum + part.length + lockOverheadBytes, 0);
 }
 
 /** Stores the mutations of a prepare step and locks its keys. Returns the results of the mutations. */
 export function prepare(
   write: ShardWrite,
-  { id, primaryKey }: PrepareStep,
+  step: PrepareStep,
   now: ShardInstant,
   ctx: ApplyContext,
   target: StepTarget,
 ): readonly Finding[] {
   const { revision } = now;
-  const timeMs = now.hasOwnTime ? now.timeUs / 1000 : 0;
   const report = write.command.report ?? false;
   const findings: Finding[] = [];
   const writes = new Map<string, { readonly key: Buffer; readonly write: PreparedWrite | undefined }>();
@@ -147,8 +80,7 @@ export function prepare(
   for (const [at, mutation] of write.mutations.entries()) {
     if (mutation.kind === 'deleteRange') throw new Error('a range is never prepared: see checkWrite()');
     const key = write.keyAt(at);
-    const keepsExpiry =
-      mutation.kind === 'fold' && mutation.keepExpiry === true && liveRow(key, now.timeUs, ctx) !== null;
+    const keepsExpiry = 'keepExpiry' in mutation && mutation.keepExpiry && liveRow(key, now.timeUs, ctx) !== null;
     const expireInMs = 'expireInMs' in mutation && !keepsExpiry ? (mutation.expireInMs ?? 0) : 0;
     /** The change that a commit will make to the entry, if any. */
     let prepared: PreparedWrite | undefined;
@@ -172,47 +104,81 @@ export function prepare(
     // The expiry is not known before the commit.
     if (report) findings.push({ found: finding.found, counter: finding.counter });
   }
+  const lock = newLock(step, now);
   for (const { key, write: kept } of writes.values()) {
-    const lock: Lock = { id, primaryKey: Buffer.from(primaryKey), revision, write: kept, timeMs };
-    target.writeLocks(key, target.locks.lock(key, lock));
+    target.writeLocks(key, target.locks.lock(key, { ...lock, write: kept }));
   }
   return findings;
 }
 
-/** Stores the commit record of a transaction. It is not needed if no other keys are locked. */
-export function recordCommit({ id, keys }: CommitStep, key: Buffer, revision: number, target: StepTarget): void {
-  if (keys.length === 0) return;
+/** Stores the commit record of a transaction. It is not needed if no other keys have write locks. */
+export function recordCommit(step: CommitStep, key: Buffer, revision: number, target: StepTarget): void {
+  const { id, keys, span, latest } = step;
+  assert(revision > latest, 'a transaction commits above the revisions of its locks');
+  if (keys.length === 0 && span === undefined) return;
   const record = { id, revision, keys: keys.map((one) => Buffer.from(one)) };
-  target.writeLocks(key, target.locks.record(key, record));
+  target.writeLocks(key, target.locks.record(key, span === undefined ? record : { ...record, span: copyRange(span) }));
 }
 
-/** Applies a settle or ask step. Both are idempotent, so they need no session. */
-export function conclude(
+/** Applies a step that is idempotent, and therefore needs no session. */
+export function applyIdempotentStep(
   { content, keys }: KeyedStep,
   now: ShardInstant,
   ctx: ApplyContext,
   target: StepTarget,
 ): WriteOutcome {
-  if (content.$case === 'settle') {
-    for (const [at, settlement] of content.value.settlements.entries()) {
-      settle(must(keys[at], 'every settlement has its key'), settlement, now, target);
-    }
-    ctx.after(() => target.locks.settled());
-    return { kind: 'written', revision: now.revision, findings: [] };
+  if (content.$case === 'ask') {
+    return { kind: 'status', status: statusOf(content.value, must(keys[0], 'the primary key'), now, target.locks) };
   }
-  assert(content.$case === 'ask' && content.value.id !== undefined, 'the step was checked when it was decoded');
-  const record = target.locks.recordOf(must(keys[0], 'the primary key'), content.value.id);
-  if (record !== null) return { kind: 'fate', fate: 'committed', revision: record.revision, keys: record.keys };
-  return {
-    kind: 'fate',
-    fate: isPast(content.value.revision, now.revision) ? 'undone' : 'open',
-    revision: 0,
-    keys: [],
-  };
+  ctx.after(() => target.locks.wakeWaiters());
+  if (content.$case === 'release') {
+    return { kind: 'released', revision: now.revision, resumeKey: release(content.value, now, target) };
+  }
+  assert(content.$case === 'settle', 'a reserve step never reaches the log');
+  for (const [at, { id, revision }] of content.value.settlements.entries()) {
+    resolveLock(must(keys[at], 'the key of a settlement'), must(id, 'an id'), revision, 'records', now, target);
+  }
+  return { kind: 'written', revision: now.revision, findings: [] };
 }
 
-function settle(key: Buffer, { id, revision }: Settlement, now: ShardInstant, target: StepTarget): void {
-  const removed = id === undefined ? null : target.locks.remove(key, id);
+function statusOf(step: AskStep, primaryKey: Buffer, now: ShardInstant, locks: LockTable): TransactionStatus {
+  const record = locks.recordOf(primaryKey, must(step.id, 'the step was checked when it was decoded'));
+  if (record !== null) return { kind: 'committed', revision: record.revision, keys: record.keys.map(viewOf) };
+  return { kind: isPastDeadline(step.revision, step, now.revision) ? 'expired' : 'pending' };
+}
+
+/** Returns the encoded key at which the next step must continue, or undefined if the range is done. */
+function release(step: ReleaseStep, now: ShardInstant, target: StepTarget): Buffer | undefined {
+  const { locks, shardKeys } = target;
+  const id = must(step.id, 'an id');
+  const { startKey, endKey } = must(step.range, 'a range');
+  const { start, end } = shardKeys.rangeOfEncoded(startKey, endKey);
+  const continues = end.compare(shardKeys.end) > 0;
+  let resumeKey = continues ? shardKeys.end : undefined;
+  const keys: Buffer[] = [];
+  let bytes = 0;
+  for (const key of locks.keysOf(id, start, resumeKey ?? end)) {
+    if (keys.length === resolvedKeysMax || bytes >= resolvedBytesMax) {
+      resumeKey = key;
+      break;
+    }
+    keys.push(key);
+    bytes += locks.bytesAt(key);
+  }
+  for (const key of keys) resolveLock(key, id, step.revision, 'ranges', now, target);
+  return resumeKey === undefined ? undefined : encodedKeyOf(resumeKey);
+}
+
+/** Removes a transaction's lock from a key, and applies its prepared write unless `revision` is 0. */
+function resolveLock(
+  key: Buffer,
+  id: TransactionId,
+  revision: number,
+  also: 'records' | 'ranges',
+  now: ShardInstant,
+  target: StepTarget,
+): void {
+  const removed = target.locks.remove(key, id, also);
   if (removed === null) return;
   target.writeLocks(key, removed.row);
   const { lock } = removed;

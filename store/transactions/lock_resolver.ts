@@ -1,7 +1,13 @@
 import { must } from '../../src/base/assert.js';
-import { encodeKey } from '../../src/base/encoded_key.js';
+import { decodeKey, encodeKey } from '../../src/base/encoded_key.js';
 import { placementCallTimeoutMs, transactionMsMax } from '../../src/base/limits.js';
-import { type Lock, type Settlement, TransactionStep, type TransactionId } from '../../src/gen/skerry/v1/kv.js';
+import {
+  type EncodedRange,
+  type ReleaseStep,
+  type Settlement,
+  TransactionStep,
+  type TransactionId,
+} from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import {
   decodeErrorResult,
@@ -13,11 +19,13 @@ import {
   ResultKind,
   type WriteResult,
 } from '../../src/wire/kv_codec.js';
-import { lockResolutionsMax, lockSightingsMax } from '../limits.js';
+import { lockResolutionsMax, lockSightingsMax, resolvedBytesMax, resolvedKeysMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
-import type { LockConflict } from './lock_table.js';
+import { lifetimeMsOf, type LockConflict } from './lock_table.js';
+import { encodedKeyOf } from '../../src/engine/keys.js';
+import { statusFromResult } from '../../src/wire/transaction_status.js';
 
 type Step = NonNullable<TransactionStep['step']>;
 
@@ -47,13 +55,13 @@ export class LockResolver {
     this.options = options;
   }
 
-  /** Called when a request hits a lock. Resolves the lock if it is older than the commit deadline. */
+  /** Called when a request hits a lock. Resolves the lock if it is older than the default commit deadline. */
   met(machine: ShardStateMachine, met: LockConflict): void {
     const { id, revision } = met.lock;
     if (id === undefined) return;
     const name = transactionName(id);
-    if (!this.isLeftBehind(name, revision) || this.underWay.has(name) || this.underWay.size >= lockResolutionsMax)
-      return;
+    const isOld = this.isOlderThan(name, revision, transactionMsMax);
+    if (!isOld || this.underWay.has(name) || this.underWay.size >= lockResolutionsMax) return;
     this.underWay.add(name);
     void this.resolve(machine, [met]).finally(() => this.underWay.delete(name));
   }
@@ -67,23 +75,22 @@ export class LockResolver {
     locks: readonly LockConflict[],
     unavailable = new Set<number>(),
   ): Promise<void> {
-    const { shard, shardKeys } = machine;
-    const held = locks.map(({ key, lock }) => ({ key: shardKeys.userKey(key), lock }));
+    const { shard } = machine;
     try {
-      await this.end(held, (key, step) => this.take(shard, key, step, unavailable));
+      await this.end(shard, locks, (key, step) => this.take(shard, key, step, unavailable));
     } catch (error) {
       this.options.logger.debug({ shardId: shard.shardId, err: error }, 'cannot resolve an orphaned lock yet');
     }
   }
 
-  /** Returns false if the coordinator may still be running the transaction. */
-  private isLeftBehind(name: string, revision: number): boolean {
+  /** Whether a lock with this revision is older than `limitMs`. */
+  private isOlderThan(name: string, revision: number, limitMs: number): boolean {
     const { runtime } = this.options;
     const ageMs = runtime.wallMs() - revision / 1000;
-    if (ageMs > transactionMsMax) return true;
+    if (ageMs > limitMs) return true;
     // If a clock was set back, the lock's age is unknown, so it is measured from the first sighting.
     const sinceMs = this.sightings.get(name);
-    if (sinceMs !== undefined) return runtime.nowMs() - sinceMs > transactionMsMax;
+    if (sinceMs !== undefined) return runtime.nowMs() - sinceMs > limitMs;
     if (ageMs >= 0) return false;
     this.sightings.set(name, runtime.nowMs());
     const [oldest] = this.sightings.keys();
@@ -91,40 +98,63 @@ export class LockResolver {
     return false;
   }
 
-  /** Resolves the locks of one transaction. The keys in `held` are user keys. */
+  /** Resolves locks of one transaction. `take` executes a step in the shard of an encoded key. */
   private async end(
+    { partitioning }: Shard,
     held: readonly LockConflict[],
     take: (key: Buffer, step: Step) => Promise<WriteResult>,
   ): Promise<void> {
-    const first = must(held[0], 'a lock');
-    const { id, revision } = first.lock;
+    const userKey = ({ key }: LockConflict): Buffer => decodeKey(partitioning, encodedKeyOf(key));
+    const record = held.find(isRecord);
+    const first = record ?? must(held[0], 'a lock');
+    const { revision, lifetimeMs } = first.lock;
+    const id = must(first.lock.id, 'a lock has an id');
     // A commit record is stored at the primary key itself.
-    const primaryKey = isRecord(first) ? first.key : Buffer.from(first.lock.primaryKey);
+    const primaryKey = record === undefined ? Buffer.from(first.lock.primaryKey) : userKey(record);
     // After this revision the transaction can no longer commit.
-    const clock = revision + transactionMsMax * 1000;
-    const fate = await take(primaryKey, { $case: 'ask', value: { id, primaryKey, revision, clock } });
-    if (!fate.applied) return;
-    const isCommitted = fate.revision > 0;
-    const settle = async (settlements: Settlement[]): Promise<void> => {
-      const [one] = settlements;
-      if (one !== undefined) await take(Buffer.from(one.key), { $case: 'settle', value: { settlements } });
-    };
-    const locks = held.filter((one) => !isRecord(one));
+    const deadline = revision + lifetimeMsOf(first.lock) * 1000;
+    // A transaction with a longer lifetime is only asked for its status until that has passed.
+    const isOverdue = lifetimeMs === undefined || this.isOlderThan(transactionName(id), revision, lifetimeMs);
+    const ask = { id, primaryKey, revision, lifetimeMs, clock: isOverdue ? deadline : 0 };
+    const status = statusFromResult(await take(encodeKey(partitioning, primaryKey), { $case: 'ask', value: ask }));
+    if (status.kind === 'pending') return;
+    const commitRevision = status.kind === 'committed' ? status.revision : 0;
     // A read lock may belong to a commit that needed no record, or whose record is gone. Its shard passes
     // the commit deadline, so that the next write of the key gets a higher revision than that commit.
-    const revisionOf = ({ write }: Lock): number => (isCommitted || write !== undefined ? fate.revision : clock);
-    await settle(locks.map(({ key, lock }) => ({ id, key, revision: revisionOf(lock) })));
-    const settled = new Set(locks.map(({ key }) => key.toString('latin1')));
-    for (const key of (fate.lockedKeys ?? []).map((one) => Buffer.from(one))) {
-      if (!settled.has(key.toString('latin1'))) await settle([{ id, key, revision: fate.revision }]);
+    const clock = status.kind === 'committed' ? status.revision : deadline;
+    const settle = async (settlements: Settlement[]): Promise<void> => {
+      const key = encodeKey(partitioning, Buffer.from(must(settlements[0], 'a settlement').key));
+      await take(key, { $case: 'settle', value: { settlements } });
+    };
+    const release = async (from: Buffer, range: EncodedRange): Promise<void> => {
+      for (let startKey: Buffer | undefined = from; startKey !== undefined;) {
+        const value: ReleaseStep = { id, range: { ...range, startKey }, revision: commitRevision, clock };
+        startKey = (await take(startKey, { $case: 'release', value })).resumeKey;
+      }
+    };
+
+    const locks = held.filter((one) => !isRecord(one));
+    const keyLocks = locks.filter(({ lock }) => lock.range === undefined);
+    for (const chunk of chunksOf(keyLocks)) {
+      await settle(chunk.map((one) => ({ id, key: userKey(one), revision: one.lock.write ? commitRevision : clock })));
+    }
+    for (const { key, lock } of locks) if (lock.range !== undefined) await release(encodedKeyOf(key), lock.range);
+    if (status.kind !== 'committed') return;
+    const span = record?.lock.range;
+    // The record of a large transaction has a span instead of keys, which only its own shard knows.
+    if (status.keys.length === 0 && span === undefined) return;
+    if (span !== undefined) await release(Buffer.from(span.startKey), span);
+    const settled = new Set(keyLocks.map((one) => userKey(one).toString('latin1')));
+    for (const key of status.keys) {
+      if (!settled.has(key.toString('latin1'))) await settle([{ id, key, revision: commitRevision }]);
     }
     // The record goes last: without it the remaining locks would be rolled back.
-    if (isCommitted) await settle([{ id, key: primaryKey, revision: fate.revision }]);
+    await settle([{ id, key: primaryKey, revision: commitRevision }]);
   }
 
-  /** Executes a step in the shard of the keyspace that holds the key. */
+  /** Executes a step in the shard of the keyspace that holds the encoded key. */
   private async take(shard: Shard, key: Buffer, step: Step, unavailable: Set<number>): Promise<WriteResult> {
-    const { shardId, leaderStoreId } = await this.findLeader(shard.keyspaceId, encodeKey(shard.partitioning, key));
+    const { shardId, leaderStoreId } = await this.findLeader(shard.keyspaceId, key);
     if (unavailable.has(shardId)) throw new Error(`shard ${shardId} is unavailable`);
     try {
       return await this.send(shardId, leaderStoreId, step);
@@ -177,4 +207,19 @@ export function transactionName({ sessionId, number }: TransactionId): string {
 
 function isRecord({ lock }: LockConflict): boolean {
   return lock.primaryKey.length === 0;
+}
+
+/** Groups locks into steps that apply quickly. */
+function* chunksOf(locks: readonly LockConflict[]): Generator<LockConflict[], void> {
+  let chunk: LockConflict[] = [];
+  let bytes = 0;
+  for (const one of locks) {
+    chunk.push(one);
+    bytes += one.lock.write?.value?.length ?? 0;
+    if (chunk.length < resolvedKeysMax && bytes < resolvedBytesMax) continue;
+    yield chunk;
+    chunk = [];
+    bytes = 0;
+  }
+  if (chunk.length > 0) yield chunk;
 }

@@ -1,9 +1,48 @@
 import { assert } from '../../src/base/assert.js';
+import { BTree } from '../../src/base/btree.js';
+import { hasPrefix, tokenBytes } from '../../src/base/encoded_key.js';
+import { transactionMsMax } from '../../src/base/limits.js';
 import type { Row } from '../../src/engine/engine.js';
-import { dataKeyOfLock } from '../../src/engine/keys.js';
-import { KeyLocks, type CommitRecord, type Lock, type TransactionId } from '../../src/gen/skerry/v1/kv.js';
+import { dataKeyOfLock, dataRange, encodedKeyOf, keyspaceIdOf } from '../../src/engine/keys.js';
+import { type CommitRecord, KeyLocks, type Lock, type TransactionId } from '../../src/gen/skerry/v1/kv.js';
 import { encodeKeyLocks } from '../../src/wire/lock_codec.js';
-import { keyLocksMax, shardLockedBytesMax, shardLocksMax } from '../limits.js';
+import { keyLocksMax } from '../limits.js';
+
+/** The content of one key's lock row. */
+interface RowContent {
+  readonly locks: readonly Lock[];
+  /** The range locks that start at this key. */
+  readonly ranges: readonly Lock[];
+  readonly records: readonly CommitRecord[];
+}
+
+interface LockRow extends RowContent {
+  /** The engine key of the entry. */
+  readonly key: Buffer;
+  /** The size of the encoded row. */
+  readonly bytes: number;
+  /** The engine key at which each range lock ends, as a latin1 string. */
+  readonly rangeEnds: readonly string[];
+}
+
+/** A lock that blocks a request. */
+export interface LockConflict {
+  /** The engine key of the entry, or the start of a range lock. */
+  readonly key: Buffer;
+  readonly lock: Lock;
+}
+
+export interface LockUsage {
+  count: number;
+  bytes: number;
+}
+
+/** Rows by engine key. latin1 maps byte strings to JavaScript strings and preserves their order. */
+type Rows = BTree<string, LockRow>;
+
+const emptyContent: RowContent = { locks: [], ranges: [], records: [] };
+const noEnds: readonly string[] = [];
+const noWaiters: readonly (() => void)[] = [];
 
 /**
  * The two-phase commit state of one shard: the locks of unfinished transactions, and the commit records of
@@ -11,216 +50,279 @@ import { keyLocksMax, shardLockedBytesMax, shardLocksMax } from '../limits.js';
  *
  * The table is part of the replicated state. Each key with locks or records has a separate row in the engine
  * (KeyLocks, src/engine/keys.ts), so a split moves no rows. The table mirrors these rows in memory. It is
- * small, and empty in most shards.
+ * empty in most shards, and then allocates nothing.
  */
-interface Held {
-  /** Engine key of the entry. */
-  readonly key: Buffer;
-  readonly locks: readonly Lock[];
-  readonly records: readonly CommitRecord[];
-  /** Bytes of its row. */
-  readonly bytes: number;
-}
-
-/** A lock that blocks a request. */
-export interface LockConflict {
-  /** Engine key of the entry. */
-  readonly key: Buffer;
-  readonly lock: Lock;
-}
-
-/** Shared by all shards without locks, because ten thousand empty maps would waste heap. Never written to. */
-const nothingHeld = new Map<string, Held>();
-const noWaiters: readonly (() => void)[] = [];
-
 export class LockTable {
-  /** By engine key; the oldest change first. */
-  private held = nothingHeld;
-  private count = 0;
-  private bytes = 0;
+  #rows: Rows | null = null;
+  /** The rows that have range locks. */
+  #rangeRows: Rows | null = null;
+  #lockCount = 0;
+  #recordCount = 0;
+  #bytes = 0;
+  #rangeCount = 0;
+  #rangeBytes = 0;
   /** Callbacks of local requests that wait for a lock, or null if there are none. They are not replicated. */
-  private waiters: Set<() => void> | null = null;
+  #waiters: Set<() => void> | null = null;
 
-  /** A table from its rows in the engine. */
+  /** Builds a table from its rows in the engine. */
   static load(rows: Iterable<Row>): LockTable {
     const table = new LockTable();
-    for (const { key, value } of rows) {
-      // Copy the value, because the decoder returns views and the engine reuses its memory.
-      const { locks, records } = KeyLocks.decode(Buffer.from(value));
-      table.put({ key: dataKeyOfLock(key), locks, records, bytes: value.length });
-    }
+    // Copy the value, because the decoder returns views and the engine reuses its memory.
+    for (const { key, value } of rows)
+      table.#put(dataKeyOfLock(key), KeyLocks.decode(Buffer.from(value)), value.length);
     return table;
   }
 
   /** True for most shards, which can then skip all lock checks. */
   get isEmpty(): boolean {
-    return this.held.size === 0;
+    return this.#rows === null;
   }
 
-  /** Whether a transaction has locked a key. Commit records do not count. */
+  /** Whether a transaction has locked a key or a range. Commit records do not count. */
   get hasLocks(): boolean {
-    return [...this.held.values()].some(({ locks }) => locks.length > 0);
+    return this.#lockCount + this.#rangeCount > 0;
   }
 
+  /** The number of locks and commit records. */
   get size(): number {
-    return this.count;
+    return this.#lockCount + this.#rangeCount + this.#recordCount;
   }
 
-  /** Whether the table has capacity for these locks. An empty table accepts any single step. */
-  hasRoomFor(count: number, bytes: number): boolean {
-    return this.isEmpty || (this.count + count <= shardLocksMax && this.bytes + bytes <= shardLockedBytesMax);
+  get usage(): LockUsage {
+    return { count: this.size, bytes: this.#bytes };
+  }
+
+  /** The number of range locks, and the size of the rows that contain them. */
+  get rangeUsage(): LockUsage {
+    return { count: this.#rangeCount, bytes: this.#rangeBytes };
+  }
+
+  bytesAt(key: Buffer): number {
+    return this.#at(key)?.bytes ?? 0;
+  }
+
+  /** Returns a copy for lookups that later changes do not affect. It takes constant time. */
+  snapshot(): LockTable {
+    const copy = new LockTable();
+    copy.#rows = this.#rows?.clone() ?? null;
+    copy.#rangeRows = this.#rangeRows?.clone() ?? null;
+    return copy;
   }
 
   /** Returns a lock that blocks writing a key, or null. Locks of the transaction `except` are ignored. */
   inWayOfWriter(key: Buffer, except: TransactionId | null): LockConflict | null {
-    return this.find(key, (lock) => !isSame(lock.id, except));
+    return this.find(key, (lock) => !isSameTransaction(lock.id, except));
   }
 
   /** Returns a write lock that blocks reading a key, or null. */
   inWayOfReader(key: Buffer): LockConflict | null {
-    return this.find(key, (lock) => lock.write !== undefined);
+    const lock = this.#at(key)?.locks.find(({ write }) => write !== undefined);
+    return lock === undefined ? null : { key, lock };
+  }
+
+  /** Returns a matching lock on a key, or on a range that contains the key. */
+  find(key: Buffer, matches: (lock: Lock) => boolean): LockConflict | null {
+    const lock = this.#at(key)?.locks.find(matches);
+    if (lock !== undefined) return { key, lock };
+    if (this.#rangeRows === null) return null;
+    const name = nameOf(key);
+    for (const one of this.#rangeLocks(name, `${name}\0`)) {
+      if (matchesPrefix(key, one.lock.range?.prefix) && matches(one.lock)) return one;
+    }
+    return null;
   }
 
   /** Returns the oldest lock on a key that has reached its lock limit, or null if it can take another. */
   crowdAt(key: Buffer): LockConflict | null {
-    const locks = this.at(key)?.locks ?? [];
+    const locks = this.#at(key)?.locks ?? [];
     const [lock] = locks;
     return lock === undefined || locks.length < keyLocksMax ? null : { key, lock };
   }
 
   /** Whether a lock is still there. */
   has({ key, lock }: LockConflict): boolean {
-    return this.find(key, ({ id }) => isSame(id, lock.id)) !== null;
+    const row = this.#at(key);
+    return (
+      (lock.range === undefined ? row?.locks : row?.ranges)?.some(({ id }) => isSameTransaction(id, lock.id)) ?? false
+    );
   }
 
-  /** Returns one lock for each locked key in an engine key range, and prefers write locks. */
-  within(start: Buffer, end: Buffer): LockConflict[] {
-    const met: LockConflict[] = [];
-    for (const { key, locks } of this.held.values()) {
-      if (key.compare(start) < 0 || key.compare(end) >= 0) continue;
-      const lock = locks.find(({ write }) => write !== undefined) ?? locks[0];
-      if (lock !== undefined) met.push({ key, lock });
-    }
-    return met;
+  /** Yields the locks on single keys in an engine key range, in key order. */
+  *keyLocks(start: Buffer, end: Buffer): Generator<LockConflict, void> {
+    for (const { key, locks } of this.#rowsIn(start, end)) for (const lock of locks) yield { key, lock };
   }
 
-  /** Calls `goOn` once, after the next settle step in this shard. */
-  whenSettled(goOn: () => void): void {
-    (this.waiters ??= new Set()).add(goOn);
+  /** Returns a lock on a key in an engine key range, or on an overlapping range. */
+  anyWithin(start: Buffer, end: Buffer): LockConflict | null {
+    const [keyLock] = this.keyLocks(start, end);
+    const [rangeLock = null] = this.#rangeLocks(nameOf(start), nameOf(end));
+    return keyLock ?? rangeLock;
   }
 
-  /** Removes a waiter. A lock may last for seconds, during which many waiters time out. */
-  waitsNoMore(goOn: () => void): void {
-    this.waiters?.delete(goOn);
+  /** Yields the keys in an engine key range at which a transaction has a lock, or the start of one. */
+  *keysOf(id: TransactionId, start: Buffer, end: Buffer): Generator<Buffer, void> {
+    const isOwn = (lock: Lock): boolean => isSameTransaction(lock.id, id);
+    for (const { key, locks, ranges } of this.#rowsIn(start, end))
+      if (locks.some(isOwn) || ranges.some(isOwn)) yield key;
+  }
+
+  /** Calls `resume` once, after the next step in this shard that releases locks. */
+  addWaiter(resume: () => void): void {
+    (this.#waiters ??= new Set()).add(resume);
+  }
+
+  /** A lock may last for seconds, during which many waiters time out. */
+  removeWaiter(resume: () => void): void {
+    this.#waiters?.delete(resume);
   }
 
   /** The number of waiters. */
   get waiting(): number {
-    return this.waiters?.size ?? 0;
+    return this.#waiters?.size ?? 0;
   }
 
-  /** Wakes the waiters. Called when the effects of a settle step are in the engine. */
-  settled(): void {
-    const { waiters } = this;
-    this.waiters = null;
-    for (const goOn of waiters ?? noWaiters) goOn();
+  /** Called when the effects of a step that releases locks are in the engine. */
+  wakeWaiters(): void {
+    const waiters = this.#waiters;
+    this.#waiters = null;
+    for (const resume of waiters ?? noWaiters) resume();
   }
 
-  /** All locks and records, the oldest change first. A record comes as a lock without a primary key. */
+  /** Yields all locks and records in key order. A record is returned as a lock without a primary key. */
   *all(): Generator<LockConflict, void> {
-    for (const { key, locks, records } of this.held.values()) {
+    for (const { key, locks, ranges, records } of this.#rows?.values() ?? []) {
       for (const lock of locks) yield { key, lock };
-      for (const { id, revision } of records) {
-        yield { key, lock: { id, revision, primaryKey: Buffer.alloc(0), write: undefined, timeMs: 0 } };
+      for (const lock of ranges) yield { key, lock };
+      for (const { id, revision, span } of records) {
+        yield { key, lock: { id, revision, primaryKey: Buffer.alloc(0), write: undefined, timeMs: 0, range: span } };
       }
     }
   }
 
-  /** The lock or record that has been there longest. */
-  oldest(): LockConflict | null {
+  /** Returns some lock or record, or null if the table is empty. */
+  any(): LockConflict | null {
     const [first = null] = this.all();
     return first;
   }
 
   recordOf(key: Buffer, id: TransactionId): CommitRecord | null {
-    return this.at(key)?.records.find((record) => isSame(record.id, id)) ?? null;
+    return this.#at(key)?.records.find((record) => isSameTransaction(record.id, id)) ?? null;
   }
 
-  /** Adds a lock. Returns the key's row. */
-  lock(key: Buffer, lock: Lock): Buffer {
-    const held = this.at(key);
-    return this.change(key, [...(held?.locks ?? []), lock], held?.records ?? []);
+  /** Adds a lock on a key, or on a range that starts at the key. Returns the key's row. */
+  lock(key: Buffer, lock: Lock): Buffer | null {
+    const row = this.#at(key) ?? emptyContent;
+    if (lock.range !== undefined) return this.#change(key, { ...row, ranges: [...row.ranges, lock] });
+    assert(
+      row.locks.every((other) => isSameTransaction(other.id, lock.id) || (other.write ?? lock.write) === undefined),
+      'a write lock excludes the locks of other transactions',
+    );
+    return this.#change(key, { ...row, locks: [...row.locks, lock] });
   }
 
-  /** Adds a record. Returns the key's row. */
-  record(key: Buffer, record: CommitRecord): Buffer {
-    const held = this.at(key);
-    return this.change(key, held?.locks ?? [], [...(held?.records ?? []), record]);
+  /** Adds a commit record. Returns the key's row. */
+  record(key: Buffer, record: CommitRecord): Buffer | null {
+    const row = this.#at(key) ?? emptyContent;
+    return this.#change(key, { ...row, records: [...row.records, record] });
   }
 
   /**
-   * Removes a transaction's lock or record from a key. Returns the lock and the remaining row, or null if the
-   * transaction had nothing there.
+   * Removes a transaction's lock from a key, together with its commit record or its range locks there.
+   * Returns the lock and the remaining row, or null if nothing was removed.
    */
-  remove(key: Buffer, id: TransactionId): { readonly lock: Lock | null; readonly row: Buffer | null } | null {
-    const held = this.at(key);
-    if (held === undefined) return null;
-    const locks = held.locks.filter((lock) => !isSame(lock.id, id));
-    const records = held.records.filter((record) => !isSame(record.id, id));
-    if (locks.length === held.locks.length && records.length === held.records.length) return null;
-    const lock = held.locks.find((one) => !locks.includes(one)) ?? null;
-    if (locks.length + records.length > 0) return { lock, row: this.change(held.key, locks, records) };
-    this.drop(held);
-    return { lock, row: null };
+  remove(
+    key: Buffer,
+    id: TransactionId,
+    also: 'records' | 'ranges',
+  ): { readonly lock: Lock | null; readonly row: Buffer | null } | null {
+    const row = this.#at(key);
+    if (row === undefined) return null;
+    const isOther = (item: Lock | CommitRecord): boolean => !isSameTransaction(item.id, id);
+    const locks = row.locks.filter(isOther);
+    const ranges = also === 'ranges' ? row.ranges.filter(isOther) : row.ranges;
+    const records = also === 'records' ? row.records.filter(isOther) : row.records;
+    const rest = { locks, ranges, records };
+    if (countItems(rest) === countItems(row)) return null;
+    return { lock: row.locks.find((one) => !isOther(one)) ?? null, row: this.#change(row.key, rest) };
   }
 
-  /** Removes and returns the part of the table from an engine key onward, for a split. */
-  splitAt(key: Buffer): LockTable {
+  /**
+   * Removes and returns the part of the table from an engine key onward, for a split. Range locks that cross
+   * the key also get a part that starts there, and `boundaryRow` is then the new row of that key. Their left
+   * parts keep their ends, which is harmless because a shard applies locks only to its own keys.
+   */
+  splitAt(key: Buffer): { readonly right: LockTable; readonly boundaryRow: Buffer | null } {
     const right = new LockTable();
-    for (const held of [...this.held.values()]) {
-      if (held.key.compare(key) < 0) continue;
-      this.drop(held);
-      right.put(held);
+    const name = nameOf(key);
+    for (const [, row] of [...(this.#rows?.entries(name) ?? [])]) {
+      this.#drop(row);
+      right.#put(row.key, row, row.bytes);
     }
-    return right;
+    const crossing = Array.from(this.#rangeLocks(name, name), ({ lock }) => lock);
+    if (crossing.length === 0) return { right, boundaryRow: null };
+    const row = right.#at(key) ?? emptyContent;
+    return { right, boundaryRow: right.#change(key, { ...row, ranges: [...row.ranges, ...crossing] }) };
   }
 
   /** Adds the contents of another shard's table, for a merge. No key may be in both. */
   take(other: LockTable): void {
-    for (const held of other.held.values()) this.put(held);
+    for (const row of other.#rows?.values() ?? []) this.#put(row.key, row, row.bytes);
   }
 
-  private find(key: Buffer, isInWay: (lock: Lock) => boolean): LockConflict | null {
-    const lock = this.at(key)?.locks.find(isInWay);
-    return lock === undefined ? null : { key, lock };
+  /** Yields the range locks that start below `end` and end above `start`. */
+  *#rangeLocks(start: string, end: string): Generator<LockConflict, void> {
+    for (const [name, { key, ranges, rangeEnds }] of this.#rangeRows?.entries() ?? []) {
+      if (name >= end) return;
+      for (const [at, lock] of ranges.entries()) if ((rangeEnds[at] ?? '') > start) yield { key, lock };
+    }
   }
 
-  private at(key: Buffer): Held | undefined {
-    // latin1 maps distinct byte strings to distinct JavaScript strings.
-    return this.held.size === 0 ? undefined : this.held.get(key.toString('latin1'));
+  *#rowsIn(start: Buffer, end: Buffer): Generator<LockRow, void> {
+    const endName = nameOf(end);
+    for (const [name, row] of this.#rows?.entries(nameOf(start)) ?? []) {
+      if (name >= endName) return;
+      yield row;
+    }
   }
 
-  private change(key: Buffer, locks: readonly Lock[], records: readonly CommitRecord[]): Buffer {
-    const before = this.at(key);
-    if (before !== undefined) this.drop(before);
-    const row = encodeKeyLocks({ locks, records });
-    this.put({ key, locks, records, bytes: row.length });
-    return row;
+  #at(key: Buffer): LockRow | undefined {
+    return this.#rows?.get(nameOf(key));
   }
 
-  private put(held: Held): void {
-    if (this.held === nothingHeld) this.held = new Map();
-    this.held.set(held.key.toString('latin1'), held);
-    this.count += held.locks.length + held.records.length;
-    this.bytes += held.bytes;
+  /** Returns the encoded row, or null if it is empty. */
+  #change(key: Buffer, content: RowContent): Buffer | null {
+    const before = this.#at(key);
+    if (before !== undefined) this.#drop(before);
+    if (countItems(content) === 0) return null;
+    const encoded = encodeKeyLocks(content);
+    this.#put(key, content, encoded.length);
+    return encoded;
   }
 
-  private drop(held: Held): void {
-    const wasThere = this.held.delete(held.key.toString('latin1'));
-    assert(wasThere, 'a removed item was in the table');
-    this.count -= held.locks.length + held.records.length;
-    this.bytes -= held.bytes;
-    if (this.held.size === 0) this.held = nothingHeld;
+  #put(key: Buffer, { locks, ranges, records }: RowContent, bytes: number): void {
+    const rangeEnds = ranges.length === 0 ? noEnds : ranges.map((lock) => nameOf(rangeEnd(key, lock)));
+    const row = { key, locks, ranges, records, bytes, rangeEnds };
+    const isNew = (this.#rows ??= new BTree()).set(nameOf(key), row);
+    assert(isNew, 'a key has one lock row');
+    if (ranges.length > 0) (this.#rangeRows ??= new BTree()).set(nameOf(key), row);
+    this.#account(row, 1);
+  }
+
+  #drop(row: LockRow): void {
+    const wasThere = this.#rows?.delete(nameOf(row.key)) ?? false;
+    assert(wasThere, 'a removed row was in the table');
+    if (row.ranges.length > 0) this.#rangeRows?.delete(nameOf(row.key));
+    this.#account(row, -1);
+    if (this.#rows?.size === 0) this.#rows = null;
+    if (this.#rangeRows?.size === 0) this.#rangeRows = null;
+  }
+
+  #account({ locks, ranges, records, bytes }: LockRow, sign: 1 | -1): void {
+    this.#lockCount += sign * locks.length;
+    this.#rangeCount += sign * ranges.length;
+    this.#recordCount += sign * records.length;
+    this.#bytes += sign * bytes;
+    if (ranges.length > 0) this.#rangeBytes += sign * bytes;
   }
 }
 
@@ -229,6 +331,30 @@ export function prepareTimeUs({ timeMs, revision }: Lock): number {
   return timeMs > 0 ? timeMs * 1000 : revision;
 }
 
-function isSame(one: TransactionId | undefined, other: TransactionId | null | undefined): boolean {
+/** How long a transaction may take from its first lock to its commit, in milliseconds. */
+export function lifetimeMsOf({ lifetimeMs = 0 }: { readonly lifetimeMs?: number | undefined }): number {
+  return Math.max(lifetimeMs, transactionMsMax);
+}
+
+/** Whether an engine key is selected by the prefix of a range, which only hash keyspaces use. */
+export function matchesPrefix(key: Buffer, prefix: Uint8Array | undefined): boolean {
+  if (prefix === undefined || prefix.length === 0) return true;
+  return hasPrefix(encodedKeyOf(key).subarray(tokenBytes), Buffer.from(prefix));
+}
+
+function rangeEnd(start: Buffer, { range }: Lock): Buffer {
+  assert(range !== undefined, 'a range lock has a range');
+  return dataRange(keyspaceIdOf(start), range.startKey, range.endKey).end;
+}
+
+function countItems({ locks, ranges, records }: RowContent): number {
+  return locks.length + ranges.length + records.length;
+}
+
+function nameOf(key: Buffer): string {
+  return key.toString('latin1');
+}
+
+export function isSameTransaction(one: TransactionId | undefined, other: TransactionId | null | undefined): boolean {
   return one !== undefined && one.sessionId === other?.sessionId && one.number === other.number;
 }

@@ -7,6 +7,7 @@ import type { MachineEnvironment } from '../../src/testing/machines/machine.js';
 import type { Plan } from './plan.js';
 import { SafetyError } from './verdict.js';
 import { SimClient } from './workload.js';
+import { appendToRangeList, rangeLists, readRangeList } from './range_lists.js';
 
 /**
  * The timeout for the final reads. The locks of crashed clients last for several seconds of shard time, which
@@ -35,8 +36,9 @@ interface Kept extends Transaction {
 }
 
 /**
- * Clients whose transactions read and append to lists across shards. Occasionally a client crashes or stalls
- * in the middle of a transaction. The resulting history must be strictly serializable.
+ * Clients whose transactions read and append to lists across shards, by key or by range. Occasionally a
+ * client crashes or stalls in the middle of a transaction. The resulting history must be strictly
+ * serializable.
  */
 export class Transactors {
   committed = 0;
@@ -77,6 +79,8 @@ export class Transactors {
     const skerry = await this.#around.clock.resolve(reader.connect());
     const final = await this.#around.clock.resolve(this.#read(skerry, lists, lastReadMs));
     const counts = await this.#around.clock.resolve(skerry.batchGet(counters, { timeoutMs: lastReadMs }));
+    const scanner = { scan: (options = {}) => skerry.scan({ ...options, timeoutMs: lastReadMs }) };
+    const ranges = await this.#around.clock.resolve(Promise.all(rangeLists.map((one) => readRangeList(scanner, one))));
     reader.kill();
     const [one, ...others] = counts.map((count) => count?.readBigInt64BE() ?? 0n);
     if (others.some((other) => other !== one)) {
@@ -84,7 +88,10 @@ export class Transactors {
     }
     const problem = findAnomaly(
       this.#transactions.filter(({ hadNoEffect }) => !hadNoEffect),
-      new Map(lists.map((key, at) => [key, final[at]?.list ?? []])),
+      new Map([
+        ...lists.map((key, at) => [key, final[at]?.list ?? []] as const),
+        ...rangeLists.map((prefix, at) => [prefix, ranges[at] ?? []] as const),
+      ]),
     );
     if (problem !== null) throw new SafetyError(`not strictly serializable: ${problem}`);
   }
@@ -110,6 +117,7 @@ export class Transactors {
       if (client.prng.chance(0.08)) this.#killSoon(client);
       else if (client.prng.chance(0.04)) this.#stopSoon(client);
       if (client.prng.chance(0.3)) await this.#count(client, skerry);
+      else if (client.prng.chance(0.35)) await this.#transactOnRanges(client, skerry);
       else await this.#transact(client, skerry);
     }
     skerry.close();
@@ -194,6 +202,35 @@ export class Transactors {
       // Trust the client's error code. The history check verifies it.
       kept.hadNoEffect = error.code !== 'UNDETERMINED';
       this.#around.note(`${kept.name} ${error.code}`);
+    }
+  }
+
+  /** Runs a transaction with retries. Only its last attempt can commit, so the history keeps that one. */
+  async #transactOnRanges({ prng, name }: SimClient, skerry: SkerryClient): Promise<void> {
+    const { clock } = this.#around;
+    const prefixes = rangeLists.filter(() => prng.chance(0.45));
+    const written = prefixes.filter(() => prng.chance(0.6));
+    const appends = new Map(written.map((prefix) => [prefix, ++this.#lastElement]));
+    const reads = new Map<string, readonly number[]>();
+    const title = `${name} ${[...appends.values()].join()} on ranges`;
+    const kept: Kept = { name: title, reads, appends, beganMs: clock.nowMs, endedMs: Infinity, hadNoEffect: false };
+    this.#transactions.push(kept);
+    try {
+      await skerry.transaction(
+        async (tx) => {
+          for (const prefix of prefixes) reads.set(prefix, await readRangeList(tx, prefix));
+          for (const [prefix, element] of appends)
+            appendToRangeList(tx, prefix, reads.get(prefix)?.length ?? 0, element);
+        },
+        { timeoutMs: writeTimeoutMs },
+      );
+      kept.endedMs = clock.nowMs;
+      this.committed++;
+      this.#around.note(`${title} committed`);
+    } catch (error) {
+      if (!(error instanceof SkerryError)) throw error;
+      kept.hadNoEffect = error.code !== 'UNDETERMINED';
+      this.#around.note(`${title} ${error.code}`);
     }
   }
 

@@ -19,5 +19,9 @@ const locks = fc.array(
 const records = fc.array(record({ id: name, revision: id, keys: fc.array(bytes, { maxLength: 3 }) }), { maxLength: 2 });
 
 t.test('locks are encoded as the generated code does it', async () => {
-  fc.assert(fc.property(record({ locks, records }), (row) => same(encodeKeyLocks(row), KeyLocks.encode(row).finish())));
+  fc.assert(
+    fc.property(record({ locks, records }), (row) =>
+      same(encodeKeyLocks(row), KeyLocks.encode({ ...row, ranges: [] }).finish()),
+    ),
+  );
 });

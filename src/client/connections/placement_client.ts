@@ -40,6 +40,7 @@ export class PlacementClient {
   readonly clusterId: number;
   readonly #runtime: Runtime;
   readonly #reportsVersion: boolean;
+  #activeVersion: number;
   #closed = false;
   #cancelWatch: (() => void) | null = null;
 
@@ -47,6 +48,7 @@ export class PlacementClient {
     this.members = members;
     this.clusterId = info.clusterId;
     this.#reportsVersion = info.clusterVersion !== undefined;
+    this.#activeVersion = info.clusterVersion?.active ?? 1;
     this.#runtime = runtime;
   }
 
@@ -79,6 +81,15 @@ export class PlacementClient {
     throw new SkerryError('FAILED_PRECONDITION', `${versions}: upgrade the cluster (docs/upgrading.md)`, {
       details: { reason: 'VERSION_UNSUPPORTED' },
     });
+  }
+
+  /** Returns the active cluster version. It never falls, so a known version of `wanted` or more suffices. */
+  async activeVersion(wanted: number, deadlineMs: number): Promise<number> {
+    if (this.#activeVersion >= wanted) return this.#activeVersion;
+    const info = await this.members.call(PlacementService.getClusterInfo, {}, { deadlineMs, repeatable: true });
+    if (info.clusterId === this.clusterId)
+      this.#activeVersion = Math.max(this.#activeVersion, info.clusterVersion?.active ?? 1);
+    return this.#activeVersion;
   }
 
   async keyspace(name: string, deadlineMs: number): Promise<Keyspace> {

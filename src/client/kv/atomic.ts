@@ -31,11 +31,11 @@ export interface Expiry {
   readonly lease?: Lease | undefined;
 }
 
-/** The expiry options of a counter operation. */
+/** The expiry options of a write that can keep the expiry of an existing entry. */
 export interface CounterExpiry extends Expiry {
   /**
-   * If true, an existing counter keeps its expiry, and `expireIn` applies only when the counter is created.
-   * This gives a fixed window, as in a rate limit.
+   * If true, an existing entry keeps its expiry, and `expireIn` applies only when the entry is created.
+   * For a counter, this gives a fixed window, as in a rate limit.
    */
   readonly keepExpiry?: boolean | undefined;
 }
@@ -94,7 +94,7 @@ export class Atomic<V = unknown> {
     return this;
   }
 
-  set(key: Key, value: V, expiry?: Expiry): this {
+  set(key: Key, value: V, expiry?: CounterExpiry): this {
     const encoded = this.#scope.keys.encode(key);
     const stored = this.#scope.values.encode(value);
     return this.#add({ type: 'set', key: encoded, ...stored, ...this.#lifeOf(encoded, expiry) });
@@ -139,24 +139,24 @@ export class Atomic<V = unknown> {
     return this;
   }
 
-  #fold(by: 'sum' | 'min' | 'max', key: Key, operand: number | bigint, options: CounterExpiry = noOptions): this {
-    checkOptionNames(options, counterExpiryNames);
-    const { keepExpiry = false, ...expiry } = options;
-    if (keepExpiry && expiry.lease !== undefined) {
-      throw invalidArgument('keepExpiry', 'WITH_LEASE', 'lease and keepExpiry cannot be used together');
-    }
+  #fold(by: 'sum' | 'min' | 'max', key: Key, operand: number | bigint, expiry?: CounterExpiry): this {
     if (typeof operand === 'number' && !Number.isSafeInteger(operand)) {
       throw invalidArgument('operand', 'OUT_OF_RANGE', 'the operand must be a whole number; use a bigint beyond 2^53');
     }
     const encoded = this.#scope.keys.encode(key);
     const life = this.#lifeOf(encoded, expiry);
-    return this.#add({ type: 'fold', key: encoded, by, operand: BigInt(operand), keepExpiry, ...life });
+    return this.#add({ type: 'fold', key: encoded, by, operand: BigInt(operand), ...life });
   }
 
-  #lifeOf(key: Buffer, expiry: Expiry = noOptions): { readonly expireInMs?: number } {
-    checkOptionNames(expiry, expiryNames);
-    const { expireIn, lease } = expiry;
-    if (lease === undefined) return toExpiryOptions(expireIn);
+  #lifeOf(
+    key: Buffer,
+    expiry: CounterExpiry = noOptions,
+  ): { readonly expireInMs?: number; readonly keepExpiry?: boolean } {
+    checkOptionNames(expiry, counterExpiryNames);
+    const { expireIn, lease, keepExpiry = false } = expiry;
+    if (lease === undefined)
+      return keepExpiry ? { ...toExpiryOptions(expireIn), keepExpiry } : toExpiryOptions(expireIn);
+    if (keepExpiry) throw invalidArgument('keepExpiry', 'WITH_LEASE', 'lease and keepExpiry cannot be used together');
     if (expireIn !== undefined)
       throw invalidArgument('expireIn', 'WITH_LEASE', 'lease and expireIn cannot be used together');
     const keys = this.#leased.get(lease);
@@ -168,6 +168,14 @@ export class Atomic<V = unknown> {
   #add(mutation: ClientMutation & { readonly key: Buffer }): this {
     this.#mutations.push(mutation);
     return this;
+  }
+
+  /** @internal What has been added so far, for a transaction. */
+  get content(): {
+    readonly mutations: readonly (ClientMutation & { readonly key: Buffer })[];
+    readonly leased: ReadonlyMap<Lease, readonly Buffer[]>;
+  } {
+    return { mutations: this.#mutations, leased: this.#leased };
   }
 
   /** Sends the write. A failed check resolves with `ok: false` instead of throwing. */

@@ -10,11 +10,11 @@ export function explainCounterError(error: unknown, keys: KeyCodec, mutations: r
   if (!(error instanceof SkerryError)) return error;
   const { reason, field, key } = error.details;
   const counters = mutations.filter((mutation) => mutation.type === 'fold');
-  if (reason === 'MALFORMED' && field === 'op' && counters.some(({ keepExpiry }) => keepExpiry === true)) {
+  if (reason === 'MALFORMED' && field === 'op' && mutations.some((one) => 'keepExpiry' in one && one.keepExpiry)) {
     const message = 'the store does not support keepExpiry: upgrade the cluster, and see `skerry cluster version`';
     return new SkerryError('FAILED_PRECONDITION', message, { cause: error, details: { reason: 'VERSION_TOO_LOW' } });
   }
-  if (reason !== 'NOT_A_COUNTER' && reason !== 'COUNTER_OVERFLOW') return error;
+  if (counters.length === 0 || (reason !== 'NOT_A_COUNTER' && reason !== 'COUNTER_OVERFLOW')) return error;
   // Stores of earlier releases do not report the key, so it can be any of the write's counters.
   const suspects = key instanceof Uint8Array ? [key] : counters.map((counter) => counter.key);
   const named = suspects.map((suspect) => keys.decode(Buffer.from(suspect)));

@@ -4,16 +4,14 @@ import type { Runtime } from '../../base/runtime.js';
 import { revisionText } from '../../wire/row_codec.js';
 import {
   checkOptionNames,
-  computeDeadlineMs,
   noOptions,
   readOptionNames,
-  resolveTimeLimits,
   unboundedError,
   writeOptionNames,
   type OperationOptions,
   type ReadOptions,
 } from '../arguments.js';
-import { invalidArgument, SkerryError } from '../errors.js';
+import { invalidArgument } from '../errors.js';
 import { timeoutMsDefault } from '../limits.js';
 import { Lease, OpenLeases, validateTtl } from '../locks/lease.js';
 import {
@@ -38,6 +36,13 @@ import { List, type ListOptions } from './list.js';
 import { type Snapshot, type SnapshotOptions, takeSnapshot } from './snapshot.js';
 import { ValueCodec, type Schema } from './value_codec.js';
 import { watch, type Changes, type KeyList, type KvWatchOptions } from './watch.js';
+import {
+  type ReadOnlyTransaction,
+  runTransaction,
+  type Transaction,
+  type TransactionOptions,
+  update,
+} from './transaction.js';
 
 /** Options for `connect()`. Only `placement` is required. */
 export interface KvOptions<T> extends ConnectOptions {
@@ -52,6 +57,7 @@ export interface IncrementOptions extends OperationOptions, CounterExpiry {}
 const kvOptionNames: ReadonlySet<string> = new Set([...connectOptionNames, 'codec']);
 const entryOptionNames: ReadonlySet<string> = new Set([...expiryNames, ...writeOptionNames]);
 const incrementOptionNames: ReadonlySet<string> = new Set([...counterExpiryNames, ...writeOptionNames]);
+const transactionOptionNames: ReadonlySet<string> = new Set([...writeOptionNames, 'readOnly']);
 const leaseOptionNames: ReadonlySet<string> = new Set(['ttl']);
 
 /** Validates the options of a write. @throws SkerryError INVALID_ARGUMENT */
@@ -153,41 +159,46 @@ export class Kv<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Performs a read-modify-write with optimistic concurrency. `change` receives the current value, or null if
-   * there is none, and returns the new value, or null to delete the entry. After a conflicting write,
-   * `change` is called again, until the timeout. Without `expireIn` or `lease`, the new entry never expires.
+   * Performs a read-modify-write as a transaction on one key. `change` receives the current value, or null if
+   * there is none, and returns the new value, or null to delete the entry. Concurrent updates of a key take
+   * turns, and `change` is called again after a conflict. A counter stays a counter if the new value is a
+   * whole number. Without `expireIn`, `lease` or `keepExpiry`, the new entry never expires.
    */
   async update<T extends V = V>(
     key: Key,
     change: (old: T | null) => T | null | Promise<T | null>,
-    options: WriteOptions = noOptions,
+    options: IncrementOptions = noOptions,
   ): Promise<MaybeEntry<T>> {
-    const { expireIn, lease, signal } = entryOptions(options);
-    const { runtime, timeoutMs } = this.#scope;
-    const endMs = computeDeadlineMs(resolveTimeLimits(options, timeoutMs, runtime), runtime);
-    const call = (): OperationOptions => {
-      const leftMs = endMs - runtime.nowMs();
-      if (leftMs > 0) return { signal, timeoutMs: leftMs };
-      const message = 'update() timed out because other writes kept changing the key';
-      throw new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true });
-    };
-    for (;;) {
-      const old = await this.get<T>(key, call());
-      const value = await change(old.value);
-      if (value === null && old.revision === null) return old;
-      const write = this.atomic().check(old);
-      if (value === null) write.delete(key);
-      else write.set(key, value, { expireIn, lease });
-      const lifeMs = expireIn ?? lease?.ttl;
-      const result = await write.write(lifeMs !== undefined, call());
-      if (!result.ok) continue;
-      if (value === null) return noEntry(key);
-      const { revision, findings } = result;
-      // Stores at cluster version 1 do not report the expiry, so it is derived from the revision.
-      const expiresAt =
-        lifeMs === undefined ? null : (findings[0]?.expiresAtMs ?? Math.floor(revision / 1000) + lifeMs);
-      return { key, value, revision: revisionText(revision), expiresAt };
-    }
+    checkOptionNames(options, incrementOptionNames);
+    return update(this.#scope, key, change, options);
+  }
+
+  /**
+   * Runs `body` as a strictly serializable transaction, and resolves with its result once the writes are
+   * durable. After a conflict, `body` runs again, so it must have no other effects. If it throws, nothing is
+   * written. `timeoutMs` covers all attempts. See docs/transactions.md.
+   */
+  transaction<T>(
+    body: (tx: Transaction<V>) => T | Promise<T>,
+    options?: TransactionOptions & { readonly readOnly?: false | undefined },
+  ): Promise<T>;
+  /** With `readOnly: true`, the transaction has no write methods. */
+  transaction<T>(body: (tx: ReadOnlyTransaction<V>) => T | Promise<T>, options: TransactionOptions): Promise<T>;
+  async transaction<T>(
+    body: (tx: Transaction<V>) => T | Promise<T>,
+    options: TransactionOptions = noOptions,
+  ): Promise<T> {
+    checkOptionNames(options, transactionOptionNames);
+    const isFunction: boolean = typeof body === 'function';
+    if (!isFunction) throw invalidArgument('body', 'WRONG_TYPE', 'transaction() takes a function');
+    return (await runTransaction(this.#scope, body, options)).value;
+  }
+
+  /** Returns a transaction with the subspace, schema and codec of this view, as in `users.in(tx).get(7)`. */
+  in<Other>(tx: Transaction<Other>): Transaction<V>;
+  in<Other>(tx: ReadOnlyTransaction<Other>): ReadOnlyTransaction<V>;
+  in(tx: ReadOnlyTransaction): ReadOnlyTransaction<V> {
+    return tx.view(this.#scope) as ReadOnlyTransaction<V>;
   }
 
   /**

@@ -1,14 +1,15 @@
 import { must } from '../../base/assert.js';
 import { commandBytesMax, commandOpsMax } from '../../base/limits.js';
 import type { Mutation, KeyRow, WriteResult } from '../../wire/kv_codec.js';
-import type { ClientCore } from '../client_core.js';
+import type { OperationSink } from '../client_core.js';
 import { SkerryError } from '../errors.js';
 import { type Operation, type OperationInit, type WriteConditions, WriteOperation } from './operation.js';
 import { batchGetOperation } from './repeatable_operations.js';
+import type { CommitExtras } from '../transactions/commit_plan.js';
 
 /** The context of a multi-key operation, which is split by shard and whose results are then combined. */
 export interface BatchContext {
-  readonly core: ClientCore;
+  readonly core: OperationSink;
   readonly consistency: number;
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
@@ -21,7 +22,7 @@ export interface BatchItem<T> {
   readonly content: T;
 }
 
-export function itemOf<T>(core: ClientCore, key: Buffer, content: T, bytes = key.length): BatchItem<T> {
+export function itemOf<T>(core: OperationSink, key: Buffer, content: T, bytes = key.length): BatchItem<T> {
   return { encodedKey: core.encodedKey(key), bytes, content };
 }
 
@@ -135,7 +136,8 @@ function initOf(
   items: readonly BatchItem<unknown>[],
   reject: OperationInit['reject'],
 ): OperationInit {
-  const key = must(items[0], 'a batch has an item').encodedKey;
+  // A transaction that has read only ranges has no items. Its coordinator routes each step.
+  const key = items[0]?.encodedKey ?? Buffer.alloc(0);
   return { key, consistency, deadlineMs, bytes: items.reduce((sum, i) => sum + i.bytes, 0), reject };
 }
 
@@ -187,12 +189,19 @@ export function atomicWrite(
   context: BatchContext,
   items: readonly BatchItem<Mutation | null>[],
   conditions: WriteConditions,
-  whileLocked?: () => Promise<void>,
+  extras?: CommitExtras,
 ): Promise<WriteResult> {
   return new Promise((resolve, reject) => {
     const write = writeOf(context, items, resolve, reject, conditions);
-    const { checks = [], report = false, after } = conditions;
-    context.core.transactions.allow(write, { mutations: write.mutations, checks, report, whileLocked }, after);
+    const { checks = [], report = false, after = 0, reservation = 0 } = conditions;
+    context.core.allowTwoPhaseCommit(write, {
+      mutations: write.mutations,
+      checks,
+      report,
+      after,
+      reservation,
+      ...extras,
+    });
     context.core.submit(write, context.signal);
   });
 }

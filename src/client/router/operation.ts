@@ -125,7 +125,9 @@ export abstract class Operation implements WireOp, WheelEntry {
   }
 
   /** True for a transaction step. It fails on a lock conflict instead of waiting, because it holds locks. */
-  readonly givesWay: boolean = false;
+  givesWay = false;
+  /** True for a write that uses two-phase commit even if its keys are in one shard. */
+  needsCoordinator = false;
 
   /** Encoded keys besides `key`. The operation is sent whole only if all keys are in one shard. */
   moreKeys: readonly Buffer[] = noKeys;
@@ -147,7 +149,10 @@ export abstract class Operation implements WireOp, WheelEntry {
 }
 
 /** The fields of a write command other than its mutations and session data. */
-export type WriteConditions = Pick<WriteCommand, 'checks' | 'report' | 'transaction' | 'rangeEnd' | 'after'>;
+export type WriteConditions = Pick<
+  WriteCommand,
+  'checks' | 'report' | 'transaction' | 'rangeEnd' | 'after' | 'reservation'
+>;
 const noConditions: WriteConditions = Object.freeze({});
 
 /** Copies a small value, so that it does not keep its whole frame in memory. */
@@ -224,6 +229,7 @@ export class WriteOperation extends Operation {
 
   /** Whether this write and `other` may be in one run. See write_run_rules.ts. */
   canRunWith(other: WriteOperation): boolean {
+    if (this.needsCoordinator || other.needsCoordinator) return false;
     if (this.sessionEntry.partOf.length > 0 || !writesSameKeys(this.mutations, other.mutations)) return false;
     return mayBeInRun(this.mutations, this.conditions);
   }

@@ -3,7 +3,7 @@ import { scanRowsMax } from '../../base/limits.js';
 import { countRowsBelow } from '../../wire/kv_codec.js';
 import type { KeyBounds, TimeLimits } from '../arguments.js';
 import { forEachBounded } from '../bounded.js';
-import type { ClientCore } from '../client_core.js';
+import type { OperationSink } from '../client_core.js';
 import { countedShardsMax } from '../limits.js';
 import { encodedRange, fetchPage, rangeAfter } from './range_scan.js';
 
@@ -20,13 +20,22 @@ interface CountRequest extends KeyBounds {
  * Counts the entries of a range, several shards at a time. Each request is a page of a scan that the store
  * counts instead of returning it, so its work is bounded.
  */
-export async function countRows(core: ClientCore, request: CountRequest): Promise<number> {
+export async function countRows(core: OperationSink, request: CountRequest): Promise<number> {
   const { partitioning } = core.keyspace;
   const { below } = request;
   // In an ordered keyspace, the keys above the bound need not be read at all.
   const end = request.end.length === 0 && partitioning !== partitioningHash ? below : request.end;
   const range = encodedRange(partitioning, { ...request, end });
-  if (range === null) return 0;
+  return range === null ? 0 : countSpan(core, request, range);
+}
+
+/** Counts the entries in a span of encoded keys. */
+export async function countSpan(
+  core: OperationSink,
+  request: Omit<CountRequest, 'start' | 'end' | 'fullScan'>,
+  range: KeySpan,
+): Promise<number> {
+  const { below } = request;
   const starts = [range.startKey, ...core.shardStarts(range)];
   const spans = starts.map((startKey, at) => ({ startKey, endKey: starts[at + 1] ?? range.endKey }));
   const pages = { ...request, reverse: false, keysOnly: true, pageSize: scanRowsMax, countBelow: below };

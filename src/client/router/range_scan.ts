@@ -2,7 +2,7 @@ import { assert } from '../../base/assert.js';
 import { encodeKey, endOfPrefix, type KeySpan, partitioningHash } from '../../base/encoded_key.js';
 import type { KeyRow } from '../../wire/kv_codec.js';
 import { computeDeadlineMs, type KeyBounds, type TimeLimits } from '../arguments.js';
-import type { ClientCore } from '../client_core.js';
+import type { OperationSink } from '../client_core.js';
 import { invalidArgument } from '../errors.js';
 import { ScanOperation, type ScanPage } from './repeatable_operations.js';
 
@@ -26,7 +26,7 @@ interface ScanRequest extends KeyBounds {
  * Scans shards in the order of their encoded keys, one page at a time, and prefetches the next page. Each
  * page is a consistent snapshot, but the scan as a whole is not.
  */
-export async function* scanRows(core: ClientCore, request: ScanRequest): AsyncGenerator<KeyRow, void, undefined> {
+export async function* scanRows(core: OperationSink, request: ScanRequest): AsyncGenerator<KeyRow, void, undefined> {
   const { partitioning } = core.keyspace;
   let range: KeySpan | null = encodedRange(partitioning, request);
   if (range !== null && request.after !== undefined) {
@@ -99,7 +99,7 @@ interface PageRequest extends Omit<ScanRequest, 'start' | 'end' | 'fullScan' | '
 }
 
 export function fetchPage(
-  core: ClientCore,
+  core: OperationSink,
   request: PageRequest,
   range: KeySpan,
   remaining: number,

@@ -150,7 +150,9 @@ export class Router {
       this.#lookUp(operation);
       return;
     }
-    if (operation.moreKeys.length > 0 && !operation.moreKeys.every((key) => this.cache.find(key) === shard)) {
+    const spansShards =
+      operation.moreKeys.length > 0 && !operation.moreKeys.every((key) => this.cache.find(key) === shard);
+    if (spansShards || operation.needsCoordinator) {
       this.#divide(operation);
       return;
     }

@@ -1,7 +1,15 @@
 import { sleep, within } from '../../base/runtime.js';
-import type { Settlement, TransactionId } from '../../gen/skerry/v1/kv.js';
-import { forgetDelayMs, settledKeysMax, settleTimeoutMs, settleWaitMs } from '../limits.js';
-import { settle, type TransactionPort } from './steps.js';
+import type { EncodedRange, Settlement, TransactionId } from '../../gen/skerry/v1/kv.js';
+import {
+  forgetDelayMs,
+  largePreparesMax,
+  settledKeysMax,
+  settleTimeoutMs,
+  settleWaitMs,
+  validatedRangesMax,
+} from '../limits.js';
+import { releaseRange, settle, type TransactionPort } from './steps.js';
+import { forEachBounded } from '../bounded.js';
 
 interface Wanted {
   readonly settlements: readonly Settlement[];
@@ -24,14 +32,27 @@ export class LockReleaser {
     this.#port = port;
   }
 
-  /** Resolves the locks on these keys. Returns false if that failed. */
-  settle(id: TransactionId, keys: readonly Buffer[], revision: number): Promise<boolean> {
-    if (keys.length === 0) return Promise.resolve(true);
-    const settled = new Promise<boolean>((done) => {
-      if (this.#wanted.length === 0) this.#port.runtime.nextTurn(() => this.#settleWanted());
-      this.#wanted.push({ settlements: keys.map((key) => ({ id, key, revision })), done });
-    });
-    return this.track(settled);
+  /** Resolves the locks on these keys, a few groups at a time. Returns false if that failed. */
+  settle(id: TransactionId, groups: readonly (readonly Buffer[])[], revision: number): Promise<boolean> {
+    const settleGroup = (keys: readonly Buffer[]): Promise<boolean> =>
+      new Promise((done) => {
+        if (this.#wanted.length === 0) this.#port.runtime.nextTurn(() => this.#settleWanted());
+        this.#wanted.push({ settlements: keys.map((key) => ({ id, key, revision })), done });
+      });
+    const [first, second] = groups;
+    if (first === undefined) return Promise.resolve(true);
+    return this.track(second === undefined ? settleGroup(first) : allSucceed(groups, largePreparesMax, settleGroup));
+  }
+
+  /** Releases range locks. See ReleaseStep in kv.proto for `revision` and `clock`. */
+  releaseRanges(id: TransactionId, ranges: readonly EncodedRange[], revision: number, clock: number): Promise<boolean> {
+    if (ranges.length === 0) return Promise.resolve(true);
+    const release = (range: EncodedRange): Promise<boolean> =>
+      releaseRange(this.#port, { id, range, revision, clock }, this.#port.runtime.nowMs() + settleTimeoutMs).then(
+        () => true,
+        () => false,
+      );
+    return this.track(allSucceed(ranges, validatedRangesMax, release));
   }
 
   #settleWanted(): void {
@@ -40,8 +61,9 @@ export class LockReleaser {
     for (let from = 0; from < wanted.length;) {
       let keys = 0;
       let to = from;
-      for (; to < wanted.length && (to === from || keys < settledKeysMax); to++) {
+      for (; to < wanted.length; to++) {
         keys += wanted[to]?.settlements.length ?? 0;
+        if (to > from && keys > settledKeysMax) break;
       }
       const together = wanted.slice(from, to);
       const tell = (settled: boolean): void => together.forEach(({ done }) => done(settled));
@@ -77,11 +99,16 @@ export class LockReleaser {
   }
 
   /** Resolves the locks of a committed transaction, and then deletes its record. */
-  finish(id: TransactionId, primaryKey: Buffer, keys: readonly Buffer[], revision: number): Promise<void> {
+  finish(id: TransactionId, primaryKey: Buffer, keys: readonly (readonly Buffer[])[], revision: number): Promise<void> {
     return this.track(this.#finish(id, primaryKey, keys, revision));
   }
 
-  async #finish(id: TransactionId, primaryKey: Buffer, keys: readonly Buffer[], revision: number): Promise<void> {
+  async #finish(
+    id: TransactionId,
+    primaryKey: Buffer,
+    keys: readonly (readonly Buffer[])[],
+    revision: number,
+  ): Promise<void> {
     if (!(await this.settle(id, keys, revision))) return;
     this.#forgotten.push({ id, key: primaryKey, revision: 0 });
     if (this.#forgotten.length > 1) return;
@@ -91,4 +118,13 @@ export class LockReleaser {
       await this.#settleNow(records).catch(() => undefined);
     }
   }
+}
+
+/** Runs `work` for all items, also after a failure, because each success frees keys. */
+async function allSucceed<T>(items: readonly T[], max: number, work: (item: T) => Promise<boolean>): Promise<boolean> {
+  let failures = 0;
+  await forEachBounded(items, max, async (item) => {
+    if (!(await work(item))) failures++;
+  });
+  return failures === 0;
 }

@@ -1,10 +1,19 @@
 import type { Runtime } from '../../base/runtime.js';
-import { TransactionStep, type Settlement, type TransactionId } from '../../gen/skerry/v1/kv.js';
+import {
+  type AskStep,
+  type EncodedRange,
+  type ReleaseStep,
+  type Settlement,
+  type TransactionId,
+  TransactionStep,
+} from '../../gen/skerry/v1/kv.js';
 import { decodeWriteResult, encodeWriteCommand, OpKind, ResultKind, type WriteResult } from '../../wire/kv_codec.js';
 import type { SkerryError } from '../errors.js';
 import { consistencyLinearizable } from '../router/consistency.js';
 import { type Operation, type OperationInit, WriteOperation } from '../router/operation.js';
 import { RepeatableOperation } from '../router/repeatable_operations.js';
+import type { KeySpan } from '../../base/encoded_key.js';
+import { statusFromResult, type TransactionStatus } from '../../wire/transaction_status.js';
 
 /** The steps of two-phase commit, as router operations. docs/protocol.md describes their order. */
 
@@ -14,7 +23,13 @@ export interface TransactionPort {
   /** The id of the client's session, which is open before any write is sent. */
   readonly sessionId: number;
   encodedKey(userKey: Buffer): Buffer;
-  submitStep(step: Operation): void;
+  /** Returns the encoded start key of the cached shard of an encoded key, or that key if none is cached. */
+  shardStartOf(key: Buffer): Buffer;
+  /** Returns the encoded start keys of the cached shards that begin inside a span. */
+  shardStarts(span: KeySpan): Buffer[];
+  newTransactionId(): TransactionId;
+  /** Submits an operation that bypasses the admission queue and the per-key queues. */
+  submitStep(step: Operation, signal?: AbortSignal): void;
   /** Retries the write after its transaction was rolled back. */
   goOn(write: WriteOperation): void;
   /** Finishes the write. `error` goes to the caller, unless it already has a result. */
@@ -31,7 +46,7 @@ export function encodeStep(step: ProtocolStep): Buffer {
 export class LockingStep extends WriteOperation {
   /** The parent write already heads the per-key queues. */
   override readonly takesTurns = false;
-  override readonly givesWay = true;
+  override givesWay = true;
 }
 
 /** A step has a size of 0, because its parent write accounts for the bytes. */
@@ -82,28 +97,36 @@ function settleStep(
   return step;
 }
 
-/** The outcome of a transaction. */
-type TransactionStatus =
-  | { readonly kind: 'committed'; readonly revision: number; readonly keys: readonly Buffer[] }
-  /** The transaction has no commit record and can no longer commit. */
-  | { readonly kind: 'undone' }
-  | { readonly kind: 'open' };
-
-/** Gets a transaction's status from its primary shard. `revision` is the revision of one of its locks. */
+/** Gets a transaction's status from its primary shard. */
 export async function checkTransactionStatus(
   port: TransactionPort,
-  id: TransactionId,
-  primaryKey: Buffer,
-  revision: number,
+  value: AskStep & { readonly primaryKey: Buffer },
   deadlineMs: number,
 ): Promise<TransactionStatus> {
-  const result = await new Promise<WriteResult>((resolve, reject) => {
-    const init = stepInit(port.encodedKey(primaryKey), deadlineMs, reject);
-    port.submitStep(repeatable(init, { $case: 'ask', value: { id, primaryKey, revision, clock: 0 } }, resolve));
+  return statusFromResult(await sendStep(port, port.encodedKey(value.primaryKey), { $case: 'ask', value }, deadlineMs));
+}
+
+/** Resolves a transaction's locks in a range, which may take several steps and span several shards. */
+export async function releaseRange(
+  port: TransactionPort,
+  step: ReleaseStep & { readonly range: EncodedRange },
+  deadlineMs: number,
+): Promise<void> {
+  for (let startKey: Buffer | undefined = Buffer.from(step.range.startKey); startKey !== undefined;) {
+    const value: ReleaseStep = { ...step, range: { ...step.range, startKey } };
+    startKey = (await sendStep(port, startKey, { $case: 'release', value }, deadlineMs)).resumeKey;
+  }
+}
+
+/** Sends an idempotent step to the shard of an encoded key. */
+export function sendStep(
+  port: TransactionPort,
+  key: Buffer,
+  step: ProtocolStep,
+  deadlineMs: number,
+  signal?: AbortSignal,
+): Promise<WriteResult> {
+  return new Promise((resolve, reject) => {
+    port.submitStep(repeatable(stepInit(key, deadlineMs, reject), step, resolve), signal);
   });
-  if (!result.applied) return { kind: 'open' };
-  if (result.revision === 0) return { kind: 'undone' };
-  // The keys are copied, because they are views into the frame.
-  const keys = (result.lockedKeys ?? []).map((key) => Buffer.from(key));
-  return { kind: 'committed', revision: result.revision, keys };
 }

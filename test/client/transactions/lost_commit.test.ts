@@ -5,7 +5,7 @@ import { type Operation, WriteOperation } from '../../../src/client/router/opera
 import { Session } from '../../../src/client/router/session.js';
 import { LockReleaser } from '../../../src/client/transactions/lock_releaser.js';
 import type { TransactionPort } from '../../../src/client/transactions/steps.js';
-import { Transactions } from '../../../src/client/transactions/transaction.js';
+import { Coordinator } from '../../../src/client/transactions/coordinator.js';
 import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import { decodeWriteCommand, encodeWriteResult, type Mutation, ResultKind } from '../../../src/wire/kv_codec.js';
 
@@ -31,6 +31,9 @@ t.test('a commit with a lost response is not retried after a lock resolver has r
       runtime: nodeRuntime(),
       sessionId: session.id,
       encodedKey: (key) => key,
+      shardStartOf: (key) => key,
+      shardStarts: () => [],
+      newTransactionId: () => ({ sessionId: session.id, number: 1 }),
       submitStep: answer,
       goOn: () => resolve('again'),
       concluded: (_write, error) => resolve(error?.code ?? 'written'),
@@ -38,7 +41,8 @@ t.test('a commit with a lost response is not retried after a lock resolver has r
     const init = { key: Buffer.from('a'), consistency: 0, deadlineMs: Infinity, bytes: 0, reject: () => undefined };
     const mutations = [set('a'), set('b')];
     const write = new WriteOperation(init, [Buffer.from('b')], mutations, () => undefined);
-    new Transactions(port, new LockReleaser(port)).allow(write, { mutations, checks: [], report: false });
+    const content = { mutations, checks: [], report: false, after: 0, reservation: 0 };
+    Coordinator.attach(port, new LockReleaser(port), write, content);
     write.coordinate?.([[0], [1]]);
   });
   t.equal(end, 'UNDETERMINED');

@@ -20,7 +20,13 @@ t.test('reads that are fetched together complete in the same turn', async (t) =>
   const { engine, machine } = driver;
   const batcher = new ReadBatcher({ engine, damaged: () => undefined }, (error) => t.fail(String(error)));
   const counters = { ...noKvCounts };
-  const context = { admission: new StoreAdmission(), deadlines, counters, lockConflict: () => undefined };
+  const context = {
+    admission: new StoreAdmission(),
+    deadlines,
+    counters,
+    lockConflict: () => undefined,
+    reservations: { protect: () => undefined },
+  };
   // A stale read does not use the group.
   const group = {} as unknown as Group;
   const op = { id: 1, shardId: 1, confVer: 0, version: 0, timeoutMs: 0, allowForward: false, body: Buffer.alloc(0) };

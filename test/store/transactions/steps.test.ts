@@ -5,7 +5,7 @@ import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import type { Command } from '../../../src/wire/entry_codec.js';
 import type { Mutation, WriteCommand } from '../../../src/wire/kv_codec.js';
 import { decodeRow } from '../../../src/wire/row_codec.js';
-import { keyLocksMax, shardLocksMax } from '../../../store/limits.js';
+import { keyLocksMax, lockTableLimits } from '../../../store/limits.js';
 import type { WriteOutcome } from '../../../store/shard/write_outcome.js';
 import { LockTable } from '../../../store/transactions/lock_table.js';
 import { del, delRange, locksOf, MachineDriver, set, split, testShard, write } from '../support/machine_driver.js';
@@ -151,11 +151,11 @@ t.test('a status query finds the commit record until it is settled', async (t) =
   const revision = revisionOf(written);
   t.ok(revision > 3_000_000, 'it is later than what was prepared');
   t.match(await driver.entry(ask(1)), [
-    { kind: 'fate', fate: 'committed', revision, keys: [Buffer.from('x'), Buffer.from('y')] },
+    { kind: 'status', status: { kind: 'committed', revision, keys: [Buffer.from('x'), Buffer.from('y')] } },
   ]);
   t.match(await driver.entry(write([set('primary', '2')])), [{ kind: 'written' }], 'a record locks nothing');
   await driver.entry(settle(revision, 'primary'));
-  t.match(await driver.entry(ask(3_000_000)), [{ kind: 'fate', fate: 'open' }]);
+  t.match(await driver.entry(ask(3_000_000)), [{ kind: 'status', status: { kind: 'pending' } }]);
   t.equal(await driver.get('primary'), '2');
 });
 
@@ -163,9 +163,9 @@ t.test('a transaction that misses its commit deadline can never commit, and its 
   const driver = new MachineDriver(new MemoryEngine());
   const prepared = 1_000_000_000;
   driver.stampMs = 1_000_000 + transactionMsMax;
-  t.match(await driver.entry(ask(prepared)), [{ kind: 'fate', fate: 'open' }]);
+  t.match(await driver.entry(ask(prepared)), [{ kind: 'status', status: { kind: 'pending' } }]);
   t.match(await driver.entry(commit([set('primary', '1')], prepared, ['x'])), [{ kind: 'late' }]);
-  t.match(await driver.entry(ask(prepared)), [{ kind: 'fate', fate: 'undone' }]);
+  t.match(await driver.entry(ask(prepared)), [{ kind: 'status', status: { kind: 'expired' } }]);
   t.equal(await driver.get('primary'), null);
 });
 
@@ -188,9 +188,10 @@ t.test('locks survive restarts, splits and merges', async (t) => {
   t.equal(driver.machine.locks.size, 2, 'as a merge does');
 });
 
-t.test('a transaction must wait for the oldest lock when the shard has reached its lock limit', async (t) => {
+t.test('a transaction must wait when the shard has reached the lock limit of cluster version 2', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
-  for (let from = 0; from < shardLocksMax; from += 4_096) {
+  driver.clusterVersion = 2;
+  for (let from = 0; from < lockTableLimits.count; from += 4_096) {
     const keys = Array.from({ length: 4_096 }, (_, at) => set(`key ${from + at}`, ''));
     t.match(await driver.entry(prepare(keys)), [{ kind: 'written' }]);
   }

@@ -233,7 +233,9 @@ export interface Mutation {
      */
     | { $case: 'touch'; value: boolean } //
     /** Like fold, but expire_in_ms applies only if the counter is created. It needs cluster version 3. */
-    | { $case: 'foldKeepingExpiry'; value: Fold }
+    | { $case: 'foldKeepingExpiry'; value: Fold } //
+    /** Like set, but an existing entry keeps its expiry. It needs cluster version 3. */
+    | { $case: 'setKeepingExpiry'; value: Uint8Array }
     | undefined;
   /** The TTL of the written entry in milliseconds, or 0 for none. */
   expireInMs: number;
@@ -315,6 +317,11 @@ export interface WriteCommand {
    * it is far ahead of the shard's clock.
    */
   after: number;
+  /**
+   * The number of the session's reservation, under which this write does not wait for others (see ReserveStep).
+   * It has no effect on how the write is applied.
+   */
+  reservation?: number | undefined;
 }
 
 /** TransactionStep is one step of the two-phase commit of a cross-shard write. See docs/protocol.md. */
@@ -324,6 +331,9 @@ export interface TransactionStep {
     | { $case: 'commit'; value: CommitStep }
     | { $case: 'settle'; value: SettleStep }
     | { $case: 'ask'; value: AskStep }
+    | { $case: 'lockRanges'; value: LockRangesStep }
+    | { $case: 'release'; value: ReleaseStep }
+    | { $case: 'reserve'; value: ReserveStep }
     | undefined;
 }
 
@@ -345,6 +355,11 @@ export interface PrepareStep {
   primaryKey: Uint8Array;
   /** The shard's revision is raised above this value. */
   clock: number;
+  /**
+   * How long the transaction may take from its first lock to its commit, if that is more than the default of 5
+   * seconds. All steps of a transaction have the same value. It needs cluster version 3.
+   */
+  lifetimeMs?: number | undefined;
 }
 
 /**
@@ -362,6 +377,10 @@ export interface CommitStep {
    * no record is needed.
    */
   keys: Uint8Array[];
+  /** See PrepareStep. */
+  lifetimeMs?: number | undefined;
+  /** Replaces `keys` in a large transaction: a range that contains all of them. It needs cluster version 3. */
+  span?: EncodedRange | undefined;
 }
 
 /** SettleStep resolves the locks and removes the commit records of transactions at some keys. */
@@ -389,12 +408,67 @@ export interface AskStep {
   revision: number;
   /** The shard's revision is raised above this value. */
   clock: number;
+  /** See PrepareStep. */
+  lifetimeMs?: number | undefined;
+}
+
+/** EncodedRange is a range of encoded keys. */
+export interface EncodedRange {
+  startKey: Uint8Array;
+  /** Exclusive. Empty means the end of the keyspace. */
+  endKey: Uint8Array;
+  /** Only in a hash keyspace: the range contains only the user keys with this prefix. */
+  prefix: Uint8Array;
+}
+
+/**
+ * LockRangesStep takes shared locks on ranges of one shard, which block writers but not readers. It fails if a
+ * key in a range has a write lock. It needs cluster version 3.
+ */
+export interface LockRangesStep {
+  id: TransactionId | undefined;
+  /** See PrepareStep for the following three fields. */
+  primaryKey: Uint8Array;
+  clock: number;
+  lifetimeMs?: number | undefined;
+  ranges: EncodedRange[];
+}
+
+/**
+ * ReleaseStep resolves a transaction's key locks and range locks in a range, beginning in the shard of its start
+ * key. One step resolves a limited number; see WriteResult.resume_key. It needs cluster version 3.
+ */
+export interface ReleaseStep {
+  id: TransactionId | undefined;
+  range: EncodedRange | undefined;
+  /** The commit revision, with which prepared writes are applied. 0 rolls them back. */
+  revision: number;
+  /** The shard's revision is raised above this value. */
+  clock: number;
+}
+
+/**
+ * ReserveStep joins the leader's wait queue, and is answered when it is the transaction's turn. The leader then
+ * delays other writes to the keys that the transaction reads. A reservation is not replicated, and ends after one
+ * second unless it is renewed. It affects only the order of writes, not their isolation.
+ */
+export interface ReserveStep {
+  id: TransactionId | undefined;
+  /** The encoded keys and ranges that the transaction expects to read and write. */
+  reads: Uint8Array[];
+  ranges: EncodedRange[];
+  writes: Uint8Array[];
+  /** If one of these is set, the step refers to the existing reservation with this id, and is answered at once. */
+  renew: boolean;
+  release: boolean;
 }
 
 /** KeyLocks holds the locks and commit records of one key. It is stored in a row separate from the entry. */
 export interface KeyLocks {
   locks: Lock[];
   records: CommitRecord[];
+  /** The range locks that start at this key. */
+  ranges: Lock[];
 }
 
 /** Lock blocks other writers of a key. If the transaction writes the key, it also blocks readers. */
@@ -410,6 +484,13 @@ export interface Lock {
    * time.
    */
   timeMs: number;
+  /** See PrepareStep. */
+  lifetimeMs?: number | undefined;
+  /**
+   * Set for a range lock, which blocks writers of all keys in the range. After a split, it may extend beyond its
+   * shard.
+   */
+  range?: EncodedRange | undefined;
 }
 
 /** PreparedWrite is what a commit will do to an entry. */
@@ -430,6 +511,8 @@ export interface CommitRecord {
   revision: number;
   /** The keys that it writes in other shards. */
   keys: Uint8Array[];
+  /** See CommitStep. */
+  span?: EncodedRange | undefined;
 }
 
 /** EntryPayload is the content of a normal Raft entry: the proposals of one shard in one turn. */
@@ -830,6 +913,8 @@ export interface WriteResult {
   lockedKeys: Uint8Array[];
   /** For a write run, the revisions of the following writes that were applied, in order. */
   followingRevisions: number[];
+  /** For a ReleaseStep that has not finished its range, the encoded key at which the next step must start. */
+  resumeKey?: Uint8Array | undefined;
 }
 
 /**
@@ -2206,6 +2291,9 @@ export const Mutation: MessageFns<Mutation> = {
       case 'foldKeepingExpiry':
         Fold.encode(message.op.value, writer.uint32(90).fork()).join();
         break;
+      case 'setKeepingExpiry':
+        writer.uint32(98).bytes(message.op.value);
+        break;
     }
     if (message.expireInMs !== 0) {
       writer.uint32(64).uint64(message.expireInMs);
@@ -2296,6 +2384,14 @@ export const Mutation: MessageFns<Mutation> = {
             message.op = { $case: 'foldKeepingExpiry', value: Fold.decode(reader, reader.uint32()) };
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.op = { $case: 'setKeepingExpiry', value: reader.bytes() };
+            continue;
+          }
           case 8: {
             if (tag !== 64) {
               break;
@@ -2378,6 +2474,12 @@ export const Mutation: MessageFns<Mutation> = {
       case 'foldKeepingExpiry': {
         if (object.op?.value !== undefined && object.op?.value !== null) {
           message.op = { $case: 'foldKeepingExpiry', value: Fold.fromPartial(object.op.value) };
+        }
+        break;
+      }
+      case 'setKeepingExpiry': {
+        if (object.op?.value !== undefined && object.op?.value !== null) {
+          message.op = { $case: 'setKeepingExpiry', value: object.op.value };
         }
         break;
       }
@@ -2604,6 +2706,7 @@ function createBaseWriteCommand(): WriteCommand {
     transaction: undefined,
     rangeEnd: undefined,
     after: 0,
+    reservation: undefined,
   };
 }
 
@@ -2648,6 +2751,9 @@ export const WriteCommand: MessageFns<WriteCommand> = {
     }
     if (message.after !== 0) {
       writer.uint32(88).uint64(message.after);
+    }
+    if (message.reservation !== undefined) {
+      writer.uint32(96).uint64(message.reservation);
     }
     return writer;
   },
@@ -2771,6 +2877,14 @@ export const WriteCommand: MessageFns<WriteCommand> = {
             message.after = longToNumber(reader.uint64());
             continue;
           }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.reservation = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2803,6 +2917,7 @@ export const WriteCommand: MessageFns<WriteCommand> = {
         : undefined;
     message.rangeEnd = object.rangeEnd ?? undefined;
     message.after = object.after ?? 0;
+    message.reservation = object.reservation ?? undefined;
     return message;
   },
 };
@@ -2825,6 +2940,15 @@ export const TransactionStep: MessageFns<TransactionStep> = {
         break;
       case 'ask':
         AskStep.encode(message.step.value, writer.uint32(34).fork()).join();
+        break;
+      case 'lockRanges':
+        LockRangesStep.encode(message.step.value, writer.uint32(42).fork()).join();
+        break;
+      case 'release':
+        ReleaseStep.encode(message.step.value, writer.uint32(50).fork()).join();
+        break;
+      case 'reserve':
+        ReserveStep.encode(message.step.value, writer.uint32(58).fork()).join();
         break;
     }
     return writer;
@@ -2875,6 +2999,30 @@ export const TransactionStep: MessageFns<TransactionStep> = {
             message.step = { $case: 'ask', value: AskStep.decode(reader, reader.uint32()) };
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.step = { $case: 'lockRanges', value: LockRangesStep.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.step = { $case: 'release', value: ReleaseStep.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.step = { $case: 'reserve', value: ReserveStep.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2914,6 +3062,24 @@ export const TransactionStep: MessageFns<TransactionStep> = {
       case 'ask': {
         if (object.step?.value !== undefined && object.step?.value !== null) {
           message.step = { $case: 'ask', value: AskStep.fromPartial(object.step.value) };
+        }
+        break;
+      }
+      case 'lockRanges': {
+        if (object.step?.value !== undefined && object.step?.value !== null) {
+          message.step = { $case: 'lockRanges', value: LockRangesStep.fromPartial(object.step.value) };
+        }
+        break;
+      }
+      case 'release': {
+        if (object.step?.value !== undefined && object.step?.value !== null) {
+          message.step = { $case: 'release', value: ReleaseStep.fromPartial(object.step.value) };
+        }
+        break;
+      }
+      case 'reserve': {
+        if (object.step?.value !== undefined && object.step?.value !== null) {
+          message.step = { $case: 'reserve', value: ReserveStep.fromPartial(object.step.value) };
         }
         break;
       }
@@ -2990,7 +3156,7 @@ export const TransactionId: MessageFns<TransactionId> = {
 };
 
 function createBasePrepareStep(): PrepareStep {
-  return { id: undefined, primaryKey: new Uint8Array(0), clock: 0 };
+  return { id: undefined, primaryKey: new Uint8Array(0), clock: 0, lifetimeMs: undefined };
 }
 
 export const PrepareStep: MessageFns<PrepareStep> = {
@@ -3003,6 +3169,9 @@ export const PrepareStep: MessageFns<PrepareStep> = {
     }
     if (message.clock !== 0) {
       writer.uint32(24).uint64(message.clock);
+    }
+    if (message.lifetimeMs !== undefined) {
+      writer.uint32(32).uint32(message.lifetimeMs);
     }
     return writer;
   },
@@ -3044,6 +3213,14 @@ export const PrepareStep: MessageFns<PrepareStep> = {
             message.clock = longToNumber(reader.uint64());
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.lifetimeMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3064,12 +3241,21 @@ export const PrepareStep: MessageFns<PrepareStep> = {
     message.id = object.id !== undefined && object.id !== null ? TransactionId.fromPartial(object.id) : undefined;
     message.primaryKey = object.primaryKey ?? new Uint8Array(0);
     message.clock = object.clock ?? 0;
+    message.lifetimeMs = object.lifetimeMs ?? undefined;
     return message;
   },
 };
 
 function createBaseCommitStep(): CommitStep {
-  return { id: undefined, primaryKey: new Uint8Array(0), earliest: 0, latest: 0, keys: [] };
+  return {
+    id: undefined,
+    primaryKey: new Uint8Array(0),
+    earliest: 0,
+    latest: 0,
+    keys: [],
+    lifetimeMs: undefined,
+    span: undefined,
+  };
 }
 
 export const CommitStep: MessageFns<CommitStep> = {
@@ -3088,6 +3274,12 @@ export const CommitStep: MessageFns<CommitStep> = {
     }
     for (const v of message.keys) {
       writer.uint32(42).bytes(v!);
+    }
+    if (message.lifetimeMs !== undefined) {
+      writer.uint32(48).uint32(message.lifetimeMs);
+    }
+    if (message.span !== undefined) {
+      EncodedRange.encode(message.span, writer.uint32(58).fork()).join();
     }
     return writer;
   },
@@ -3145,6 +3337,22 @@ export const CommitStep: MessageFns<CommitStep> = {
             message.keys.push(reader.bytes());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.lifetimeMs = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.span = EncodedRange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3167,6 +3375,9 @@ export const CommitStep: MessageFns<CommitStep> = {
     message.earliest = object.earliest ?? 0;
     message.latest = object.latest ?? 0;
     message.keys = object.keys?.map((e) => e) || [];
+    message.lifetimeMs = object.lifetimeMs ?? undefined;
+    message.span =
+      object.span !== undefined && object.span !== null ? EncodedRange.fromPartial(object.span) : undefined;
     return message;
   },
 };
@@ -3306,7 +3517,7 @@ export const Settlement: MessageFns<Settlement> = {
 };
 
 function createBaseAskStep(): AskStep {
-  return { id: undefined, primaryKey: new Uint8Array(0), revision: 0, clock: 0 };
+  return { id: undefined, primaryKey: new Uint8Array(0), revision: 0, clock: 0, lifetimeMs: undefined };
 }
 
 export const AskStep: MessageFns<AskStep> = {
@@ -3322,6 +3533,9 @@ export const AskStep: MessageFns<AskStep> = {
     }
     if (message.clock !== 0) {
       writer.uint32(32).uint64(message.clock);
+    }
+    if (message.lifetimeMs !== undefined) {
+      writer.uint32(40).uint32(message.lifetimeMs);
     }
     return writer;
   },
@@ -3371,6 +3585,14 @@ export const AskStep: MessageFns<AskStep> = {
             message.clock = longToNumber(reader.uint64());
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.lifetimeMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3392,12 +3614,402 @@ export const AskStep: MessageFns<AskStep> = {
     message.primaryKey = object.primaryKey ?? new Uint8Array(0);
     message.revision = object.revision ?? 0;
     message.clock = object.clock ?? 0;
+    message.lifetimeMs = object.lifetimeMs ?? undefined;
+    return message;
+  },
+};
+
+function createBaseEncodedRange(): EncodedRange {
+  return { startKey: new Uint8Array(0), endKey: new Uint8Array(0), prefix: new Uint8Array(0) };
+}
+
+export const EncodedRange: MessageFns<EncodedRange> = {
+  encode(message: EncodedRange, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.startKey.length !== 0) {
+      writer.uint32(10).bytes(message.startKey);
+    }
+    if (message.endKey.length !== 0) {
+      writer.uint32(18).bytes(message.endKey);
+    }
+    if (message.prefix.length !== 0) {
+      writer.uint32(26).bytes(message.prefix);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): EncodedRange {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseEncodedRange();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.endKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.prefix = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<EncodedRange>): EncodedRange {
+    return EncodedRange.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<EncodedRange>): EncodedRange {
+    const message = createBaseEncodedRange();
+    message.startKey = object.startKey ?? new Uint8Array(0);
+    message.endKey = object.endKey ?? new Uint8Array(0);
+    message.prefix = object.prefix ?? new Uint8Array(0);
+    return message;
+  },
+};
+
+function createBaseLockRangesStep(): LockRangesStep {
+  return { id: undefined, primaryKey: new Uint8Array(0), clock: 0, lifetimeMs: undefined, ranges: [] };
+}
+
+export const LockRangesStep: MessageFns<LockRangesStep> = {
+  encode(message: LockRangesStep, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== undefined) {
+      TransactionId.encode(message.id, writer.uint32(10).fork()).join();
+    }
+    if (message.primaryKey.length !== 0) {
+      writer.uint32(18).bytes(message.primaryKey);
+    }
+    if (message.clock !== 0) {
+      writer.uint32(24).uint64(message.clock);
+    }
+    if (message.lifetimeMs !== undefined) {
+      writer.uint32(32).uint32(message.lifetimeMs);
+    }
+    for (const v of message.ranges) {
+      EncodedRange.encode(v!, writer.uint32(42).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LockRangesStep {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLockRangesStep();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = TransactionId.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.primaryKey = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.clock = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.lifetimeMs = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.ranges.push(EncodedRange.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<LockRangesStep>): LockRangesStep {
+    return LockRangesStep.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LockRangesStep>): LockRangesStep {
+    const message = createBaseLockRangesStep();
+    message.id = object.id !== undefined && object.id !== null ? TransactionId.fromPartial(object.id) : undefined;
+    message.primaryKey = object.primaryKey ?? new Uint8Array(0);
+    message.clock = object.clock ?? 0;
+    message.lifetimeMs = object.lifetimeMs ?? undefined;
+    message.ranges = object.ranges?.map((e) => EncodedRange.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseReleaseStep(): ReleaseStep {
+  return { id: undefined, range: undefined, revision: 0, clock: 0 };
+}
+
+export const ReleaseStep: MessageFns<ReleaseStep> = {
+  encode(message: ReleaseStep, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== undefined) {
+      TransactionId.encode(message.id, writer.uint32(10).fork()).join();
+    }
+    if (message.range !== undefined) {
+      EncodedRange.encode(message.range, writer.uint32(18).fork()).join();
+    }
+    if (message.revision !== 0) {
+      writer.uint32(24).uint64(message.revision);
+    }
+    if (message.clock !== 0) {
+      writer.uint32(32).uint64(message.clock);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReleaseStep {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReleaseStep();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = TransactionId.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.range = EncodedRange.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.revision = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.clock = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReleaseStep>): ReleaseStep {
+    return ReleaseStep.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReleaseStep>): ReleaseStep {
+    const message = createBaseReleaseStep();
+    message.id = object.id !== undefined && object.id !== null ? TransactionId.fromPartial(object.id) : undefined;
+    message.range =
+      object.range !== undefined && object.range !== null ? EncodedRange.fromPartial(object.range) : undefined;
+    message.revision = object.revision ?? 0;
+    message.clock = object.clock ?? 0;
+    return message;
+  },
+};
+
+function createBaseReserveStep(): ReserveStep {
+  return { id: undefined, reads: [], ranges: [], writes: [], renew: false, release: false };
+}
+
+export const ReserveStep: MessageFns<ReserveStep> = {
+  encode(message: ReserveStep, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== undefined) {
+      TransactionId.encode(message.id, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.reads) {
+      writer.uint32(18).bytes(v!);
+    }
+    for (const v of message.ranges) {
+      EncodedRange.encode(v!, writer.uint32(26).fork()).join();
+    }
+    for (const v of message.writes) {
+      writer.uint32(34).bytes(v!);
+    }
+    if (message.renew !== false) {
+      writer.uint32(40).bool(message.renew);
+    }
+    if (message.release !== false) {
+      writer.uint32(48).bool(message.release);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReserveStep {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReserveStep();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = TransactionId.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.reads.push(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.ranges.push(EncodedRange.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.writes.push(reader.bytes());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.renew = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.release = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReserveStep>): ReserveStep {
+    return ReserveStep.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReserveStep>): ReserveStep {
+    const message = createBaseReserveStep();
+    message.id = object.id !== undefined && object.id !== null ? TransactionId.fromPartial(object.id) : undefined;
+    message.reads = object.reads?.map((e) => e) || [];
+    message.ranges = object.ranges?.map((e) => EncodedRange.fromPartial(e)) || [];
+    message.writes = object.writes?.map((e) => e) || [];
+    message.renew = object.renew ?? false;
+    message.release = object.release ?? false;
     return message;
   },
 };
 
 function createBaseKeyLocks(): KeyLocks {
-  return { locks: [], records: [] };
+  return { locks: [], records: [], ranges: [] };
 }
 
 export const KeyLocks: MessageFns<KeyLocks> = {
@@ -3407,6 +4019,9 @@ export const KeyLocks: MessageFns<KeyLocks> = {
     }
     for (const v of message.records) {
       CommitRecord.encode(v!, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.ranges) {
+      Lock.encode(v!, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -3440,6 +4055,14 @@ export const KeyLocks: MessageFns<KeyLocks> = {
             message.records.push(CommitRecord.decode(reader, reader.uint32()));
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.ranges.push(Lock.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3459,12 +4082,21 @@ export const KeyLocks: MessageFns<KeyLocks> = {
     const message = createBaseKeyLocks();
     message.locks = object.locks?.map((e) => Lock.fromPartial(e)) || [];
     message.records = object.records?.map((e) => CommitRecord.fromPartial(e)) || [];
+    message.ranges = object.ranges?.map((e) => Lock.fromPartial(e)) || [];
     return message;
   },
 };
 
 function createBaseLock(): Lock {
-  return { id: undefined, primaryKey: new Uint8Array(0), revision: 0, write: undefined, timeMs: 0 };
+  return {
+    id: undefined,
+    primaryKey: new Uint8Array(0),
+    revision: 0,
+    write: undefined,
+    timeMs: 0,
+    lifetimeMs: undefined,
+    range: undefined,
+  };
 }
 
 export const Lock: MessageFns<Lock> = {
@@ -3483,6 +4115,12 @@ export const Lock: MessageFns<Lock> = {
     }
     if (message.timeMs !== 0) {
       writer.uint32(40).uint64(message.timeMs);
+    }
+    if (message.lifetimeMs !== undefined) {
+      writer.uint32(48).uint32(message.lifetimeMs);
+    }
+    if (message.range !== undefined) {
+      EncodedRange.encode(message.range, writer.uint32(58).fork()).join();
     }
     return writer;
   },
@@ -3540,6 +4178,22 @@ export const Lock: MessageFns<Lock> = {
             message.timeMs = longToNumber(reader.uint64());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.lifetimeMs = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.range = EncodedRange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3563,6 +4217,9 @@ export const Lock: MessageFns<Lock> = {
     message.write =
       object.write !== undefined && object.write !== null ? PreparedWrite.fromPartial(object.write) : undefined;
     message.timeMs = object.timeMs ?? 0;
+    message.lifetimeMs = object.lifetimeMs ?? undefined;
+    message.range =
+      object.range !== undefined && object.range !== null ? EncodedRange.fromPartial(object.range) : undefined;
     return message;
   },
 };
@@ -3671,7 +4328,7 @@ export const PreparedWrite: MessageFns<PreparedWrite> = {
 };
 
 function createBaseCommitRecord(): CommitRecord {
-  return { id: undefined, revision: 0, keys: [] };
+  return { id: undefined, revision: 0, keys: [], span: undefined };
 }
 
 export const CommitRecord: MessageFns<CommitRecord> = {
@@ -3684,6 +4341,9 @@ export const CommitRecord: MessageFns<CommitRecord> = {
     }
     for (const v of message.keys) {
       writer.uint32(26).bytes(v!);
+    }
+    if (message.span !== undefined) {
+      EncodedRange.encode(message.span, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -3725,6 +4385,14 @@ export const CommitRecord: MessageFns<CommitRecord> = {
             message.keys.push(reader.bytes());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.span = EncodedRange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3745,6 +4413,8 @@ export const CommitRecord: MessageFns<CommitRecord> = {
     message.id = object.id !== undefined && object.id !== null ? TransactionId.fromPartial(object.id) : undefined;
     message.revision = object.revision ?? 0;
     message.keys = object.keys?.map((e) => e) || [];
+    message.span =
+      object.span !== undefined && object.span !== null ? EncodedRange.fromPartial(object.span) : undefined;
     return message;
   },
 };
@@ -6899,6 +7569,7 @@ function createBaseWriteResult(): WriteResult {
     findings: [],
     lockedKeys: [],
     followingRevisions: [],
+    resumeKey: undefined,
   };
 }
 
@@ -6932,6 +7603,9 @@ export const WriteResult: MessageFns<WriteResult> = {
         writer.uint64(v);
       }
       writer.join();
+    }
+    if (message.resumeKey !== undefined) {
+      writer.uint32(66).bytes(message.resumeKey);
     }
     return writer;
   },
@@ -7025,6 +7699,14 @@ export const WriteResult: MessageFns<WriteResult> = {
 
             break;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.resumeKey = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7049,6 +7731,7 @@ export const WriteResult: MessageFns<WriteResult> = {
     message.findings = object.findings?.map((e) => Finding.fromPartial(e)) || [];
     message.lockedKeys = object.lockedKeys?.map((e) => e) || [];
     message.followingRevisions = object.followingRevisions?.map((e) => e) || [];
+    message.resumeKey = object.resumeKey ?? undefined;
     return message;
   },
 };

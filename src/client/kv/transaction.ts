@@ -1,0 +1,231 @@
+import { revisionText } from '../../wire/row_codec.js';
+import { checkOptionNames, noOptions, type OperationOptions } from '../arguments.js';
+import { invalidArgument, SkerryError } from '../errors.js';
+import type { Lease } from '../locks/lease.js';
+import type { ClientMutation } from '../mutations.js';
+import type { RawTransactionOptions } from '../skerry_client.js';
+import type { RawTransaction } from '../transactions/raw_transaction.js';
+import type { Committed } from '../transactions/runner.js';
+import { Atomic, checkOf, type CounterExpiry, type Held } from './atomic.js';
+import { type Codec, codecs } from './codecs.js';
+import { explainCounterError } from './counter_errors.js';
+import { maybeEntryOf, type MaybeEntry, type Scope } from './entry.js';
+import { type Key, KeyCodec, type KeyPart, type KeyRange } from './key_codec.js';
+import { List, type ListOptions } from './list.js';
+import type { Schema } from './value_codec.js';
+import type { Queue } from '../queue/queue.js';
+import type { EnqueueOptions } from '../queue/types.js';
+
+export interface TransactionOptions extends OperationOptions {
+  /** If true, the callback gets a transaction that has no write methods. */
+  readonly readOnly?: boolean | undefined;
+}
+
+/** The options of a list in a transaction. Timeouts and the signal are those of the transaction. */
+export type TransactionListOptions = Pick<ListOptions, 'limit' | 'reverse' | 'after'>;
+
+const listOptionNames: ReadonlySet<string> = new Set(['limit', 'reverse', 'after']);
+
+/** The state of one attempt, which all views of the transaction share. */
+interface AttemptState {
+  readonly client: Scope['raw'];
+  readonly raw: RawTransaction;
+  readonly mutations: (ClientMutation & { readonly key: Buffer })[];
+  /** The keys whose last write attaches them to a lease, by their bytes as a latin1 string. */
+  readonly leased: Map<string, Lease>;
+}
+
+/**
+ * The reads of a transaction. Together they see the state of one point in time, although an attempt that is
+ * about to be retried may not. They also see the transaction's own writes, whose revision is all zeros.
+ */
+export class ReadOnlyTransaction<V = unknown> {
+  /** @internal */
+  protected readonly scope: Scope;
+  /** @internal */
+  protected readonly state: AttemptState;
+
+  /** @internal */
+  constructor(scope: Scope, state: AttemptState) {
+    this.scope = scope;
+    this.state = state;
+  }
+
+  async get<T extends V = V>(key: Key): Promise<MaybeEntry<T>> {
+    return maybeEntryOf(this.scope, key, await this.state.raw.getEntry(this.scope.keys.encode(key)));
+  }
+
+  /** Reads several entries in one round trip, and returns them in the order of `wanted`. */
+  async getMany<T extends V = V>(wanted: readonly Key[]): Promise<MaybeEntry<T>[]> {
+    const isList: boolean = Array.isArray(wanted);
+    if (!isList) throw invalidArgument('keys', 'WRONG_TYPE', 'getMany() takes an array of keys');
+    const found = await this.state.raw.getEntries(wanted.map((key) => this.scope.keys.encode(key)));
+    return wanted.map((key, at) => maybeEntryOf(this.scope, key, found[at] ?? null));
+  }
+
+  /**
+   * Lists a range. The transaction conflicts with any write to the part of it that you have iterated over.
+   */
+  list<T extends V = V>(range: KeyRange, options: TransactionListOptions = {}): List<T> {
+    checkOptionNames(options, listOptionNames);
+    return new List(this.scope, range, options, (scan) => this.state.raw.scan(scan));
+  }
+
+  /** Counts the entries of a range. The transaction conflicts only with writes that change the count. */
+  async count(range: KeyRange): Promise<number> {
+    const { keys } = this.scope;
+    const encoded = keys.encodeRange(range);
+    return this.state.raw.count({ ...encoded, fullScan: encoded.fullScan ?? false, below: keys.ownKeysEnd });
+  }
+
+  /** Returns this transaction in a subspace. See Kv.at(). */
+  at(...prefix: KeyPart[]): this {
+    return this.view({ ...this.scope, keys: this.scope.keys.at(prefix) });
+  }
+
+  /** Returns this transaction with a schema or a codec. See Kv.typed(). */
+  typed<T>(by: Schema<T> | Codec<T>): ReadOnlyTransaction<T> {
+    return this.view({ ...this.scope, values: this.scope.values.typed(by) }) as unknown as ReadOnlyTransaction<T>;
+  }
+
+  /** @internal Reads an entry without decoding it. */
+  storedEntry(key: Buffer): ReturnType<RawTransaction['getEntry']> {
+    return this.state.raw.getEntry(key);
+  }
+
+  /** @internal Returns the same transaction with other keys and values. */
+  view(scope: Scope): this {
+    if (scope.raw !== this.state.client) {
+      throw invalidArgument('transaction', 'OTHER_CLIENT', 'a transaction can use only views of its own connection');
+    }
+    return new (this.constructor as new (scope: Scope, state: AttemptState) => this)(scope, this.state);
+  }
+}
+
+/** A transaction that can also write. Its writes are buffered, and are applied together at the commit. */
+export class Transaction<V = unknown> extends ReadOnlyTransaction<V> {
+  override typed<T>(by: Schema<T> | Codec<T>): Transaction<T> {
+    return super.typed(by) as Transaction<T>;
+  }
+
+  /** Without `expireIn`, `lease` or `keepExpiry`, the entry never expires. */
+  set(key: Key, value: V, expiry?: CounterExpiry): this {
+    return this.#add((write) => write.set(key, value, expiry));
+  }
+
+  delete(key: Key): this {
+    return this.#add((write) => write.delete(key));
+  }
+
+  /** Sets the TTL of an existing entry without changing its revision. Null removes the expiry. */
+  touch(key: Key, expireIn: number | null): this {
+    return this.#add((write) => write.touch(key, expireIn));
+  }
+
+  /** Adds to a counter without reading it, so concurrent transactions do not conflict on it. */
+  sum(key: Key, by: number | bigint, expiry?: CounterExpiry): this {
+    return this.#add((write) => write.sum(key, by, expiry));
+  }
+
+  min(key: Key, to: number | bigint, expiry?: CounterExpiry): this {
+    return this.#add((write) => write.min(key, to, expiry));
+  }
+
+  max(key: Key, to: number | bigint, expiry?: CounterExpiry): this {
+    return this.#add((write) => write.max(key, to, expiry));
+  }
+
+  /** Adds to a counter and returns its new value. Unlike sum(), this reads the counter. */
+  async increment(key: Key, by: number | bigint = 1, expiry?: CounterExpiry): Promise<bigint> {
+    const entry = await this.sum(key, by, expiry).typed(codecs.counter).get(key);
+    return entry.value ?? 0n;
+  }
+
+  /** Adds a message to a queue if the transaction commits. See docs/queues.md. */
+  enqueue(name: Key, message: V, options?: EnqueueOptions): this;
+  enqueue<T>(queue: Queue<T>, message: T, options?: EnqueueOptions): this;
+  enqueue(queue: Key | Queue<V>, message: V, options?: EnqueueOptions): this {
+    return this.#add((write) => write.enqueue(queue as Queue<V>, message, options));
+  }
+
+  /**
+   * Commits only if the lock is still held. Otherwise the transaction fails with FAILED_PRECONDITION
+   * LOCK_NOT_HELD, and is not retried.
+   */
+  holding(held: Held): this {
+    const { key, revision } = checkOf(held);
+    const details = { reason: 'LOCK_NOT_HELD', name: held.name };
+    const message = 'the transaction was not committed, because its lock is no longer held: acquire the lock again';
+    this.state.raw.require(key, revision, () => new SkerryError('FAILED_PRECONDITION', message, { details }));
+    return this;
+  }
+
+  /** An atomic write validates and encodes the mutations, so that both kinds of writes accept the same. */
+  #add(build: (write: Atomic<V>) => Atomic<V>): this {
+    const { mutations, leased } = build(new Atomic(this.scope)).content;
+    const { state } = this;
+    for (const mutation of mutations) {
+      state.raw.add(mutation);
+      state.mutations.push(mutation);
+      if (state.leased.size > 0 && mutation.type !== 'touch') state.leased.delete(mutation.key.toString('latin1'));
+    }
+    for (const [lease, keys] of leased) for (const key of keys) state.leased.set(key.toString('latin1'), lease);
+    return this;
+  }
+}
+
+/** Runs a transaction, and keeps the client's leases in step with what it has written. */
+export async function runTransaction<V, T>(
+  scope: Scope,
+  body: (transaction: Transaction<V>) => T | Promise<T>,
+  { readOnly = false, ...options }: TransactionOptions & RawTransactionOptions = noOptions,
+): Promise<Committed<T>> {
+  let mutations: AttemptState['mutations'] = [];
+  const leaseWrites: ((revision: number | null) => void)[] = [];
+  const endLeaseWrites = (revision: number | null): void => leaseWrites.splice(0).forEach((end) => end(revision));
+  const attempt = async (raw: RawTransaction): Promise<T> => {
+    endLeaseWrites(null);
+    const state: AttemptState = { client: scope.raw, raw, mutations: (mutations = []), leased: new Map() };
+    const View = readOnly ? ReadOnlyTransaction : Transaction;
+    const value = await body(new View<V>(scope, state) as Transaction<V>);
+    for (const [name, lease] of state.leased) leaseWrites.push(lease.begin([Buffer.from(name, 'latin1')]));
+    return value;
+  };
+  try {
+    const committed = await scope.raw.transaction(attempt, options);
+    for (const { type, key } of mutations) if (type !== 'touch') scope.leases.replaced(key, committed.revision);
+    endLeaseWrites(committed.revision);
+    return committed;
+  } catch (error) {
+    endLeaseWrites(null);
+    throw explainCounterError(error, KeyCodec.whole, mutations);
+  }
+}
+
+/** Implements Kv.update(). */
+export async function update<T>(
+  scope: Scope,
+  key: Key,
+  change: (old: T | null) => T | null | Promise<T | null>,
+  { expireIn, lease, keepExpiry, ...call }: OperationOptions & CounterExpiry,
+): Promise<MaybeEntry<T>> {
+  const encoded = scope.keys.encode(key);
+  const lifeMs = expireIn ?? lease?.ttl;
+  const expiry = { expireIn, lease, keepExpiry };
+  const body = async (transaction: Transaction<T>): Promise<T | null> => {
+    const stored = await transaction.storedEntry(encoded);
+    const value = await change(maybeEntryOf<T>(scope, key, stored).value);
+    const staysCounter =
+      stored?.tag === codecs.counter.tag && (typeof value === 'bigint' || Number.isSafeInteger(value));
+    if (staysCounter) transaction.typed(codecs.counter).set(key, BigInt(value as bigint | number), expiry);
+    else if (value !== null) transaction.set(key, value, expiry);
+    else if (stored !== null) transaction.delete(key);
+    return staysCounter ? (BigInt(value as bigint | number) as T) : value;
+  };
+  const report = lifeMs !== undefined || keepExpiry === true;
+  const { value, revision, findings } = await runTransaction(scope, body, { ...call, keys: [encoded], report });
+  if (value === null) return maybeEntryOf(scope, key, null);
+  // Stores at cluster version 1 do not report the expiry, so it is derived from the revision.
+  const derived = lifeMs === undefined || keepExpiry === true ? null : Math.floor(revision / 1000) + lifeMs;
+  return { key, value, revision: revisionText(revision), expiresAt: findings[0]?.expiresAtMs ?? derived };
+}

@@ -1,0 +1,121 @@
+import { interactiveTransactionVersion } from '../../base/cluster_version.js';
+import { commandBytesMax, commandOpsMax } from '../../base/limits.js';
+import type { Check, Mutation, WriteResult } from '../../wire/kv_codec.js';
+import { forEachBounded } from '../bounded.js';
+import type { OperationSink } from '../client_core.js';
+import { invalidArgument, SkerryError } from '../errors.js';
+import { transactionKeysMax, validatedRangesMax } from '../limits.js';
+import { bytesOfMutation } from '../mutations.js';
+import { atomicWrite, type BatchContext, itemOf } from '../router/batch.js';
+import { commandWeight } from './commit_plan.js';
+import type { RangeRead } from './range_reads.js';
+import { checkTransactionSize } from './write_buffer.js';
+
+export interface CommitRequest {
+  readonly mutations: readonly Mutation[];
+  readonly checks: readonly Check[];
+  readonly ranges?: readonly RangeRead[];
+  readonly report?: boolean | undefined;
+  /** The revision of the commit will be greater than this one. */
+  readonly after?: number | undefined;
+  /** The number of the transaction's reservation, if it has one. */
+  readonly reservation?: number | undefined;
+  /**
+   * On a cluster without range locks, validate ranges by reading them again instead of failing. This misses
+   * an entry that is created and deleted in between.
+   */
+  readonly allowUnlockedRanges?: boolean | undefined;
+}
+
+const conflict: WriteResult = { applied: false, current: null, revision: 0, failedChecks: [], findings: [] };
+
+/**
+ * Applies the mutations atomically if the checks pass and the ranges are unchanged. A write that fits into
+ * one command and one shard is sent as it is. All others use two-phase commit.
+ * @throws SkerryError
+ */
+export async function commitAtomically(context: BatchContext, request: CommitRequest): Promise<WriteResult> {
+  const { core } = context;
+  const { mutations, checks, report = false, after = 0, reservation = 0 } = request;
+  const ranges = request.ranges?.filter(({ covered }) => covered !== null) ?? [];
+  const items = [
+    ...mutations.map((mutation) => itemOf(core, mutation.key, mutation, bytesOfMutation(mutation))),
+    ...checks.map(({ key }) => itemOf(core, key, null)),
+  ];
+  if (items.length + ranges.length === 0) return { ...conflict, applied: true };
+  const conditions = { checks, report, after, reservation };
+  const isLarge = items.length > commandOpsMax || commandWeight(mutations, checks) > commandBytesMax;
+  if (!isLarge && ranges.length === 0) return atomicWrite(context, items, conditions);
+
+  checkLimits(request);
+  const version = await core.clusterVersion(interactiveTransactionVersion, context.deadlineMs);
+  if (version < interactiveTransactionVersion) {
+    if (isLarge || request.allowUnlockedRanges !== true) throw versionError(isLarge, version);
+    return (await areUnchanged(context, ranges)) ? commitAtomically(context, { ...request, ranges: [] }) : conflict;
+  }
+  // A row that expires under the transaction's own range lock would block the validation until its deadline.
+  const validation = { ...context, core: bypassQueues(core, true) };
+  if (ranges.length === 0) return atomicWrite(context, items, conditions, { isLarge });
+  return atomicWrite(context, items, conditions, {
+    isLarge,
+    rangeLocks: {
+      spans: ranges.flatMap(({ covered }) => covered ?? []),
+      entries: ranges.reduce((sum, { entries }) => sum + entries, 0),
+      validate: () => areUnchanged(validation, ranges),
+    },
+  });
+}
+
+/**
+ * Returns a sink whose operations skip the client's admission and per-key queues. A transaction uses it while
+ * it blocks other writes, because those may fill the queues. With `givesWay`, an operation fails on a lock.
+ */
+export function bypassQueues(core: OperationSink, givesWay = false): OperationSink {
+  const { keyspace, runtime } = core;
+  const submit: OperationSink['submit'] = (operation, signal) => {
+    operation.givesWay ||= givesWay;
+    core.submitStep(operation, signal);
+  };
+  return {
+    keyspace,
+    runtime,
+    submit,
+    submitStep: submit,
+    followSignal: (operation, signal) => core.followSignal(operation, signal),
+    allowTwoPhaseCommit: (write, content) => core.allowTwoPhaseCommit(write, content),
+    clusterVersion: (wanted, deadlineMs) => core.clusterVersion(wanted, deadlineMs),
+    encodedKey: (key) => core.encodedKey(key),
+    shardOf: (key) => core.shardOf(key),
+    shardStarts: (span) => core.shardStarts(span),
+  };
+}
+
+async function areUnchanged(context: BatchContext, ranges: readonly RangeRead[]): Promise<boolean> {
+  let changed = 0;
+  await forEachBounded(ranges, validatedRangesMax, async (range) => {
+    if (changed === 0 && !(await range.isUnchanged(context))) changed++;
+  });
+  return changed === 0;
+}
+
+function checkLimits({ mutations, checks }: CommitRequest): void {
+  checkTransactionSize(
+    mutations.length,
+    mutations.reduce((sum, mutation) => sum + bytesOfMutation(mutation), 0),
+  );
+  if (checks.length <= transactionKeysMax) return;
+  const message = `a write can check at most ${transactionKeysMax} keys: read a range in a transaction instead`;
+  throw invalidArgument('checks', 'BATCH_TOO_LARGE', message);
+}
+
+function versionError(isLarge: boolean, version: number): SkerryError {
+  const needs = `needs cluster version ${interactiveTransactionVersion}, but the cluster has version ${version}`;
+  const remedy = 'upgrade all servers (docs/upgrading.md)';
+  if (isLarge) {
+    const what = `an atomic write of more than ${commandOpsMax} keys or ${commandBytesMax} bytes`;
+    return invalidArgument('mutations', 'BATCH_TOO_LARGE', `${what} ${needs}: split it, or ${remedy}`);
+  }
+  return new SkerryError('FAILED_PRECONDITION', `a range read in a transaction ${needs}: ${remedy}`, {
+    details: { reason: 'VERSION_TOO_LOW' },
+  });
+}

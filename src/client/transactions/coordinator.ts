@@ -1,0 +1,103 @@
+import { backoffMs } from '../../base/backoff.js';
+import type { Footprint } from '../../base/footprint.js';
+import { sleep } from '../../base/runtime.js';
+import { SkerryError } from '../errors.js';
+import { conflictsBeforeReserving, lockDelays } from '../limits.js';
+import type { WriteOperation } from '../router/operation.js';
+import { type AttemptOutcome, CommitAttempt } from './commit_attempt.js';
+import { planCommit, type WriteContent } from './commit_plan.js';
+import type { LockReleaser } from './lock_releaser.js';
+import { Reservation } from './reservation.js';
+import type { TransactionPort } from './steps.js';
+
+/**
+ * Drives the two-phase commit of one write, attempt by attempt, until its deadline (commit_attempt.ts).
+ *
+ * An attempt that meets a lock rolls back. Among many small writes, a large one would always meet one, so
+ * after a few attempts the write reserves its keys. New locks then stay off them until it has committed.
+ */
+export class Coordinator {
+  readonly #port: TransactionPort;
+  readonly #locks: LockReleaser;
+  readonly #write: WriteOperation;
+  readonly #content: WriteContent;
+  /** The commit revision will be greater than this one. */
+  #clock: number;
+  #attempts = 0;
+  #reservation: Reservation | null = null;
+
+  private constructor(port: TransactionPort, locks: LockReleaser, write: WriteOperation, content: WriteContent) {
+    this.#port = port;
+    this.#locks = locks;
+    this.#write = write;
+    this.#content = content;
+    this.#clock = content.after;
+  }
+
+  /** Makes `write` use two-phase commit if its keys span shards, or if it is large or has range locks. */
+  static attach(port: TransactionPort, locks: LockReleaser, write: WriteOperation, content: WriteContent): void {
+    let coordinator: Coordinator | null = null;
+    write.needsCoordinator = content.isLarge === true || content.rangeLocks !== undefined;
+    write.coordinate = (groups) => void (coordinator ??= new Coordinator(port, locks, write, content)).#attempt(groups);
+  }
+
+  async #attempt(groups: readonly (readonly number[])[]): Promise<void> {
+    const write = this.#write;
+    const content = { ...this.#content, reservation: this.#reservation?.number ?? this.#content.reservation };
+    const plan = planCommit(content, groups);
+    let outcome = await this.#locks.track(
+      new CommitAttempt(this.#port, this.#locks, write, content, plan, this.#clock).run(),
+    );
+    if (outcome.kind === 'retry') outcome = await this.#prepareRetry(outcome);
+    if (outcome.kind === 'retry') {
+      this.#port.goOn(write);
+      // After a merge the write may be sent without the coordinator, and must not wait for itself.
+      if (!write.isCoordinated) this.#releaseReservation();
+      return;
+    }
+    this.#releaseReservation();
+    if (outcome.kind === 'answered' && !write.done) write.settle(outcome.result);
+    this.#port.concluded(write, outcome.kind === 'failed' ? outcome.error : undefined);
+  }
+
+  async #prepareRetry(outcome: Extract<AttemptOutcome, { kind: 'retry' }>): Promise<AttemptOutcome> {
+    const { runtime } = this.#port;
+    this.#clock = Math.max(this.#clock, outcome.clock);
+    const attempts = ++this.#attempts;
+    if (attempts % conflictsBeforeReserving === 0 && this.#content.reservation === 0 && !this.#write.done) {
+      // An earlier reservation may have been lost in a leader change.
+      this.#releaseReservation();
+      try {
+        this.#reservation = await Reservation.acquire(this.#port, this.#footprint(), {
+          deadlineMs: this.#write.deadlineMs,
+          isRenewed: true,
+        });
+      } catch (error) {
+        if (!(error instanceof SkerryError)) throw error;
+        return { kind: 'failed', error };
+      }
+    }
+    // Under a reservation, only locks that existed before it can be in the way, and they go soon.
+    const pauses = this.#reservation === null ? attempts - 1 : Math.max(0, attempts - 2 * conflictsBeforeReserving);
+    await sleep(runtime, backoffMs(pauses, lockDelays, runtime.random()));
+    return outcome;
+  }
+
+  #releaseReservation(): void {
+    this.#reservation?.release();
+    this.#reservation = null;
+  }
+
+  /** Written keys count as read, because another transaction's write lock would block this one. */
+  #footprint(): Footprint {
+    const { mutations, checks, rangeLocks } = this.#content;
+    const nameOf = ({ key }: { readonly key: Buffer }): string => this.#port.encodedKey(key).toString('latin1');
+    const writes = new Set(mutations.map(nameOf));
+    const ranges = rangeLocks?.spans.map(({ startKey, endKey, prefix }) => ({
+      start: startKey.toString('latin1'),
+      end: endKey.toString('latin1'),
+      prefix: prefix.toString('latin1'),
+    }));
+    return { reads: new Set([...writes, ...checks.map(nameOf)]), ranges: ranges ?? [], writes };
+  }
+}

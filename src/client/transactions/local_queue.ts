@@ -1,0 +1,112 @@
+import type { Footprint } from '../../base/footprint.js';
+import type { Runtime, TimerHandle } from '../../base/runtime.js';
+import { Claim, WaitQueue } from '../../base/wait_queue.js';
+import { Signals } from '../abort_signals.js';
+import { SkerryError } from '../errors.js';
+import { localQueueCheckMs, localTurnMs, waitingTransactionsMax } from '../limits.js';
+import type { BatchContext } from '../router/batch.js';
+
+interface Waiter {
+  readonly claim: Claim;
+  readonly deadlineMs: number;
+  readonly reject: (error: SkerryError) => void;
+  detach: (() => void) | null;
+}
+
+/**
+ * Makes the conflicting transactions of one client take turns, so that they do not invalidate each other.
+ *
+ * A turn lapses after localTurnMs if others are waiting, unless it is extended. A callback that waits for
+ * another transaction on the same key therefore causes a conflict, not a deadlock.
+ */
+export class LocalQueue {
+  readonly #runtime: Runtime;
+  readonly #queue = new WaitQueue();
+  readonly #waiters = new Set<Waiter>();
+  /** The time at which each turn lapses. */
+  readonly #turns = new Map<Claim, number>();
+  readonly #signals = new Signals<Waiter>((waiter, cause) => this.#fail(waiter, abortedError(cause)));
+  /** Runs only while there are waiters. */
+  #timer: TimerHandle | null = null;
+
+  constructor(runtime: Runtime) {
+    this.#runtime = runtime;
+  }
+
+  /** Returns a turn if no waiting is needed, and otherwise null. */
+  tryEnter(footprint: Footprint): Claim | null {
+    if (this.#queue.blocks(footprint)) return null;
+    const claim = new Claim(footprint, () => undefined);
+    this.#queue.add(claim);
+    this.#turns.set(claim, this.#runtime.nowMs() + localTurnMs);
+    return claim;
+  }
+
+  /** Waits for a turn. @throws SkerryError DEADLINE_EXCEEDED, ABORTED, CLIENT_OVERLOADED, CLIENT_CLOSED */
+  enter(footprint: Footprint, { deadlineMs, signal }: Pick<BatchContext, 'deadlineMs' | 'signal'>): Promise<Claim> {
+    return new Promise((resolve, reject) => {
+      if (signal?.aborted === true) throw abortedError(signal.reason);
+      if (this.#waiters.size >= waitingTransactionsMax) {
+        const message = `${waitingTransactionsMax} transactions of this client are waiting for keys: retry later`;
+        throw new SkerryError('CLIENT_OVERLOADED', message, { retryable: true });
+      }
+      const begin = (): void => {
+        this.#forget(waiter);
+        this.#turns.set(waiter.claim, this.#runtime.nowMs() + localTurnMs);
+        resolve(waiter.claim);
+      };
+      const waiter: Waiter = { claim: new Claim(footprint, begin), deadlineMs, reject, detach: null };
+      if (this.#queue.add(waiter.claim)) return begin();
+      this.#waiters.add(waiter);
+      if (signal !== undefined) this.#signals.follow(waiter, signal);
+      this.#timer ??= this.#runtime.every(localQueueCheckMs, () => this.#checkTimes());
+    });
+  }
+
+  extend(turn: Claim, untilMs: number): void {
+    if (this.#turns.has(turn)) this.#turns.set(turn, untilMs);
+  }
+
+  leave(turn: Claim): void {
+    this.#turns.delete(turn);
+    this.#queue.release(turn);
+  }
+
+  /** Whether a transaction that reads this key has a turn or is waiting for one. */
+  hasReader(name: string): boolean {
+    return this.#queue.hasReader(name);
+  }
+
+  close(): void {
+    const error = new SkerryError('CLIENT_CLOSED', 'the client was closed');
+    for (const waiter of [...this.#waiters].reverse()) this.#fail(waiter, error);
+  }
+
+  #checkTimes(): void {
+    const nowMs = this.#runtime.nowMs();
+    for (const waiter of this.#waiters) if (waiter.deadlineMs <= nowMs) this.#fail(waiter, contentionError());
+    for (const [turn, lapsesMs] of this.#turns) if (lapsesMs <= nowMs) this.leave(turn);
+  }
+
+  #fail(waiter: Waiter, error: SkerryError): void {
+    this.#forget(waiter);
+    this.#queue.release(waiter.claim);
+    waiter.reject(error);
+  }
+
+  #forget(waiter: Waiter): void {
+    waiter.detach?.();
+    if (!this.#waiters.delete(waiter) || this.#waiters.size > 0) return;
+    this.#timer?.cancel();
+    this.#timer = null;
+  }
+}
+
+export function contentionError(): SkerryError {
+  const message = 'the transaction timed out because other writes kept changing its keys: raise timeoutMs';
+  return new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true });
+}
+
+function abortedError(cause: unknown): SkerryError {
+  return new SkerryError('ABORTED', 'aborted by the caller', { cause });
+}

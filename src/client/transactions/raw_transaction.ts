@@ -1,0 +1,245 @@
+import { inRange, hasPrefix } from '../../base/encoded_key.js';
+import type { Footprint } from '../../base/footprint.js';
+import { scanRowsMax } from '../../base/limits.js';
+import type { Check } from '../../wire/kv_codec.js';
+import { decodeRow, type DecodedRow } from '../../wire/row_codec.js';
+import type { CountOptions, KeyLike, ScanOptions, UserKeyRange } from '../arguments.js';
+import * as check from '../arguments.js';
+import { invalidArgument, type SkerryError } from '../errors.js';
+import { scanPageRowsDefault } from '../limits.js';
+import { type ClientMutation, wireMutation } from '../mutations.js';
+import type { BatchContext } from '../router/batch.js';
+import { encodedRange, rangeAfterKey } from '../router/range_scan.js';
+import type { PrefixedSpan } from './commit_plan.js';
+import { CountedRange, prefixedSpan, readPages, ScannedRange } from './range_reads.js';
+import { ReadSet } from './read_set.js';
+import {
+  type BufferedKey,
+  type BufferedMutation,
+  combinedMutation,
+  existsAfter,
+  needsStoredRow,
+  rowAfter,
+  WriteBuffer,
+} from './write_buffer.js';
+
+export interface TransactionReadOptions {
+  /**
+   * If false, the commit does not validate this read. Use it only if a validated key changes whenever the
+   * data does. Default: true.
+   */
+  readonly validate?: boolean | undefined;
+}
+
+export interface TransactionScanOptions
+  extends
+    TransactionReadOptions,
+    UserKeyRange,
+    Pick<ScanOptions, 'after' | 'limit' | 'reverse' | 'keysOnly' | 'pageSize'> {}
+
+/** A condition that a retry cannot make true. */
+export interface Requirement extends Check {
+  readonly error: () => SkerryError;
+}
+
+/**
+ * One attempt of a transaction of the byte-level client. Reads go to the stores and see the transaction's own
+ * writes, which are buffered until the commit. An entry that the transaction has written has revision 0.
+ */
+export class RawTransaction {
+  /** @internal */
+  readonly reads: ReadSet;
+  /** @internal */
+  readonly requirements: Requirement[] = [];
+  readonly #context: BatchContext;
+  readonly #writes = new WriteBuffer();
+  #hasEnded = false;
+
+  /** @internal */
+  constructor(context: BatchContext) {
+    this.#context = context;
+    this.reads = new ReadSet(context);
+  }
+
+  /** Fetches keys in one round trip. They join the read set only when the transaction reads them. */
+  async prefetch(keys: readonly KeyLike[]): Promise<void> {
+    this.#checkOpen();
+    await this.reads.prefetch(keys.map((key) => check.keyOf(key)));
+  }
+
+  async getEntry(key: KeyLike, options?: TransactionReadOptions): Promise<DecodedRow | null> {
+    return (await this.getEntries([key], options))[0] ?? null;
+  }
+
+  async getEntries(
+    keys: readonly KeyLike[],
+    { validate = true }: TransactionReadOptions = {},
+  ): Promise<(DecodedRow | null)[]> {
+    this.#checkOpen();
+    const wanted = keys.map((one) => {
+      const key = check.keyOf(one);
+      const name = this.reads.nameOf(key);
+      return { key, name, buffered: this.#writes.keys.get(name) };
+    });
+    const stored = wanted.filter(({ buffered }) => needsStoredRow(buffered));
+    const storedKeys = stored.map(({ key }) => key);
+    let rows: readonly (DecodedRow | null)[] = [];
+    if (validate) {
+      await this.reads.prefetch(storedKeys);
+      rows = stored.map(({ name }) => this.reads.use(name));
+    } else if (stored.length > 0) rows = await this.reads.fetch(storedKeys);
+    let next = 0;
+    return wanted.map(({ buffered }) => {
+      const row = needsStoredRow(buffered) ? (rows[next++] ?? null) : null;
+      return buffered === undefined ? row : rowAfter(buffered, row, this.#context.core.runtime.wallMs());
+    });
+  }
+
+  /** Scans like SkerryClient.scan(). Only the part of the range that the caller consumes is validated. */
+  async *scan(options: TransactionScanOptions = {}): AsyncGenerator<DecodedRow & { key: Buffer }, void, undefined> {
+    this.#checkOpen();
+    const { reverse = false, keysOnly = false } = options;
+    let left = options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit');
+    const pageSize = check.validatePositiveInteger(options.pageSize ?? scanPageRowsDefault, 'pageSize', scanRowsMax);
+    const span = this.#spanOf(options);
+    if (span === null) return;
+    const buffered = this.#bufferedIn(span).sort((a, b) => (a.name < b.name === reverse ? -1 : 1));
+    const pages = { reverse, keysOnly, pageSize: Math.min(pageSize, left + buffered.length) };
+    const range = new ScannedRange(this.#context.core.keyspace.partitioning, span, reverse);
+    if (options.validate ?? true) this.reads.addRange(range);
+    for await (const [key, stored, own] of this.#merge(range, buffered, pages)) {
+      const row = own === undefined ? stored : this.#visibleRow(own, stored, keysOnly);
+      if (row === null) continue;
+      yield { ...row, key };
+      if (--left === 0) return;
+      this.#checkOpen();
+    }
+  }
+
+  /** Merges the stored rows with `buffered`, which is sorted against the direction of the scan. */
+  async *#merge(
+    range: ScannedRange,
+    buffered: BufferedKey[],
+    options: Parameters<typeof readPages>[2],
+  ): AsyncGenerator<[key: Buffer, stored: DecodedRow | null, own: BufferedKey | undefined], void, undefined> {
+    for await (const page of readPages(this.#context, range.requested, options)) {
+      // A page that is filtered by a prefix is read in several steps.
+      this.reads.responses += range.requested.prefix.length > 0 ? Infinity : 1;
+      for (const view of page.rows) {
+        // A view would keep the whole page in memory.
+        const found = { key: Buffer.from(view.key), row: Buffer.from(view.row) };
+        range.add(found);
+        const name = buffered.length === 0 ? '' : this.reads.nameOf(found.key);
+        let own = buffered.at(-1);
+        for (; own !== undefined && own.name !== name && own.name < name !== options.reverse; own = buffered.at(-1)) {
+          yield [own.key, null, buffered.pop()];
+        }
+        yield [found.key, decodeRow(found.row), own?.name === name ? buffered.pop() : undefined];
+      }
+    }
+    range.isComplete = true;
+    for (const own of buffered.reverse()) yield [own.key, null, own];
+  }
+
+  #visibleRow(own: BufferedKey, stored: DecodedRow | null, keysOnly: boolean): DecodedRow | null {
+    const wallMs = this.#context.core.runtime.wallMs();
+    if (!keysOnly) return rowAfter(own, stored, wallMs);
+    // The stored value was not read, so a counter operation cannot be applied to it.
+    return existsAfter(own, stored !== null) ? (rowAfter(own, null, wallMs) ?? stored) : null;
+  }
+
+  /** Counts like SkerryClient.count(). */
+  async count(options: UserKeyRange & Pick<CountOptions, 'below'> = {}): Promise<number> {
+    this.#checkOpen();
+    const below = check.keyBytesOf(options.below ?? '', 'below');
+    const span = this.#spanOf(options);
+    if (span === null) return 0;
+    const buffered = this.#bufferedIn(span).filter(({ key }) => below.length === 0 || key.compare(below) < 0);
+    const [range] = await Promise.all([
+      CountedRange.read(this.#context, span, below),
+      this.reads.prefetch(buffered.map(({ key }) => key)),
+    ]);
+    this.reads.addRange(range);
+    this.reads.responses = Infinity;
+    return buffered.reduce((count, own) => {
+      const isStored = this.reads.use(own.name) !== null;
+      return count + Number(existsAfter(own, isStored)) - Number(isStored);
+    }, range.entries);
+  }
+
+  /** Buffers a mutation. Do not modify its buffers until the transaction has ended. */
+  add(mutation: ClientMutation): void {
+    this.#checkOpen();
+    const wire = wireMutation(mutation);
+    if (wire.kind === 'swap' || wire.kind === 'deleteRange') {
+      const message = 'a transaction does not support compareAndSwap: read the key, and then set it';
+      throw invalidArgument('mutations', 'UNKNOWN_VALUE', message);
+    }
+    this.#writes.add(this.reads.nameOf(wire.key), wire);
+  }
+
+  /**
+   * Makes the transaction fail with `error()`, without a retry, unless the key has this revision at commit.
+   */
+  require(key: KeyLike, revision: number, error: () => SkerryError): void {
+    this.#checkOpen();
+    this.requirements.push({ key: check.keyOf(key), revision: check.validateRevision(revision), error });
+  }
+
+  /** Returns a point to which rollBackTo() can undo the writes. Reads stay in the read set. */
+  savepoint(): number {
+    return this.#writes.savepoint();
+  }
+
+  rollBackTo(savepoint: number): void {
+    this.#writes.rollBackTo(savepoint);
+  }
+
+  /** @internal Rejects further calls. A call that was not awaited would otherwise be lost silently. */
+  end(): void {
+    this.#hasEnded = true;
+  }
+
+  /** @internal Returns one mutation for each written key. */
+  async mutations(): Promise<BufferedMutation[]> {
+    const all = [...this.#writes.keys.values()];
+    const unknown = all.filter((own) => own.mutations.length > 1 && needsStoredRow(own));
+    if (unknown.length > 0) await this.reads.prefetch(unknown.map(({ key }) => key));
+    return all.map((own) => {
+      const [first, second] = own.mutations;
+      if (first !== undefined && second === undefined) return first;
+      const stored = needsStoredRow(own) ? this.reads.use(own.name) : null;
+      return combinedMutation(own, stored, this.#context.core.runtime.wallMs());
+    });
+  }
+
+  /** @internal See ReadSet.footprintRanges() for `wholeRanges`. */
+  footprint(wholeRanges: boolean): Footprint {
+    const ranges = this.reads.footprintRanges(wholeRanges);
+    return { reads: new Set(this.reads.keys.keys()), ranges, writes: new Set(this.#writes.keys.keys()) };
+  }
+
+  #spanOf(options: TransactionScanOptions): PrefixedSpan | null {
+    const { core } = this.#context;
+    const { partitioning } = core.keyspace;
+    const bounds = { ...check.parseBounds(options), fullScan: options.fullScan ?? true };
+    let span = encodedRange(partitioning, bounds);
+    if (span !== null && options.after !== undefined) {
+      span = rangeAfterKey(span, core.encodedKey(check.keyBytesOf(options.after, 'after')), options.reverse ?? false);
+    }
+    return span === null ? null : prefixedSpan(partitioning, span, bounds.prefix);
+  }
+
+  #bufferedIn({ startKey, endKey, prefix }: PrefixedSpan): BufferedKey[] {
+    const { core } = this.#context;
+    return [...this.#writes.keys.values()].filter(
+      ({ key }) => hasPrefix(key, prefix) && inRange(core.encodedKey(key), startKey, endKey),
+    );
+  }
+
+  #checkOpen(): void {
+    if (!this.#hasEnded) return;
+    const message = 'the transaction has ended: await all of its calls before the callback returns';
+    throw invalidArgument('transaction', 'TRANSACTION_ENDED', message);
+  }
+}

@@ -1,0 +1,146 @@
+import type { FootprintRange } from '../../base/footprint.js';
+import { commandOpsMax, scanBytesMax } from '../../base/limits.js';
+import type { Check } from '../../wire/kv_codec.js';
+import { decodeRow, type DecodedRow } from '../../wire/row_codec.js';
+import { invalidArgument, type SkerryError } from '../errors.js';
+import { transactionKeysMax, transactionRangesMax, transactionReadBytesMax } from '../limits.js';
+import { type BatchContext, batchGet, itemOf } from '../router/batch.js';
+import { getOperation } from '../router/repeatable_operations.js';
+import type { PrefixedSpan } from './commit_plan.js';
+import type { RangeRead } from './range_reads.js';
+
+interface FetchedKey {
+  readonly key: Buffer;
+  readonly row: DecodedRow | null;
+}
+
+/** What a transaction has read from the stores. Keys are indexed by their encoded form as latin1 strings. */
+export class ReadSet {
+  /** The keys that the commit validates. */
+  readonly keys = new Map<string, FetchedKey>();
+  readonly ranges: RangeRead[] = [];
+  /** The number of store responses that the reads came from. A single response is a consistent snapshot. */
+  responses = 0;
+  readonly #context: BatchContext;
+  /** Also contains prefetched keys that the transaction has not used. */
+  readonly #fetched = new Map<string, FetchedKey>();
+  #bytes = 0;
+
+  constructor(context: BatchContext) {
+    this.#context = context;
+  }
+
+  nameOf(key: Buffer): string {
+    return this.#context.core.encodedKey(key).toString('latin1');
+  }
+
+  /** Supplies a row that the client already knows. It may be out of date, so it is always validated. */
+  assume(key: Buffer, row: DecodedRow | null): void {
+    this.#fetched.set(this.nameOf(key), { key, row });
+    this.responses = Infinity;
+  }
+
+  async prefetch(keys: readonly Buffer[]): Promise<void> {
+    const missing = keys.filter((key) => !this.#fetched.has(this.nameOf(key)));
+    if (missing.length === 0) return;
+    if (this.#fetched.size + missing.length > transactionKeysMax) throw tooManyReads(`${transactionKeysMax} keys`);
+    const rows = await this.fetch(missing);
+    for (const [at, key] of missing.entries()) {
+      const name = this.nameOf(key);
+      // If two reads of a key overlap, the first result stands, so that reads are repeatable.
+      if (this.#fetched.has(name)) continue;
+      const row = rows[at] ?? null;
+      this.#bytes += key.length + (row?.value.length ?? 0);
+      if (this.#bytes > transactionReadBytesMax) throw tooManyReads(`${transactionReadBytesMax} bytes by key`);
+      this.#fetched.set(name, { key, row });
+    }
+  }
+
+  /** Adds a prefetched key to the read set and returns its row. */
+  use(name: string): DecodedRow | null {
+    const fetched = this.#fetched.get(name);
+    if (fetched !== undefined) this.keys.set(name, fetched);
+    return fetched?.row ?? null;
+  }
+
+  /** Reads rows from the stores without remembering them. */
+  async fetch(keys: readonly Buffer[]): Promise<(DecodedRow | null)[]> {
+    const rows = await fetchRows(this.#context, keys);
+    this.responses += this.#isOneResponse(keys, rows) ? 1 : Infinity;
+    return rows;
+  }
+
+  addRange(range: RangeRead): void {
+    if (this.ranges.length === transactionRangesMax) throw tooManyReads(`${transactionRangesMax} ranges`);
+    this.ranges.push(range);
+  }
+
+  checks(): Check[] {
+    return Array.from(this.keys.values(), ({ key, row }) => ({ key, revision: row?.revision ?? 0 }));
+  }
+
+  /** With `whole`, the result includes the parts of ranges that a scan has not reached. */
+  footprintRanges(whole: boolean): FootprintRange[] {
+    return this.ranges.flatMap(({ requested, covered }) => footprintRange(whole ? requested : covered) ?? []);
+  }
+
+  /**
+   * Determines without locks whether the reads were all current at one point in time. Returns null if only
+   * locks can tell.
+   *
+   * An entry with the same revision in two reads was unchanged between them. That does not hold for a missing
+   * entry, which may have been created and deleted, unless the second read is itself a snapshot.
+   */
+  async isConsistent(): Promise<boolean | null> {
+    if (this.responses <= 1) return true;
+    if (this.ranges.length > 0) return null;
+    const checks = this.checks();
+    if (checks.length === 0) return true;
+    const keys = checks.map(({ key }) => key);
+    const hasMissing = checks.some(({ revision }) => revision === 0);
+    if (hasMissing && !this.#isOneResponse(keys, [])) return null;
+    const rows = await fetchRows(this.#context, keys);
+    if (checks.some(({ revision }, at) => (rows[at]?.revision ?? 0) !== revision)) return false;
+    return !hasMissing || this.#isOneResponse(keys, rows) ? true : null;
+  }
+
+  #isOneResponse(keys: readonly Buffer[], rows: readonly (DecodedRow | null)[]): boolean {
+    if (keys.length === 1) return true;
+    const { core } = this.#context;
+    const bytes = rows.reduce((sum, row) => sum + (row?.value.length ?? 0), 0);
+    const [first, ...others] = keys.map((key) => core.shardOf(key));
+    const isOneShard = first !== null && others.every((shard) => shard === first);
+    return isOneShard && keys.length <= commandOpsMax && bytes <= scanBytesMax;
+  }
+}
+
+async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promise<(DecodedRow | null)[]> {
+  const { core, consistency, deadlineMs, signal } = context;
+  const [first] = keys;
+  if (first !== undefined && keys.length === 1) {
+    return new Promise((resolve, reject) => {
+      const init = { key: core.encodedKey(first), consistency, deadlineMs, bytes: first.length, reject };
+      core.submit(
+        getOperation(init, first, (row) => resolve([row === null ? null : decodeRow(row)])),
+        signal,
+      );
+    });
+  }
+  const distinct = new Map(keys.map((key) => [key.toString('latin1'), itemOf(core, key, key)]));
+  const found = new Map<string, DecodedRow>();
+  for (const { key, row } of await batchGet(context, [...distinct.values()])) {
+    found.set(key.toString('latin1'), decodeRow(Buffer.from(row)));
+  }
+  return keys.map((key) => found.get(key.toString('latin1')) ?? null);
+}
+
+function footprintRange(span: PrefixedSpan | null): FootprintRange | null {
+  if (span === null) return null;
+  const { startKey, endKey, prefix } = span;
+  return { start: startKey.toString('latin1'), end: endKey.toString('latin1'), prefix: prefix.toString('latin1') };
+}
+
+function tooManyReads(limit: string): SkerryError {
+  const message = `a transaction can read at most ${limit}: split it, or read a snapshot instead`;
+  return invalidArgument('keys', 'BATCH_TOO_LARGE', message);
+}

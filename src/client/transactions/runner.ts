@@ -1,0 +1,239 @@
+import { backoffMs } from '../../base/backoff.js';
+import { decodeKey } from '../../base/encoded_key.js';
+import { coarsenFootprint, coversReads, type Footprint, footprintSize, mergeFootprints } from '../../base/footprint.js';
+import { reservedKeysMax } from '../../base/limits.js';
+import { sleep } from '../../base/runtime.js';
+import type { Claim } from '../../base/wait_queue.js';
+import type { Finding } from '../../wire/kv_codec.js';
+import type { DecodedRow } from '../../wire/row_codec.js';
+import type { ClientCore } from '../client_core.js';
+import { SkerryError } from '../errors.js';
+import * as limits from '../limits.js';
+import type { BatchContext } from '../router/batch.js';
+import { bypassQueues, commitAtomically, type CommitRequest } from './commit.js';
+import { contentionError, LocalQueue } from './local_queue.js';
+import { RawTransaction } from './raw_transaction.js';
+import { Reservation } from './reservation.js';
+import type { BufferedMutation } from './write_buffer.js';
+
+/** The result of a committed transaction. */
+export interface Committed<T> {
+  /** What the callback returned. */
+  readonly value: T;
+  /** The revision of the writes, or 0 if there were none. */
+  readonly revision: number;
+  /** With `report`, the result for each written key, in the order of their first mutations. */
+  readonly findings: readonly Finding[];
+}
+
+export interface TransactionRequest<T> extends Pick<CommitRequest, 'report' | 'after' | 'allowUnlockedRanges'> {
+  readonly body: (transaction: RawTransaction) => T | Promise<T>;
+  /** Keys that the transaction is known to read and write. */
+  readonly keys: readonly Buffer[];
+  readonly context: BatchContext;
+}
+
+/** What a transaction holds from one attempt to the next. */
+interface Progress {
+  /** What the earlier attempts read and wrote, or null if nothing is known yet. */
+  footprint: Footprint | null;
+  turn: Claim | null;
+  reservation: Reservation | null;
+  /** The number of attempts that failed although they had a local turn from their start. */
+  remoteConflicts: number;
+}
+
+/**
+ * Runs transactions with optimistic concurrency control, and retries them on conflict. A retry does not race
+ * again. It first waits for the keys that the failed attempt used:
+ *
+ * 1. After any conflict, it waits for its turn among the transactions of this client (local_queue.ts).
+ * 2. After a conflict with another client, it also reserves the keys at their leaders (reservation.ts).
+ *
+ * Both queues are first-come, first-served, so a transaction normally needs at most three attempts.
+ */
+export class TransactionRunner {
+  readonly core: ClientCore;
+  readonly #local: LocalQueue;
+  /** Keys for which another client has competed, with the time until which they are reserved in advance. */
+  readonly #contended = new Map<string, number>();
+  /** The row that the last single-key transaction committed. It saves its successor a read. */
+  readonly #handedOver = new Map<string, { readonly key: Buffer; readonly row: DecodedRow | null }>();
+
+  constructor(core: ClientCore) {
+    this.core = core;
+    this.#local = new LocalQueue(core.runtime);
+  }
+
+  async run<T>(request: TransactionRequest<T>): Promise<Committed<T>> {
+    const { runtime } = this.core;
+    const names = new Set(request.keys.map((key) => this.core.encodedKey(key).toString('latin1')));
+    const footprint = names.size === 0 ? null : { reads: names, ranges: [], writes: names };
+    const progress: Progress = { footprint, turn: null, reservation: null, remoteConflicts: 0 };
+    try {
+      for (;;) {
+        await this.#waitForKeys(progress, request.context);
+        const hadTurn = progress.turn !== null;
+        const { core } = request.context;
+        const context = { ...request.context, core: progress.reservation === null ? core : bypassQueues(core) };
+        const transaction = new RawTransaction(context);
+        const committed = await this.#attempt(transaction, progress, { ...request, context });
+        if (committed !== null) return committed;
+        if (runtime.nowMs() >= context.deadlineMs) throw contentionError();
+        this.#learnFromConflict(transaction, progress, hadTurn);
+        const pauses = progress.remoteConflicts - limits.conflictsWithoutBackoffMax;
+        if (pauses > 0) await sleep(runtime, backoffMs(pauses - 1, limits.lockDelays, runtime.random()));
+      }
+    } finally {
+      this.#release(progress);
+    }
+  }
+
+  close(): void {
+    this.#local.close();
+  }
+
+  async #waitForKeys(progress: Progress, context: BatchContext): Promise<void> {
+    const { footprint } = progress;
+    if (footprint === null) return;
+    const { deadlineMs, signal } = context;
+    progress.turn ??= await this.#local.enter(coarsenFootprint(footprint, reservedKeysMax), context);
+    if (progress.reservation !== null || (progress.remoteConflicts === 0 && !this.#isContended(footprint))) return;
+    // Before its first conflict a transaction keeps others waiting only briefly, because its callback may be
+    // waiting for one of them.
+    const isRenewed = progress.remoteConflicts > 0;
+    if (isRenewed) this.#local.extend(progress.turn, deadlineMs);
+    progress.reservation = await Reservation.acquire(this.core, footprint, { deadlineMs, signal, isRenewed });
+  }
+
+  /** Returns null after a conflict. */
+  async #attempt<T>(
+    transaction: RawTransaction,
+    progress: Progress,
+    request: TransactionRequest<T>,
+  ): Promise<Committed<T> | null> {
+    const { context, report, after, allowUnlockedRanges } = request;
+    const { reads, requirements } = transaction;
+    const reservation = progress.reservation?.number;
+    const commit = (more: Partial<CommitRequest>): ReturnType<typeof commitAtomically> => {
+      const base = { mutations: [], checks: reads.checks(), ranges: reads.ranges, reservation, allowUnlockedRanges };
+      return commitAtomically(context, { ...base, ...more });
+    };
+    const validate = async (): Promise<boolean> => (await reads.isConsistent()) ?? (await commit({})).applied;
+
+    await this.#prefetch(transaction, progress);
+    let value: T;
+    let mutations: BufferedMutation[];
+    try {
+      value = await request.body(transaction);
+      transaction.end();
+      mutations = await transaction.mutations();
+    } catch (error) {
+      transaction.end();
+      // The exception may be the result of reads that were never true together.
+      if (endsTheCall(error) || (await validate())) throw error;
+      return null;
+    }
+    if (mutations.length + requirements.length === 0) {
+      return (await validate()) ? { value, revision: 0, findings: [] } : null;
+    }
+    if (progress.footprint === null && !this.#mayCommitFirstAttempt(transaction, progress)) return null;
+    const checks = [...requirements, ...reads.checks()];
+    const { applied, revision, findings, failedChecks } = await commit({ mutations, checks, report, after });
+    const unmet = failedChecks.map((at) => requirements[at]).find((one) => one !== undefined);
+    if (unmet !== undefined) throw unmet.error();
+    if (!applied) return null;
+    if (reservation === undefined && checks.length === 1) this.#handOver(transaction, mutations, revision);
+    return { value, revision: mutations.length === 0 ? 0 : revision, findings };
+  }
+
+  /** Fetches the keys of the last attempt together, which shortens the time for which others must wait. */
+  async #prefetch({ reads }: RawTransaction, { footprint, reservation }: Progress): Promise<void> {
+    if (footprint === null || footprint.reads.size > limits.prefetchedKeysMax) return;
+    for (const name of footprint.reads) {
+      const known = this.#handedOver.get(name);
+      this.#handedOver.delete(name);
+      if (known !== undefined && reservation === null) reads.assume(known.key, known.row);
+    }
+    if (footprint.reads.size === 1) return;
+    const { partitioning } = this.core.keyspace;
+    await reads.prefetch(Array.from(footprint.reads, (name) => decodeKey(partitioning, Buffer.from(name, 'latin1'))));
+  }
+
+  /** A commit is not even sent if others are known to compete for its keys, because it would likely fail. */
+  #mayCommitFirstAttempt(transaction: RawTransaction, progress: Progress): boolean {
+    const footprint = transaction.footprint(false);
+    const isBlind = footprint.reads.size + footprint.ranges.length === 0;
+    if (isBlind || footprintSize(footprint) > reservedKeysMax) return true;
+    progress.turn = this.#isContended(footprint) ? null : this.#local.tryEnter(footprint);
+    return progress.turn !== null;
+  }
+
+  #learnFromConflict(transaction: RawTransaction, progress: Progress, hadTurn: boolean): void {
+    // If the end of a scan keeps moving, the rest of its range is reserved too.
+    const used = transaction.footprint(progress.remoteConflicts >= limits.conflictsWithoutBackoffMax);
+    if (hadTurn) {
+      progress.remoteConflicts++;
+      this.#markContended(used);
+    }
+    const known = progress.footprint;
+    if (known === null) progress.footprint = used;
+    else if (!coversReads(known, used)) {
+      // Waiting for more keys while holding some could deadlock.
+      this.#release(progress);
+      progress.footprint = mergeFootprints(known, used);
+    } else if (progress.remoteConflicts !== limits.conflictsWithoutBackoffMax) {
+      // The reservation may have expired, or was lost in a leader change or a split. The exception is the
+      // attempt after it was granted, which can still conflict with a write that was already in the log.
+      progress.reservation?.release();
+      progress.reservation = null;
+    }
+  }
+
+  #release(progress: Progress): void {
+    const { reservation, turn } = progress;
+    progress.reservation = null;
+    progress.turn = null;
+    reservation?.release();
+    if (turn === null) return;
+    this.#local.leave(turn);
+    if (this.#handedOver.size === 0) return;
+    for (const name of turn.footprint.reads) if (!this.#local.hasReader(name)) this.#handedOver.delete(name);
+  }
+
+  #handOver({ reads }: RawTransaction, mutations: readonly BufferedMutation[], revision: number): void {
+    const [mutation, other] = mutations;
+    if (mutation?.kind !== 'set' || other !== undefined || this.#handedOver.size >= limits.contendedKeysMax) return;
+    const { key, value, tag = 0, expireInMs, expiresAtMs = 0, keepExpiry } = mutation;
+    const name = reads.nameOf(key);
+    // Only the store knows the resulting expiry.
+    if (expireInMs || expiresAtMs > 0 || keepExpiry || !reads.keys.has(name) || !this.#local.hasReader(name)) return;
+    this.#handedOver.set(name, { key, row: { value: Buffer.from(value), tag, revision, expiresAtMs } });
+  }
+
+  #isContended({ reads }: Footprint): boolean {
+    if (this.#contended.size === 0) return false;
+    const nowMs = this.core.runtime.nowMs();
+    for (const name of reads) if ((this.#contended.get(name) ?? 0) > nowMs) return true;
+    return false;
+  }
+
+  #markContended({ reads, writes }: Footprint): void {
+    if (reads.size > limits.prefetchedKeysMax) return;
+    const untilMs = this.core.runtime.nowMs() + limits.contendedKeyMs;
+    for (const name of reads) {
+      if (!writes.has(name)) continue;
+      this.#contended.delete(name);
+      this.#contended.set(name, untilMs);
+    }
+    for (const oldest of this.#contended.keys()) {
+      if (this.#contended.size <= limits.contendedKeysMax) break;
+      this.#contended.delete(oldest);
+    }
+  }
+}
+
+/** Whether an error of the client makes validation pointless, because it would fail in the same way. */
+function endsTheCall(error: unknown): boolean {
+  return error instanceof SkerryError && ['DEADLINE_EXCEEDED', 'ABORTED', 'CLIENT_CLOSED'].includes(error.code);
+}

@@ -1,0 +1,181 @@
+import { emptyFootprint, type Footprint, type FootprintRange } from '../../src/base/footprint.js';
+import { reservationMs } from '../../src/base/limits.js';
+import { inMicrotask } from '../../src/base/microtask.js';
+import type { Runtime } from '../../src/base/runtime.js';
+import { Claim, WaitQueue } from '../../src/base/wait_queue.js';
+import { keyLocked, serverIsBusy } from '../../src/base/wire_errors.js';
+import { encodedKeyOf } from '../../src/engine/keys.js';
+import type { EncodedRange, ReserveStep } from '../../src/gen/skerry/v1/kv.js';
+import { encodeWritten, ResultKind } from '../../src/wire/kv_codec.js';
+import { type DeadlineWheel, type Due, type KvCall, notInWheel } from '../kv/kv_call.js';
+import { leaderError } from '../kv/wrong_replica.js';
+import { busyRetryAfterMs, opOverheadBytes, reservationHoldMsMax, reservedBytesMax } from '../limits.js';
+import type { ShardWrite } from '../shard/shard_write.js';
+
+/** The claim of one transaction in one shard. */
+interface Reservation extends Due {
+  readonly shardId: number;
+  readonly name: string;
+  readonly claim: Claim;
+  readonly bytes: number;
+  /** When the claim was granted, on the monotonic clock, or null while it waits. */
+  grantedMs: number | null;
+  /** The request that waits for the grant. */
+  call: KvCall | null;
+}
+
+/**
+ * The fair wait queues of the shards that this store leads. A transaction that has lost a conflict reserves
+ * its keys here before it reads them again. Other writes to those keys then wait until it has committed.
+ *
+ * Reservations exist only in the leader's memory, so they cost no Raft round. They decide who goes next, and
+ * nothing else: isolation comes from the checks and locks of the commit. A reservation ends when its
+ * transaction releases it or stops renewing it, so a dead client delays others for at most reservationMs.
+ *
+ * Two kinds of writes never wait here, which rules out deadlocks. A write of a transaction that has a
+ * reservation passes. A step of two-phase commit without one fails, because it may hold locks elsewhere.
+ */
+export class Reservations {
+  readonly #runtime: Pick<Runtime, 'nowMs'>;
+  readonly #deadlines: DeadlineWheel;
+  /** Only shards with claims have a queue. */
+  readonly #queues = new Map<number, WaitQueue>();
+  readonly #reservations = new Map<string, Reservation>();
+  #bytes = 0;
+
+  constructor(runtime: Pick<Runtime, 'nowMs'>, deadlines: DeadlineWheel) {
+    this.#runtime = runtime;
+    this.#deadlines = deadlines;
+  }
+
+  /** The number of reservations that are granted or waiting. */
+  get size(): number {
+    return this.#reservations.size;
+  }
+
+  execute(call: KvCall, step: ReserveStep): void {
+    const name = reservationName(call.op.shardId, step.id?.sessionId ?? 0, step.id?.number ?? 0);
+    const existing = this.#reservations.get(name);
+    if (existing !== undefined && step.renew) this.#renew(existing);
+    // A second request after a merge would otherwise wait behind claims that wait for the first.
+    else if (existing !== undefined) this.#end(existing);
+    if (step.renew || step.release) call.settle(ResultKind.write, encodeWritten(0));
+    else this.#reserve(call, name, step);
+  }
+
+  /** True if no write has to wait, which is the usual case. */
+  get isIdle(): boolean {
+    return this.#queues.size === 0;
+  }
+
+  /** Calls `propose` when it is the write's turn, or fails the call. */
+  admit(call: KvCall, write: ShardWrite, propose: () => void): void {
+    const queue = this.#queues.get(call.op.shardId);
+    const footprint = { ...emptyFootprint, writes: namesOf(write.keys) };
+    if (queue === undefined || write.command.reservation !== undefined || !queue.blocks(footprint)) propose();
+    else if (write.step !== null) call.fail(keyLocked());
+    else this.#claimFor(call, footprint, propose);
+  }
+
+  /** Ends the reservation of a transaction that has committed, without waiting for its client to do so. */
+  committed(shardId: number, { command }: ShardWrite): void {
+    if (command.reservation === undefined) return;
+    const reservation = this.#reservations.get(reservationName(shardId, command.sessionId, command.reservation));
+    if (reservation !== undefined) this.#end(reservation);
+  }
+
+  /** Keeps new locks off the keys of a call that has repeatedly waited for locks, until it is complete. */
+  protect(call: KvCall, engineKeys: readonly Buffer[], ranges: readonly EncodedRange[]): void {
+    this.#claimFor(call, { ...emptyFootprint, reads: namesOf(engineKeys), ranges: ranges.map(footprintRange) }, null);
+  }
+
+  #claimFor(call: KvCall, footprint: Footprint, start: (() => void) | null): void {
+    const { shardId } = call.op;
+    const claim = new Claim(footprint, () => inMicrotask(() => void (call.settled || start?.())));
+    call.whenSettled(() => this.#release(shardId, claim));
+    this.#queueOf(shardId).add(claim);
+  }
+
+  #reserve(call: KvCall, name: string, { reads, writes, ranges }: ReserveStep): void {
+    const { shardId, body } = call.op;
+    const bytes = body.length + (1 + reads.length + writes.length + ranges.length) * opOverheadBytes;
+    if (this.#bytes + bytes > reservedBytesMax) {
+      call.fail(serverIsBusy('reservations', busyRetryAfterMs));
+      return;
+    }
+    const footprint = {
+      reads: new Set(reads.map(nameOf)),
+      writes: new Set(writes.map(nameOf)),
+      ranges: ranges.map(footprintRange),
+    };
+    const claim = new Claim(footprint, () => inMicrotask(() => this.#grant(reservation)));
+    const expire = (): void => this.#end(reservation);
+    const reservation: Reservation = { ...notInWheel, expire, shardId, name, claim, bytes, grantedMs: null, call };
+    this.#reservations.set(name, reservation);
+    this.#bytes += bytes;
+    call.whenSettled(() => {
+      if (reservation.grantedMs === null) this.#end(reservation);
+    });
+    if (this.#queueOf(shardId).add(claim)) this.#grant(reservation);
+  }
+
+  #grant(reservation: Reservation): void {
+    const { call } = reservation;
+    if (call === null) return;
+    // The second condition means that the client's connection has closed.
+    if (!call.group.isLeader() || call.caller.watches === null) {
+      call.fail(leaderError(call.machine, call.group));
+      return;
+    }
+    reservation.call = null;
+    reservation.grantedMs = this.#runtime.nowMs();
+    this.#deadlines.add(reservation, reservationMs);
+    call.settle(ResultKind.write, encodeWritten(0));
+  }
+
+  #renew(reservation: Reservation): void {
+    const { grantedMs } = reservation;
+    if (grantedMs === null || this.#runtime.nowMs() - grantedMs > reservationHoldMsMax) return;
+    this.#deadlines.remove(reservation);
+    this.#deadlines.add(reservation, reservationMs);
+  }
+
+  #end(reservation: Reservation): void {
+    if (this.#reservations.get(reservation.name) !== reservation) return;
+    this.#reservations.delete(reservation.name);
+    this.#bytes -= reservation.bytes;
+    this.#deadlines.remove(reservation);
+    this.#release(reservation.shardId, reservation.claim);
+    const { call } = reservation;
+    reservation.call = null;
+    call?.fail(keyLocked());
+  }
+
+  #queueOf(shardId: number): WaitQueue {
+    const queue = this.#queues.get(shardId) ?? new WaitQueue();
+    this.#queues.set(shardId, queue);
+    return queue;
+  }
+
+  #release(shardId: number, claim: Claim): void {
+    const queue = this.#queues.get(shardId);
+    queue?.release(claim);
+    if (queue?.size === 0) this.#queues.delete(shardId);
+  }
+}
+
+function reservationName(shardId: number, sessionId: number, number: number): string {
+  return `${shardId}/${sessionId}/${number}`;
+}
+
+function namesOf(engineKeys: readonly Buffer[]): Set<string> {
+  return new Set(engineKeys.map((key) => nameOf(encodedKeyOf(key))));
+}
+
+function footprintRange({ startKey, endKey, prefix }: EncodedRange): FootprintRange {
+  return { start: nameOf(startKey), end: nameOf(endKey), prefix: nameOf(prefix) };
+}
+
+function nameOf(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
+}

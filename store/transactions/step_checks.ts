@@ -1,0 +1,85 @@
+import { tokenBytes } from '../../src/base/encoded_key.js';
+import {
+  commandOpsMax,
+  keyBytesMax,
+  lockedRangesMax,
+  reservedKeysMax,
+  transactionLifetimeMsMax,
+} from '../../src/base/limits.js';
+import { invalidArgument, keyNotInShard, type TypedError } from '../../src/base/wire_errors.js';
+import type { EncodedRange } from '../../src/gen/skerry/v1/kv.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { RevisionBounds } from '../clock/revision_bounds.js';
+import { clockAheadMsMax } from '../limits.js';
+import type { ShardKeys } from '../shard/shard_keys.js';
+import type { ShardWrite } from '../shard/shard_write.js';
+import { highestStepRevision, type KeyedStep, type StepContent } from './keyed_step.js';
+
+/** A bound may lie just after a key of the maximum length. */
+const boundBytesMax = keyBytesMax + tokenBytes + 1;
+
+/** Validates a transaction step before it is proposed. */
+export function checkStep(
+  shard: Shard,
+  keys: ShardKeys,
+  { mutations, checkKeys }: ShardWrite,
+  step: KeyedStep,
+  revisions: Pick<RevisionBounds, 'allows'>,
+): TypedError | null {
+  const outside = keys.firstOutside(step);
+  if (outside !== undefined) return keyNotInShard(shard, keys.userKey(outside));
+  const { content } = step;
+  const oversized = checkSizes(step);
+  if (oversized !== null) return oversized;
+  if (!revisions.allows(highestStepRevision(step), clockAheadMsMax)) {
+    return invalidStep('REVISION_TOO_LATE', 'a revision is more than a year ahead of the clock');
+  }
+  if ('lifetimeMs' in content.value && (content.value.lifetimeMs ?? 0) > transactionLifetimeMsMax) {
+    return invalidStep('OUT_OF_RANGE', `a transaction may hold its locks for at most ${transactionLifetimeMsMax} ms`);
+  }
+  if (!keys.hashed && rangesOf(content).some(({ prefix }) => prefix.length > 0)) {
+    return invalidStep('MALFORMED', 'only a range in a hash keyspace can have a prefix');
+  }
+  if (!carriesWrite(step) && mutations.length + checkKeys.length > 0) {
+    return invalidStep('MALFORMED', 'only a prepare or commit step can have mutations or checks');
+  }
+  if (content.$case !== 'prepare' || mutations.every(({ kind }) => kind !== 'deleteRange')) return null;
+  return invalidArgument(
+    'mutations',
+    'RANGE_IN_TRANSACTION',
+    'a range delete cannot be part of a write that spans shards',
+  );
+}
+
+/** Whether the step's command has mutations or checks. */
+export function carriesWrite({ content }: KeyedStep): boolean {
+  return content.$case === 'prepare' || content.$case === 'commit';
+}
+
+function checkSizes({ content, keys, lockedRanges }: KeyedStep): TypedError | null {
+  // The keys that the transaction has locked in other shards.
+  const others = content.$case === 'commit' ? content.value.keys : [];
+  const reserved = content.$case === 'reserve' ? [...content.value.reads, ...content.value.writes] : [];
+  const ranges = rangesOf(content);
+  if (Math.max(others.length, keys.length) > commandOpsMax || reserved.length + ranges.length > reservedKeysMax) {
+    return invalidStep('BATCH_TOO_LARGE', `a transaction step has at most ${commandOpsMax} keys`);
+  }
+  if (lockedRanges.length > lockedRangesMax) {
+    return invalidStep('BATCH_TOO_LARGE', `a transaction step locks at most ${lockedRangesMax} ranges`);
+  }
+  if (others.some(({ length }) => length === 0)) return invalidArgument('key', 'KEY_EMPTY', 'a key must not be empty');
+  const bounds = [...reserved, ...ranges.flatMap(({ startKey, endKey, prefix }) => [startKey, endKey, prefix])];
+  const isTooLong =
+    others.some(({ length }) => length > keyBytesMax) || bounds.some(({ length }) => length > boundBytesMax);
+  return isTooLong ? invalidArgument('key', 'KEY_TOO_LARGE', `a key has at most ${keyBytesMax} bytes`) : null;
+}
+
+function rangesOf({ $case, value }: StepContent): readonly EncodedRange[] {
+  if ($case === 'lockRanges' || $case === 'reserve') return value.ranges;
+  const range = $case === 'release' ? value.range : $case === 'commit' ? value.span : undefined;
+  return range === undefined ? [] : [range];
+}
+
+function invalidStep(reason: string, message: string): TypedError {
+  return invalidArgument('transaction', reason, message);
+}

@@ -1,0 +1,92 @@
+import type { Row } from '../../src/engine/engine.js';
+import type { RowRange } from '../../src/engine/keys.js';
+import type { TransactionId } from '../../src/gen/skerry/v1/kv.js';
+import { isExpired } from '../../src/wire/row_codec.js';
+import { isSameTransaction, type LockConflict, type LockTable, matchesPrefix, prepareTimeUs } from './lock_table.js';
+
+/**
+ * Decides whether a stored row may be reported, for every path that reads one: gets, scans, copies, the
+ * checks of a write and the expiry sweeper. There are two rules.
+ *
+ * 1. A key with a write lock cannot be read, because its transaction may already have committed.
+ * 2. An entry that expired while it was locked cannot be reported as missing, because the lock's transaction
+ *    relies on it until it commits. An entry that had expired before it was locked is simply missing. Only
+ *    some replicas may still have its row.
+ *
+ * Each function returns the lock for which the read must wait, or null.
+ */
+
+/** `row` is null if the key has no row or has not been read yet. Locks of `except` are ignored for rule 2. */
+export function blockerOfKey(
+  locks: LockTable,
+  key: Buffer,
+  row: Buffer | null,
+  timeUs: number,
+  except: TransactionId | null = null,
+): LockConflict | null {
+  return locks.inWayOfReader(key) ?? blockerOfExpiry(locks, key, row, timeUs, except);
+}
+
+/** Applies rule 1 before the rows of some keys are read. */
+export function blockerOfKeys(locks: LockTable, keys: readonly Buffer[]): LockConflict | null {
+  if (locks.isEmpty) return null;
+  for (const key of keys) {
+    const conflict = locks.inWayOfReader(key);
+    if (conflict !== null) return conflict;
+  }
+  return null;
+}
+
+/** Applies rule 2 to the rows that were read at `keys`. */
+export function blockerOfRows(
+  locks: LockTable,
+  keys: readonly Buffer[],
+  rows: readonly (Buffer | null)[],
+  timeUs: number,
+): LockConflict | null {
+  if (locks.isEmpty) return null;
+  for (const [at, row] of rows.entries()) {
+    const key = keys[at];
+    const conflict = key === undefined ? null : blockerOfExpiry(locks, key, row, timeUs, null);
+    if (conflict !== null) return conflict;
+  }
+  return null;
+}
+
+/** Applies both rules to a range and all rows that were found in it. See matchesPrefix() for `prefix`. */
+export function blockerOfRange(
+  locks: LockTable,
+  range: RowRange & { readonly prefix?: Uint8Array | undefined },
+  rows: readonly Row[],
+  timeUs: number,
+): LockConflict | null {
+  for (const conflict of pendingWrites(locks, range)) if (matchesPrefix(conflict.key, range.prefix)) return conflict;
+  for (const { key, value } of rows) {
+    const conflict = blockerOfExpiry(locks, key, value, timeUs, null);
+    if (conflict !== null) return conflict;
+  }
+  return null;
+}
+
+/**
+ * Yields the write locks in a range. A read that starts after they are gone sees every acknowledged write.
+ */
+export function* pendingWrites(locks: LockTable, { start, end }: RowRange): Generator<LockConflict, void> {
+  for (const conflict of locks.keyLocks(start, end)) if (conflict.lock.write !== undefined) yield conflict;
+}
+
+/** Whether the row of an expired entry may be deleted. While it is locked, rule 2 may still need it. */
+export function mayRemoveExpired(locks: LockTable, key: Buffer): boolean {
+  return locks.inWayOfWriter(key, null) === null;
+}
+
+function blockerOfExpiry(
+  locks: LockTable,
+  key: Buffer,
+  row: Buffer | null,
+  timeUs: number,
+  except: TransactionId | null,
+): LockConflict | null {
+  if (row === null || !isExpired(row, timeUs)) return null;
+  return locks.find(key, (lock) => !isSameTransaction(lock.id, except) && !isExpired(row, prepareTimeUs(lock)));
+}

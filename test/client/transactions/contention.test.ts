@@ -1,0 +1,135 @@
+import t from 'tap';
+import { reservationMs } from '../../../src/base/limits.js';
+import { collect, once, times, twoClients } from './support.js';
+
+const { cluster, kv, other } = await twoClients(t);
+t.beforeEach(() => cluster.clear());
+
+/** Runs `work` in a few loops while `main` runs. */
+async function beside<T>(work: (at: number) => Promise<unknown>, main: () => Promise<T>): Promise<T> {
+  let isOver = false;
+  let round = 0;
+  const loops = times(8, async () => {
+    while (!isOver) await work(round++);
+  });
+  try {
+    await times(3, () => other.set('warm-up', 0));
+    return await main();
+  } finally {
+    isOver = true;
+    await loops;
+  }
+}
+
+t.test('200 updates of one key in one client take one attempt each', async (t) => {
+  let attempts = 0;
+  const results = await times(200, () => kv.update('a', (old) => (attempts++, (old ?? 0) + 1)));
+  t.equal(attempts, 200);
+  t.equal(new Set(results.map(({ revision }) => revision)).size, 200);
+  t.equal((await kv.get('a')).value, 200);
+});
+
+t.test('updates of one key from eight clients take turns', async (t) => {
+  const clients = await times(8, () => cluster.connect<number>());
+  let attempts = 0;
+  await times(200, async (at) => clients[at % 8]?.update('a', (old) => (attempts++, (old ?? 0) + 1)));
+  t.equal((await kv.get('a')).value, 200);
+  t.ok(attempts < 260, `${attempts} attempts`);
+});
+
+t.test('transfers in opposite key orders neither deadlock nor lose money', async (t) => {
+  const accounts = ['a', 'b', 'h', 'i', 'n', 'u'];
+  let attempts = 0;
+  await times(200, (at) =>
+    (at % 2 === 0 ? kv : other).transaction(async (tx) => {
+      attempts++;
+      const from = await tx.get(accounts[at % 6] ?? '');
+      tx.set(from.key, (from.value ?? 0) - 1);
+      const to = await tx.get(accounts[(at * 5 + (at >> 3)) % 6] ?? '');
+      tx.set(to.key, (to.value ?? 0) + 1);
+    }),
+  );
+  t.equal(
+    (await kv.getMany(accounts)).reduce((sum, { value }) => sum + (value ?? 0), 0),
+    0,
+  );
+  t.ok(attempts < 3 * 200, `${attempts} attempts`);
+});
+
+const smallWrite = (at: number) =>
+  other
+    .atomic()
+    .set(`a${at % 50}`, 1)
+    .set(`u${at % 50}`, 1)
+    .commit();
+
+for (const [kind, shards] of [
+  ['across shards', 'ahnu'],
+  ['in one shard', 'a'],
+] as const) {
+  t.test(`a large write ${kind} gets its turn among small transactions`, async (t) => {
+    const write = kv.atomic();
+    for (const shard of shards) for (let at = 0; at < 50; at++) write.set(`${shard}${at}`, 2);
+    t.ok((await beside(smallWrite, () => write.commit({ timeoutMs: 1_000 }))).ok);
+  });
+}
+
+t.test('a transaction that reads a busy range gets its turn', async (t) => {
+  const read = () => kv.transaction((tx) => collect(tx.list({ start: 'a', end: 'v' })), { timeoutMs: 1_000 });
+  const entries = await beside(smallWrite, read);
+  t.equal(entries.length % 2, 0, 'it sees whole writes');
+});
+
+t.test('a transaction is not starved by the plain writes of its own client', async (t) => {
+  const copy = () =>
+    kv.transaction(async (tx) => void tx.set('a', (await tx.get('a')).value ?? 0), { timeoutMs: 1_000 });
+  await t.resolves(beside((at) => kv.set('a', at), copy));
+});
+
+t.test('an update inside an update of the same key does not deadlock', async (t) => {
+  const nested = once(() => kv.update('a', () => 10));
+  t.equal((await kv.update('a', (old) => nested().then(() => (old ?? 0) + 1))).value, 11);
+});
+
+t.test('a reservation delays writers while its client lives, and only briefly afterwards', async (t) => {
+  const doomed = await cluster.connect<number>();
+  let attempts = 0;
+  await new Promise<void>((reserved) => {
+    const change = async (): Promise<number> => {
+      if (++attempts === 1) return other.set('a', 1).then(() => 2);
+      reserved();
+      return new Promise(() => undefined);
+    };
+    void doomed.update('a', change);
+  });
+  await t.rejects(other.set('a', 3, { timeoutMs: 2 * reservationMs }), { code: /DEADLINE_EXCEEDED|UNDETERMINED/ });
+  doomed.raw.close();
+  await t.resolves(other.set('a', 4, { timeoutMs: 2 * reservationMs }));
+});
+
+t.test('a waiting transaction ends at its deadline, on its signal and when the client closes', async (t) => {
+  const client = await cluster.connect<number>();
+  void client.update('a', () => new Promise<number>(() => undefined));
+  const controller = new AbortController();
+  const aborted = client.update('a', () => 1, { signal: controller.signal });
+  const closed = client.update('a', () => 1);
+  controller.abort();
+  await t.rejects(aborted, { code: 'ABORTED' });
+  await t.rejects(
+    client.update('a', () => 1, { timeoutMs: 100 }),
+    { code: 'DEADLINE_EXCEEDED' },
+  );
+  await Promise.all([client.close(), t.rejects(closed, { code: 'CLIENT_CLOSED' })]);
+});
+
+t.test('contended updates survive the loss of each store', async (t) => {
+  let done = 0;
+  const updates = times(200, async (at) => {
+    await (at % 2 === 0 ? kv : other).update('a', (old) => (old ?? 0) + 1, { timeoutMs: 60_000 });
+    if (++done % 50 !== 0) return;
+    for (const store of cluster.stores) await store.start();
+    await cluster.stores[done / 50 - 1]?.kill();
+  });
+  await updates;
+  t.equal((await kv.get('a')).value, 200);
+});
