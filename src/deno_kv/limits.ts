@@ -34,10 +34,6 @@ export const messageLeaseMs = 15_000;
 /** The keys that notify listeners of new messages. Listeners of release 4643a14e watch exactly these. */
 export const denoNotificationKeys = 16;
 
-/** The attempts of a write that conflicts with concurrent writes. */
-export const conflictsMax = 256;
-/** The attempts to read a consistent snapshot of ranges in several shards. */
-export const snapshotTriesMax = 10;
 /** The size of an HTTP request, which is enough for the largest write with its framing. */
 export const requestBytesMax = 2 * 1024 * 1024;
 /** The timeout for receiving a request. */
@@ -50,8 +46,6 @@ export const closeGraceMs = 12_000;
 export const openWaitMs = 5_000;
 /** How long a client may use the database metadata and token before it fetches them again. */
 export const metadataMs: number = 60 * 60 * 1000;
-/** A watch waits this long before it locks its keys, because many clients may watch the same keys. */
-export const watchPauseMs = 100;
 /** The keepalive interval of a watch. */
 export const watchPingMs = 5_000;
 

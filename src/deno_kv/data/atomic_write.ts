@@ -1,6 +1,5 @@
-import { type ClientMutation, type OperationOptions, SkerryError } from '../../client/index.js';
+import { type ClientMutation, type OperationOptions, type RawTransaction, SkerryError } from '../../client/index.js';
 import type { Enqueue } from '../../gen/skerry/deno/v1/kv_connect.js';
-import { conflictsMax } from '../limits.js';
 import { changed, type DenoMutation, type DenoRow } from './mutations.js';
 import { enqueued, nowhere } from './queue_rows.js';
 import { meet, type Source } from './snapshot_read.js';
@@ -29,9 +28,9 @@ interface Change {
 
 /**
  * Executes an atomic write. A store has no unsigned integers or sums of V8 values, and accepts only one
- * mutation per key. Mutations that depend on the current value therefore use optimistic concurrency: the
- * entries are read first, the write checks that they are unchanged, and a conflict causes a retry. The common
- * case, a single KvU64 sum, is an atomic operation on the store, so concurrent sums do not conflict.
+ * mutation per key. Mutations that depend on the current value therefore run in a transaction that reads the
+ * entries first. The common case, a single KvU64 sum, is an atomic operation on the store, so concurrent sums
+ * do not conflict.
  * @throws DenoKvError, SkerryError
  */
 export async function atomicWrite(
@@ -39,48 +38,71 @@ export async function atomicWrite(
   { checks, mutations, messages }: DenoWrite,
   options?: OperationOptions,
 ): Promise<DenoWriteResult> {
-  const { client } = source;
   const hopeless = placesOf(checks, ({ revision }) => revision < 0);
   if (hopeless.length > 0) return { ok: false, failedChecks: hopeless };
   const changes = changesOf(mutations);
   const others: ClientMutation[] = messages.flatMap(enqueued);
   // An empty write still needs a versionstamp of its own.
   if (changes.length + others.length + checks.length === 0) others.push({ type: 'delete', key: nowhere });
-  let mayAdd = true;
-  for (let conflicts = 0; conflicts < conflictsMax; conflicts++) {
-    const looks = changes.filter((change) => looksAtEntry(change) && !(mayAdd && addendOf(change) !== null));
-    const keys = looks.map(({ key }) => key);
-    const found = keys.length === 0 ? [] : await client.getEntries(keys, options);
-    const seen = new Map(looks.map(({ name }, at) => [name, found[at] ?? null]));
-    const stale = placesOf(checks, ({ key, revision }) => {
-      const entry = seen.get(nameOf(key));
-      return entry !== undefined && (entry?.revision ?? 0) !== revision;
-    });
-    if (stale.length > 0) return { ok: false, failedChecks: stale };
-    const own = looks.map(({ key }, at) => ({ key, revision: found[at]?.revision ?? 0 }));
-    const planned = planOf(changes, seen);
-    // Checks take precedence: an invalid mutation is reported only if all checks pass.
-    if (planned instanceof DenoKvError && checks.length === 0) throw planned;
-    const all = planned instanceof DenoKvError ? [] : [...planned, ...others];
-    try {
-      const answer = await client.write({ checks: [...checks, ...own], mutations: all, after: source.latest }, options);
-      if (answer.ok && planned instanceof DenoKvError) throw planned;
-      if (answer.ok) {
-        meet(source, [[answer]]);
-        return { ok: true, revision: answer.revision };
-      }
-      const names = new Set(answer.conflicts.map(nameOf));
-      const failedChecks = placesOf(checks, ({ key }) => names.has(nameOf(key)));
-      if (failedChecks.length > 0) return { ok: false, failedChecks };
-    } catch (error) {
-      // The store could not add, because the value is not a counter or the sum overflows a signed integer.
-      if (!mayAdd || !(error instanceof SkerryError) || error.code !== 'FAILED_PRECONDITION') throw error;
-      mayAdd = false;
-    }
+  const write = { checks, changes, others };
+  const needsRead = changes.some((change) => looksAtEntry(change) && addendOf(change) === null);
+  const result =
+    (needsRead ? null : await writeBlindly(source, write, options)) ?? (await readAndWrite(source, write, options));
+  if (result.ok) meet(source, [[result]]);
+  return result;
+}
+
+interface PlannedWrite {
+  readonly checks: DenoWrite['checks'];
+  readonly changes: readonly Change[];
+  readonly others: readonly ClientMutation[];
+}
+
+/** Returns null if the entries must be read, because the store cannot apply a change by itself. */
+async function writeBlindly(
+  { client, latest }: Source,
+  { checks, changes, others }: PlannedWrite,
+  options?: OperationOptions,
+): Promise<DenoWriteResult | null> {
+  try {
+    const mutations = [...changes.map((change) => mutationOf(change, undefined)), ...others];
+    const answer = await client.write({ checks, mutations, after: latest }, options);
+    if (answer.ok) return { ok: true, revision: answer.revision };
+    const names = new Set(answer.conflicts.map(nameOf));
+    return { ok: false, failedChecks: placesOf(checks, ({ key }) => names.has(nameOf(key))) };
+  } catch (error) {
+    // The value is not a counter, or the sum overflows a signed integer. An invalid change is reported by the
+    // transaction too, because failed checks take precedence over it.
+    const cannotAdd = error instanceof SkerryError && error.code === 'FAILED_PRECONDITION';
+    if (cannotAdd || error instanceof DenoKvError) return null;
+    throw error;
   }
-  throw new SkerryError('SERVER_BUSY', 'too many conflicts with concurrent writes to these entries', {
-    retryable: true,
+}
+
+async function readAndWrite(
+  source: Source,
+  { checks, changes, others }: PlannedWrite,
+  options?: OperationOptions,
+): Promise<DenoWriteResult> {
+  const keys = changes.filter(looksAtEntry).map(({ key }) => key);
+  const body = async (tx: RawTransaction): Promise<number[]> => {
+    const read = [...checks.map(({ key }) => key), ...keys];
+    const found = await tx.getEntries(read);
+    meet(source, [found.filter((entry) => entry !== null)]);
+    const failedChecks = checks.flatMap(({ revision }, at) => ((found[at]?.revision ?? 0) === revision ? [] : [at]));
+    if (failedChecks.length > 0) return failedChecks;
+    const seen = new Map(read.map((key, at) => [nameOf(key), found[at] ?? null]));
+    for (const mutation of [...changes.map((change) => mutationOf(change, seen.get(change.name))), ...others]) {
+      tx.add(mutation);
+    }
+    return [];
+  };
+  const { value: failedChecks, revision } = await source.client.transaction(body, {
+    ...options,
+    keys,
+    after: source.latest,
   });
+  return failedChecks.length > 0 ? { ok: false, failedChecks } : { ok: true, revision };
 }
 
 function changesOf(mutations: readonly DenoMutation[]): Change[] {
@@ -102,16 +124,6 @@ function looksAtEntry({ mutations: [first] }: Change): boolean {
 /** Returns the operand if the store can perform the change as an atomic sum, and otherwise null. */
 function addendOf({ mutations: [first, ...more] }: Change): bigint | null {
   return first?.type === 'sum' && first.bounds === null && more.length === 0 ? numberOf(first.value) : null;
-}
-
-/** Returns the store mutations for all changes, or the error of an invalid change. */
-function planOf(changes: readonly Change[], seen: ReadonlyMap<string, DenoRow | null>): ClientMutation[] | DenoKvError {
-  try {
-    return changes.map((change) => mutationOf(change, seen.get(change.name)));
-  } catch (error) {
-    if (error instanceof DenoKvError) return error;
-    throw error;
-  }
 }
 
 /** `seen` is the current entry, or undefined if it was not read. */

@@ -1,5 +1,4 @@
 import type { KeyEntry } from '../../client/index.js';
-import { watchPauseMs } from '../limits.js';
 import { rangeOfKey, readSnapshot, type Source } from './snapshot_read.js';
 
 /**
@@ -16,7 +15,7 @@ export async function* watchKeys(
   for await (const changes of source.client.watch(keys, { signal })) {
     // An empty batch only marks the end of the initial state.
     if (lastSent !== null && changes.length === 0) continue;
-    const found = await readSnapshot(source, ranges, { signal }, watchPauseMs);
+    const found = await readSnapshot(source, ranges, { signal });
     const entries = found.map(([entry]) => entry ?? null);
     const revisions = entries.map((entry) => entry?.revision ?? 0);
     if (lastSent !== null && revisions.every((revision, at) => revision === lastSent?.[at])) continue;
