@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { connect, type Delivery, type Kv, type Queue } from '../../../src/client/index.js';
+import { codecs, connect, type Delivery, type Kv, type Queue } from '../../../src/client/index.js';
 import { errorOf } from '../support/set_up.js';
 import { SimWorld } from '../support/sim_world.js';
 
@@ -39,7 +39,7 @@ for (const [name, where] of Object.entries({ ordered: world, hashed })) {
     t.same([await kv.count({}), await all(kv.list({})), await queue.count()], [0, [], 6]);
     t.match(await all(queue.list({ limit: 1 })), [{ id: ids[0], value: 0, attempt: 1, isLeased: false }]);
     const seen: number[] = [];
-    await using _consumer = queue.consume(({ value }) => seen.push(value));
+    queue.consume(({ value }) => seen.push(value));
     await where.pass(1_000);
     t.same(seen, [0, 1, 2, 3, 4], 'the delayed message is not due yet');
     await queue.enqueue(5);
@@ -50,6 +50,38 @@ for (const [name, where] of Object.entries({ ordered: world, hashed })) {
   });
 }
 
+await world.test(t, 'an atomic write enqueues only if it commits', async (t, kv) => {
+  const mail = kv.queue<{ to: number }>('mail');
+  const notes = kv.typed(codecs.text);
+  const unseen = await notes.get('a');
+  for (const to of [1, 2]) await notes.atomic().check(unseen).set('a', 'x').enqueue(mail, { to }).commit();
+  await kv.atomic().enqueue('mail', { to: 3 }, { delay: 10 }).commit();
+  t.same(
+    (await all(mail.list())).map(({ value }) => value.to),
+    [1, 3],
+  );
+  await mail.clear();
+  t.equal(await kv.raw.count({ prefix: Buffer.concat([Buffer.of(0xfc), Buffer.from('\x02{\0\x01\x02mail')]) }), 0);
+});
+
+await world.test(t, 'a transaction enqueues once if it commits, however often its callback runs', async (t, kv) => {
+  const queue = kv.at('shop').queue<number>('tickets');
+  const drawTicket = (): Promise<void> =>
+    kv.transaction(async (tx) => {
+      const ticket = ((await tx.get<number>('last ticket')).value ?? 0) + 1;
+      tx.set('last ticket', ticket);
+      if (ticket % 2 === 0) tx.enqueue(queue, ticket);
+      else tx.at('shop').enqueue('tickets', ticket, { delay: 5 });
+      if (ticket > 10) throw new Error('sold out');
+    });
+  await Promise.allSettled(Array.from({ length: 12 }, drawTicket));
+  const tickets = (await all(queue.list())).map(({ value }) => value);
+  t.same(
+    tickets.sort((a, b) => a - b),
+    [1, 2, 3, 4, 5, 6, 7, 8, 9, 10],
+  );
+});
+
 await world.test(t, 'a failed message is retried with backoff, and then dead-lettered', async (t, kv) => {
   const queue = kv.queue('retries');
   const id = await queue.enqueue('poison');
@@ -59,7 +91,7 @@ await world.test(t, 'a failed message is retried with backoff, and then dead-let
     attempts.push({ atMs: world.clock.nowMs, attempt, lastError });
     throw new Error(`failure ${attempt}`);
   };
-  await using _consumer = queue.consume(fail, {
+  queue.consume(fail, {
     maxAttempts: 4,
     backoff: [100, 1_000],
     onError: (_, at) => errors.push(at),
@@ -80,8 +112,9 @@ await world.test(t, 'deadLetter names another queue or discards, also for an unr
   for (const deadLetter of ['failed', null]) {
     await unreadable.enqueue('custom', 1);
     const queue = kv.queue('custom');
-    await using _consumer = queue.consume(() => t.fail('delivered'), { ...quiet, maxAttempts: 1, deadLetter });
+    const consumer = queue.consume(() => t.fail('delivered'), { ...quiet, maxAttempts: 1, deadLetter });
     await drained(queue);
+    await consumer.stop();
     t.match(await all(unreadable.queue('failed').list()), { length: 1, 0: { value: 1, lastError: /codec tag 16/ } });
     t.equal(await queue.deadLetters.count(), 0);
   }
@@ -94,7 +127,7 @@ await world.test(t, 'a message stays hidden while its handler runs, until its co
   await kv.enqueue('slow', 'job');
   const { signal } = await started;
   const seen: unknown[] = [];
-  await using _consumer = kv.queue('slow').consume(({ attempt }) => seen.push({ attempt, aborted: signal.aborted }));
+  kv.queue('slow').consume(({ attempt }) => seen.push({ attempt, aborted: signal.aborted }));
   await world.pass(4_000);
   t.same([seen, signal.aborted], [[], false]);
   for (const { name } of world.cluster.stores) world.cluster.net.cut('isolated', name);
