@@ -46,6 +46,17 @@ export class WaitQueue {
     return this.#all.size > 0 && this.#findBlocker(footprint, Infinity) !== null;
   }
 
+  /** Whether a claim that has been granted conflicts with this footprint. */
+  isHeldAgainst(footprint: Footprint): boolean {
+    const isGranted = ({ state }: Claim): boolean => state === 'granted';
+    for (const key of footprint.reads) if (this.#writers.get(key)?.some(isGranted) === true) return true;
+    for (const key of footprint.writes) if (this.#readers.get(key)?.some(isGranted) === true) return true;
+    for (const other of footprint.ranges.length > 0 ? this.#all : this.#withRanges) {
+      if (isGranted(other) && conflictInRanges(footprint, other.footprint)) return true;
+    }
+    return false;
+  }
+
   /** Whether a claim reads this key, not counting ranges. */
   hasReader(key: string): boolean {
     return this.#readers.has(key);
@@ -91,10 +102,14 @@ export class WaitQueue {
     if (latest !== null) return latest;
     for (const other of footprint.ranges.length > 0 ? this.#all : this.#withRanges) {
       if (other.sequence >= sequence) break;
-      if (writesIntoRange(footprint, other.footprint) || writesIntoRange(other.footprint, footprint)) latest = other;
+      if (conflictInRanges(footprint, other.footprint)) latest = other;
     }
     return latest;
   }
+}
+
+function conflictInRanges(one: Footprint, other: Footprint): boolean {
+  return writesIntoRange(one, other) || writesIntoRange(other, one);
 }
 
 function later(one: Claim | null, other: Claim | null): Claim | null {

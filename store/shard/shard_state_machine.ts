@@ -442,7 +442,9 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     const { left, right } = split;
     const history = splitHistory(this.sessions.history, this);
     this.setShard(left);
-    const { right: locks, boundaryRow } = this.lockTable.splitAt(this.shardKeys.end);
+    const { right: locks, leftRows, boundaryRow } = this.lockTable.splitAt(this.shardKeys.end);
+    for (const { key, row } of leftRows)
+      this.changes.apply({ kind: 'internal', key: lockKey(key), value: row }, ctx.batch);
     const own = right.replicas.find((r) => r.storeId === this.host.storeId);
     assert(own !== undefined, 'the new shard has a replica wherever the old one has one');
     if (this.host.reserveChild(right.shardId, own.replicaId)) {

@@ -248,20 +248,34 @@ export class LockTable {
 
   /**
    * Removes and returns the part of the table from an engine key onward, for a split. Range locks that cross
-   * the key also get a part that starts there, and `boundaryRow` is then the new row of that key. Their left
-   * parts keep their ends, which is harmless because a shard applies locks only to its own keys.
+   * the key are cut in two. `leftRows` are the rows that this changes here, and `boundaryRow` is the new row
+   * of the key itself, or null if it is unchanged.
    */
-  splitAt(key: Buffer): { readonly right: LockTable; readonly boundaryRow: Buffer | null } {
+  splitAt(key: Buffer): {
+    readonly right: LockTable;
+    readonly leftRows: readonly { readonly key: Buffer; readonly row: Buffer | null }[];
+    readonly boundaryRow: Buffer | null;
+  } {
     const right = new LockTable();
     const name = nameOf(key);
     for (const [, row] of [...(this.#rows?.entries(name) ?? [])]) {
       this.#drop(row);
       right.#put(row.key, row, row.bytes);
     }
-    const crossing = Array.from(this.#rangeLocks(name, name), ({ lock }) => lock);
-    if (crossing.length === 0) return { right, boundaryRow: null };
+    const crossing: Lock[] = [];
+    const leftRows = [...(this.#rangeRows?.values() ?? [])]
+      .filter(({ rangeEnds }) => rangeEnds.some((end) => end > name))
+      .map((row) => {
+        const ranges = row.ranges.map((lock, at) => {
+          if (lock.range === undefined || (row.rangeEnds[at] ?? '') <= name) return lock;
+          crossing.push(lock);
+          return { ...lock, range: { ...lock.range, endKey: encodedKeyOf(key) } };
+        });
+        return { key: row.key, row: this.#change(row.key, { ...row, ranges }) };
+      });
+    if (crossing.length === 0) return { right, leftRows, boundaryRow: null };
     const row = right.#at(key) ?? emptyContent;
-    return { right, boundaryRow: right.#change(key, { ...row, ranges: [...row.ranges, ...crossing] }) };
+    return { right, leftRows, boundaryRow: right.#change(key, { ...row, ranges: [...row.ranges, ...crossing] }) };
   }
 
   /** Adds the contents of another shard's table, for a merge. No key may be in both. */

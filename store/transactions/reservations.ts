@@ -1,4 +1,4 @@
-import { emptyFootprint, type Footprint, type FootprintRange } from '../../src/base/footprint.js';
+import { type Footprint, type FootprintRange, noNames } from '../../src/base/footprint.js';
 import { reservationMs } from '../../src/base/limits.js';
 import { inMicrotask } from '../../src/base/microtask.js';
 import type { Runtime } from '../../src/base/runtime.js';
@@ -6,11 +6,12 @@ import { Claim, WaitQueue } from '../../src/base/wait_queue.js';
 import { keyLocked, serverIsBusy } from '../../src/base/wire_errors.js';
 import { encodedKeyOf } from '../../src/engine/keys.js';
 import type { EncodedRange, ReserveStep } from '../../src/gen/skerry/v1/kv.js';
-import { encodeWritten, ResultKind } from '../../src/wire/kv_codec.js';
+import { encodeWritten, OpKind, ResultKind } from '../../src/wire/kv_codec.js';
 import { type DeadlineWheel, type Due, type KvCall, notInWheel } from '../kv/kv_call.js';
 import { leaderError } from '../kv/wrong_replica.js';
 import { busyRetryAfterMs, opOverheadBytes, reservationHoldMsMax, reservedBytesMax } from '../limits.js';
 import type { ShardWrite } from '../shard/shard_write.js';
+import { takesLocks } from './keyed_step.js';
 
 /** The claim of one transaction in one shard. */
 interface Reservation extends Due {
@@ -68,12 +69,21 @@ export class Reservations {
     return this.#queues.size === 0;
   }
 
-  /** Calls `propose` when it is the write's turn, or fails the call. */
+  /**
+   * Calls `propose` when it is the write's turn, or fails the call. Claims that are still waiting do not stop
+   * a write, because it cannot delay them, and the transaction that they wait for may be waiting for it.
+   */
   admit(call: KvCall, write: ShardWrite, propose: () => void): void {
     const queue = this.#queues.get(call.op.shardId);
-    const footprint = { ...emptyFootprint, writes: namesOf(write.keys) };
-    if (queue === undefined || write.command.reservation !== undefined || !queue.blocks(footprint)) propose();
-    else if (write.step !== null) call.fail(keyLocked());
+    const { step } = write;
+    const footprint = {
+      // Read locks would keep a waiting writer out, just as write locks keep a reader out.
+      reads: takesLocks(step) ? namesOf(write.checkKeys) : noNames,
+      ranges: step?.content.$case === 'lockRanges' ? step.content.value.ranges.map(footprintRange) : [],
+      writes: namesOf(write.keys),
+    };
+    if (queue === undefined || write.command.reservation !== undefined || !queue.isHeldAgainst(footprint)) propose();
+    else if (step !== null) call.fail(keyLocked());
     else this.#claimFor(call, footprint, propose);
   }
 
@@ -86,7 +96,9 @@ export class Reservations {
 
   /** Keeps new locks off the keys of a call that has repeatedly waited for locks, until it is complete. */
   protect(call: KvCall, engineKeys: readonly Buffer[], ranges: readonly EncodedRange[]): void {
-    this.#claimFor(call, { ...emptyFootprint, reads: namesOf(engineKeys), ranges: ranges.map(footprintRange) }, null);
+    const reads = namesOf(engineKeys);
+    const writes = call.op.kind === OpKind.write ? reads : noNames;
+    this.#claimFor(call, { reads, ranges: ranges.map(footprintRange), writes }, null);
   }
 
   #claimFor(call: KvCall, footprint: Footprint, start: (() => void) | null): void {

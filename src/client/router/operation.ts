@@ -210,11 +210,6 @@ export class WriteOperation extends Operation {
     this.settle = settle;
   }
 
-  /** Its node in the session, or null if no shard can apply the write any more. */
-  get place(): WritePlace | null {
-    return this.sessionEntry.place;
-  }
-
   get mutations(): readonly Mutation[] {
     return this.#mutations;
   }

@@ -103,9 +103,26 @@ function checkLimits({ mutations, checks }: CommitRequest): void {
     mutations.length,
     mutations.reduce((sum, mutation) => sum + bytesOfMutation(mutation), 0),
   );
+  checkItemsPerKey(mutations, checks);
   if (checks.length <= transactionKeysMax) return;
   const message = `a write can check at most ${transactionKeysMax} keys: read a range in a transaction instead`;
   throw invalidArgument('checks', 'BATCH_TOO_LARGE', message);
+}
+
+/** All mutations and checks of one key are sent in one command. */
+function checkItemsPerKey(mutations: readonly Mutation[], checks: readonly Check[]): void {
+  const usage = new Map<string, { count: number; bytes: number }>();
+  const add = (key: Buffer, bytes: number): void => {
+    const name = key.toString('latin1');
+    const used = usage.get(name) ?? { count: 0, bytes: 0 };
+    usage.set(name, used);
+    used.bytes += bytes;
+    if (++used.count <= commandOpsMax && used.bytes <= commandBytesMax) return;
+    const limit = `${commandOpsMax} mutations and checks, and ${commandBytesMax} bytes`;
+    throw invalidArgument('mutations', 'BATCH_TOO_LARGE', `one key of an atomic write can have at most ${limit}`);
+  };
+  for (const mutation of mutations) add(mutation.key, commandWeight([mutation], []));
+  for (const { key } of checks) add(key, key.length);
 }
 
 function versionError(isLarge: boolean, version: number): SkerryError {

@@ -154,7 +154,11 @@ function splitGroup({ mutations, checks }: WriteContent, group: readonly number[
   for (const item of byKey.values()) {
     const last = chunks.at(-1);
     bytes += item.bytes;
-    if (last !== undefined && last.length < limits.preparedKeysMax && bytes <= limits.preparedBytesMax) {
+    if (
+      last !== undefined &&
+      last.length + item.places.length <= limits.preparedKeysMax &&
+      bytes <= limits.preparedBytesMax
+    ) {
       last.push(...item.places);
     } else {
       chunks.push(item.places);

@@ -1,5 +1,5 @@
 import { inRange, hasPrefix } from '../../base/encoded_key.js';
-import type { Footprint } from '../../base/footprint.js';
+import { type Footprint, rangeContains } from '../../base/footprint.js';
 import { scanRowsMax } from '../../base/limits.js';
 import type { Check } from '../../wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../wire/row_codec.js';
@@ -203,8 +203,13 @@ export class RawTransaction {
   /** @internal Returns one mutation for each written key. */
   async mutations(): Promise<BufferedMutation[]> {
     const all = [...this.#writes.keys.values()];
-    const unknown = all.filter((own) => own.mutations.length > 1 && needsStoredRow(own));
+    const ranges = this.reads.footprintRanges(false);
+    // A range lock does not keep an entry from expiring before a mutation that depends on it is applied. Such
+    // an entry gets a check of its own, which is evaluated together with the mutation.
+    const isInRange = ({ name }: BufferedKey): boolean => ranges.some((range) => rangeContains(range, name));
+    const unknown = all.filter((own) => needsStoredRow(own) && (own.mutations.length > 1 || isInRange(own)));
     if (unknown.length > 0) await this.reads.prefetch(unknown.map(({ key }) => key));
+    for (const { name } of unknown) this.reads.use(name);
     return all.map((own) => {
       const [first, second] = own.mutations;
       if (first !== undefined && second === undefined) return first;

@@ -8,6 +8,7 @@ import { type BatchContext, batchGet, itemOf } from '../router/batch.js';
 import { getOperation } from '../router/repeatable_operations.js';
 import type { PrefixedSpan } from './commit_plan.js';
 import type { RangeRead } from './range_reads.js';
+import type { CachedShard } from '../router/shard_cache.js';
 
 interface FetchedKey {
   readonly key: Buffer;
@@ -65,8 +66,8 @@ export class ReadSet {
 
   /** Reads rows from the stores without remembering them. */
   async fetch(keys: readonly Buffer[]): Promise<(DecodedRow | null)[]> {
-    const rows = await fetchRows(this.#context, keys);
-    this.responses += this.#isOneResponse(keys, rows) ? 1 : Infinity;
+    const { rows, isSnapshot } = await this.#fetchRows(keys);
+    this.responses += isSnapshot ? 1 : Infinity;
     return rows;
   }
 
@@ -98,19 +99,24 @@ export class ReadSet {
     if (checks.length === 0) return true;
     const keys = checks.map(({ key }) => key);
     const hasMissing = checks.some(({ revision }) => revision === 0);
-    if (hasMissing && !this.#isOneResponse(keys, [])) return null;
-    const rows = await fetchRows(this.#context, keys);
+    if (hasMissing && keys.length > 1 && this.#commonShard(keys) === null) return null;
+    const { rows, isSnapshot } = await this.#fetchRows(keys);
     if (checks.some(({ revision }, at) => (rows[at]?.revision ?? 0) !== revision)) return false;
-    return !hasMissing || this.#isOneResponse(keys, rows) ? true : null;
+    return !hasMissing || isSnapshot ? true : null;
   }
 
-  #isOneResponse(keys: readonly Buffer[], rows: readonly (DecodedRow | null)[]): boolean {
-    if (keys.length === 1) return true;
-    const { core } = this.#context;
+  /** `isSnapshot` is true if the rows certainly came in one response. A split or merge changes the route. */
+  async #fetchRows(keys: readonly Buffer[]): Promise<{ rows: (DecodedRow | null)[]; isSnapshot: boolean }> {
+    const shard = keys.length === 1 || keys.length > commandOpsMax ? null : this.#commonShard(keys);
+    const rows = await fetchRows(this.#context, keys);
+    if (shard === null) return { rows, isSnapshot: keys.length === 1 };
     const bytes = rows.reduce((sum, row) => sum + (row?.value.length ?? 0), 0);
-    const [first, ...others] = keys.map((key) => core.shardOf(key));
-    const isOneShard = first !== null && others.every((shard) => shard === first);
-    return isOneShard && keys.length <= commandOpsMax && bytes <= scanBytesMax;
+    return { rows, isSnapshot: bytes <= scanBytesMax && this.#commonShard(keys) === shard };
+  }
+
+  #commonShard(keys: readonly Buffer[]): CachedShard | null {
+    const [first = null, ...others] = keys.map((key) => this.#context.core.shardOf(key));
+    return others.every((shard) => shard === first) ? first : null;
   }
 }
 

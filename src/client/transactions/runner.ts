@@ -103,7 +103,9 @@ export class TransactionRunner {
     // waiting for one of them.
     const isRenewed = progress.remoteConflicts > 0;
     if (isRenewed) this.#local.extend(progress.turn, deadlineMs);
-    progress.reservation = await Reservation.acquire(this.core, footprint, { deadlineMs, signal, isRenewed });
+    // Written keys count as read, because the write locks of others would keep the commit out.
+    const exclusive = { ...footprint, reads: new Set([...footprint.reads, ...footprint.writes]) };
+    progress.reservation = await Reservation.acquire(this.core, exclusive, { deadlineMs, signal, isRenewed });
   }
 
   /** Returns null after a conflict. */

@@ -136,6 +136,12 @@ t.test('a transaction beyond the limit is rejected before anything is sent', asy
   await t.rejects(tooLarge, { code: 'INVALID_ARGUMENT', message: new RegExp(`at most ${transactionKeysMax} keys`) });
 });
 
+t.test('an atomic write with too many mutations of one key is rejected', async (t) => {
+  const write = kv.atomic();
+  for (let at = 0; at <= 4_096; at++) write.set('a', at);
+  await t.rejects(write.commit(), { code: 'INVALID_ARGUMENT', message: /one key of an atomic write/ });
+});
+
 t.test('ranges of a hash keyspace are validated by prefix', async (t) => {
   const { kv, other } = await twoClients(t, { partitioning: 'hash', shards: 4 });
   const admitted = await times(12, (at) =>

@@ -80,6 +80,28 @@ t.test('a transaction that reads a busy range gets its turn', async (t) => {
   t.equal(entries.length % 2, 0, 'it sees whole writes');
 });
 
+t.test('a write gets its turn among transactions that keep locking its range', async (t) => {
+  const count = async (at: number) => {
+    await cluster.advance((at % 8) / 10);
+    return other.transaction((tx) => tx.count({}), { readOnly: true });
+  };
+  await t.resolves(beside(count, () => times(5, (at) => kv.set(`h${at}`, 1, { timeoutMs: 1_000 }))));
+});
+
+t.test('a transaction that lost a conflict also gets the keys that it only writes', async (t) => {
+  const conflicts = [once(() => other.set('n', 1)), once(() => other.set('n', 2))];
+  const write = () =>
+    kv.transaction(
+      async (tx) => {
+        await tx.get('n');
+        await conflicts.shift()?.();
+        for (let at = 0; at < 50; at++) tx.set(`a${at}`, 2).set(`u${at}`, 2);
+      },
+      { timeoutMs: 1_000 },
+    );
+  await t.resolves(beside(smallWrite, write));
+});
+
 t.test('a transaction is not starved by the plain writes of its own client', async (t) => {
   const copy = () =>
     kv.transaction(async (tx) => void tx.set('a', (await tx.get('a')).value ?? 0), { timeoutMs: 1_000 });

@@ -3,6 +3,8 @@ import { must } from '../../../src/base/assert.js';
 import { transactionMsMax } from '../../../src/base/limits.js';
 import type { SkerryClient } from '../../../src/client/index.js';
 import { SimWorld } from '../../client/support/sim_world.js';
+import { dataKey } from '../../../src/engine/keys.js';
+import { LockTable } from '../../../store/transactions/lock_table.js';
 
 function lockCount(world: SimWorld): number {
   const machines = world.cluster.running().flatMap(({ store }) => [...store.replicas.machines()]);
@@ -83,3 +85,18 @@ for (const isCommitted of [true, false]) {
     reader.close();
   });
 }
+
+t.test('a split cuts a range lock, so that a later merge does not extend it again', async (t) => {
+  const key = (text: string) => dataKey(1, Buffer.from(text));
+  const id = { sessionId: 1, number: 1 };
+  const range = { startKey: Buffer.from('a'), endKey: Buffer.from('z'), prefix: Buffer.alloc(0) };
+  const left = new LockTable();
+  left.lock(key('a'), { id, primaryKey: Buffer.from('a'), revision: 1, write: undefined, timeMs: 0, range });
+  const { right, leftRows } = left.splitAt(key('m'));
+  t.equal(leftRows.length, 1);
+  t.ok(right.inWayOfWriter(key('x'), null));
+  right.remove(key('m'), id, 'ranges');
+  left.take(right);
+  t.ok(left.inWayOfWriter(key('b'), null));
+  t.equal(left.inWayOfWriter(key('x'), null), null);
+});

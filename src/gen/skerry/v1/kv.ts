@@ -486,10 +486,7 @@ export interface Lock {
   timeMs: number;
   /** See PrepareStep. */
   lifetimeMs?: number | undefined;
-  /**
-   * Set for a range lock, which blocks writers of all keys in the range. After a split, it may extend beyond its
-   * shard.
-   */
+  /** Set for a range lock, which blocks writers of all keys in the range. It starts at the key of its row. */
   range?: EncodedRange | undefined;
 }
 
