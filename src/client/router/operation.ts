@@ -17,7 +17,7 @@ import type { SkerryError } from '../errors.js';
 import { writeFramingBytesMax } from '../limits.js';
 import { KeyQueueEntry } from './key_queues.js';
 import type { FailureKind } from './retry_table.js';
-import { type Session, SessionEntry, type WritePlace } from './session.js';
+import { type Session, SessionEntry } from './session.js';
 import type { CachedShard, ShardCache } from './shard_cache.js';
 import type { WheelEntry } from '../../base/timing_wheel.js';
 

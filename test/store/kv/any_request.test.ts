@@ -31,8 +31,8 @@ for (const partitioning of [Partitioning.HASH, Partitioning.RANGE]) {
     const maker = new MessageMaker(prng);
     const waiting = new Map<number, string>();
     const streams = [1, 2].map((storeId) => {
-      const write = (frame: Buffer): boolean => {
-        for (const { id } of decodeBatchResponse(frame)) waiting.delete(id);
+      const write = (frame: Buffer, tail: readonly Buffer[]): boolean => {
+        for (const { id } of decodeBatchResponse(Buffer.concat([frame, ...tail]))) waiting.delete(id);
         return true;
       };
       const ended = (problem: string | null): void => void t.fail(`the stream has ended: ${problem ?? ''}`);

@@ -88,7 +88,7 @@ t.test('version 1 gets partial results for a scan, and an error for a partial ba
     wire.ResultKind.rows,
     partial,
   );
-  t.same(scan.result?.value, { rows: [{ key, row: value }], more: true, nextKey: key });
+  t.same(scan.result?.value, { rows: [{ key, row: value }], more: true, nextKey: key, count: 0 });
   const batch = await exchange(version1, { $case: 'batchGet', value: { keys: [key] } }, wire.ResultKind.rows, partial);
   t.match(batch.result?.value, { message: /upgrade the client/, detail: { value: { reason: 'RESULT_TOO_LARGE' } } });
 });
