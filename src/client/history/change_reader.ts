@@ -62,7 +62,9 @@ interface Part {
   closed: number;
   /** True once its left neighbour has taken over its keys. */
   isMerged: boolean;
+  /** When the last poll was sent, and when one last returned changes. */
   polledAtMs: number;
+  changedAtMs: number;
 }
 
 /**
@@ -84,6 +86,7 @@ export class ChangeReader {
   #parts: Part[];
   #failure: { readonly error: unknown } | null = null;
   #wake: (() => void) | null = null;
+  #round: Promise<void> | null = null;
   /** The highest revision of any change so far. */
   #newest = 0;
   #checkpoint = { revision: 0, atMs: -Infinity };
@@ -199,8 +202,7 @@ export class ChangeReader {
     const { runtime } = this.#core;
     const { upTo, timeoutMs } = this.#options;
     part.isPolling = true;
-    const pauseMs = part.polledAtMs + limits.pollIntervalMs - runtime.nowMs();
-    if (part.isCaughtUp && pauseMs > 0) await sleep(runtime, pauseMs);
+    if (part.isCaughtUp && runtime.nowMs() - part.polledAtMs < limits.pollIntervalMs) await this.#nextRound();
     part.polledAtMs = runtime.nowMs();
     // The first poll does not wait, so that the reader learns whether the shard must be closed.
     const waitMs = part.isCaughtUp ? Math.floor(Math.min(limits.pollWaitMs, timeoutMs / 2)) : 0;
@@ -209,6 +211,14 @@ export class ChangeReader {
     const result = await this.#call(part, { $case: 'read', value }, waitMs);
     part.isPolling = false;
     if (!part.isMerged) this.#accept(part, result);
+  }
+
+  /**
+   * The polls of busy shards are sent together, so that they share a frame and a flush of the store's batch.
+   */
+  #nextRound(): Promise<void> {
+    this.#round ??= sleep(this.#core.runtime, limits.pollIntervalMs).then(() => void (this.#round = null));
+    return this.#round;
   }
 
   #accept(part: Part, result: HistoryResult): void {
@@ -220,6 +230,7 @@ export class ChangeReader {
     const changes = result.changes.map(toLoggedChange);
     part.buffer = part.buffer.concat(changes);
     part.bufferBytes += sizeOf(changes);
+    if (changes.length > 0) part.changedAtMs = this.#core.runtime.nowMs();
     part.shardId = result.shardId;
     part.received = result.resolved;
     part.position = Buffer.from(result.position);
@@ -231,8 +242,12 @@ export class ChangeReader {
   /** The store then answers the part's poll, because the resolved revision has advanced. */
   async #close(part: Part, revision: number): Promise<void> {
     part.isClosing = true;
+    // A shard that is being written passes the revision by itself, which saves a Raft entry.
+    const { runtime } = this.#core;
+    const pauseMs = part.changedAtMs + 2 * limits.pollIntervalMs - runtime.nowMs();
+    if (pauseMs > 0) await sleep(runtime, pauseMs);
     const { endKey } = part;
-    await this.#call(part, { $case: 'close', value: revision }, 0);
+    if (part.received < revision) await this.#call(part, { $case: 'close', value: revision }, 0);
     part.isClosing = false;
     if (part.endKey === endKey) part.closed = revision;
   }
@@ -267,7 +282,14 @@ export class ChangeReader {
 }
 
 function newPart({ startKey, endKey }: KeySpan, received: number, delivered: number, position: Buffer): Part {
-  const idle = { isCaughtUp: false, isPolling: false, isClosing: false, isMerged: false, polledAtMs: -Infinity };
+  const idle = {
+    isCaughtUp: false,
+    isPolling: false,
+    isClosing: false,
+    isMerged: false,
+    polledAtMs: -Infinity,
+    changedAtMs: -Infinity,
+  };
   return {
     startKey,
     endKey,

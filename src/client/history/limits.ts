@@ -14,7 +14,7 @@ export const pollWaitMs = 5_000;
 /** The time that such a request gets in addition, in milliseconds. */
 export const pollTimeoutMs = 5_000;
 /** The shortest interval between two polls of a shard that has no backlog, in milliseconds. */
-export const pollIntervalMs = 10;
+export const pollIntervalMs = 20;
 /** The page bytes that a feed divides among its shards. It buffers about two pages of each. */
 export const feedPageBytesTotal = 8 * 1024 * 1024;
 /** The smallest and the largest page of one shard. */
