@@ -63,7 +63,7 @@ for (const [name, keyspace] of Object.entries({
     await world.pass(100);
     await using lock = await kv.lock('internal');
     await using snapshot = await users.snapshot();
-    t.ok(snapshot.revision >= revision && lock.signal.aborted === false);
+    t.ok(snapshot.revision >= revision && !lock.signal.aborted);
     await users.set([1], 'changed');
     await users.deleteRange({ start: [2] }).catch(() => users.delete([2]));
     t.ok((await users.set([5], 'new')) > snapshot.revision);

@@ -19,7 +19,7 @@ function call(world: StoreWorld, request: HistoryOp['request'] | Buffer): Promis
   const { kv } = world.store(1).store;
   const result = new Promise<HistoryResult | string>((resolve) => {
     const answer = (_op: unknown, kind: ResultKind, reply: Buffer): void => {
-      if (kind === ResultKind.history) return resolve(HistoryResult.decode(reply));
+      if (kind === ResultKind.history) return void resolve(HistoryResult.decode(reply));
       const { detail } = decodeErrorResult(reply);
       resolve(detail !== undefined && 'reason' in detail.value ? detail.value.reason : `${detail?.$case}`);
     };
