@@ -4,7 +4,7 @@ import t from 'tap';
 import { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import type { SalvageView } from '../../src/cli/commands/store_salvage.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
-import { describeFiles, type Entries, salvageAndRead } from './support/backups.js';
+import { describeFiles, type Entries, readBackup, salvageAndRead } from './support/backups.js';
 import { CrashableCluster, withEngine } from './support/crashed_cluster.js';
 
 t.setTimeout(300_000);
@@ -53,6 +53,17 @@ function withCorruptTable(store: string, share: number): string {
   return copy;
 }
 
+/**
+ * Salvages in a new process. The harper binding has one block cache for each process, from which the corrupt
+ * copy of a table file would get the intact blocks of its original.
+ */
+async function salvageUncached(directories: readonly string[]) {
+  const to = join(parent, `backup-${++copies}`);
+  const { stdout } = await runSkerry(['store', 'salvage', ...directories, '--to', to, '--output', 'json']);
+  const { backup, ranges } = JSON.parse(stdout.toString()) as SalvageView;
+  return { ranges, ...(await readBackup(to, backup)) };
+}
+
 t.test('all directories give a complete backup, and stay unchanged', async (t) => {
   // A crash during a flush leaves table files whose numbers RocksDB has not recorded as used.
   for (let number = 20; number < 60; number++) {
@@ -89,17 +100,19 @@ t.test('one store gives what it has, and the command reports the rest', async (t
 
 t.test('corrupt rows are read from another replica', async (t) => {
   const damaged = [withCorruptTable(first, 0.2), withCorruptTable(second, 0.4), withCorruptTable(third, 0.6)];
-  const { statuses, entries, ranges } = await salvageAndRead([...damaged, placement], parent);
+  const { entries, ranges } = await salvageUncached([...damaged, placement]);
   t.same(entries['orders'], orders);
-  t.notOk(statuses.includes('corrupt'));
+  t.notOk(ranges.some(({ status }) => status === 'corrupt'));
   t.ok(ranges.filter(({ keyspace }) => keyspace === 'orders').length > 2, 'a shard came from two stores');
 });
 
 t.test('without another replica, only the corrupt block is lost', async (t) => {
-  const { entries, ranges } = await salvageAndRead([withCorruptTable(first, 0.4), placement], parent);
+  const { entries, ranges } = await salvageUncached([withCorruptTable(first, 0.4), placement]);
   const corrupt = ranges.filter(({ status }) => status === 'corrupt');
   t.equal(corrupt.length, 1);
-  const [start = '', end = ''] = [corrupt[0]?.startKey, corrupt[0]?.endKey].map(String);
+  const [start = '', end = ''] = [corrupt[0]?.startKey, corrupt[0]?.endKey].map((hex = '') =>
+    Buffer.from(hex, 'hex').toString(),
+  );
   const kept = Object.entries(orders).filter(([key]) => key !== 'last' && (key < start || key >= end));
   t.ok(kept.length > 400 && kept.length < 600, `${kept.length} entries are outside the reported range`);
   t.has(entries['orders'], Object.fromEntries(kept));

@@ -28,8 +28,14 @@ export async function salvageAndRead(directories: readonly string[], parent: str
   const to = mkdtempSync(join(parent, 'backup-'));
   const options = { directories, to, workDirectory: tmpdir(), environment: {}, runtime: nodeRuntime() };
   const report = await salvage({ ...options, progress: () => undefined });
-  const target = new DirectoryTarget(to);
-  const manifest = await readManifest(target, report.backup);
+  const statuses = [...new Set(report.ranges.map(({ status }) => status))].sort();
+  return { ...report, ...(await readBackup(to, report.backup)), statuses };
+}
+
+/** Verifies a backup, and reads its entries and metadata. */
+export async function readBackup(location: string, backup: string) {
+  const target = new DirectoryTarget(location);
+  const manifest = await readManifest(target, backup);
   const { problems } = await verifyBackup(target, manifest, () => undefined);
   if (problems.length > 0) throw new Error(problems.join('; '));
   const entries: Record<string, Entries> = {};
@@ -45,8 +51,7 @@ export async function salvageAndRead(directories: readonly string[], parent: str
   }
   const rows = manifest.metadata === undefined ? [] : await readChunk(target, manifest.metadata);
   const metadata = Object.fromEntries(rows.map(({ key, row }) => [key.toString(), row.toString('latin1')]));
-  const statuses = [...new Set(report.ranges.map(({ status }) => status))].sort();
-  return { ...report, manifest, entries, metadata, statuses };
+  return { manifest, entries, metadata };
 }
 
 /** Describes every file and directory by its name, modification time and content. */
