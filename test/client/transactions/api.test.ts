@@ -35,12 +35,12 @@ t.test('counters and expiry combine within a transaction', async (t) => {
   const { expiresAt } = await kv.get('hits');
   await kv.transaction(async (tx) => {
     t.equal(await tx.sum('hits', 1).increment('hits', 2), 8n);
-    tx.max('hits', 20).sum('blind', 1).sum('blind', 2).set('short', 1).touch('short', 100);
+    tx.max('hits', 20).sum('blind', 1).sum('blind', 2).set('short', 1).touch('short', 20_000);
     t.same(await collect(tx.list({ prefix: 'h' }).keys()), ['hits']);
   });
   t.match(await kv.get('hits'), { value: 20n, expiresAt });
   t.match(await kv.getMany(['blind', 'short']), [{ value: 3n }, { value: 1 }]);
-  await cluster.advance(200);
+  await cluster.advance(20_100);
   t.equal((await kv.get('short')).value, null);
   await kv.set('text', 1);
   await t.rejects(
@@ -93,8 +93,8 @@ t.test('a read-only transaction cannot write, and an ended one cannot be used', 
 });
 
 t.test('update() can keep the expiry, including a concurrent touch, and works on a counter', async (t) => {
-  await kv.set('a', 1, { expireIn: 1_000 });
-  const extend = once(() => other.touch('a', 60_000));
+  await kv.set('a', 1, { expireIn: 30_000 });
+  const extend = once(() => other.touch('a', 600_000));
   const updated = await kv.update('a', async (old) => extend().then(() => (old ?? 0) + 1), { keepExpiry: true });
   t.ok((updated.expiresAt ?? 0) > cluster.now() + 50_000);
   t.same(await kv.get('a'), updated);

@@ -1,9 +1,18 @@
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { reservationMs } from '../../../src/base/limits.js';
-import { collect, once, times, twoClients } from './support.js';
+import { connect } from '../../../src/client/index.js';
+import { SimWorld } from '../support/sim_world.js';
+import { collect, once, times } from './support.js';
 
-const { cluster, kv, other } = await twoClients(t);
-t.beforeEach(() => cluster.clear());
+/* The tests run in virtual time, so their timeouts count network and disk delays and not the machine's speed. */
+
+const world = await SimWorld.start({ splitKeys: ['g', 'm', 't'] });
+const newClient = () => connect<number>(world.options());
+const [kv, other] = await world.resolve(Promise.all([newClient(), newClient()]));
+
+function test(name: string, body: (t: Test) => Promise<void>): void {
+  t.test(name, (t) => world.resolve(kv.deleteRange({ start: 'a', end: 'z' }).then(() => body(t))));
+}
 
 /** Runs `work` in a few loops while `main` runs. */
 async function beside<T>(work: (at: number) => Promise<unknown>, main: () => Promise<T>): Promise<T> {
@@ -21,7 +30,7 @@ async function beside<T>(work: (at: number) => Promise<unknown>, main: () => Pro
   }
 }
 
-t.test('200 updates of one key in one client take one attempt each', async (t) => {
+test('200 updates of one key in one client take one attempt each', async (t) => {
   let attempts = 0;
   const results = await times(200, () => kv.update('a', (old) => (attempts++, (old ?? 0) + 1)));
   t.equal(attempts, 200);
@@ -29,15 +38,15 @@ t.test('200 updates of one key in one client take one attempt each', async (t) =
   t.equal((await kv.get('a')).value, 200);
 });
 
-t.test('updates of one key from eight clients take turns', async (t) => {
-  const clients = await times(8, () => cluster.connect<number>());
+test('updates of one key from eight clients take turns', async (t) => {
+  const clients = await times(8, () => newClient());
   let attempts = 0;
   await times(200, async (at) => clients[at % 8]?.update('a', (old) => (attempts++, (old ?? 0) + 1)));
   t.equal((await kv.get('a')).value, 200);
   t.ok(attempts < 260, `${attempts} attempts`);
 });
 
-t.test('transfers in opposite key orders neither deadlock nor lose money', async (t) => {
+test('transfers in opposite key orders neither deadlock nor lose money', async (t) => {
   const accounts = ['a', 'b', 'h', 'i', 'n', 'u'];
   let attempts = 0;
   await times(200, (at) =>
@@ -67,33 +76,33 @@ for (const [kind, shards] of [
   ['across shards', 'ahnu'],
   ['in one shard', 'a'],
 ] as const) {
-  t.test(`a large write ${kind} gets its turn among small transactions`, async (t) => {
+  test(`a large write ${kind} gets its turn among small transactions`, async (t) => {
     const write = kv.atomic();
     for (const shard of shards) for (let at = 0; at < 50; at++) write.set(`${shard}${at}`, 2);
     t.ok((await beside(smallWrite, () => write.commit({ timeoutMs: 1_000 }))).ok);
   });
 }
 
-t.test('a transaction that reads a busy range gets its turn', async (t) => {
+test('a transaction that reads a busy range gets its turn', async (t) => {
   const read = () => kv.transaction((tx) => collect(tx.list({ start: 'a', end: 'v' })), { timeoutMs: 1_000 });
   const entries = await beside(smallWrite, read);
   t.equal(entries.length % 2, 0, 'it sees whole writes');
 });
 
-t.test('a write gets its turn among transactions that keep locking its range', async (t) => {
+test('a write gets its turn among transactions that keep locking its range', async (t) => {
   const count = async (at: number) => {
-    await cluster.advance((at % 8) / 10);
+    await world.pass((at % 8) / 10);
     return other.transaction((tx) => tx.count({}), { readOnly: true });
   };
   await t.resolves(beside(count, () => times(5, (at) => kv.set(`h${at}`, 1, { timeoutMs: 1_000 }))));
 });
 
-t.test('a transaction that lost a conflict also gets the keys that it only writes', async (t) => {
-  const conflicts = [once(() => other.set('n', 1)), once(() => other.set('n', 2))];
+test('a transaction that lost a conflict also gets the keys that it only writes', async (t) => {
+  const conflicts = [once(() => other.set('p', 1)), once(() => other.set('p', 2))];
   const write = () =>
     kv.transaction(
       async (tx) => {
-        await tx.get('n');
+        await tx.get('p');
         await conflicts.shift()?.();
         for (let at = 0; at < 50; at++) tx.set(`a${at}`, 2).set(`u${at}`, 2);
       },
@@ -102,19 +111,19 @@ t.test('a transaction that lost a conflict also gets the keys that it only write
   await t.resolves(beside(smallWrite, write));
 });
 
-t.test('a transaction is not starved by the plain writes of its own client', async (t) => {
+test('a transaction is not starved by the plain writes of its own client', async (t) => {
   const copy = () =>
     kv.transaction(async (tx) => void tx.set('a', (await tx.get('a')).value ?? 0), { timeoutMs: 1_000 });
   await t.resolves(beside((at) => kv.set('a', at), copy));
 });
 
-t.test('an update inside an update of the same key does not deadlock', async (t) => {
+test('an update inside an update of the same key does not deadlock', async (t) => {
   const nested = once(() => kv.update('a', () => 10));
   t.equal((await kv.update('a', (old) => nested().then(() => (old ?? 0) + 1))).value, 11);
 });
 
-t.test('a reservation delays writers while its client lives, and only briefly afterwards', async (t) => {
-  const doomed = await cluster.connect<number>();
+test('a reservation delays writers while its client lives, and only briefly afterwards', async (t) => {
+  const doomed = await newClient();
   let attempts = 0;
   await new Promise<void>((reserved) => {
     const change = async (): Promise<number> => {
@@ -129,8 +138,8 @@ t.test('a reservation delays writers while its client lives, and only briefly af
   await t.resolves(other.set('a', 4, { timeoutMs: 2 * reservationMs }));
 });
 
-t.test('a waiting transaction ends at its deadline, on its signal and when the client closes', async (t) => {
-  const client = await cluster.connect<number>();
+test('a waiting transaction ends at its deadline, on its signal and when the client closes', async (t) => {
+  const client = await newClient();
   void client.update('a', () => new Promise<number>(() => undefined));
   const controller = new AbortController();
   const aborted = client.update('a', () => 1, { signal: controller.signal });
@@ -144,13 +153,13 @@ t.test('a waiting transaction ends at its deadline, on its signal and when the c
   await Promise.all([client.close(), t.rejects(closed, { code: 'CLIENT_CLOSED' })]);
 });
 
-t.test('contended updates survive the loss of each store', async (t) => {
+test('contended updates survive the loss of each store', async (t) => {
   let done = 0;
   const updates = times(200, async (at) => {
     await (at % 2 === 0 ? kv : other).update('a', (old) => (old ?? 0) + 1, { timeoutMs: 60_000 });
     if (++done % 50 !== 0) return;
-    for (const store of cluster.stores) await store.start();
-    await cluster.stores[done / 50 - 1]?.kill();
+    world.cluster.stores[done / 50 - 2]?.boot();
+    world.cluster.stores[done / 50 - 1]?.kill();
   });
   await updates;
   t.equal((await kv.get('a')).value, 200);

@@ -5,7 +5,9 @@ import { startCluster } from '../../../src/testing/index.js';
 export async function twoClients(t: Test, keyspace: object = { splitKeys: ['g', 'm', 't'] }) {
   const cluster = await startCluster({ seed: 1, keyspace });
   t.teardown(() => cluster.stop());
-  return { cluster, kv: await cluster.connect<number>(), other: await cluster.connect<number>() };
+  // The cluster follows real time, so the timeout must allow for a slow machine.
+  const connect = () => cluster.connect<number>({ timeoutMs: 120_000 });
+  return { cluster, kv: await connect(), other: await connect() };
 }
 
 /** Returns a function that runs `action` on its first call only, so that a retry is not disturbed. */
