@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream';
 import type * as S3 from '@aws-sdk/client-s3';
-import { nodeRuntime } from '../base/node_runtime.js';
+import { libraryRuntime } from '../base/node_runtime.js';
 import type { Runtime } from '../base/runtime.js';
 import { s3AttemptsDefault, s3ConnectTimeoutMs, s3IdleTimeoutMs } from './limits.js';
 
@@ -48,7 +48,7 @@ export async function loadS3(settings: S3Settings): Promise<LoadedS3> {
     maxAttempts: attempts >= 1 ? attempts : s3AttemptsDefault,
     requestHandler: { connectionTimeout: s3ConnectTimeoutMs, socketTimeout: s3IdleTimeoutMs },
   });
-  const runtime = nodeRuntime();
+  const runtime = libraryRuntime();
   // The SDK does not retry a download that fails after its headers. Reading the body within the attempt
   // makes such a failure subject to the same retries as any other.
   client.middlewareStack.add(
