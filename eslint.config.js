@@ -110,26 +110,10 @@ const hashPrivate = {
       context.report({ node, message: 'Use a #private member instead of the private modifier.' }),
   }),
 };
-/** Files that still use the private modifier. Do not add to this list. */
-const privateModifierFiles = [
-  'store/expiry/expiry_sweeper.ts',
-  'store/kv/expiry_filter.ts',
-  'store/kv/kv_call.ts',
-  'store/kv/kv_reads.ts',
-  'store/kv/kv_service.ts',
-  'store/kv/read_batcher.ts',
-  'store/shard/shard_keys.ts',
-  'store/shard/shard_state_machine.ts',
-  'store/transactions/lock_resolver.ts',
-  'store/transactions/lock_sweeper.ts',
-  'store/transactions/lock_table.ts',
-  'test/sim/shard_oracle.ts',
-];
 
 export default tseslint.config(
   {
     files: ['**/*.{ts,tsx}'],
-    ignores: privateModifierFiles,
     plugins: { skerry: { rules: { 'hash-private': hashPrivate } } },
     rules: { 'skerry/hash-private': 'error' },
   },

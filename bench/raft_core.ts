@@ -1,5 +1,5 @@
 import { must } from '../src/base/assert.js';
-import type { Entry } from '../src/raft/message.js';
+import type { LogEntry } from '../src/raft/message.js';
 import type { RawNode } from '../src/raft/raw_node.js';
 import { allocatedBytes, ownCpuMs } from './support/process_meters.js';
 import { electionTicks, heartbeatTicks, RaftGroup } from './support/parts/raft_group.js';
@@ -87,13 +87,13 @@ function runRounds(
 
 /** An upper bound for replication: appends entries to three arrays, which are truncated like logs. */
 function plainEntriesPerSecond(payloads: readonly Buffer[], batch: number, seconds: number): number {
-  const logs: Entry[][] = [[], [], []];
+  const logs: LogEntry[][] = [[], [], []];
   const roundsPerClockCheck = Math.ceil(4096 / batch);
   const start = performance.now();
   let index = 0;
   while (performance.now() - start < seconds * 1000) {
     for (let i = 0; i < roundsPerClockCheck; i++) {
-      const entries: Entry[] = [];
+      const entries: LogEntry[] = [];
       for (let n = 0; n < batch; n++)
         entries.push({ term: 1, index: ++index, type: 0, data: must(payloads[n], 'data') });
       for (const log of logs) {

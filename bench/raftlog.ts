@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { must } from '../src/base/assert.js';
 import { silentLogger } from '../src/base/logger.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
-import type { Entry } from '../src/raft/message.js';
+import type { LogEntry } from '../src/raft/message.js';
 import { NodeDisk } from '../src/raftlog/node_disk.js';
 import { type LogRecord, openRaftLog, type RaftLog } from '../src/raftlog/raft_log.js';
 import { repeat } from './support/drive.js';
@@ -80,7 +80,7 @@ class Load {
     for (let left = count; left > 0;) {
       const groupId = (this.#next++ % this.#groups) + 1;
       let index = must(this.#last.get(groupId), 'position');
-      const entries: Entry[] = [];
+      const entries: LogEntry[] = [];
       for (let n = Math.min(perGroup, left); n > 0; n--, left--) {
         entries.push({ term: 5, index: ++index, type: 0, data: this.#data });
       }

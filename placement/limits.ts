@@ -92,9 +92,9 @@ export const stepTimeoutMsTransfer = 15_000;
 /** The timeout of a step that copies a shard's data, in milliseconds. */
 export const stepTimeoutMsCopy = 15 * 60_000;
 /** The cooldown of a shard after a scheduler has moved one of its replicas, in milliseconds. */
-export const movedShardRestMs = 5 * 60_000;
+export const moveCooldownMs = 5 * 60_000;
 /** The cooldown of a shard after a scheduler has transferred its leadership, in milliseconds. */
-export const transferredShardRestMs = 10_000;
+export const transferCooldownMs = 10_000;
 /** Maximum changed shards that one tick checks. Keeps a tick far below 50 ms. */
 export const checksPerTickMax = 4_096;
 /** Unchanged shards that one tick checks in round-robin order. A pass over 16,384 takes 8 seconds. */
@@ -148,7 +148,7 @@ export const hotStoreWorkMin = 2_000;
 /** The loads of two stores are balanced if they differ by at most this fraction of the mean. */
 export const hotTolerance = 0.2;
 /** The delay before a failed split or merge is retried, in milliseconds. */
-export const failedReshapeRestMs = 5 * 60_000;
+export const failedReshapeCooldownMs = 5 * 60_000;
 /** A keyspace is well spread if its shares differ by at most this fraction of the fair share. */
 export const scatterTolerance = 0.25;
 
@@ -322,7 +322,7 @@ export const answersKeptMax = 64;
 /** Maximum connections to the dashboard. Each browser opens a few. */
 export const browserConnectionsMax = 256;
 /** The timeout of a dashboard request, in milliseconds. */
-export const lookTimeoutMs = 10_000;
+export const dashboardTimeoutMs = 10_000;
 
 /**
  * How often the leader checks whether the cluster version can rise, in milliseconds, while it is not the

@@ -28,7 +28,7 @@ import { introduce, type Introduction, MemberDirectories } from './group/member_
 import type { MemberDirectory, MemberIdentity } from './group/member_directory.js';
 import {
   MemberDirectoryError,
-  identityOf,
+  loadIdentity,
   prepareDataDirectory,
   saveIdentity,
   supersededError,
@@ -77,7 +77,7 @@ export class PlacementServer {
   readonly #runtime = nodeRuntime();
   readonly #tls: TlsOfServer | null;
   readonly #dial: Dial;
-  readonly #lines: MemberConnections;
+  readonly #connections: MemberConnections;
   #identity: MemberIdentity | null = null;
   #boundAddress = '';
 
@@ -89,7 +89,7 @@ export class PlacementServer {
     this.#tls = tlsOfServer(options.config, 'placement', this.#runtime, options.logger);
     requireName(this.#tls, ownAddress(options.config));
     this.#dial = dialGrpc(this.#runtime, this.#tls?.dialling('placement'));
-    this.#lines = new MemberConnections(options.config.members, this.#dial);
+    this.#connections = new MemberConnections(options.config.members, this.#dial);
   }
 
   get memberId(): number {
@@ -159,8 +159,8 @@ export class PlacementServer {
       certificateExpiresAtMs: () => this.#tls?.accepting.files.overdueMs() ?? 0,
       directories,
       joined: identity.joinedClusterId === undefined ? null : { clusterId: identity.joinedClusterId },
-      settings: settingsOf(config, runtime),
-      lines: this.#lines,
+      settings: buildLeaderSettings(config, runtime),
+      connections: this.#connections,
       log,
       engine: this.#engine,
       dialStore: dialGrpc(runtime, this.#tls?.dialling('store')),
@@ -211,19 +211,19 @@ export class PlacementServer {
     const { memberId, members, transportId, directories } = member.options;
     const others = othersOf(members, memberId);
     const ask: Introduction['ask'] = (id, request) =>
-      this.#lines.unary(id, MembersService.meet, request, introductionMs);
+      this.#connections.unary(id, MembersService.meet, request, introductionMs);
     const { lastIndex } = member.groupStatus();
-    const strangers = new Set<number>();
-    const stranger = (id: number): void => {
-      if (strangers.has(id)) return;
-      strangers.add(id);
+    const unknownMembers = new Set<number>();
+    const onUnknownMember = (id: number): void => {
+      if (unknownMembers.has(id)) return;
+      unknownMembers.add(id);
       const ifItRuns = `if member ${id} is already running, add new members with \`skerry placement member add\``;
       logger.warn(
         { memberId: id },
         `a member has a different member list: configure the same list on all members; ${ifItRuns}`,
       );
     };
-    const introduction = { memberId, transportId, directories, lastIndex, others, ask, stranger };
+    const introduction = { memberId, transportId, directories, lastIndex, others, ask, onUnknownMember };
     if (!(await introduce(introduction))) {
       logger.info(
         { others },
@@ -279,7 +279,7 @@ export class PlacementServer {
   async #findPlace(
     config: PlacementConfig,
   ): Promise<{ directory: MemberDirectory; members: readonly MemberAddress[] }> {
-    const found = await identityOf(config.dataDir);
+    const found = await loadIdentity(config.dataDir);
     if (found?.superseded === true) throw supersededError(config.dataDir);
     const place =
       recoveredMember(config, found) ??
@@ -305,8 +305,8 @@ export class PlacementServer {
     }
     const memberId = found?.memberId ?? cluster.memberId;
     if (memberId === 0) {
-      const cure = `run: skerry placement member add ${config.address}`;
-      throw new MemberDirectoryError(`no placement member was added at ${config.address} yet; ${cure}`);
+      const remedy = `run: skerry placement member add ${config.address}`;
+      throw new MemberDirectoryError(`no placement member was added at ${config.address} yet; ${remedy}`);
     }
     return { memberId, origin: { transportId, joinedClusterId: clusterId }, members };
   }
@@ -326,7 +326,7 @@ export class PlacementServer {
     grpc?.setServing(false);
     // Close the streams first, so that the gRPC server does not wait for them.
     await member?.close();
-    this.#lines.close();
+    this.#connections.close();
     await grpc?.close();
     await metrics?.close();
     await dashboard?.close();
@@ -340,13 +340,13 @@ export class PlacementServer {
   }
 }
 
-function settingsOf(config: PlacementConfig, runtime: Runtime): LeaderWorkSettings {
+function buildLeaderSettings(config: PlacementConfig, runtime: Runtime): LeaderWorkSettings {
   const schedules = new Schedules(config.balanceWindows, config.scrub.schedule);
   return {
     ...config,
     times: config,
     sizes: config.shards,
-    balanceObstacle: () => {
+    balanceBlocker: () => {
       if (!config.balance) return { kind: 'switchedOff' };
       return schedules.isBalanceOpen(runtime.wallMs()) ? null : { kind: 'windowClosed' };
     },

@@ -2,7 +2,7 @@ import { type ClusterVersion, supportedVersions } from '../src/base/cluster_vers
 import { type Runtime, type TimerHandle, sleep } from '../src/base/runtime.js';
 import { toError } from '../src/base/thrown.js';
 import { dataRange } from '../src/engine/keys.js';
-import { isDamage } from '../src/engine/engine.js';
+import { isCorruptionError } from '../src/engine/engine.js';
 import type { Shard } from '../src/gen/skerry/v1/meta.js';
 import type { StoreReport } from '../src/gen/skerry/v1/placement.js';
 import { chooseTransferTarget } from '../src/multiraft/host.js';
@@ -129,7 +129,7 @@ export class Store {
     const { replicas, multi, access } = this;
     const lockResolver = new LockResolver({ ...parts, runtime: clusterRuntime, replicas, execute, forward });
     this.lockSweeper = new LockSweeper(runtime, replicas, lockResolver);
-    const lockConflict = lockResolver.met.bind(lockResolver);
+    const lockConflict = lockResolver.conflict.bind(lockResolver);
     this.kv = new KvService({ ...parts, clock, replicas, access, lockConflict, forward, fatal });
     this.#reports = new ShardReports(replicas, runtime);
     this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
@@ -179,9 +179,9 @@ export class Store {
     this.#timers = [
       runtime.every(clockCheckMs, () => this.clock.tick()),
       runtime.every(shardClockScanMs, () => this.#scanRevisions()),
-      runtime.every(staleReplicaMs / 4, () => this.#unwanted.look()),
+      runtime.every(staleReplicaMs / 4, () => this.#unwanted.check()),
       runtime.every(staleReplicaMs / 2, () => this.#unwanted.checkDroppedKeyspaces()),
-      runtime.every(mergeCheckMs, () => this.#merges.look()),
+      runtime.every(mergeCheckMs, () => this.#merges.advance()),
       runtime.every(sessionSweepMs, () => sessionSweeper.sweep()),
       runtime.every(sizeRefreshMs, () => this.#refreshSizes()),
     ];
@@ -233,7 +233,7 @@ export class Store {
         unknownGroup: (fromHost, groupId, message) => this.replicas.unknownGroup(fromHost, groupId, message),
         acceptSnapshot: (groupId, head, stagedBytes) =>
           this.diskWatch.hasRoomFor(stagedBytes) && this.replicas.acceptSnapshot(groupId, head),
-        stranger: (groupId, message) => this.replicas.stranger(groupId, message),
+        onUnknownSender: (groupId, message) => this.replicas.onUnknownSender(groupId, message),
         gone: (groupId, replicaId) => this.#unwanted.ask(groupId, replicaId),
         dataLost: (groupId, replicaId) =>
           this.replicas.quarantine(groupId, replicaId, 'its data in the Raft log or the engine is damaged'),
@@ -292,7 +292,7 @@ export class Store {
       asked++;
       this.#measure(next.value.shard, questions).catch((error: unknown) => {
         this.#parts.logger.debug({ shardId, err: error }, 'cannot read the size of a shard');
-        if (isDamage(error)) this.replicas.damaged(shardId, replicaId);
+        if (isCorruptionError(error)) this.replicas.damaged(shardId, replicaId);
       });
     }
   }

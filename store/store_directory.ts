@@ -203,7 +203,7 @@ function lock(directory: string): void {
   const path = join(directory, 'lock');
   for (;;) {
     try {
-      writeFileSync(path, `${process.pid} ${startOf(process.pid)}\n`, { flag: 'wx' });
+      writeFileSync(path, `${process.pid} ${readProcessStartTime(process.pid)}\n`, { flag: 'wx' });
       return;
     } catch (error) {
       if (!hasCode(error, 'EEXIST')) throw error;
@@ -235,18 +235,18 @@ function readHolder(path: string): Holder | null {
 
 function isAlive({ pid, start }: Holder): boolean {
   // The file can hold our own pid because of this process, or from before the machine or container restarted.
-  if (pid === process.pid) return start !== '' && start === startOf(pid) && start !== 'unknown';
+  if (pid === process.pid) return start !== '' && start === readProcessStartTime(pid) && start !== 'unknown';
   try {
     process.kill(pid, 0);
   } catch (error) {
     if (hasCode(error, 'ESRCH')) return false;
   }
-  const now = startOf(pid);
+  const now = readProcessStartTime(pid);
   return start === 'unknown' || now === 'unknown' || now === start;
 }
 
 /** Returns a process's start time in kernel ticks since boot, or `unknown` if it is not available. */
-function startOf(pid: number): string {
+function readProcessStartTime(pid: number): string {
   try {
     const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
     // The process name in parentheses may contain anything. Field 22 of the line is the 20th one after it.

@@ -188,7 +188,7 @@ export class StoreServer {
     this.#grpc = await startGrpcServer({ address: port, services, acceptFrames, runtime, logger });
     await store.start();
     this.#registration.reportAddress();
-    await this.#startFronts(store);
+    await this.#startFrontends(store);
     // This port opens last, so readiness probes use it. The main port is already open during recovery.
     const registry = storeMetrics(store, this.#raftLog, transport);
     this.#metrics = await startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
@@ -196,7 +196,7 @@ export class StoreServer {
   }
 
   /** Starts the Redis and Deno KV listeners. They use a cluster client with this server's identity. */
-  async #startFronts(store: Store): Promise<void> {
+  async #startFrontends(store: Store): Promise<void> {
     const { config, logger } = this.#options;
     const { redisAddress, denoKvAddress } = config;
     const { cert, key, passphrase, ca } = config.tls;

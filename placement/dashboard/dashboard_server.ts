@@ -11,7 +11,7 @@ import { startHttpServer } from '../../src/transport/port/http_server.js';
 import type { SocketServer } from '../../src/transport/port/socket_server.js';
 import { refusalOn, type ServerTls } from '../../src/transport/port/tls_acceptor.js';
 import type { PlacementMember } from '../group/placement_member.js';
-import { browserConnectionsMax, lookTimeoutMs } from '../limits.js';
+import { browserConnectionsMax, dashboardTimeoutMs } from '../limits.js';
 import type { Assets } from './assets.js';
 import type { DashboardHandlers } from './dashboard_service.js';
 
@@ -150,7 +150,7 @@ function ask(
   const call = {
     request,
     metadata,
-    getDeadline: () => member.options.runtime.wallMs() + lookTimeoutMs,
+    getDeadline: () => member.options.runtime.wallMs() + dashboardTimeoutMs,
     getAuthContext: () => (isKnown ? { sslPeerCertificate: socket.getPeerCertificate() } : {}),
   };
   return new Promise((resolve) => {

@@ -109,7 +109,7 @@ export interface Introduction extends Introduced {
   /** Sends the introduction to another member. Rejects with RpcError if it does not respond. */
   readonly ask: (memberId: number, request: MembersMeetRequest) => Promise<MembersMeetResponse>;
   /** Called when a member turns out to belong to a different group. */
-  readonly stranger: (memberId: number) => void;
+  readonly onUnknownMember: (memberId: number) => void;
 }
 
 /**
@@ -122,7 +122,7 @@ export async function introduce(introduction: Introduction): Promise<boolean> {
   const { others, directories } = introduction;
   const found = (await Promise.all(others.map((id) => introduceTo(introduction, id)))).filter((a) => a !== null);
   if (directories.takesPart) return true;
-  const answers = found.filter((answer) => answer !== 'stranger');
+  const answers = found.filter((answer) => answer !== 'unknownMember');
   if (answers.length < found.length) return false;
   const hasBegun = answers.some(({ late }) => late);
   const isMajority = hasBegun
@@ -135,16 +135,16 @@ export async function introduce(introduction: Introduction): Promise<boolean> {
 
 /** Returns null if the member does not respond, or has an unexpected id or directory. */
 async function introduceTo(
-  { memberId, transportId, directories, lastIndex, ask, stranger }: Introduction,
+  { memberId, transportId, directories, lastIndex, ask, onUnknownMember }: Introduction,
   otherId: number,
-): Promise<MembersMeetResponse | 'stranger' | null> {
+): Promise<MembersMeetResponse | 'unknownMember' | null> {
   const request = { transportId, memberId, directoryId: directories.directoryId, lastIndex, supportedVersions };
   const answer = await answerTo(ask(otherId, request));
   if (answer === null) return null;
   if (answer.error?.detail?.$case === 'failedPrecondition') throw new MemberDirectoryError(answer.error.message);
   if (answer.error === undefined && answer.memberId === 0) {
-    stranger(otherId);
-    return 'stranger';
+    onUnknownMember(otherId);
+    return 'unknownMember';
   }
   if (answer.error !== undefined || answer.memberId !== otherId) return null;
   const first = await directories.meet(otherId, answer.directoryId);
@@ -161,21 +161,22 @@ export async function answerIntroduction(
   acknowledged: number,
 ): Promise<MembersMeetResponse> {
   const { directoryId, takesPart } = directories;
-  const stranger = { error: undefined, memberId: 0, directoryId: '', takesPart: false, late: false };
-  if (request.transportId !== transportId) return stranger;
+  const onUnknownMember = { error: undefined, memberId: 0, directoryId: '', takesPart: false, late: false };
+  if (request.transportId !== transportId) return onUnknownMember;
   const first = await directories.meet(request.memberId, request.directoryId);
   const isOther = first.directoryId !== request.directoryId;
-  if (isOther || acknowledged > request.lastIndex) return { ...stranger, error: refusalOf(request.memberId, isOther) };
+  if (isOther || acknowledged > request.lastIndex)
+    return { ...onUnknownMember, error: directoryMismatchError(request.memberId, isOther) };
   return { error: undefined, memberId, directoryId, takesPart, late: first.late };
 }
 
-function refusalOf(memberId: number, isOther: boolean): TypedError {
+function directoryMismatchError(memberId: number, isOther: boolean): TypedError {
   const what = isOther
     ? `placement member ${memberId} has already run with a different data directory`
     : `the data directory of placement member ${memberId} is an old copy`;
-  const cure = `run skerry placement member remove ${memberId}, then member add HOST:PORT, and start it with --join and an empty directory`;
+  const remedy = `run skerry placement member remove ${memberId}, then member add HOST:PORT, and start it with --join and an empty directory`;
   return failedPrecondition(
     isOther ? 'DIRECTORY_MISMATCH' : 'DIRECTORY_RESTORED',
-    `${what}; starting with this directory could lose acknowledged writes. Restore the latest directory, or replace the member: ${cure}`,
+    `${what}; starting with this directory could lose acknowledged writes. Restore the latest directory, or replace the member: ${remedy}`,
   );
 }

@@ -75,7 +75,7 @@ export async function prepareDataDirectory(
   origin: Pick<MemberIdentity, 'transportId' | 'joinedClusterId'> = {},
 ): Promise<MemberDirectory> {
   await mkdir(path, { recursive: true, mode: 0o700 });
-  let identity = await identityOf(path);
+  let identity = await loadIdentity(path);
   if (identity === null) {
     // An earlier first start may have crashed before it renamed the identity file. A new ext4 file system
     // contains `lost+found`.
@@ -136,7 +136,7 @@ function mayFollow(identity: MemberIdentity, { transportId, joinedClusterId }: P
  * Reads the identity of a directory. Returns null if there is no identity file.
  * @throws MemberDirectoryError
  */
-export async function identityOf(directory: string): Promise<MemberIdentity | null> {
+export async function loadIdentity(directory: string): Promise<MemberIdentity | null> {
   const path = join(directory, identityName);
   let text: string;
   try {

@@ -60,7 +60,7 @@ export interface PlacementMemberOptions {
   /** Set if this member joined a running cluster, and null for an initial member. */
   readonly joined: { readonly clusterId: number } | null;
   readonly settings: LeaderWorkSettings;
-  readonly lines: MemberConnections;
+  readonly connections: MemberConnections;
   readonly dialStore: Dial;
   readonly log: RaftLog;
   readonly engine: Engine;
@@ -241,7 +241,7 @@ export class PlacementMember {
   #reach(memberId: number, address: string): void {
     this.#peers.set(memberId, address);
     this.options.transport.setPeer(memberId, address);
-    this.options.lines.setMember(memberId, address);
+    this.options.connections.setMember(memberId, address);
   }
 
   /**
@@ -399,7 +399,7 @@ export class PlacementMember {
 
   /** Updates the transport and the connections after members were added, moved or removed. */
   #followMembers(): void {
-    const { transport, lines } = this.options;
+    const { transport, connections } = this.options;
     const wanted = new Map(this.#others().map((m) => [m.memberId, m.address]));
     for (const [id, address] of wanted) {
       if (this.#moved.has(id) && transport.isConnected(id)) continue;
@@ -411,7 +411,7 @@ export class PlacementMember {
       this.#peers.delete(id);
       this.#moved.delete(id);
       transport.removePeer(id);
-      lines.removeMember(id);
+      connections.removeMember(id);
     }
     this.feed.membersChanged();
     this.#work?.sessions.membersChanged();
@@ -565,7 +565,7 @@ export class PlacementMember {
       await this.proposer.propose({ kind: 'bootstrap', clusterId });
       this.options.logger.info({ clusterId: this.state.clusterId }, 'cluster bootstrapped');
     }
-    if (this.#work === work) this.#membership?.look();
+    if (this.#work === work) this.#membership?.check();
     for (const keyspaceId of unfinished) {
       if (this.#work !== work || this.state.keyspaces.get(keyspaceId)?.phase !== 'planning') continue;
       await this.proposer.propose({ kind: 'abandonKeyspace', keyspaceId });

@@ -53,7 +53,7 @@ export class PlacementStateMachine implements StateMachine {
   static async load(engine: Engine): Promise<PlacementStateMachine> {
     const state = new ClusterState();
     let applied: SnapshotMeta | null = null;
-    for await (const rows of pagesOf(engine)) {
+    for await (const rows of readSnapshotPages(engine)) {
       for (const { key, value } of rows) {
         if (isAppliedKey(key)) applied = parseApplied(value);
         else restoreRow(state, Buffer.from(key), Buffer.from(value));
@@ -166,7 +166,7 @@ export async function writeState(engine: Engine, state: ClusterState, applied: S
 }
 
 /** Scans all rows, one page at a time. */
-async function* pagesOf(source: Pick<Engine, 'scan'>): AsyncGenerator<SnapshotRow[], null> {
+async function* readSnapshotPages(source: Pick<Engine, 'scan'>): AsyncGenerator<SnapshotRow[], null> {
   const { start, end } = rowRange();
   for (let from = start; ;) {
     const limits = { limit: snapshotChunkRowsMax, maxBytes: snapshotChunkBytesMax };
@@ -202,7 +202,7 @@ class RowSnapshot implements StateSnapshot {
   constructor(view: EngineView, meta: SnapshotMeta) {
     this.#view = view;
     this.meta = meta;
-    this.#pages = pagesOf(view);
+    this.#pages = readSnapshotPages(view);
   }
 
   async next(): Promise<Buffer | null> {

@@ -46,7 +46,7 @@ export interface LeaderWorkSettings extends PlanningSettings {
   readonly patrolIntervalMs: number;
   readonly scheduleIntervalMs: number;
   /** Returns why the schedulers may not run now, or null if they may. */
-  readonly balanceObstacle: () => BlockingReason | null;
+  readonly balanceBlocker: () => BlockingReason | null;
   /** If true, the leader turns authentication off. */
   readonly openAccess?: boolean;
   /** Lists the cron schedules, if there are any. */
@@ -136,7 +136,7 @@ export class LeaderWork {
       ids: this.#ids,
       logger,
       send,
-      balanceObstacle: () => settings.balanceObstacle() ?? (this.#keyspaces.isMoving ? { kind: 'creating' } : null),
+      balanceBlocker: () => settings.balanceBlocker() ?? (this.#keyspaces.isMoving ? { kind: 'creating' } : null),
       progressed: (operator) => this.#journal.note(operator),
       finished: (operator) => this.#operatorFinished(operator),
     });

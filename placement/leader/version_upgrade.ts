@@ -20,7 +20,7 @@ export interface VersionUpgradeOptions {
   readonly logger: Logger;
   readonly view: ClusterView;
   readonly proposer: Pick<Proposer, 'propose'>;
-  readonly lines: Pick<MemberConnections, 'unary'>;
+  readonly connections: Pick<MemberConnections, 'unary'>;
   readonly memberId: number;
   /** The ids of all placement members, including this one. */
   readonly memberIds: () => readonly number[];
@@ -117,9 +117,9 @@ export class VersionUpgrade {
 
   /** Returns null if the member does not respond. */
   async #queryMember(id: number): Promise<VersionRange | null> {
-    const { lines, memberId } = this.#options;
+    const { connections, memberId } = this.#options;
     if (id === memberId) return supportedVersions;
-    const info = await answerTo(lines.unary(id, PlacementService.getClusterInfo, {}, versionQueryTimeoutMs));
+    const info = await answerTo(connections.unary(id, PlacementService.getClusterInfo, {}, versionQueryTimeoutMs));
     if (info === null || info.error !== undefined || info.memberId !== id) return null;
     return info.supportedVersions ?? version1Only;
   }

@@ -9,7 +9,7 @@ import { callOnce, type MemberConnections } from './member_connections.js';
 export interface MemberNoticesOptions {
   readonly runtime: Runtime;
   readonly logger: Logger;
-  readonly lines: MemberConnections;
+  readonly connections: MemberConnections;
   readonly ownId: number;
   readonly clusterId: () => number;
   readonly list: () => MemberList;
@@ -42,7 +42,7 @@ export class MemberNotices {
   constructor(options: MemberNoticesOptions) {
     this.#options = options;
     this.#timers = [
-      options.runtime.every(memberNoticeMs, () => this.#look()),
+      options.runtime.every(memberNoticeMs, () => this.#notifyMembers()),
       options.runtime.every(formerMemberNoticeMs, () => this.#tellFormer()),
     ];
   }
@@ -51,7 +51,7 @@ export class MemberNotices {
     for (const timer of this.#timers) timer.cancel();
   }
 
-  #look(): void {
+  #notifyMembers(): void {
     const { clusterId, list, ownId, isConnected } = this.#options;
     if (clusterId() === 0) return;
     const present = list();
@@ -65,18 +65,23 @@ export class MemberNotices {
 
   /** Notifies removed members. Most of them exited long ago, so timeouts and errors are ignored. */
   #tellFormer(): void {
-    const { runtime, lines, clusterId, list, former } = this.#options;
+    const { runtime, connections, clusterId, list, former } = this.#options;
     for (const { address, removedAtMs } of former()) {
       if (runtime.wallMs() - removedAtMs > formerMemberKeptMs) continue;
-      void callOnce(lines.dial(address), MembersService.tell, { clusterId: clusterId(), list: list() }, memberNoticeMs);
+      void callOnce(
+        connections.dial(address),
+        MembersService.tell,
+        { clusterId: clusterId(), list: list() },
+        memberNoticeMs,
+      );
     }
   }
 
   async #tell(memberId: number, list: MemberList): Promise<void> {
-    const { lines, clusterId, logger } = this.#options;
+    const { connections, clusterId, logger } = this.#options;
     try {
       const request = { clusterId: clusterId(), list, moved: this.#options.moved() };
-      const { error } = await lines.unary(memberId, MembersService.tell, request, memberNoticeMs);
+      const { error } = await connections.unary(memberId, MembersService.tell, request, memberNoticeMs);
       if (error !== undefined) logger.warn({ memberId, error }, 'a member rejected the member list');
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;

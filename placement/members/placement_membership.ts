@@ -45,7 +45,7 @@ export class Membership {
 
   constructor(options: MembershipOptions) {
     this.#options = options;
-    this.#timer = options.runtime.every(memberCheckMs, () => this.look());
+    this.#timer = options.runtime.every(memberCheckMs, () => this.check());
   }
 
   /** The most recently computed change, which may be a wait. */
@@ -53,7 +53,7 @@ export class Membership {
     return this.#present;
   }
 
-  look(): void {
+  check(): void {
     if (this.#busy || this.#closed || this.#options.state().clusterId === 0) return;
     const unrecorded = this.#unrecorded();
     if (unrecorded !== null) {
@@ -118,7 +118,7 @@ export class Membership {
   #ended(outcome: ProposalOutcome): void {
     this.#busy = false;
     this.#options.poke();
-    if (outcome.status === 'applied') this.look();
+    if (outcome.status === 'applied') this.check();
     else this.#options.logger.debug({ outcome }, 'a placement membership change was not committed');
   }
 
@@ -129,7 +129,7 @@ export class Membership {
       (outcome) => {
         this.#busy = false;
         poke();
-        if (outcome.ok) this.look();
+        if (outcome.ok) this.check();
         else logger.warn({ command, error: outcome.error }, 'a placement membership change was rejected');
       },
       (error: unknown) => {

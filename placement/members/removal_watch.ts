@@ -6,7 +6,7 @@ import { answerTo, type MemberConnections } from './member_connections.js';
 
 export interface RemovalWatchOptions {
   readonly runtime: Runtime;
-  readonly lines: MemberConnections;
+  readonly connections: MemberConnections;
   readonly ownId: number;
   readonly transportId: number;
   readonly clusterId: () => number;
@@ -40,7 +40,7 @@ export class RemovalWatch {
 
   constructor(options: RemovalWatchOptions) {
     this.#options = options;
-    this.#timer = options.runtime.every(removalCheckMs, () => this.#look());
+    this.#timer = options.runtime.every(removalCheckMs, () => this.#check());
   }
 
   close(): void {
@@ -48,7 +48,7 @@ export class RemovalWatch {
     this.#timer.cancel();
   }
 
-  #look(): void {
+  #check(): void {
     const { members, isDoubtful, clusterId } = this.#options;
     if (this.#asking || clusterId() === 0 || !isDoubtful()) return;
     this.#asking = true;
@@ -61,8 +61,8 @@ export class RemovalWatch {
   }
 
   async #saysRemoved(memberId: number): Promise<boolean> {
-    const { lines, clusterId, ownId } = this.#options;
-    const answer = await answerTo(lines.unary(memberId, PlacementService.getClusterInfo, {}, removalCheckMs));
+    const { connections, clusterId, ownId } = this.#options;
+    const answer = await answerTo(connections.unary(memberId, PlacementService.getClusterInfo, {}, removalCheckMs));
     const list = answer?.memberList;
     if (answer?.clusterId !== clusterId() || list === undefined || this.#ended) return false;
     if (list.transportId !== this.#options.transportId) {

@@ -1,6 +1,6 @@
 import { assert } from '../../src/base/assert.js';
 import type { BlockingReason } from '../planning/blocking_reason.js';
-import { failedReshapeRestMs, movedShardRestMs, operatorHistoryMax, transferredShardRestMs } from '../limits.js';
+import { failedReshapeCooldownMs, moveCooldownMs, operatorHistoryMax, transferCooldownMs } from '../limits.js';
 import { shardSizesDefault } from '../planning/planning_settings.js';
 import { computePlanEffect, isFinished, type Operator, shardsOf } from './operator.js';
 
@@ -104,13 +104,14 @@ export class OperatorTable {
     const moved = computePlanEffect(operator.plan).adds.length > 0;
     const cooldowns = moved ? this.#moveCooldowns : this.#transferCooldowns;
     cooldowns.delete(shardId);
-    cooldowns.set(shardId, nowMs + (moved ? movedShardRestMs : transferredShardRestMs));
+    cooldowns.set(shardId, nowMs + (moved ? moveCooldownMs : transferCooldownMs));
   }
 
   /** Starts the cooldown of both shards of a split or merge. It is shorter if the operator failed. */
   #startReshapeCooldown({ plan, state }: Operator, nowMs: number): void {
     const untilMs =
-      nowMs + (state === 'success' ? this.#reshapeCooldownMs : Math.min(failedReshapeRestMs, this.#reshapeCooldownMs));
+      nowMs +
+      (state === 'success' ? this.#reshapeCooldownMs : Math.min(failedReshapeCooldownMs, this.#reshapeCooldownMs));
     for (const step of plan.steps) {
       if (step.kind === 'mergeShards') for (const id of shardsOf(plan)) this.#reshapeCooldowns.set(id, untilMs);
       if (step.kind !== 'splitShard') continue;

@@ -64,7 +64,7 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
 function toDecision(context: ExplainContext, by: string, result: CheckResult): Decision {
   if (result.kind === 'sound') return { by, wants: '', blocker: null };
   if (result.kind !== 'plan')
-    return { by, wants: `${result.wants.kind}: ${result.wants.reason}`, blocker: result.obstacle };
+    return { by, wants: `${result.wants.kind}: ${result.wants.reason}`, blocker: result.blocker };
   const { loads, limits } = context.planning;
   const wants = `${result.plan.kind}: ${result.plan.steps.map(describeStep).join('; ')}; ${result.plan.reason}`;
   return { by, wants, blocker: checkLimitReached(result.plan, loads, limits, context.planning.operators) };
@@ -171,13 +171,13 @@ function blockedOnStore({ planning, blocked }: ExplainContext, { storeId }: Stor
   for (const shardId of planning.view.state.shards.idsOn(storeId)) {
     const found = blocked.get(shardId);
     if (found === undefined) continue;
-    const known = byKind.get(found.obstacle.kind);
-    if (known === undefined) byKind.set(found.obstacle.kind, { ...found, first: shardId, count: 1 });
+    const known = byKind.get(found.blocker.kind);
+    if (known === undefined) byKind.set(found.blocker.kind, { ...found, first: shardId, count: 1 });
     else known.count++;
   }
-  return [...byKind.values()].map(({ first, count, wants, obstacle }) => ({
+  return [...byKind.values()].map(({ first, count, wants, blocker }) => ({
     by: 'checkers',
     wants: `${plural(count, 'shard is', 'shards are')} blocked, including shard ${first}: ${wants.reason}`,
-    blocker: obstacle,
+    blocker,
   }));
 }

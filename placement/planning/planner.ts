@@ -23,7 +23,7 @@ import type { ExplainContext } from './explain.js';
 export interface PlannerOptions extends Omit<ControllerOptions, 'table'>, PlanningSettings {
   readonly logger: Logger;
   /** Returns why balancing is paused, or null if it is not. Repairs are never paused. */
-  readonly balanceObstacle: () => BlockingReason | null;
+  readonly balanceBlocker: () => BlockingReason | null;
 }
 
 /** Repair schedulers run first. The balancing schedulers then run in the order listed. */
@@ -73,7 +73,7 @@ export class Planner {
   /** Returns what explain.ts needs to explain the current decisions. */
   explainContext(): ExplainContext {
     const balance: BlockingReason | null = this.#options.view.isSettled()
-      ? this.#options.balanceObstacle()
+      ? this.#options.balanceBlocker()
       : { kind: 'unsettled' };
     return { planning: this.context(), balance, blocked: this.blocked };
   }
@@ -117,7 +117,7 @@ export class Planner {
   schedule(): void {
     if (!this.#options.view.isSettled()) return;
     this.#run(repairSchedulers);
-    if (this.#options.balanceObstacle() === null) this.#run(balanceSchedulers);
+    if (this.#options.balanceBlocker() === null) this.#run(balanceSchedulers);
   }
 
   #run(schedulers: readonly Scheduler[]): void {
@@ -146,7 +146,7 @@ export class Planner {
     if (blocker !== null && isMerge(result.plan)) return;
     if (blocker !== null) {
       this.#waiting.add(shardId);
-      this.blocked.set(shardId, { wants: { kind, reason }, obstacle: blocker });
+      this.blocked.set(shardId, { wants: { kind, reason }, blocker });
       return;
     }
     if (this.controller.admit(result.plan).ok) addInFlight(loads, view, result.plan);

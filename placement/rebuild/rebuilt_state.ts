@@ -7,7 +7,7 @@ import { ClusterState } from '../state/cluster_state.js';
 import { excludeId, type IdRange } from '../state/id_ranges.js';
 import { type MetaRecord, type ShardRecord, toShardRecord } from '../state/state_records.js';
 import type { Survivor } from './member_storage.js';
-import { findGaps, type KeyRange, reconcileShards, type ShardEvidence } from './reconcile_shards.js';
+import { findGaps, type ShardRange, reconcileShards, type ShardEvidence } from './reconcile_shards.js';
 import { PlacementRecoveryError } from './recovery_error.js';
 import { comparePositions, type StoreSurvey, type SurveyedStore } from './store_survey.js';
 
@@ -238,7 +238,7 @@ function planMissingShards(state: ClusterState): void {
     .map(({ storeId }) => storeId);
   for (const { keyspaceId, partitioning, phase, replicaCount } of state.keyspaces.all()) {
     if (phase !== 'creating') continue;
-    const plan = (range: KeyRange): ShardRecord => {
+    const plan = (range: ShardRange): ShardRecord => {
       const shardId = state.metaRecord.nextId;
       const replicas = upStoreIds
         .slice(0, replicaCount)

@@ -10,7 +10,7 @@ export interface ShardEvidence {
 }
 
 /** A range of encoded keys. An empty end key is the end of the keyspace. */
-export interface KeyRange {
+export interface ShardRange {
   readonly startKey: Buffer;
   readonly endKey: Buffer;
 }
@@ -43,8 +43,8 @@ export function reconcileShards(evidence: readonly ShardEvidence[]): ShardTable 
 }
 
 /** Returns the ranges of a keyspace that no shard covers. */
-export function findGaps(shards: ShardTable, keyspaceId: number): KeyRange[] {
-  const gaps: KeyRange[] = [];
+export function findGaps(shards: ShardTable, keyspaceId: number): ShardRange[] {
+  const gaps: ShardRange[] = [];
   let next: Buffer = Buffer.alloc(0);
   for (const { startKey, endKey } of shards.in(keyspaceId)) {
     if (!startKey.equals(next)) gaps.push({ startKey: next, endKey: startKey });

@@ -13,7 +13,7 @@ import { dialGrpc } from '../../src/rpc/grpc_channel.js';
 import { parseHostPort } from '../../src/transport/port/host_port.js';
 import {
   checkOwner,
-  identityOf,
+  loadIdentity,
   type MemberIdentity,
   prepareDataDirectory,
   saveIdentity,
@@ -50,7 +50,7 @@ export async function recoverMember(options: RecoverMemberOptions): Promise<Plac
   const address = validatedAddress(config);
   const tls = tlsOfServer(config, 'placement', runtime, silentLogger);
   requireName(tls, address);
-  const identity = await identityOf(config.dataDir);
+  const identity = await loadIdentity(config.dataDir);
   if (identity !== null && config.join.length === 0) checkOwner(config.dataDir, identity, config.memberId);
   const member = { memberId: identity?.memberId ?? config.memberId, address };
   const recover = async (old: MemberStorage | null): Promise<PlacementRecoveryPlan> => {

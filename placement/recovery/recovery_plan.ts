@@ -119,7 +119,7 @@ function planShard(
     return !unusable && version > 0 && (chosen === null || mayChooseAgain(chosen, replicaId, version));
   });
   if (chosen !== null && usable.length === 0) return null;
-  const latest = latestOf(record, usable);
+  const latest = findLatestDescriptor(record, usable);
   if (latest === null) return null;
   const unusable = new Set(held.flatMap(({ replica }) => (replica.unusable ? [replica.replicaId] : [])));
   const isLeft = (r: Shard['replicas'][number]): boolean =>
@@ -133,10 +133,10 @@ function planShard(
     return refuse(`the replica on store ${best.storeId} missed a split or a merge of the shard`);
   }
   if ((shard.merge ?? record?.merge)?.into !== undefined) return refuse('a merge of the shard was in progress');
-  return recoveryOf(facts, shard, best, latest, isLeft, held);
+  return buildRecovery(facts, shard, best, latest, isLeft, held);
 }
 
-function recoveryOf(
+function buildRecovery(
   { state, lastKnown }: PlanFacts,
   shard: ShardRecord,
   { storeId, replica }: HeldReplica,
@@ -164,7 +164,7 @@ function recoveryOf(
 }
 
 /** The newest descriptor that placement or any of the replicas has. */
-function latestOf(record: ShardRecord | undefined, usable: readonly HeldReplica[]): ShardRecord | null {
+function findLatestDescriptor(record: ShardRecord | undefined, usable: readonly HeldReplica[]): ShardRecord | null {
   let latest = record ?? null;
   for (const { replica } of usable) {
     const shard = replica.shard === undefined ? null : toShardRecord(replica.shard);

@@ -20,14 +20,14 @@ export function accessService(member: PlacementMember): AccessServer {
       const wallMs = member.options.runtime.wallMs();
       const tokenId = await member.proposer.propose({ kind: 'changeAccess', change, author, wallMs });
       const { version } = member.state.access.rules;
-      const storesBehind = await untilStoresKnow(ctx, version);
+      const storesBehind = await waitForStores(ctx, version);
       return { version, tokenId, storesBehind };
     }),
   };
 }
 
 /** Waits for the connected stores to apply this version of the rules. Returns the stores that have not. */
-async function untilStoresKnow({ member, work, until }: LeaderContext, version: number): Promise<number[]> {
+async function waitForStores({ member, work, until }: LeaderContext, version: number): Promise<number[]> {
   const behind = (): number[] =>
     [...member.state.stores.all()]
       .filter(

@@ -14,12 +14,12 @@ import type { ReplicaVerdict, ScrubVerdict } from '../scrub/verdict.js';
 export function decisionsToWire(ctx: LeaderContext, decisions: readonly Decision[]): { decisions: WireDecision[] } {
   const { nowMs } = ctx.work.view;
   return {
-    decisions: decisions.map(({ by, wants, blocker: obstacle }) => ({
+    decisions: decisions.map(({ by, wants, blocker }) => ({
       by,
       wants,
-      heldBy: obstacle?.kind ?? '',
-      detail: obstacle === null ? '' : describeBlockingReason(obstacle, nowMs),
-      looksAgainMs: Math.ceil(pollIntervalMs(ctx, by, obstacle)),
+      heldBy: blocker?.kind ?? '',
+      detail: blocker === null ? '' : describeBlockingReason(blocker, nowMs),
+      looksAgainMs: Math.ceil(pollIntervalMs(ctx, by, blocker)),
     })),
   };
 }

@@ -67,11 +67,11 @@ export function examineCluster(
     if (isUnderReplicated(work, shard)) counts.underReplicated++;
     const found = work.planner.blocked.get(shard.shardId);
     // A throttled repair is not an issue, because it will start eventually.
-    if (found === undefined || found.obstacle.kind === 'limit') continue;
-    const why = `${found.wants.reason}; ${describeBlockingReason(found.obstacle, work.view.nowMs)}`;
+    if (found === undefined || found.blocker.kind === 'limit') continue;
+    const why = `${found.wants.reason}; ${describeBlockingReason(found.blocker, work.view.nowMs)}`;
     blocked.push({ text: `shard ${shard.shardId}: ${why}`, cure: `skerry shard why ${shard.shardId}` });
   }
-  return { ...counts, findings: findingsOf(member, work, counts, blocked) };
+  return { ...counts, findings: findHealthIssues(member, work, counts, blocked) };
 }
 
 function leads(work: LeaderWork, shard: ShardRecord): boolean {
@@ -92,7 +92,7 @@ function isUnderReplicated(work: LeaderWork, shard: ShardRecord): boolean {
   return voters.length - sick.length < wanted;
 }
 
-function findingsOf(
+function findHealthIssues(
   member: PlacementMember,
   work: LeaderWork | null,
   counts: ShardCounts,

@@ -121,7 +121,7 @@ export function placementService(member: PlacementMember): PlacementServer {
       // One half of a split has not been reported yet. The caller retries.
       if (shard === undefined) throw new TypedFailure(shardNotFound(0));
       const route = buildRoute(shard, member.leaders);
-      return { route, stores: storesOf(member, [route]) };
+      return { route, stores: listStores(member, [route]) };
     }),
     listRoutes: local(member, methods.listRoutes, (request, ctx) => listRoutes(request, ctx)),
     getShardById: local(member, methods.getShardById, async (request, ctx) => {
@@ -189,11 +189,11 @@ async function listRoutes(
     if (more) break;
     routes.push(buildRoute(shard, member.leaders));
   }
-  return { routes, stores: storesOf(member, routes), more };
+  return { routes, stores: listStores(member, routes), more };
 }
 
 /** The stores that hold the shards of these routes. */
-function storesOf(member: PlacementMember, routes: readonly ShardRoute[]): Store[] {
+function listStores(member: PlacementMember, routes: readonly ShardRoute[]): Store[] {
   const ids = new Set(routes.flatMap((route) => route.shard?.replicas.map((r) => r.storeId) ?? []));
   return [...ids].flatMap((id) => {
     const store = member.state.stores.get(id);

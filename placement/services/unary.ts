@@ -120,14 +120,14 @@ async function forward<Q, A extends UnaryReply>(
   ctx: UnaryContext,
   repetition: Repetition,
 ): Promise<A> {
-  const { lines } = member.options;
+  const { connections } = member.options;
   const leaderId = member.leaderId();
   const leaderAddress = member.leaderAddress();
-  if ((await lines.connected(leaderId, ctx.remainingMs())) !== null) {
+  if ((await connections.connected(leaderId, ctx.remainingMs())) !== null) {
     throw new TypedFailure(ctx.remainingMs() > 0 ? placementUnavailable(leaderAddress) : deadlineExceeded());
   }
   try {
-    return await lines.unary(leaderId, method, request, ctx.remainingMs(), ctx.headers());
+    return await connections.unary(leaderId, method, request, ctx.remainingMs(), ctx.headers());
   } catch (error) {
     if (!(error instanceof RpcError)) throw error;
     if (repetition === 'once') throw new TypedFailure(undetermined(0, 0));

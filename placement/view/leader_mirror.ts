@@ -9,7 +9,7 @@ import type { MemberConnections } from '../members/member_connections.js';
 export interface LeaderMirrorOptions {
   readonly runtime: Runtime;
   readonly logger: Logger;
-  readonly lines: MemberConnections;
+  readonly connections: MemberConnections;
   readonly leaders: LeaderTable;
   readonly clusterId: () => number;
   readonly routeChanged: (shardId: number) => void;
@@ -47,14 +47,14 @@ export class LeaderMirror {
   }
 
   #subscribe(): void {
-    const { lines, clusterId, runtime, logger } = this.#options;
+    const { connections, clusterId, runtime, logger } = this.#options;
     const id = clusterId();
     // There are no routes before the cluster has an id.
     if (id === 0) {
       this.#subscribeLater();
       return;
     }
-    const stream = lines.watchRoutes(
+    const stream = connections.watchRoutes(
       this.#followed,
       { clusterId: id, keyspaceId: 0 },
       {

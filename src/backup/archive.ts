@@ -29,7 +29,7 @@ export interface SegmentBounds {
   readonly cut: Cut;
 }
 
-export interface Segment extends SegmentBounds {
+export interface ArchiveSegment extends SegmentBounds {
   readonly changes: ChangeSet;
 }
 
@@ -58,14 +58,18 @@ export async function listSegments(target: BackupTarget, id: ArchiveId): Promise
   });
 }
 
-export function writeSegment(target: BackupTarget, id: ArchiveId, segment: Segment): Promise<void> {
+export function writeSegment(target: BackupTarget, id: ArchiveId, segment: ArchiveSegment): Promise<void> {
   return writeCheckedJson(target, segmentName(id, segment), 4, segment);
 }
 
 /** Returns null if the segment has been replaced or pruned. @throws BackupError DAMAGED */
-export function readSegment(target: BackupTarget, id: ArchiveId, bounds: SegmentBounds): Promise<Segment | null> {
+export function readSegment(
+  target: BackupTarget,
+  id: ArchiveId,
+  bounds: SegmentBounds,
+): Promise<ArchiveSegment | null> {
   const name = segmentName(id, bounds);
-  const matchesName = (segment: Segment): boolean => segmentName(id, segment) === name;
+  const matchesName = (segment: ArchiveSegment): boolean => segmentName(id, segment) === name;
   return readCheckedJson(target, name, segmentSchema.refine(matchesName));
 }
 

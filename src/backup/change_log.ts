@@ -3,7 +3,7 @@ import type { Runtime, TimerHandle } from '../base/runtime.js';
 import { messageOf } from '../base/thrown.js';
 import { hasReason } from '../client/history/history_calls.js';
 import type { KeyspaceHistory, LoggedChange } from '../client/index.js';
-import type { RangeDeletion, SavedChange } from './change_set.js';
+import type { ArchivedRangeDeletion, SavedChange } from './change_set.js';
 import { holdRenewalMs, holdTtlMs, requestTimeoutMs, revisionLeadMsMax } from './limits.js';
 import type { Cut } from './manifest.js';
 
@@ -19,8 +19,8 @@ export function cutAt(revision: number, runtime: Runtime): Cut {
 }
 
 /** Converts a batch of the log to the records of a change set. */
-export function toRecords(changes: readonly LoggedChange[]): (SavedChange | RangeDeletion)[] {
-  const records: (SavedChange | RangeDeletion)[] = [];
+export function toRecords(changes: readonly LoggedChange[]): (SavedChange | ArchivedRangeDeletion)[] {
+  const records: (SavedChange | ArchivedRangeDeletion)[] = [];
   for (const change of changes) {
     const { key, revision } = change;
     if (change.type !== 'deleteRange') {

@@ -25,7 +25,7 @@ export interface SavedChange {
   readonly row: Buffer | null;
 }
 
-export interface RangeDeletion extends KeySpan {
+export interface ArchivedRangeDeletion extends KeySpan {
   readonly revision: number;
 }
 
@@ -34,7 +34,7 @@ export function decodeChange({ key, row }: SavedEntry): SavedChange {
   return { key, revision, row: row.length === revisionBytes ? null : row.subarray(revisionBytes) };
 }
 
-export function decodeRangeDeletion(entry: SavedEntry): RangeDeletion {
+export function decodeRangeDeletion(entry: SavedEntry): ArchivedRangeDeletion {
   const { key, revision, row } = decodeChange(entry);
   // The keys are copied, so that they do not keep the whole chunk in memory.
   return { startKey: Buffer.from(key), endKey: Buffer.from(row ?? []), revision };
@@ -50,7 +50,7 @@ export class ChangeSetWriter {
     this.#ranges = new RecordWriter(keep);
   }
 
-  async add(changes: readonly (SavedChange | RangeDeletion)[]): Promise<void> {
+  async add(changes: readonly (SavedChange | ArchivedRangeDeletion)[]): Promise<void> {
     for (const change of changes) {
       const writer = 'key' in change ? this.#keys : this.#ranges;
       if ('key' in change) writer.add(change.key, change.revision, change.row);
@@ -103,7 +103,7 @@ export class DeletedRanges {
   /** Maps each boundary to the revision of the newest deletion of the keys up to the next one, or to 0. */
   readonly #boundaries = new BTree<Buffer, number>(undefined, (a, b) => a.compare(b));
 
-  constructor(deletions: readonly RangeDeletion[]) {
+  constructor(deletions: readonly ArchivedRangeDeletion[]) {
     const boundaries = this.#boundaries;
     for (const { startKey, endKey, revision } of deletions.toSorted((a, b) => a.revision - b.revision)) {
       if (endKey.length > 0) {

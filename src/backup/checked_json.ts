@@ -4,7 +4,7 @@ import { BackupError, type BackupTarget } from './backup_target.js';
 
 /** Manifests and archive segments are JSON files with a format number and a checksum. */
 
-export type Format = 3 | 4;
+export type JsonFormat = 3 | 4;
 
 const fileSchema = z.object({
   format: z.int(),
@@ -13,7 +13,7 @@ const fileSchema = z.object({
   manifest: z.unknown(),
 });
 
-export async function writeCheckedJson(target: BackupTarget, name: string, format: Format, manifest: object) {
+export async function writeCheckedJson(target: BackupTarget, name: string, format: JsonFormat, manifest: object) {
   const file: z.output<typeof fileSchema> = { format, sha256: hashJson(manifest), manifest };
   await target.put(name, Buffer.from(JSON.stringify(file)));
 }

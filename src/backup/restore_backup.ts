@@ -12,7 +12,7 @@ import {
   decodeChange,
   decodeRangeDeletion,
   DeletedRanges,
-  type RangeDeletion,
+  type ArchivedRangeDeletion,
   type SavedChange,
 } from './change_set.js';
 import { readChunk, type SavedEntry } from './chunk.js';
@@ -83,7 +83,7 @@ function selectChunks({ shards, isHash }: SavedKeyspace, prefix: Buffer): Chunk[
  * no order between a range and its keys.
  */
 async function readDeletedRanges(target: BackupTarget, plan: RestorePlan, progress: (bytes: number) => void) {
-  const deletions: RangeDeletion[] = [];
+  const deletions: ArchivedRangeDeletion[] = [];
   const chunks = plan.changeSets.flatMap(({ changes, nameChunk }) =>
     changes.ranges.map((chunk) => ({ chunk, nameChunk })),
   );

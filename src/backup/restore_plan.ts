@@ -4,7 +4,7 @@ import {
   chainSegments,
   listSegments,
   readSegment,
-  type Segment,
+  type ArchiveSegment,
   type SegmentBounds,
   segmentChunkNames,
 } from './archive.js';
@@ -121,7 +121,7 @@ export async function planPointInTime(
 
 /** Returns null if the archiver has replaced one of the segments since they were listed. */
 async function readSegments(target: BackupTarget, id: ArchiveId, all: readonly SegmentBounds[]) {
-  const segments: Segment[] = [];
+  const segments: ArchiveSegment[] = [];
   // Start with the newest segment, which is the only one that the archiver replaces.
   await forEachBounded(all.toReversed(), smallFilesInFlightMax, async (bounds) => {
     const segment = await readSegment(target, id, bounds);

@@ -83,7 +83,7 @@ export function commonOptions(command: Command): CommonOptions {
   return isOff ? { ...options, tls: false } : options;
 }
 
-function placementOf(options: CommonOptions): string {
+function resolvePlacement(options: CommonOptions): string {
   if (options.placement === undefined || options.placement === '') {
     throw new CommandError(
       exitCodes.usage,
@@ -94,7 +94,7 @@ function placementOf(options: CommonOptions): string {
 }
 
 /** Any of the TLS options enables TLS. */
-function tlsOf({ tls = false, tlsCa, tlsCert, tlsKey, tlsServername }: CommonOptions): ClientTls | undefined {
+function resolveTls({ tls = false, tlsCa, tlsCert, tlsKey, tlsServername }: CommonOptions): ClientTls | undefined {
   // An empty environment variable counts as unset.
   const given = [tlsCa, tlsCert, tlsKey, tlsServername].map((text) => (text === '' ? undefined : text));
   if (!tls && given.every((text) => text === undefined)) return undefined;
@@ -105,13 +105,13 @@ function tlsOf({ tls = false, tlsCa, tlsCert, tlsKey, tlsServername }: CommonOpt
 
 function connectionOf(options: CommonOptions): Pick<ConnectOptions, 'placement' | 'token' | 'timeoutMs' | 'tls'> {
   const { token, timeout: timeoutMs } = options;
-  return { placement: placementOf(options), token, timeoutMs, tls: tlsOf(options) };
+  return { placement: resolvePlacement(options), token, timeoutMs, tls: resolveTls(options) };
 }
 
 /**
  * Returns the variables that pass this connection on to a child command, which also inherits the environment.
  */
-export function environmentOf(options: CommonOptions): Record<string, string> {
+export function buildEnvironment(options: CommonOptions): Record<string, string> {
   const { tls, tlsCa, tlsCert, tlsKey, tlsServername, token } = options;
   const given = {
     TLS: tls === true ? 'true' : undefined,
@@ -124,7 +124,7 @@ export function environmentOf(options: CommonOptions): Record<string, string> {
   const variables = Object.entries(given).flatMap(([name, value]) =>
     value === undefined ? [] : [[`SKERRY_${name}`, value]],
   );
-  return { SKERRY_PLACEMENT: placementOf(options), ...(Object.fromEntries(variables) as Record<string, string>) };
+  return { SKERRY_PLACEMENT: resolvePlacement(options), ...(Object.fromEntries(variables) as Record<string, string>) };
 }
 
 /** Runs `use` with a client, and closes the client afterwards even if `use` fails. */

@@ -175,7 +175,7 @@ export const leaseEarlyRenewalEntriesMin = 1_000;
 /** How long the client tries to delete a released lease's entries before it leaves them to expire. */
 export const releaseTimeoutMs = 2_000;
 /** The maximum waiters per lock. Each reads the whole wait queue when it joins or advances. */
-export const lockLineMax = 1_000;
+export const lockWaitersMax = 1_000;
 
 /** The maximum keys of one batchGet or batchWrite call, over all shards. */
 export const batchKeysMax: number = 65_536;

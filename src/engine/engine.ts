@@ -212,7 +212,7 @@ export type EngineErrorCode =
 /**
  * Returns true if a read hit corrupt rows. The engine keeps running, but the replica that owns them cannot.
  */
-export function isDamage(error: unknown): boolean {
+export function isCorruptionError(error: unknown): boolean {
   return error instanceof EngineError && error.code === 'corruption' && !error.fatal;
 }
 

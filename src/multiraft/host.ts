@@ -1,6 +1,6 @@
 import type { EngineBatch } from '../engine/engine.js';
 import type { ConfChange } from '../raft/confchange/conf_change.js';
-import type { ConfState, Entry, Message, SnapshotMeta } from '../raft/message.js';
+import type { ConfState, LogEntry, Message, SnapshotMeta } from '../raft/message.js';
 import type { PeerStatus, RaftStatus } from '../raft/status.js';
 import type { SnapshotHeadInfo } from '../transport/transport.js';
 import type { Command, EntryStamp } from '../wire/entry_codec.js';
@@ -241,9 +241,9 @@ export interface HostCallbacks {
    * replica here. The returned epoch is sent to the candidate's host in a GoneNotice, which tells it that it
    * was removed. Return null to send nothing.
    */
-  stranger?(groupId: number, message: Message): { readonly confVer: number; readonly version: number } | null;
+  onUnknownSender?(groupId: number, message: Message): { readonly confVer: number; readonly version: number } | null;
   /** Whether applying an entry can increase the data on disk. By default, every entry can. */
-  addsData?(entry: Entry): boolean;
+  addsData?(entry: LogEntry): boolean;
   /** Called when another host reports that a local replica is no longer a member. */
   gone(groupId: number, replicaId: number, confVer: number, version: number): void;
   /**

@@ -55,7 +55,7 @@ export type EntryType = (typeof EntryType)[keyof typeof EntryType];
 export const none = 0;
 
 /** An immutable log entry. The core never copies `data`. */
-export interface Entry {
+export interface LogEntry {
   readonly term: number;
   readonly index: number;
   readonly type: EntryType;
@@ -63,7 +63,7 @@ export interface Entry {
 }
 
 /** Returns the size of the entries as counted by byte limits, including the per-entry overhead. */
-export function entriesBytes(entries: readonly Entry[]): number {
+export function entriesBytes(entries: readonly LogEntry[]): number {
   let bytes = 0;
   for (const entry of entries) bytes += entry.data.length + entryOverheadBytes;
   return bytes;
@@ -101,7 +101,7 @@ export interface Message {
   term: number;
   logTerm: number;
   index: number;
-  entries: readonly Entry[];
+  entries: readonly LogEntry[];
   commit: number;
   vote: number;
   reject: boolean;
@@ -117,7 +117,7 @@ export interface Message {
 /** The `context` of a vote request whose election was started by a leadership transfer. */
 export const campaignTransfer = 1;
 
-export const noEntries: readonly Entry[] = [];
+export const noEntries: readonly LogEntry[] = [];
 export const emptyBuffer: Buffer = Buffer.alloc(0);
 
 /** Creates a message with all other fields set to zero values. */

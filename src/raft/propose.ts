@@ -1,14 +1,14 @@
 import { decodeConfChange, type ConfChange } from './confchange/conf_change.js';
 import { isJoint, isMember } from './confchange/conf_state.js';
 import type { Core, Leadership } from './core.js';
-import { emptyBuffer, EntryType, none, type Entry } from './message.js';
+import { emptyBuffer, EntryType, none, type LogEntry } from './message.js';
 import type { ProposalRefusal } from './ready.js';
 import { broadcastAppend } from './replication.js';
 
 /* Validates proposals and appends them to the leader's log. */
 
 /** An entry that has no index or term yet. */
-type ProposedEntry = Pick<Entry, 'type' | 'data'>;
+type ProposedEntry = Pick<LogEntry, 'type' | 'data'>;
 
 /** The reason why a membership change would be rejected. */
 export type ConfChangeRefusal = 'pending' | 'joint' | 'notJoint';

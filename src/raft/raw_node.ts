@@ -6,7 +6,7 @@ import { broadcastHeartbeat, fillWindows } from './replication.js';
 import { isJoint } from './confchange/conf_state.js';
 import { applyConfChange, onApplied } from './confchange/apply_conf_change.js';
 import { EntryType, MsgType, newMessage, none } from './message.js';
-import type { ConfState, Entry, HardState, Message, SnapshotMeta } from './message.js';
+import type { ConfState, LogEntry, HardState, Message, SnapshotMeta } from './message.js';
 import { confChangeRefusal, proposeAsLeader, proposeDataAsLeader, type ConfChangeRefusal } from './propose.js';
 import { answersAlone, readIndex, readsDue, roundAnswered, startReadRound } from './reads/reads.js';
 import type { ProposalRefusal, ProposeResult, ReadState, Ready, Role, StepResult, StoredMark } from './ready.js';
@@ -408,7 +408,7 @@ export class RawNode {
   }
 
   /** Committed entries no longer count against the limit on a leader's uncommitted bytes. */
-  #countCommitted(entries: readonly Entry[]): void {
+  #countCommitted(entries: readonly LogEntry[]): void {
     const { leadership } = this.#core;
     if (leadership === null) return;
     for (const entry of entries) {

@@ -1,4 +1,4 @@
-import type { Entry, HardState, Message, SnapshotMeta } from './message.js';
+import type { LogEntry, HardState, Message, SnapshotMeta } from './message.js';
 
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 
@@ -36,11 +36,11 @@ export interface StoredMark {
 export interface Ready {
   /** Null if unchanged since the last Ready. */
   readonly hardState: HardState | null;
-  readonly entries: readonly Entry[];
+  readonly entries: readonly LogEntry[];
   readonly snapshot: SnapshotMeta | null;
   /** Null if there is nothing to report to storedTo(). */
   readonly mark: StoredMark | null;
-  readonly committedEntries: readonly Entry[];
+  readonly committedEntries: readonly LogEntry[];
   readonly readStates: readonly ReadState[];
   /** Messages that can be sent immediately. */
   readonly messages: readonly Message[];

@@ -1,4 +1,4 @@
-import type { ConfState, Entry, HardState, SnapshotMeta } from './message.js';
+import type { ConfState, LogEntry, HardState, SnapshotMeta } from './message.js';
 
 /** `pending` means that the entries are only on disk and the host is loading them. */
 export type EntriesUnavailable = 'compacted' | 'unavailable' | 'pending';
@@ -20,7 +20,7 @@ export interface RaftStorage {
    * Returns as many entries of [lo, hi) as fit into `maxBytes` by data length, but at least one. Returns
    * `compacted` if `lo` is below firstIndex.
    */
-  entries(lo: number, hi: number, maxBytes: number): readonly Entry[] | EntriesUnavailable;
+  entries(lo: number, hi: number, maxBytes: number): readonly LogEntry[] | EntriesUnavailable;
   /** Returns a snapshot to send to a follower, or null if none is ready yet. */
   snapshot(): SnapshotMeta | null;
 }

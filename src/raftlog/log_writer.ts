@@ -23,7 +23,7 @@ import type { LogBuffer } from './segments/log_buffer.js';
 import type { Segment, SegmentFiles, SegmentTable } from './segments/segment.js';
 
 /** A batch that is being filled, is queued, or is being written. */
-export interface LogBatch {
+export interface WriteBatch {
   readonly segment: Segment;
   readonly offset: number;
   /** The number of the batch, which also identifies its write. */
@@ -88,9 +88,9 @@ export class LogWriter {
   /** The segment that is currently being written. Later segments in the table are still empty on disk. */
   writtenSegment: Segment;
   /** The batches waiting to be written, oldest first. Only the last one may be open. */
-  readonly #queue: LogBatch[] = [];
-  #open: LogBatch | null = null;
-  #writing: LogBatch | null = null;
+  readonly #queue: WriteBatch[] = [];
+  #open: WriteBatch | null = null;
+  #writing: WriteBatch | null = null;
   #startedMs = 0;
   /** Sorted by sequence number. */
   readonly #waiters: Waiter[] = [];
@@ -113,7 +113,7 @@ export class LogWriter {
   }
 
   /** Returns the batch for the next `bytes` of records, and positions the buffer's cursor for them. */
-  reserve(bytes: number): LogBatch {
+  reserve(bytes: number): WriteBatch {
     const open = this.#open;
     if (open === null) return this.#begin(bytes);
     const needed = bytes + closingBytes(open);
@@ -175,12 +175,12 @@ export class LogWriter {
     return this.#writing?.sinceMs ?? this.#queue[0]?.sinceMs ?? null;
   }
 
-  #begin(bytes: number): LogBatch {
+  #begin(bytes: number): WriteBatch {
     const needed = bytes + frameOverheadBytes;
     const segment = this.#segmentFor(needed);
     const buffer = this.#buffer;
     buffer.beginFrame(segment.base + segment.tail, needed);
-    const batch: LogBatch = {
+    const batch: WriteBatch = {
       segment,
       offset: segment.tail,
       sequence: this.#nextSequence++,
@@ -206,7 +206,7 @@ export class LogWriter {
   }
 
   /** Completes the batch's frame by writing its table, checksums, header and footer. */
-  #finish(batch: LogBatch): void {
+  #finish(batch: WriteBatch): void {
     assert(batch === this.#open, 'the open batch is the one to finish');
     this.#open = null;
     const { segment, sequence, start, table } = batch;
@@ -239,7 +239,7 @@ export class LogWriter {
     else this.#roll(batch).catch(this.fail);
   }
 
-  #write({ segment, frame, offset }: LogBatch): void {
+  #write({ segment, frame, offset }: WriteBatch): void {
     this.#startedMs = this.#parts.runtime.nowMs();
     segment.openFile().writeThrough([frame], offset).then(this.#wrote).catch(this.fail);
   }
@@ -262,7 +262,7 @@ export class LogWriter {
    * Rolls over to the batch's segment and writes the batch. Each new segment must be durable before the
    * previous one is sealed.
    */
-  async #roll(batch: LogBatch): Promise<void> {
+  async #roll(batch: WriteBatch): Promise<void> {
     while (this.writtenSegment !== batch.segment) {
       // Looked up each time, since the collector may remove segments from the front meanwhile.
       const list = this.#table.list;
@@ -297,6 +297,6 @@ export class LogWriter {
 }
 
 /** Returns the maximum size of the batch's table, padding and footer. */
-function closingBytes(batch: LogBatch): number {
+function closingBytes(batch: WriteBatch): number {
   return batch.table.length * tableItemBytesMax + frameFooterBytes + frameAlignBytes;
 }

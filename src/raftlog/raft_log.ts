@@ -2,7 +2,7 @@ import { assert, must, unreachable } from '../base/assert.js';
 import type { Disk } from '../base/disk.js';
 import type { Logger } from '../base/logger.js';
 import type { Runtime } from '../base/runtime.js';
-import type { Entry, HardState } from '../raft/message.js';
+import type { LogEntry, HardState } from '../raft/message.js';
 import { frameOverheadBytes } from './format.js';
 import {
   cacheBytesMaxDefault,
@@ -16,7 +16,7 @@ import {
   writeBytesMax,
 } from './limits.js';
 import { RaftLogError } from './log_error.js';
-import { type LogBatch, LogWriter } from './log_writer.js';
+import { type WriteBatch, LogWriter } from './log_writer.js';
 import { recover, type Recovered } from './opening/recovery.js';
 import {
   entryHeaderBytes,
@@ -34,7 +34,7 @@ import type { SegmentFiles } from './segments/segment.js';
 export type LogRecord = { readonly groupId: number } & (
   | { readonly kind: 'drop' }
   /** Replaces the log from entries[0].index on, without a gap. A null hardState keeps the old one. */
-  | { readonly kind: 'append'; readonly hardState: HardState | null; readonly entries: readonly Entry[] }
+  | { readonly kind: 'append'; readonly hardState: HardState | null; readonly entries: readonly LogEntry[] }
   /** Discards the entries up to and including `index`, whose term is `term`. */
   | { readonly kind: 'compact'; readonly index: number; readonly term: number }
   /** Creates the group or discards all of its entries. Its log then starts after `index`. */
@@ -89,10 +89,10 @@ export async function openRaftLog(options: RaftLogOptions): Promise<RaftLog> {
   return log;
 }
 
-const noEntries: readonly Entry[] = [];
+const noEntries: readonly LogEntry[] = [];
 
 /** Returns an upper bound on the encoded size of a record with these entries. */
-function recordBytesMax(entries: readonly Entry[]): number {
+function recordBytesMax(entries: readonly LogEntry[]): number {
   let bytes = recordHeaderBytesMax + tableItemBytesMax;
   for (const entry of entries) bytes += entryHeaderBytes + entry.data.length;
   return bytes;
@@ -288,7 +288,7 @@ export class RaftLog {
     return taken + this.#files.sizeFor(bytes + frameOverheadBytes) <= this.#entriesMaxBytes;
   }
 
-  #put(record: LogRecord, batch: LogBatch): void {
+  #put(record: LogRecord, batch: WriteBatch): void {
     switch (record.kind) {
       case 'append': {
         const group = must(this.#groups.get(record.groupId), 'group of an append');
@@ -330,7 +330,7 @@ export class RaftLog {
     }
   }
 
-  #append(group: SegmentedGroup, entries: readonly Entry[], batch: LogBatch): void {
+  #append(group: SegmentedGroup, entries: readonly LogEntry[], batch: WriteBatch): void {
     const first = entries[0]?.index ?? 0;
     const count = entries.length;
     if (count > 0) {
@@ -349,7 +349,7 @@ export class RaftLog {
   }
 
   /** Relocates existing entries of the group to the end of the log, for garbage collection. */
-  #rewrite(group: SegmentedGroup, entries: readonly Entry[]): void {
+  #rewrite(group: SegmentedGroup, entries: readonly LogEntry[]): void {
     const batch = this.#writer.reserve(recordBytesMax(entries));
     const address = this.#beginRecord(group, batch, entries[0]?.index ?? 0, entries.length, group.lastIndex());
     for (const entry of entries) {
@@ -358,7 +358,7 @@ export class RaftLog {
     group.moveAnchor(address);
   }
 
-  #beginRecord(group: SegmentedGroup, batch: LogBatch, first: number, count: number, lastIndex: number): number {
+  #beginRecord(group: SegmentedGroup, batch: WriteBatch, first: number, count: number, lastIndex: number): number {
     if (group.tabledSequence !== batch.sequence) {
       group.tabledSequence = batch.sequence;
       batch.table.push(group.groupId);

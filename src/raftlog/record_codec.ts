@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib';
 import { assert } from '../base/assert.js';
-import type { Entry, EntryType, HardState } from '../raft/message.js';
+import type { LogEntry, EntryType, HardState } from '../raft/message.js';
 import type { LogBuffer } from './segments/log_buffer.js';
 
 /**
@@ -95,7 +95,7 @@ export function entrySeed(groupId: number, index: number, term: number, type: nu
 }
 
 /** Writes one entry; returns its address. */
-export function putEntry(out: LogBuffer, groupId: number, entry: Entry): number {
+export function putEntry(out: LogBuffer, groupId: number, entry: LogEntry): number {
   const data = entry.data;
   const length = data.length;
   const b = out.buffer;
@@ -128,7 +128,7 @@ function entryTypeOf(value: number): EntryType | null {
 }
 
 /** Returns a copy of the entry at `at` without verifying it. Use it only for bytes this process wrote. */
-export function copyEntry(b: Buffer, at: number, index: number): Entry {
+export function copyEntry(b: Buffer, at: number, index: number): LogEntry {
   const type = entryTypeOf(b[at + 8] ?? -1);
   assert(type !== null, 'entry type in memory is valid');
   const length = u32(b, at + 4);
@@ -139,12 +139,12 @@ export function copyEntry(b: Buffer, at: number, index: number): Entry {
 }
 
 /** Verifies and returns the entry at `at`, or null on a mismatch. Its data is a view into `b`. */
-export function checkEntry(b: Buffer, at: number, groupId: number, index: number, length: number): Entry | null {
+export function checkEntry(b: Buffer, at: number, groupId: number, index: number, length: number): LogEntry | null {
   if (at < 0 || at + entryHeaderBytes + length > b.length || b.readUInt32LE(at + 4) !== length) return null;
   const type = entryTypeOf(b[at + 8] ?? -1);
   if (type === null) return null;
   const start = at + entryHeaderBytes;
-  const entry: Entry = { term: termAt(b, at), index, type, data: b.subarray(start, start + length) };
+  const entry: LogEntry = { term: termAt(b, at), index, type, data: b.subarray(start, start + length) };
   const crc = crc32(entry.data, entrySeed(groupId, index, entry.term, type, length));
   return crc === b.readUInt32LE(at) ? entry : null;
 }

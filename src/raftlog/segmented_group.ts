@@ -1,5 +1,5 @@
 import { assert, must } from '../base/assert.js';
-import type { Entry, HardState } from '../raft/message.js';
+import type { LogEntry, HardState } from '../raft/message.js';
 import type { EntriesUnavailable } from '../raft/storage.js';
 import { arenaBytesMax, loadedBytesMax, loadEntriesMax, readBytesMax, readGapBytesMax } from './limits.js';
 import { RaftLogError } from './log_error.js';
@@ -16,7 +16,7 @@ export interface WantedEntry {
 }
 
 /** The result of reading a wanted entry. `entry` is null if it failed its checksum. */
-export type FoundEntry = WantedEntry & { readonly entry: Entry | null };
+export type FoundEntry = WantedEntry & { readonly entry: LogEntry | null };
 
 function endOf(wanted: WantedEntry): number {
   return wanted.address + entryHeaderBytes + wanted.length;
@@ -63,7 +63,7 @@ interface LoadedRange {
   readonly groupId: number;
   readonly first: number;
   readonly addresses: readonly number[];
-  readonly entries: readonly Entry[];
+  readonly entries: readonly LogEntry[];
   readonly bytes: number;
 }
 
@@ -81,7 +81,7 @@ export class LoadedEntries {
     this.#bytesMax = bytesMax;
   }
 
-  find(groupId: number, index: number, address: number): Entry | null {
+  find(groupId: number, index: number, address: number): LogEntry | null {
     const ranges = this.#byGroup.get(groupId);
     if (ranges === undefined) return null;
     for (const range of ranges) {
@@ -92,7 +92,7 @@ export class LoadedEntries {
   }
 
   /** Adds consecutive entries, with the addresses from which they were read. */
-  add(groupId: number, entries: readonly Entry[], addresses: readonly number[]): void {
+  add(groupId: number, entries: readonly LogEntry[], addresses: readonly number[]): void {
     const first = must(entries[0], 'first loaded entry').index;
     let bytes = 0;
     for (const entry of entries) bytes += entry.data.length;
@@ -130,7 +130,7 @@ export class EntryAccess {
   }
 
   /** Returns an entry if it is in memory, otherwise null. */
-  cachedEntry(group: SegmentedGroup, index: number, address: number): Entry | null {
+  cachedEntry(group: SegmentedGroup, index: number, address: number): LogEntry | null {
     const piece = this.buffer.find(address);
     if (piece !== null) return copyEntry(piece.buffer, address - piece.shift, index);
     return this.loaded.find(group.groupId, index, address);
@@ -188,10 +188,10 @@ export class SegmentedGroup {
   }
 
   /** Returns entries from memory, or `pending` if the first one is only on disk and needs load(). */
-  entries(lo: number, hi: number, maxBytes: number): readonly Entry[] | EntriesUnavailable {
+  entries(lo: number, hi: number, maxBytes: number): readonly LogEntry[] | EntriesUnavailable {
     if (lo <= this.baseIndex) return 'compacted';
     if (hi > this.lastIndex() + 1) return 'unavailable';
-    const out: Entry[] = [];
+    const out: LogEntry[] = [];
     let bytes = 0;
     for (let index = lo; index < hi; index++) {
       const slot = this.#slotOf(index);
@@ -327,7 +327,7 @@ export class SegmentedGroup {
     const current = run.filter((w) => this.addressOf(w.index) === w.address);
     if (current.length === 0) return;
     const found = await readRun(current, this.#host.table);
-    const entries: Entry[] = [];
+    const entries: LogEntry[] = [];
     for (const { index, address, entry } of found) {
       if (entry === null && this.addressOf(index) === address) {
         this.#host.onDamagedEntry(this, index);

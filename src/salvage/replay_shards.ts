@@ -70,11 +70,11 @@ function findCommitPoints(replicas: readonly StoppedReplica[]): Map<StoppedRepli
   return points;
 }
 
-function describeLag({ machine, obstacle }: StoppedReplica, point: CommitPoint): string | null {
+function describeLag({ machine, blocker }: StoppedReplica, point: CommitPoint): string | null {
   const { index } = machine.applied;
   if (index < point.index) {
     const lag = `it has applied the log up to entry ${index} of ${point.index}`;
-    return obstacle === null ? lag : `${lag}: ${obstacle}`;
+    return blocker === null ? lag : `${lag}: ${blocker}`;
   }
   if (!point.mayBeBehind) return null;
   const storeIds = machine.shard.replicas.map(({ storeId }) => storeId).sort((a, b) => a - b);

@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { must } from '../base/assert.js';
 import { silentLogger } from '../base/logger.js';
 import { messageOf } from '../base/thrown.js';
-import type { Entry } from '../raft/message.js';
+import type { LogEntry } from '../raft/message.js';
 import {
   decodeSegmentHeader,
   formatVersion,
@@ -19,7 +19,7 @@ import { format1LogVersion, format1SegmentSeed } from './format1/codec.js';
 import { replayPageEntries } from './limits.js';
 
 /** The position of a log entry. */
-export interface LogPosition {
+export interface StoppedLogPosition {
   readonly index: number;
   readonly term: number;
 }
@@ -28,17 +28,17 @@ export interface LogPosition {
 export interface ReplicaLog {
   /** False if the replica may have acknowledged entries that are no longer here. */
   readonly isIntact: boolean;
-  readonly last: LogPosition;
+  readonly last: StoppedLogPosition;
   /** The highest index that the replica knew to be committed. */
   readonly commit: number;
   /** Returns null if the log does not have this entry. */
   termAt(index: number): number | null;
   /** Yields the entries from `first` to `last`, both included. Rejects at a corrupt entry. */
-  entries(first: number, last: number): AsyncIterable<Entry> | Iterable<Entry>;
+  entries(first: number, last: number): AsyncIterable<LogEntry> | Iterable<LogEntry>;
 }
 
 /** A log that has no entries after `applied`. */
-export function emptyLog(applied: LogPosition, isIntact: boolean): ReplicaLog {
+export function emptyLog(applied: StoppedLogPosition, isIntact: boolean): ReplicaLog {
   const termAt = (index: number): number | null => (index === applied.index ? applied.term : null);
   return { isIntact, last: applied, commit: applied.index, termAt, entries: () => [] };
 }
@@ -67,7 +67,7 @@ export class StoppedLog {
    * Returns the log of a replica whose engine is at `applied`. The cases are those of
    * src/multiraft/replica/prepare_log.ts. `isNew` means that the replica may not have created its log yet.
    */
-  replicaLog(groupId: number, applied: LogPosition, isNew: boolean): ReplicaLog {
+  replicaLog(groupId: number, applied: StoppedLogPosition, isNew: boolean): ReplicaLog {
     const group = this.#groups.get(groupId);
     if (group === undefined) return emptyLog(applied, isNew && this.#hasAllGroups);
     if (group.damaged || applied.index < group.firstIndex() - 1) return emptyLog(applied, false);
@@ -88,7 +88,7 @@ export class StoppedLog {
   }
 
   /** The position before the first entry of a group, or null if the log has no such group. */
-  startOf(groupId: number): LogPosition | null {
+  startOf(groupId: number): StoppedLogPosition | null {
     const group = this.#groups.get(groupId);
     return group === undefined ? null : { index: group.baseIndex, term: group.baseTerm };
   }
@@ -127,7 +127,7 @@ export class StoppedLog {
     this.#segments.push(segment);
   }
 
-  async *#entries(group: SegmentedGroup, first: number, last: number): AsyncIterable<Entry> {
+  async *#entries(group: SegmentedGroup, first: number, last: number): AsyncIterable<LogEntry> {
     const { table } = this.#access;
     for (let from = first; from <= last; from += replayPageEntries) {
       const wanted: WantedEntry[] = [];

@@ -10,7 +10,7 @@ import { closeEngineCopy, openEngineCopy } from './engine_copy.js';
 import { decodeFormat1PlacementEntry } from './format1/placement_commands.js';
 import { SalvageError } from './salvage_error.js';
 import type { SourceDirectory } from './source_directory.js';
-import { type LogPosition, type ReplicaLog, StoppedLog } from './stopped_log.js';
+import { type StoppedLogPosition, type ReplicaLog, StoppedLog } from './stopped_log.js';
 
 const placementGroupId = 1;
 
@@ -23,7 +23,7 @@ export interface PlacementCopy {
 interface StoppedMember {
   readonly source: SourceDirectory;
   readonly state: ClusterState;
-  readonly applied: LogPosition;
+  readonly applied: StoppedLogPosition;
   /** Null if the engine has no applied entry. */
   readonly conf: ConfState | null;
   readonly log: ReplicaLog;

@@ -16,7 +16,7 @@ import { hostLimits } from '../multiraft/limits.js';
 import { ApplyPass, overlayKey, readHeads, readKeys } from '../multiraft/turn/apply_pass.js';
 import { confStateAfter } from '../raft/confchange/apply_conf_change.js';
 import { decodeConfChange } from '../raft/confchange/conf_change.js';
-import { type Entry, EntryType } from '../raft/message.js';
+import { type LogEntry, EntryType } from '../raft/message.js';
 import type { Command } from '../wire/entry_codec.js';
 import { closeEngineCopy, type EngineCopy, openEngineCopy } from './engine_copy.js';
 import { Format1Store } from './format1/store_format.js';
@@ -34,7 +34,7 @@ export interface StoppedReplica {
   /** Why some of its rows may be absent or wrong, or null. Such a replica is read only as a last resort. */
   damage: string | null;
   /** Why it cannot apply its next entry, or null. */
-  obstacle: string | null;
+  blocker: string | null;
 }
 
 /** A stopped store whose replicas can apply their logs, in a copy of its engine. */
@@ -90,7 +90,7 @@ export class StoppedStore {
     const { machine, log } = replica;
     if (replica.damage !== null || !this.#isHosted(replica) || machine.applied.index >= lastIndex) return false;
     const before = machine.applied.index;
-    replica.obstacle = null;
+    replica.blocker = null;
     try {
       for await (const entry of log.entries(before + 1, lastIndex)) {
         // The entries after a replica's own removal are not meant for it.
@@ -99,13 +99,13 @@ export class StoppedStore {
         else if (!(await this.#applyEntry(replica, entry))) break;
       }
     } catch (error) {
-      replica.obstacle = messageOf(error);
+      replica.blocker = messageOf(error);
     }
     return machine.applied.index > before;
   }
 
   /** Applies commands to a state machine, and writes their effects. */
-  async apply(machine: ShardStateMachine, entry: Entry, { commands, stamp }: DecodedPayload): Promise<void> {
+  async apply(machine: ShardStateMachine, entry: LogEntry, { commands, stamp }: DecodedPayload): Promise<void> {
     const { engine, format } = this;
     const overlay = await this.#readRows(machine, commands);
     const batch = engine.newBatch();
@@ -173,17 +173,17 @@ export class StoppedStore {
     const log = this.#tombstones.has(shardId)
       ? emptyLog(applied, false)
       : this.log.replicaLog(shardId, applied, applied.index === initialPosition.index);
-    this.#replicas.set(shardId, { store: this, machine, log, damage, obstacle: null });
+    this.#replicas.set(shardId, { store: this, machine, log, damage, blocker: null });
   }
 
   /** Returns false if the entry has to wait for another replica. */
-  async #applyEntry(replica: StoppedReplica, entry: Entry): Promise<boolean> {
+  async #applyEntry(replica: StoppedReplica, entry: LogEntry): Promise<boolean> {
     const { machine } = replica;
     const payload = this.format.decode(entry.data);
     let readiness = machine.readiness(payload.commands);
     while (await this.host.awaitPreparation()) readiness = machine.readiness(payload.commands);
     if (readiness === 'later' || readiness === 'never') {
-      replica.obstacle = `entry ${entry.index} merges a shard that this store does not have in full`;
+      replica.blocker = `entry ${entry.index} merges a shard that this store does not have in full`;
       return false;
     }
     await this.apply(machine, entry, payload);
@@ -201,7 +201,7 @@ export class StoppedStore {
   }
 }
 
-function applyMembershipChange(machine: ShardStateMachine, { index, term, data }: Entry): void {
+function applyMembershipChange(machine: ShardStateMachine, { index, term, data }: LogEntry): void {
   const change = must(decodeConfChange(data), 'a membership change that can be decoded');
   const before = confStateOf(machine.shard);
   if (machine.acceptConfChange(change)) machine.applyConfChange(index, term, change, confStateAfter(before, change));

@@ -5,7 +5,7 @@ import type { Engine } from '../engine/engine.js';
 import { sessionRange } from '../engine/keys.js';
 import type { ApplyContext, StagedSnapshot } from '../multiraft/host.js';
 import { openStagedSnapshot } from '../multiraft/snapshots/staging.js';
-import type { Entry } from '../raft/message.js';
+import type { LogEntry } from '../raft/message.js';
 import { NodeDisk, openReadOnly } from '../raftlog/node_disk.js';
 import { type Command, decodeEntryPayload, decodeEntryStamp, type EntryStamp } from '../wire/entry_codec.js';
 
@@ -22,7 +22,7 @@ export interface StoreFormat {
   decode(data: Buffer): DecodedPayload;
   /** See StateMachine.keysToRead(). */
   keysToRead(machine: ShardStateMachine, commands: readonly Command[], isWhole: boolean): readonly Buffer[];
-  apply(machine: ShardStateMachine, entry: Entry, commands: readonly Command[], ctx: ApplyContext): void;
+  apply(machine: ShardStateMachine, entry: LogEntry, commands: readonly Command[], ctx: ApplyContext): void;
   /** Converts a stored value to a row (src/wire/row_codec.ts). */
   toRow(value: Buffer): Buffer;
 }

@@ -1,7 +1,7 @@
 import { EntryType, MsgType, emptyBuffer, isLocal, newMessage } from '../raft/message.js';
 import { emptyConfState } from '../raft/confchange/conf_state.js';
 import { SnapshotMeta as SnapshotMetaMessage } from '../gen/skerry/v1/raft.js';
-import type { Entry, Message, SnapshotMeta } from '../raft/message.js';
+import type { LogEntry, Message, SnapshotMeta } from '../raft/message.js';
 import { assert } from '../base/assert.js';
 import { added } from '../base/short_list.js';
 import { decodeRare, encodeRare } from './rare_messages.js';
@@ -89,7 +89,7 @@ export interface GroupMessage {
 /** Reads up to the reader's current end. */
 export function readRaftMessage(reader: Reader): GroupMessage {
   const message = newMessage(MsgType.MsgHup, 0, 0);
-  let entries: Entry[] | null = null;
+  let entries: LogEntry[] | null = null;
   let groupId = 0;
   let type = 0;
   while (reader.more()) {
@@ -121,7 +121,7 @@ const entryIndexTag = (2 << 3) | 0;
 const entryTypeTag = (3 << 3) | 0;
 const entryDataTag = (4 << 3) | 2;
 
-function entrySize(entry: Entry): number {
+function entrySize(entry: LogEntry): number {
   return (
     numberFieldSize(entry.term) +
     numberFieldSize(entry.index) +
@@ -130,14 +130,14 @@ function entrySize(entry: Entry): number {
   );
 }
 
-function writeEntry(writer: Writer, entry: Entry): void {
+function writeEntry(writer: Writer, entry: LogEntry): void {
   writer.numberField(entryTermTag, entry.term);
   writer.numberField(entryIndexTag, entry.index);
   writer.numberField(entryTypeTag, entry.type);
   writer.plainBytesField(entryDataTag, entry.data);
 }
 
-function readEntry(reader: Reader): Entry {
+function readEntry(reader: Reader): LogEntry {
   let term = 0;
   let index = 0;
   let type = 0;

@@ -1,7 +1,7 @@
 import pLimit from 'p-limit';
 import { scanBytesMax } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
-import { EngineError, isDamage, type Row } from '../../src/engine/engine.js';
+import { EngineError, isCorruptionError, type Row } from '../../src/engine/engine.js';
 import { nextStart } from '../../src/engine/packed_rows.js';
 import { isExpired, revisionOf } from '../../src/wire/row_codec.js';
 import { pageRowsMax } from '../limits.js';
@@ -74,7 +74,7 @@ export class RepairPreparation implements RepairHost<ShardStateMachine> {
     try {
       preparation.rows = await this.#scan(machine, preparation.index, timeMs);
     } catch (error) {
-      if (isDamage(error)) damaged(machine.shardId, machine.replicaId);
+      if (isCorruptionError(error)) damaged(machine.shardId, machine.replicaId);
       else if (error instanceof EngineError && error.code === 'busy') await sleep(runtime, repairRetryMs);
       else throw error;
     }

@@ -50,54 +50,54 @@ interface Due {
  * While nothing is due, a check only compares two numbers.
  */
 export class ExpirySweeper {
-  private readonly options: ExpirySweeperOptions;
+  readonly #options: ExpirySweeperOptions;
   /** The number of entries removed from shards that this store leads. */
   removed = 0;
-  private timer: TimerHandle | null = null;
-  private round: Promise<void> | null = null;
+  #timer: TimerHandle | null = null;
+  #round: Promise<void> | null = null;
 
   constructor(options: ExpirySweeperOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   start(): void {
-    const { runtime, replicas, logger } = this.options;
-    this.timer = runtime.every(expiryCheckMs, () => {
+    const { runtime, replicas, logger } = this.#options;
+    this.#timer = runtime.every(expiryCheckMs, () => {
       const from = replicas.hints.earliestSecond;
-      if (this.round !== null || from === Infinity) return;
-      const nowSecond = this.nowSecond();
+      if (this.#round !== null || from === Infinity) return;
+      const nowSecond = this.#nowSecond();
       if (from > nowSecond) return;
       replicas.hints.earliestSecond = Infinity;
-      this.round = this.sweep(from, nowSecond)
+      this.#round = this.#sweep(from, nowSecond)
         .catch((error: unknown) => {
           replicas.hints.scanFrom(from);
-          if (this.timer !== null) logger.warn({ err: error }, 'cannot remove expired entries; retrying');
+          if (this.#timer !== null) logger.warn({ err: error }, 'cannot remove expired entries; retrying');
         })
-        .finally(() => (this.round = null));
+        .finally(() => (this.#round = null));
     });
   }
 
   /** Resolves when the sweeper no longer uses the engine. */
   async stop(): Promise<void> {
-    this.timer?.cancel();
-    this.timer = null;
-    await this.round;
+    this.#timer?.cancel();
+    this.#timer = null;
+    await this.#round;
   }
 
   /** The cluster time, or the time of a shard that is ahead of it. */
-  private nowSecond(): number {
-    let nowMs = this.options.runtime.wallMs();
-    for (const machine of this.options.replicas.machines()) {
+  #nowSecond(): number {
+    let nowMs = this.#options.runtime.wallMs();
+    for (const machine of this.#options.replicas.machines()) {
       if (machine.mayExpire) nowMs = Math.max(nowMs, machine.nextTimeMs());
     }
     return Math.floor(nowMs / 1000);
   }
 
-  private async sweep(fromSecond: number, nowSecond: number): Promise<void> {
-    const { runtime, replicas } = this.options;
+  async #sweep(fromSecond: number, nowSecond: number): Promise<void> {
+    const { runtime, replicas } = this.#options;
     const { start, end } = hintRange(fromSecond, lastHintSecond);
     const limits = { limit: expiryPageRowsMax, maxBytes: scanBytesMax, valueBytesMax: 0 };
-    for (let next: Buffer | null = start; next !== null && this.timer !== null;) {
+    for (let next: Buffer | null = start; next !== null && this.#timer !== null;) {
       const beganMs = runtime.nowMs();
       const page = await replicas.engine.scan({ start: next, end, ...limits, reverse: false });
       const due = page.rows.flatMap(({ key: hint }) => {
@@ -105,8 +105,8 @@ export class ExpirySweeper {
         const second = secondOfHint(hint);
         return second <= nowSecond ? [{ hint, second, key, name: overlayKey(key) }] : [];
       });
-      await this.moveClocks(due);
-      await this.settle(due);
+      await this.#moveClocks(due);
+      await this.#settle(due);
       const later = page.rows[due.length];
       if (later !== undefined) replicas.hints.scanFrom(secondOfHint(later.key));
       next = later === undefined ? nextStart(page) : null;
@@ -115,11 +115,11 @@ export class ExpirySweeper {
   }
 
   /** Advances the clocks of the shards that this store leads, if they are behind a due hint. */
-  private async moveClocks(due: readonly Due[]): Promise<void> {
-    const { replicas } = this.options;
+  async #moveClocks(due: readonly Due[]): Promise<void> {
+    const { replicas } = this.#options;
     const groups = new Set<Group>();
     for (const { key, second } of due) {
-      const machine = this.machineOf(key);
+      const machine = this.#machineOf(key);
       const dueUs = second * 1_000_000;
       if (machine === undefined || machine.timeUs >= dueUs || machine.nextTimeMs() * 1000 < dueUs) continue;
       const group = replicas.group(machine.shardId);
@@ -129,11 +129,11 @@ export class ExpirySweeper {
     await Promise.all([...groups].map((group) => new Promise((done) => proposeWrite(group, [], done))));
   }
 
-  private async settle(due: readonly Due[]): Promise<void> {
-    const { runtime, replicas } = this.options;
+  async #settle(due: readonly Due[]): Promise<void> {
+    const { runtime, replicas } = this.#options;
     const unchanged = new Map<ShardStateMachine, UnchangedKeys>();
     for (const { key, name } of due) {
-      const machine = this.machineOf(key);
+      const machine = this.#machineOf(key);
       if (machine === undefined) continue;
       const keys = unchanged.get(machine) ?? new UnchangedKeys(machine);
       unchanged.set(machine, keys);
@@ -147,7 +147,7 @@ export class ExpirySweeper {
       for (const one of due) {
         const row = rows.get(one.name) ?? null;
         // A renewed entry may have two hints.
-        if (this.settleOne(one, row, unchanged, batch)) rows.set(one.name, null);
+        if (this.#settleOne(one, row, unchanged, batch)) rows.set(one.name, null);
       }
       if (batch.count > 0) await replicas.engine.write(batch);
     } finally {
@@ -156,18 +156,18 @@ export class ExpirySweeper {
   }
 
   /** Returns whether the entry is removed. */
-  private settleOne(
+  #settleOne(
     { hint, second, key, name }: Due,
     row: Buffer | null,
     unchanged: ReadonlyMap<ShardStateMachine, UnchangedKeys>,
     batch: EngineBatch,
   ): boolean {
-    const { replicas } = this.options;
+    const { replicas } = this.#options;
     if (replicas.ranges.find(keyspaceIdOf(key), encodedKeyOf(key)) === undefined) {
       batch.delete(hint);
       return false;
     }
-    const machine = this.machineOf(key);
+    const machine = this.#machineOf(key);
     const expiresAtMs = row === null ? 0 : expiresAtMsOf(row);
     const isOver = machine !== undefined && row !== null && isExpired(row, machine.timeUs);
     const isLater = expiresAtMs === 0 || hintSecondOf(expiresAtMs) > second;
@@ -185,8 +185,8 @@ export class ExpirySweeper {
   }
 
   /** Returns the replica that holds a key, if its data is complete. */
-  private machineOf(key: Buffer): ShardStateMachine | undefined {
-    const { replicas } = this.options;
+  #machineOf(key: Buffer): ShardStateMachine | undefined {
+    const { replicas } = this.#options;
     const range = replicas.ranges.find(keyspaceIdOf(key), encodedKeyOf(key));
     const machine = range === undefined ? undefined : replicas.machine(range.shardId);
     return machine?.phase === 'normal' ? machine : undefined;

@@ -1,6 +1,6 @@
 import { historyStepMs } from '../../src/base/limits.js';
 import type { TimerHandle } from '../../src/base/runtime.js';
-import { isDamage } from '../../src/engine/engine.js';
+import { isCorruptionError } from '../../src/engine/engine.js';
 import type { RowRange } from '../../src/engine/keys.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { proposeAdmin } from '../shard/own_proposals.js';
@@ -59,7 +59,7 @@ export class LogRetention {
       }
     } catch (error) {
       // The replica that owns the corrupt rows is quarantined when it reads them.
-      if (!isDamage(error)) throw error;
+      if (!isCorruptionError(error)) throw error;
       this.#parts.logger.warn({ err: error }, 'the change log has corrupt rows');
     }
   }

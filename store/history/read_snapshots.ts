@@ -4,7 +4,7 @@ import { readSnapshotIdleMs, scanRowsMax } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
 import { failedPrecondition, invalidArgument, permissionDenied, serverIsBusy } from '../../src/base/wire_errors.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
-import { EngineError, type EngineView, isDamage } from '../../src/engine/engine.js';
+import { EngineError, type EngineView, isCorruptionError } from '../../src/engine/engine.js';
 import { ReadSnapshotOp, ReadSnapshotResult } from '../../src/gen/skerry/v1/history.js';
 import { encodeErrorResult, ResultKind, type WireOp } from '../../src/wire/kv_codec.js';
 import { rareBytesMax } from '../../src/wire/limits.js';
@@ -170,7 +170,7 @@ export class ReadSnapshots {
     if (error instanceof EngineError && error.code === 'busy') return serverIsBusy('engine_reads', busyRetryAfterMs);
     if (!(error instanceof EngineError)) this.#options.fatal(error);
     void this.#close(name);
-    return snapshotLost(isDamage(error) ? 'its rows are corrupt' : undefined);
+    return snapshotLost(isCorruptionError(error) ? 'its rows are corrupt' : undefined);
   }
 
   async #close(name: string): Promise<void> {

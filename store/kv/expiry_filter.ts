@@ -14,7 +14,7 @@ export class ExpiryFilter {
   /** True if a row has expired by the leader's clock but not yet by the shard's. */
   isClockBehind = false;
   readonly timeUs: number;
-  private readonly leaderTimeMs: (() => number) | null;
+  readonly #leaderTimeMs: (() => number) | null;
 
   /**
    * `timeUs` must be the shard's time from before the rows were read. With a later time, an entry renewed in
@@ -22,13 +22,13 @@ export class ExpiryFilter {
    */
   constructor(timeUs: number, leaderTimeMs: (() => number) | null) {
     this.timeUs = timeUs;
-    this.leaderTimeMs = leaderTimeMs;
+    this.#leaderTimeMs = leaderTimeMs;
   }
 
   hasExpired(row: Buffer): boolean {
     if (!mayExpire(row)) return false;
     if (isExpired(row, this.timeUs)) return true;
-    if (this.leaderTimeMs !== null && isExpired(row, this.leaderTimeMs() * 1000)) this.isClockBehind = true;
+    if (this.#leaderTimeMs !== null && isExpired(row, this.#leaderTimeMs() * 1000)) this.isClockBehind = true;
     return false;
   }
 

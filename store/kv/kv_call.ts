@@ -23,38 +23,38 @@ export const notInWheel: WheelEntry = Object.freeze({ wheelNext: null, wheelPrev
 
 /** Tracks the deadlines of many operations with one timer, which runs only while there are any. */
 export class DeadlineWheel {
-  private readonly runtime: Runtime;
-  private readonly wheel: TimingWheel<Due>;
-  private timer: TimerHandle | null = null;
+  readonly #runtime: Runtime;
+  readonly #wheel: TimingWheel<Due>;
+  #timer: TimerHandle | null = null;
 
   constructor(runtime: Runtime) {
-    this.runtime = runtime;
-    this.wheel = new TimingWheel(runtime.nowMs());
+    this.#runtime = runtime;
+    this.#wheel = new TimingWheel(runtime.nowMs());
   }
 
   /** Adds a deadline that fires shortly after `delayMs` from now, and never earlier. */
   add(due: Due, delayMs: number): void {
     assert(due.dueTick === -1, 'a deadline is in the wheel once');
-    this.wheel.add(due, this.runtime.nowMs() + delayMs);
-    this.timer ??= this.runtime.every(wheelTickMs, () => {
+    this.#wheel.add(due, this.#runtime.nowMs() + delayMs);
+    this.#timer ??= this.#runtime.every(wheelTickMs, () => {
       // After a stall, process the input that arrived meanwhile before expiring any deadline.
-      const nowMs = this.runtime.nowMs();
-      this.runtime.nextTurn(() => {
-        this.wheel.advance(nowMs, (due) => due.expire());
-        if (this.wheel.size === 0) this.stop();
+      const nowMs = this.#runtime.nowMs();
+      this.#runtime.nextTurn(() => {
+        this.#wheel.advance(nowMs, (due) => due.expire());
+        if (this.#wheel.size === 0) this.stop();
       });
     });
   }
 
   /** Does nothing when it is not in the wheel. */
   remove(due: Due): void {
-    this.wheel.remove(due);
-    if (this.wheel.size === 0) this.stop();
+    this.#wheel.remove(due);
+    if (this.#wheel.size === 0) this.stop();
   }
 
   stop(): void {
-    this.timer?.cancel();
-    this.timer = null;
+    this.#timer?.cancel();
+    this.#timer = null;
   }
 }
 
@@ -115,12 +115,12 @@ export class KvCall implements Due {
   /** True once a write may be applied regardless of what happens to this call. */
   proposed = false;
   settled = false;
-  private readonly context: KvCallContext;
+  readonly #context: KvCallContext;
   #lockWaits = 0;
   #cleanups: (() => void)[] | null = null;
 
   constructor(context: KvCallContext, op: WireOp, caller: Caller, machine: ShardStateMachine, group: Group) {
-    this.context = context;
+    this.#context = context;
     this.op = op;
     this.caller = caller;
     this.machine = machine;
@@ -129,13 +129,14 @@ export class KvCall implements Due {
 
   /** Whether the client has read enough of its earlier responses to be sent this one. */
   get hasRoom(): boolean {
-    return this.context.admission.hasRoomFor(this.caller.load);
+    return this.#context.admission.hasRoomFor(this.caller.load);
   }
 
   settle(kind: ResultKind, body: Buffer, tail?: readonly Buffer[]): void {
     if (this.settled) return;
     this.settled = true;
-    const { op, caller, context } = this;
+    const { op, caller } = this;
+    const context = this.#context;
     context.deadlines.remove(this);
     context.admission.release(caller.load, op.shardId, contentBytesOf(op));
     caller.answer(op, kind, body, tail);
@@ -152,7 +153,7 @@ export class KvCall implements Due {
 
   expire(): void {
     assert(!this.settled, 'a settled call has no deadline');
-    this.context.counters.expired++;
+    this.#context.counters.expired++;
     const mayTakeEffect = this.proposed && this.op.kind === OpKind.write;
     this.fail(mayTakeEffect ? undetermined(this.op.shardId, 0) : deadlineExceeded());
   }
@@ -167,7 +168,8 @@ export class KvCall implements Due {
    */
   waitForLock(conflict: LockConflict, retry: () => void, engineKeys: readonly Buffer[], range?: EncodedRange): void {
     if (this.settled) return;
-    const { machine, context } = this;
+    const { machine } = this;
+    const context = this.#context;
     if (++this.#lockWaits === 2) context.reservations.protect(this, engineKeys, range === undefined ? [] : [range]);
     const recheck = (): void => {
       if (this.settled) return;

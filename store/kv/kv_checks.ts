@@ -140,16 +140,16 @@ function checkHead(mutation: Mutation): TypedError | null {
  * mutation.
  */
 function changesTwice(mutations: readonly Mutation[]): boolean {
-  const looks = (one: Mutation): boolean =>
+  const readsValue = (one: Mutation): boolean =>
     one.kind === 'fold' || one.kind === 'touch' || (one.kind === 'set' && one.keepExpiry === true);
-  if (mutations.length === 1 || !mutations.some(looks)) return false;
+  if (mutations.length === 1 || !mutations.some(readsValue)) return false;
   /** For each key, whether one of its mutations reads the entry. */
   const known = new Map<string, boolean>();
   for (const mutation of mutations) {
     const name = mutation.key.toString('latin1');
     const other = known.get(name);
-    if (other === true || (other === false && looks(mutation))) return true;
-    known.set(name, looks(mutation));
+    if (other === true || (other === false && readsValue(mutation))) return true;
+    known.set(name, readsValue(mutation));
   }
   return false;
 }

@@ -78,11 +78,11 @@ class UnaryCall {
     decode: (body: Buffer) => T,
   ): Promise<Outcome<T>> {
     const service = this.#service;
-    const visitor = this.#requester;
+    const requester = this.#requester;
     const header = this.#header;
     const { clusterId, storeId, timeoutMs, consistency, allowForward } = header;
     const refusal =
-      clusterId === 0 ? clusterMismatch(0, service.clusterId) : service.checkTarget(clusterId, storeId, visitor);
+      clusterId === 0 ? clusterMismatch(0, service.clusterId) : service.checkTarget(clusterId, storeId, requester);
     if (refusal !== null) return { error: refusal };
     const shardId = header.shardId === 0 ? findShard() : header.shardId;
     if (shardId === 0) return { error: shardNotFound(0) };
@@ -91,7 +91,7 @@ class UnaryCall {
     return new Promise((resolve) => {
       const answer = (_op: Pick<WireOp, 'id'>, resultKind: ResultKind, result: Buffer): void =>
         resolve(resultKind === ResultKind.error ? { error: decodeErrorResult(result) } : { value: decode(result) });
-      service.execute(op, { ...visitor, load: null, answer });
+      service.execute(op, { ...requester, load: null, answer });
       service.flush();
     });
   }

@@ -27,18 +27,18 @@ import { blockerOfKeys, blockerOfRows, pendingWrites } from '../transactions/vis
 
 /** Serves reads that the KV service has validated. The batcher obtains their read index and rows. */
 export class KvReads {
-  private readonly replicas: Replicas;
-  private readonly context: KvCallContext;
-  private readonly batcher: ReadBatcher;
-  private readonly copies: ShardCopies;
+  readonly #replicas: Replicas;
+  readonly #context: KvCallContext;
+  readonly #batcher: ReadBatcher;
+  readonly #copies: ShardCopies;
   /** For each group with a clock-advancing write in flight, the reads that wait for the next such write. */
-  private readonly clockWaits = new Map<Group, ShardRead[]>();
+  readonly #clockWaits = new Map<Group, ShardRead[]>();
 
   constructor(runtime: Runtime, replicas: Replicas, context: KvCallContext, batcher: ReadBatcher) {
-    this.replicas = replicas;
-    this.context = context;
-    this.batcher = batcher;
-    this.copies = new ShardCopies(replicas.engine, context.deadlines, Math.floor(runtime.random() * 2 ** 40));
+    this.#replicas = replicas;
+    this.#context = context;
+    this.#batcher = batcher;
+    this.#copies = new ShardCopies(replicas.engine, context.deadlines, Math.floor(runtime.random() * 2 ** 40));
   }
 
   /**
@@ -53,7 +53,7 @@ export class KvReads {
     engineKeys: readonly Buffer[],
     caller: Caller,
   ): boolean {
-    if (!this.context.admission.hasRoomFor(caller.load)) return false;
+    if (!this.#context.admission.hasRoomFor(caller.load)) return false;
     const values = this.rowsNow(op, machine, group, engineKeys);
     if (values === null) return false;
     const first = values[0] ?? null;
@@ -69,7 +69,7 @@ export class KvReads {
   rowsNow(op: OpDemand, machine: ShardStateMachine, group: Group, engineKeys: readonly Buffer[]): Rows | null {
     if (machine.phase !== 'normal') return null;
     if (op.consistency !== Consistency.STALE && !group.readsNow()) return null;
-    const found = this.replicas.engine.getNow(engineKeys, fetchBytesMax);
+    const found = this.#replicas.engine.getNow(engineKeys, fetchBytesMax);
     if (found === null) return null;
     if (!machine.locks.isEmpty && op.consistency !== Consistency.STALE) {
       const conflict =
@@ -82,16 +82,16 @@ export class KvReads {
       values = filter.live(found);
       if (filter.isClockBehind) return null;
     }
-    this.countConsistency(op);
-    this.context.counters.reads++;
+    this.#countConsistency(op);
+    this.#context.counters.reads++;
     machine.readsTaken++;
     return values;
   }
 
   read(call: KvCall, userKeys: readonly Buffer[], engineKeys: readonly Buffer[]): void {
-    this.context.counters.reads++;
+    this.#context.counters.reads++;
     const { kind } = call.op;
-    this.startRead(call, engineKeys, (found, filter, again) => {
+    this.#startRead(call, engineKeys, (found, filter, again) => {
       const values = filter.live(found);
       const first = values[0] ?? null;
       if (filter.isClockBehind) again();
@@ -103,7 +103,7 @@ export class KvReads {
 
   /** The shard's range and time epoch must not change while the page is read, or rows could be missing. */
   scan(call: KvCall, scan: ScanOp): void {
-    this.context.counters.scans++;
+    this.#context.counters.scans++;
     const { op, machine } = call;
     const { shard, timeEpoch } = machine;
     const unchanged = (): boolean =>
@@ -112,13 +112,13 @@ export class KvReads {
       machine.timeEpoch === timeEpoch;
     const locks = op.consistency === Consistency.STALE ? null : machine.locks;
     const range = { ...scan, prefix: machine.shardKeys.hashed ? scan.prefix : Buffer.alloc(0) };
-    this.startRead(
+    this.#startRead(
       call,
       [],
       async (_found, filter, again) => {
-        const result = unchanged() ? await scanShard(this.replicas.engine, shard, filter, scan, locks) : null;
+        const result = unchanged() ? await scanShard(this.#replicas.engine, shard, filter, scan, locks) : null;
         if (filter.isClockBehind) again();
-        else if (result === null || !unchanged()) call.fail(epochError(this.replicas, machine));
+        else if (result === null || !unchanged()) call.fail(epochError(this.#replicas, machine));
         else if ('rows' in result) call.settle(ResultKind.rows, encodeRowsResult(countIfRequested(scan, result)));
         else again(result);
       },
@@ -134,19 +134,19 @@ export class KvReads {
       const { start, end } = machine.shardKeys.rangeOfScan(op);
       before ??= op.view === 0 ? [...pendingWrites(machine.locks, { start, end })] : [];
       const conflict = before.find((one) => machine.locks.has(one));
-      if (conflict === undefined) return this.copies.page(call, op);
-      this.batcher.waitForLock(read, conflict);
+      if (conflict === undefined) return this.#copies.page(call, op);
+      this.#batcher.waitForLock(read, conflict);
     };
     const read: ShardRead = { call, engineKeys: [], finish };
-    if (op.view === 0) this.batcher.add(read);
-    else this.batcher.run(read);
+    if (op.view === 0) this.#batcher.add(read);
+    else this.#batcher.run(read);
   }
 
   /**
    * `again` repeats the read when the given lock is released or, without a lock, when the shard's clock has
    * advanced.
    */
-  private startRead(
+  #startRead(
     call: KvCall,
     engineKeys: readonly Buffer[],
     answer: (found: Rows, filter: ExpiryFilter, again: (conflict?: LockConflict) => void) => void | Promise<void>,
@@ -154,25 +154,25 @@ export class KvReads {
   ): void {
     let leaderTimeMs = leaderTimeFor(call.op, call.machine);
     const again = (conflict?: LockConflict): void => {
-      if (conflict !== undefined) this.batcher.waitForLock(read, conflict);
+      if (conflict !== undefined) this.#batcher.waitForLock(read, conflict);
       else {
         // On the second attempt only the shard's clock decides.
         leaderTimeMs = null;
-        this.moveClock(call.group, [read]);
+        this.#moveClock(call.group, [read]);
       }
     };
     const finish: ShardRead['finish'] = (found, timeUs) => {
       // A repair has set the time back during the read, so the rows may not match the time.
       if (call.machine.timeUs < timeUs) {
-        this.batcher.run(read);
+        this.#batcher.run(read);
         return undefined;
       }
       return answer(found, new ExpiryFilter(timeUs, leaderTimeMs), again);
     };
     const read = { call, engineKeys, range, finish };
-    this.countConsistency(call.op);
-    if (call.op.consistency === Consistency.STALE) this.batcher.run(read);
-    else this.batcher.add(read);
+    this.#countConsistency(call.op);
+    if (call.op.consistency === Consistency.STALE) this.#batcher.run(read);
+    else this.#batcher.add(read);
   }
 
   /**
@@ -180,30 +180,30 @@ export class KvReads {
    * one such write in flight. Reads that arrive meanwhile share the next one, because the entry in flight may
    * have been stamped before they read their rows.
    */
-  private moveClock(group: Group, reads: readonly ShardRead[]): void {
-    const waiting = this.clockWaits.get(group);
+  #moveClock(group: Group, reads: readonly ShardRead[]): void {
+    const waiting = this.#clockWaits.get(group);
     if (waiting !== undefined) {
       waiting.push(...reads);
       return;
     }
-    this.clockWaits.set(group, []);
+    this.#clockWaits.set(group, []);
     proposeWrite(group, [], (outcome) => {
-      const next = must(this.clockWaits.get(group), 'the waiters of a write in flight');
-      this.clockWaits.delete(group);
-      if (next.length > 0) this.moveClock(group, next);
+      const next = must(this.#clockWaits.get(group), 'the waiters of a write in flight');
+      this.#clockWaits.delete(group);
+      if (next.length > 0) this.#moveClock(group, next);
       // If the outcome is unknown, the reads can be retried at the next leader, since an empty write is
       // harmless.
       const reason = outcome.status === 'dropped' ? outcome.reason : 'notLeader';
       for (const read of reads) {
-        if (outcome.status === 'applied') this.batcher.run(read);
+        if (outcome.status === 'applied') this.#batcher.run(read);
         else read.call.fail(droppedError(read.call, reason, outcome.leaderId));
       }
     });
   }
 
-  private countConsistency({ consistency }: OpDemand): void {
-    if (consistency === Consistency.STALE) this.context.counters.staleReads++;
-    else if (consistency === Consistency.FOLLOWER) this.context.counters.followerReads++;
+  #countConsistency({ consistency }: OpDemand): void {
+    if (consistency === Consistency.STALE) this.#context.counters.staleReads++;
+    else if (consistency === Consistency.FOLLOWER) this.#context.counters.followerReads++;
   }
 }
 

@@ -70,7 +70,7 @@ import { checkKeys, checkSpan, checkVersion, checkWrite, writeTooLarge } from '.
 import { KvReads } from './kv_reads.js';
 import { ReadBatcher } from './read_batcher.js';
 import { type Load, StoreAdmission } from './store_admission.js';
-import { type FinalOutcome, finalOutcomes, followingCommands, isPlainRun, revisionsOf } from './write_run.js';
+import { type FinalOutcome, finalOutcomes, followingCommands, isPlainRun, assignRevisions } from './write_run.js';
 import { droppedError, epochError, leaderError, needsLeader, routedByEpoch } from './wrong_replica.js';
 import type { ClusterClock } from '../clock/cluster_clock.js';
 import { RevisionBounds } from '../clock/revision_bounds.js';
@@ -129,41 +129,43 @@ export class KvService {
   diskFull = false;
   /** When true, new operations are rejected and those in flight continue. */
   stopping = false;
-  private readonly runtime: Runtime;
-  private readonly replicas: Replicas;
-  private readonly access: StoreAccess;
-  private readonly batcher: ReadBatcher;
-  private readonly reads: KvReads;
-  private readonly revisionBounds: RevisionBounds;
+  readonly #runtime: Runtime;
+  readonly #replicas: Replicas;
+  readonly #access: StoreAccess;
+  readonly #batcher: ReadBatcher;
+  readonly #reads: KvReads;
+  readonly #revisionBounds: RevisionBounds;
   /** Used outside the hot path. */
-  private readonly options: KvServiceOptions;
+  readonly #options: KvServiceOptions;
 
   constructor(options: KvServiceOptions) {
     const { runtime, replicas, access } = options;
     this.clusterId = options.clusterId;
     this.storeId = options.storeId;
-    this.runtime = runtime;
-    this.replicas = replicas;
-    this.access = access;
+    this.#runtime = runtime;
+    this.#replicas = replicas;
+    this.#access = access;
     this.lockConflict = options.lockConflict;
     this.load = new LoadMeter(this.counters, runtime.nowMs());
     this.deadlines = new DeadlineWheel(runtime);
     this.reservations = new Reservations(runtime, this.deadlines);
-    this.batcher = new ReadBatcher(replicas, options.fatal);
+    this.#batcher = new ReadBatcher(replicas, options.fatal);
     this.watches = new Watches(replicas, access, this.admission);
-    this.reads = new KvReads(runtime, replicas, this, this.batcher);
-    this.revisionBounds = new RevisionBounds(options.clock, options.clusterVersion);
-    const { batcher, deadlines, revisionBounds, admission } = this;
+    this.#reads = new KvReads(runtime, replicas, this, this.#batcher);
+    this.#revisionBounds = new RevisionBounds(options.clock, options.clusterVersion);
+    const { deadlines, admission } = this;
+    const batcher = this.#batcher;
+    const revisionBounds = this.#revisionBounds;
     this.history = new HistoryService({ ...options, batcher, deadlines, revisionBounds });
     this.readSnapshots = new ReadSnapshots({ ...options, admission, deadlines });
-    this.options = options;
+    this.#options = options;
   }
 
   /**
    * Authenticates the sender of a frame and checks its cluster and store ids. A store id of 0 is not checked.
    */
-  checkTarget(clusterId: number, storeId: number, visitor: Requester): TypedError | null {
-    const { error } = this.access.admit(visitor);
+  checkTarget(clusterId: number, storeId: number, requester: Requester): TypedError | null {
+    const { error } = this.#access.admit(requester);
     if (error !== undefined) return error;
     if (clusterId !== this.clusterId) return clusterMismatch(clusterId, this.clusterId);
     if (storeId !== 0 && storeId !== this.storeId) return storeNotMatch(storeId, this.storeId);
@@ -172,10 +174,10 @@ export class KvService {
 
   /** Returns the local shard that holds a user key, or 0. It serves callers that do not specify a shard. */
   findShard(keyspaceId: number, userKey: Buffer): number {
-    const any = this.replicas.ranges.anyOf(keyspaceId);
-    const partitioning = any === undefined ? undefined : this.replicas.machine(any.shardId)?.shard.partitioning;
+    const any = this.#replicas.ranges.anyOf(keyspaceId);
+    const partitioning = any === undefined ? undefined : this.#replicas.machine(any.shardId)?.shard.partitioning;
     if (partitioning === undefined) return 0;
-    return this.replicas.ranges.find(keyspaceId, encodeKey(partitioning, userKey))?.shardId ?? 0;
+    return this.#replicas.ranges.find(keyspaceId, encodeKey(partitioning, userKey))?.shardId ?? 0;
   }
 
   /**
@@ -183,7 +185,7 @@ export class KvService {
    * key means the end of the keyspace.
    */
   findShardOfEncoded(keyspaceId: number, encodedKey: Buffer, reverse = false): number {
-    const { ranges } = this.replicas;
+    const { ranges } = this.#replicas;
     return (reverse ? ranges.below(keyspaceId, encodedKey) : ranges.find(keyspaceId, encodedKey))?.shardId ?? 0;
   }
 
@@ -193,19 +195,19 @@ export class KvService {
    */
   getNow(keyspaceId: number, userKey: Buffer): Buffer | null | undefined {
     const shardId = this.stopping ? 0 : this.findShard(keyspaceId, userKey);
-    const machine = this.replicas.machine(shardId);
-    const group = this.replicas.group(shardId);
+    const machine = this.#replicas.machine(shardId);
+    const group = this.#replicas.group(shardId);
     if (machine === undefined || group === undefined || machine.isMerging) return undefined;
     const engineKey = machine.shardKeys.engineKey(userKey);
     if (!machine.shardKeys.contains(engineKey)) return undefined;
-    return this.reads.rowsNow(linearizableGet, machine, group, [engineKey])?.[0];
+    return this.#reads.rowsNow(linearizableGet, machine, group, [engineKey])?.[0];
   }
 
   /**
    * Executes one operation. The response may be synchronous. The caller must call flush() in the same turn.
    */
   execute(op: WireOp, caller: Caller): void {
-    const error = this.tryExecute(op, caller);
+    const error = this.#tryExecute(op, caller);
     if (error === null) return;
     if (error.detail?.$case === 'serverIsBusy') this.counters.busy++;
     caller.answer(op, ResultKind.error, encodeErrorResult(error));
@@ -213,14 +215,14 @@ export class KvService {
 
   /** Starts the reads of the current frame. */
   flush(): void {
-    this.batcher.flush();
+    this.#batcher.flush();
   }
 
   /** Accounts for response bytes that a client has not read yet. A negative number releases them. */
   holdAnswers(stream: Load, bytes: number): void {
     this.admission.holdAnswers(stream, bytes);
     if (bytes >= 0) return;
-    this.batcher.resume();
+    this.#batcher.resume();
     this.watches.resume();
   }
 
@@ -234,24 +236,24 @@ export class KvService {
     });
   }
 
-  private tryExecute(op: WireOp, caller: Caller): TypedError | null {
+  #tryExecute(op: WireOp, caller: Caller): TypedError | null {
     if (this.stopping) return serverIsBusy('stopping', busyRetryAfterMs);
-    const { error, rights } = this.access.admit(caller);
+    const { error, rights } = this.#access.admit(caller);
     if (error !== undefined) return error;
     if (op.kind === OpKind.readSnapshot) return this.readSnapshots.execute(op, caller, rights);
-    const machine = this.replicas.machine(op.shardId);
+    const machine = this.#replicas.machine(op.shardId);
     if (machine === undefined || machine.phase === 'removed' || machine.phase === 'uninitialized') {
       return shardNotFound(op.shardId);
     }
     if (!routedByEpoch(op, epochOf(machine.shard))) {
-      return authorizeRoutes(rights, machine.shard) ?? epochError(this.replicas, machine);
+      return authorizeRoutes(rights, machine.shard) ?? epochError(this.#replicas, machine);
     }
     if (machine.isMerging) return serverIsBusy('shard_merging', busyRetryAfterMs);
-    const group = this.replicas.group(op.shardId);
+    const group = this.#replicas.group(op.shardId);
     if (group === undefined) return leaderError(machine, group);
     try {
-      if (needsLeader(op) && !group.isLeader()) return this.passOn(op, machine, group, caller, rights);
-      return this.begin(op, machine, group, caller, rights);
+      if (needsLeader(op) && !group.isLeader()) return this.#passOn(op, machine, group, caller, rights);
+      return this.#begin(op, machine, group, caller, rights);
     } catch (error) {
       if (error instanceof WireError) return invalidArgument('op', 'MALFORMED', error.message);
       throw error;
@@ -259,7 +261,7 @@ export class KvService {
   }
 
   /** `rights` is null if the caller is unrestricted. */
-  private begin(
+  #begin(
     op: WireOp,
     machine: ShardStateMachine,
     group: Group,
@@ -267,7 +269,7 @@ export class KvService {
     rights: Rights | null,
   ): TypedError | null {
     const { shard, shardKeys: keys } = machine;
-    const { reads } = this;
+    const reads = this.#reads;
     switch (op.kind) {
       case OpKind.write: {
         // This check comes first, because rejections must be cheap under overload.
@@ -275,21 +277,21 @@ export class KvService {
         if (waitMs > 0) return serverIsBusy('write_delay', waitMs);
         if (op.body.length > writeBytesMax) return writeTooLarge();
         const write = new ShardWrite(decodeWriteCommand(op.body), keys);
-        const wrong = this.checkProposal(machine, write, rights);
+        const wrong = this.#checkProposal(machine, write, rights);
         if (wrong !== null) return wrong;
         const step = write.step?.content;
         if (step?.$case === 'reserve') {
-          return this.admit(op, caller, machine, group, (call) => this.reservations.execute(call, step.value));
+          return this.#admit(op, caller, machine, group, (call) => this.reservations.execute(call, step.value));
         }
         const following =
           op.followingWrites === undefined
             ? noCommands
-            : followingCommands(op, write, keys, (one) => this.checkProposal(machine, one, rights) === null);
+            : followingCommands(op, write, keys, (one) => this.#checkProposal(machine, one, rights) === null);
         if ('message' in following) return following;
-        return this.admit(op, caller, machine, group, (call) => {
+        return this.#admit(op, caller, machine, group, (call) => {
           this.counters.writes += 1 + following.length;
-          if (this.reservations.isIdle) this.write(call, write, following);
-          else this.reservations.admit(call, write, () => this.write(call, write, following));
+          if (this.reservations.isIdle) this.#write(call, write, following);
+          else this.reservations.admit(call, write, () => this.#write(call, write, following));
         });
       }
       case OpKind.get:
@@ -301,12 +303,12 @@ export class KvService {
         const engineKeys = checkKeys(shard, keys, userKeys);
         if (!Array.isArray(engineKeys)) return engineKeys;
         if (reads.answerNow(op, machine, group, userKeys, engineKeys, caller)) return null;
-        return this.admit(op, caller, machine, group, (call) => reads.read(call, userKeys, engineKeys));
+        return this.#admit(op, caller, machine, group, (call) => reads.read(call, userKeys, engineKeys));
       }
       case OpKind.scan: {
         const scan = decodeScanOp(op.body);
         const refusal = refusalOfSpan(rights, shard, scan);
-        return refusal ?? this.admit(op, caller, machine, group, (call) => reads.scan(call, scan));
+        return refusal ?? this.#admit(op, caller, machine, group, (call) => reads.scan(call, scan));
       }
       case OpKind.watch: {
         if (caller.watches === undefined) return invalidArgument('op', 'NEEDS_STREAM', 'a watch needs a batch stream');
@@ -314,21 +316,21 @@ export class KvService {
         const refusal = refusalOfSpan(rights, shard, scan);
         if (refusal !== null) return refusal;
         const { version } = epochOf(shard);
-        return this.admit(op, caller, machine, group, (call) => {
+        return this.#admit(op, caller, machine, group, (call) => {
           const finish = (): void => this.watches.begin(call, version, rights, scan);
           // The read index covers every change that other stores have delivered to watchers of this range.
-          this.batcher.add({ call, engineKeys: [], finish });
+          this.#batcher.add({ call, engineKeys: [], finish });
         });
       }
       case OpKind.copy: {
         const copy = decodeCopyOp(op.body);
         const refusal = refusalOfSpan(rights, shard, copy);
-        return refusal ?? this.admit(op, caller, machine, group, (call) => reads.copy(call, copy));
+        return refusal ?? this.#admit(op, caller, machine, group, (call) => reads.copy(call, copy));
       }
       case OpKind.history: {
         const request = this.history.check(op.body, machine, rights);
         if ('message' in request) return request;
-        return this.admit(op, caller, machine, group, (call) => this.history.start(call, request));
+        return this.#admit(op, caller, machine, group, (call) => this.history.start(call, request));
       }
       case OpKind.readSnapshot:
       case OpKind.watchMore:
@@ -337,7 +339,7 @@ export class KvService {
     }
   }
 
-  private admit(
+  #admit(
     op: WireOp,
     caller: Caller,
     machine: ShardStateMachine,
@@ -353,10 +355,10 @@ export class KvService {
   }
 
   /** `following` holds the remaining commands of a write run. */
-  private write(call: KvCall, write: ShardWrite, following: readonly Command[]): void {
+  #write(call: KvCall, write: ShardWrite, following: readonly Command[]): void {
     call.proposed = true;
     const { writes } = this.admission;
-    const beganMs = this.runtime.nowMs();
+    const beganMs = this.#runtime.nowMs();
     writes.enter();
     // Pending writes are limited by their encoded size. Many small mutations take far more memory when
     // decoded.
@@ -365,11 +367,11 @@ export class KvService {
     const done = (outcome: ProposalOutcome): void => {
       writes.leave();
       if (outcome.status === 'applied') {
-        const nowMs = this.runtime.nowMs();
+        const nowMs = this.#runtime.nowMs();
         writes.observe(beganMs, nowMs);
         this.load.writes.add(nowMs - beganMs);
-        if (following.length === 0) this.finishWrite(call, write, following, outcome.result as WriteOutcome);
-        else this.finishRun(call, write, following, outcome.result as [WriteOutcome, ...WriteOutcome[]]);
+        if (following.length === 0) this.#finishWrite(call, write, following, outcome.result as WriteOutcome);
+        else this.#finishRun(call, write, following, outcome.result as [WriteOutcome, ...WriteOutcome[]]);
       } else if (outcome.status === 'dropped') {
         // A dropped proposal is not a latency sample.
         call.fail(droppedError(call, outcome.reason, outcome.leaderId));
@@ -379,7 +381,7 @@ export class KvService {
     else call.group.proposeTogether([command, ...following], done);
   }
 
-  private finishRun(
+  #finishRun(
     call: KvCall,
     write: ShardWrite,
     following: readonly Command[],
@@ -390,29 +392,29 @@ export class KvService {
       const finish = (): void => call.settle(ResultKind.run, encodeRunResult(outcomes.map(toRunEntry)));
       // The response may be large, so it waits until its client has capacity for it.
       if (outcomes.length * write.mutations.length <= findingsAtOnceMax) finish();
-      else this.batcher.answer({ call, engineKeys: [], finish });
+      else this.#batcher.answer({ call, engineKeys: [], finish });
       return;
     }
     if (first.kind !== 'written') {
-      this.finishWrite(call, write, following, first);
+      this.#finishWrite(call, write, following, first);
       return;
     }
     const result = {
       ...nothingWritten,
       applied: true,
       revision: first.revision,
-      followingRevisions: revisionsOf(rest),
+      followingRevisions: assignRevisions(rest),
     };
     call.settle(ResultKind.write, encodeWriteResult(result));
   }
 
-  private finishWrite(call: KvCall, write: ShardWrite, following: readonly Command[], result: WriteOutcome): void {
+  #finishWrite(call: KvCall, write: ShardWrite, following: readonly Command[], result: WriteOutcome): void {
     const { machine } = call;
-    if (result.kind === 'keyNotInShard') call.fail(epochError(this.replicas, machine));
+    if (result.kind === 'keyNotInShard') call.fail(epochError(this.#replicas, machine));
     else if (result.kind === 'conflict') {
       // The response may contain a large value.
       const finish = (): void => call.settle(ResultKind.write, encodeWriteResult({ ...nothingWritten, ...result }));
-      this.batcher.answer({ call, engineKeys: [], finish });
+      this.#batcher.answer({ call, engineKeys: [], finish });
     } else if (result.kind !== 'locked') {
       // A small write can have a large response: the results of an earlier attempt, or a transaction's keys.
       const items =
@@ -422,11 +424,11 @@ export class KvService {
             ? result.status.keys
             : [];
       if (result.kind === 'written' && write.step === null) this.reservations.committed(machine.shardId, write);
-      if (items.length <= findingsAtOnceMax) this.answerWrite(call, result);
-      else this.batcher.answer({ call, engineKeys: [], finish: () => this.answerWrite(call, result) });
+      if (items.length <= findingsAtOnceMax) this.#answerWrite(call, result);
+      else this.#batcher.answer({ call, engineKeys: [], finish: () => this.#answerWrite(call, result) });
     } else if (write.step === null) {
       call.proposed = false;
-      call.waitForLock(result, () => this.write(call, write, following), [...write.keys, ...write.checkKeys]);
+      call.waitForLock(result, () => this.#write(call, write, following), [...write.keys, ...write.checkKeys]);
     } else {
       // A transaction may hold locks itself, so it fails instead of waiting. This prevents deadlocks.
       this.lockConflict(machine, result);
@@ -434,15 +436,15 @@ export class KvService {
     }
   }
 
-  private answerWrite(call: KvCall, result: Parameters<typeof writeAnswerOf>[0]): void {
-    const answer = writeAnswerOf(result, call.machine.shardId);
-    if (answer === null) this.options.fatal(new Error(`a client write had the unexpected outcome ${result.kind}`));
+  #answerWrite(call: KvCall, result: Parameters<typeof encodeWriteResponse>[0]): void {
+    const answer = encodeWriteResponse(result, call.machine.shardId);
+    if (answer === null) this.#options.fatal(new Error(`a client write had the unexpected outcome ${result.kind}`));
     else if (Buffer.isBuffer(answer)) call.settle(ResultKind.write, answer);
     else call.fail(answer);
   }
 
   /** On a follower, forwards the operation if the caller allows it, and otherwise returns NotLeader. */
-  private passOn(
+  #passOn(
     op: WireOp,
     machine: ShardStateMachine,
     group: Group,
@@ -453,14 +455,14 @@ export class KvService {
     const refusal = leaderError(machine, group);
     if (!op.allowForward || op.kind === OpKind.watch || storeId === 0 || storeId === this.storeId) return refusal;
     // Authorize here, because the leader does not learn the client's identity.
-    const denied = rights === null ? null : authorizeOperation(rights, machine, op, this.revisionBounds);
+    const denied = rights === null ? null : authorizeOperation(rights, machine, op, this.#revisionBounds);
     if (denied !== null) return denied;
-    return this.admit(op, caller, machine, group, (call) => {
+    return this.#admit(op, caller, machine, group, (call) => {
       this.counters.forwards++;
       call.proposed = true;
       const timeoutMs = timeoutOf(op);
       const payload = encodeOp({ ...op, allowForward: false, timeoutMs });
-      this.options
+      this.#options
         .forward(storeId, payload, timeoutMs)
         .then(decodeResult)
         .then(
@@ -476,21 +478,21 @@ export class KvService {
     });
   }
 
-  private checkProposal(machine: ShardStateMachine, write: ShardWrite, rights: Rights | null): TypedError | null {
+  #checkProposal(machine: ShardStateMachine, write: ShardWrite, rights: Rights | null): TypedError | null {
     return (
-      (rights === null ? null : authorizeWrite(rights, machine, write, this.revisionBounds)) ??
-      checkWrite(machine.shard, machine.shardKeys, write, this.revisionBounds) ??
-      checkVersion(write, this.options.clusterVersion.current) ??
-      checkTime(this.options.clock, machine, write) ??
-      this.checkSpace(machine, write)
+      (rights === null ? null : authorizeWrite(rights, machine, write, this.#revisionBounds)) ??
+      checkWrite(machine.shard, machine.shardKeys, write, this.#revisionBounds) ??
+      checkVersion(write, this.#options.clusterVersion.current) ??
+      checkTime(this.#options.clock, machine, write) ??
+      this.#checkSpace(machine, write)
     );
   }
 
-  private checkSpace({ shardId }: ShardStateMachine, write: ShardWrite): TypedError | null {
-    if (this.replicas.engine.writeBacklogBytes > engineBacklogBytesMax) {
+  #checkSpace({ shardId }: ShardStateMachine, write: ShardWrite): TypedError | null {
+    if (this.#replicas.engine.writeBacklogBytes > engineBacklogBytesMax) {
       return serverIsBusy('engine_write_backlog', busyRetryAfterMs);
     }
-    const isFull = this.diskFull || this.replicas.group(shardId)?.needsFullDisk() === true;
+    const isFull = this.diskFull || this.#replicas.group(shardId)?.needsFullDisk() === true;
     if (!isFull || !addsData(write.mutations)) return null;
     if (this.diskFull) return diskFull(this.storeId);
     const message = `the disks of other stores of shard ${shardId} are nearly full: delete data, or add a store`;
@@ -524,7 +526,7 @@ function toRunEntry(outcome: FinalOutcome): WireResult {
 }
 
 /** Returns the encoded WriteResult or error, or null for an outcome that a client write cannot have. */
-function writeAnswerOf(
+function encodeWriteResponse(
   result: Exclude<WriteOutcome, { kind: 'keyNotInShard' | 'conflict' | 'locked' }>,
   shardId: number,
 ): Buffer | TypedError | null {

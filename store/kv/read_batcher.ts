@@ -1,7 +1,7 @@
 import { inMicrotask } from '../../src/base/microtask.js';
 import { must } from '../../src/base/assert.js';
 import { keyNotInShard, serverIsBusy, shardNotFound, type TypedError } from '../../src/base/wire_errors.js';
-import { EngineError, isDamage } from '../../src/engine/engine.js';
+import { EngineError, isCorruptionError } from '../../src/engine/engine.js';
 import { getManyKeysMax } from '../../src/engine/limits.js';
 import { keyAfter } from '../../src/engine/scan_options.js';
 import { Consistency, type EncodedRange } from '../../src/gen/skerry/v1/kv.js';
@@ -48,72 +48,72 @@ interface FetchQueueOptions {
  * that it does not block others. A read whose deadline has passed is dropped when it is dequeued.
  */
 export class FetchQueue {
-  private readonly options: FetchQueueOptions;
+  readonly #options: FetchQueueOptions;
   /** Parts of fetches that were too large. */
-  private parts: Fetch[] = [];
-  private waiting: ShardRead[] = [];
+  #parts: Fetch[] = [];
+  #waiting: ShardRead[] = [];
   /** Reads whose clients have too many unread responses. */
-  private parked: Fetch[] = [];
-  private inFlight = 0;
+  #parked: Fetch[] = [];
+  #inFlight = 0;
   /** True while a call to resume() is scheduled as a microtask. */
-  private isPlanned = false;
+  #isPlanned = false;
 
   constructor(options: FetchQueueOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   add(read: ShardRead): void {
     // All callbacks of a host turn run before the next microtask, so their reads share one fetch. resume()
     // also drops parked reads whose deadline has passed.
-    if (!this.isPlanned) inMicrotask(() => this.resume());
-    this.isPlanned = true;
-    this.waiting.push(read);
+    if (!this.#isPlanned) inMicrotask(() => this.resume());
+    this.#isPlanned = true;
+    this.#waiting.push(read);
   }
 
   /** Adds the parts of an oversized fetch. They have already waited, so they go to the front of the queue. */
   addParts(parts: readonly Fetch[]): void {
-    this.parts.unshift(...parts);
-    this.startQueued();
+    this.#parts.unshift(...parts);
+    this.#startQueued();
   }
 
   /** Retries the parked reads. */
   resume(): void {
-    this.isPlanned = false;
-    if (this.parked.length > 0) {
-      this.parts.push(...this.parked);
-      this.parked = [];
+    this.#isPlanned = false;
+    if (this.#parked.length > 0) {
+      this.#parts.push(...this.#parked);
+      this.#parked = [];
     }
-    this.startQueued();
+    this.#startQueued();
   }
 
-  private startQueued(): void {
-    while (this.inFlight < this.options.inFlightMax) {
-      const next = this.parts.shift() ?? this.takeWaiting();
+  #startQueued(): void {
+    while (this.#inFlight < this.#options.inFlightMax) {
+      const next = this.#parts.shift() ?? this.#takeWaiting();
       if (next.length === 0) return;
       const able: ShardRead[] = [];
       const unable: ShardRead[] = [];
       for (const read of next) {
         if (!read.call.settled) (read.call.hasRoom ? able : unable).push(read);
       }
-      if (unable.length > 0) this.parked.push(unable);
+      if (unable.length > 0) this.#parked.push(unable);
       if (able.length === 0) continue;
-      this.inFlight++;
-      void this.options.begin(able).then(() => {
-        this.inFlight--;
-        this.startQueued();
+      this.#inFlight++;
+      void this.#options.begin(able).then(() => {
+        this.#inFlight--;
+        this.#startQueued();
       });
     }
   }
 
-  private takeWaiting(): Fetch {
+  #takeWaiting(): Fetch {
     let count = 0;
     let keys = 0;
-    for (const { engineKeys } of this.waiting) {
+    for (const { engineKeys } of this.#waiting) {
       keys += Math.max(1, engineKeys.length);
-      if (count > 0 && keys > this.options.keysMax) break;
+      if (count > 0 && keys > this.#options.keysMax) break;
       count++;
     }
-    return this.waiting.splice(0, count);
+    return this.#waiting.splice(0, count);
   }
 }
 
@@ -131,37 +131,37 @@ export class FetchQueue {
  * that exceeds it is retried in halves.
  */
 export class ReadBatcher {
-  private readonly replicas: Pick<Replicas, 'engine' | 'damaged'>;
-  private readonly fatal: (error: unknown) => void;
+  readonly #replicas: Pick<Replicas, 'engine' | 'damaged'>;
+  readonly #fatal: (error: unknown) => void;
   /** Reads that wait for the end of their frame, by group. */
-  private gathered = new Map<Group, ShardRead[]>();
-  private readonly values = this.queueOf(fetchesInFlightMax, getManyKeysMax);
-  private readonly exists = this.queueOf(1, getManyKeysMax);
-  private readonly scans = this.queueOf(scansInFlightMax, 1);
-  private readonly answers = new FetchQueue({
+  #gathered = new Map<Group, ShardRead[]>();
+  readonly #values = this.#queueOf(fetchesInFlightMax, getManyKeysMax);
+  readonly #exists = this.#queueOf(1, getManyKeysMax);
+  readonly #scans = this.#queueOf(scansInFlightMax, 1);
+  readonly #answers = new FetchQueue({
     inFlightMax: 1,
     keysMax: 1,
     begin: async ([read]) => read?.finish([], read.call.machine.timeUs),
   });
 
   constructor(replicas: Pick<Replicas, 'engine' | 'damaged'>, fatal: (error: unknown) => void) {
-    this.replicas = replicas;
-    this.fatal = fatal;
+    this.#replicas = replicas;
+    this.#fatal = fatal;
   }
 
   /** Adds a read that needs a read index. It starts at the next flush(). */
   add(read: ShardRead): void {
     const { group } = read.call;
-    const reads = this.gathered.get(group);
-    if (reads === undefined) this.gathered.set(group, [read]);
+    const reads = this.#gathered.get(group);
+    if (reads === undefined) this.#gathered.set(group, [read]);
     else reads.push(read);
   }
 
   /** Requests a read index for the added reads. Called at the end of every frame, in the same turn. */
   flush(): void {
-    if (this.gathered.size === 0) return;
-    const { gathered } = this;
-    this.gathered = new Map();
+    if (this.#gathered.size === 0) return;
+    const gathered = this.#gathered;
+    this.#gathered = new Map();
     for (const [group, reads] of gathered) {
       group.readIndex((failure) => {
         for (const read of reads) {
@@ -177,62 +177,62 @@ export class ReadBatcher {
     const { call, engineKeys } = read;
     if (call.settled) return;
     call.machine.readsTaken++;
-    if (!this.mayRead(read)) return;
+    if (!this.#mayRead(read)) return;
     const atHand =
-      engineKeys.length > 0 && call.hasRoom ? this.replicas.engine.getNow(engineKeys, fetchBytesMax) : null;
+      engineKeys.length > 0 && call.hasRoom ? this.#replicas.engine.getNow(engineKeys, fetchBytesMax) : null;
     if (atHand !== null) {
-      void this.finish(read, atHand, call.machine.timeUs);
+      void this.#finish(read, atHand, call.machine.timeUs);
       return;
     }
-    this.queueFor(read).add(read);
+    this.#queueFor(read).add(read);
   }
 
   /** Sends a possibly large response from memory once its client has capacity for it. */
   answer(read: ShardRead): void {
     if (read.call.hasRoom) void read.finish([], read.call.machine.timeUs);
-    else this.answers.add(read);
+    else this.#answers.add(read);
   }
 
   /** Resumes the parked reads after clients have read responses. */
   resume(): void {
-    for (const queue of [this.answers, this.values, this.exists, this.scans]) queue.resume();
+    for (const queue of [this.#answers, this.#values, this.#exists, this.#scans]) queue.resume();
   }
 
-  private queueOf(inFlightMax: number, keysMax: number): FetchQueue {
-    return new FetchQueue({ inFlightMax, keysMax, begin: (reads) => this.fetch(reads) });
+  #queueOf(inFlightMax: number, keysMax: number): FetchQueue {
+    return new FetchQueue({ inFlightMax, keysMax, begin: (reads) => this.#fetch(reads) });
   }
 
-  private queueFor({ call, engineKeys }: ShardRead): FetchQueue {
-    if (engineKeys.length === 0) return this.scans;
-    return call.op.kind === OpKind.exists ? this.exists : this.values;
+  #queueFor({ call, engineKeys }: ShardRead): FetchQueue {
+    if (engineKeys.length === 0) return this.#scans;
+    return call.op.kind === OpKind.exists ? this.#exists : this.#values;
   }
 
-  private async fetch(fetched: Fetch): Promise<void> {
+  async #fetch(fetched: Fetch): Promise<void> {
     // They may have waited, so their shards are checked again.
-    const reads = fetched.filter((read) => this.mayRead(read));
+    const reads = fetched.filter((read) => this.#mayRead(read));
     const keys = reads.flatMap((read) => read.engineKeys);
     const bytesMax = reads[0]?.call.op.kind === OpKind.exists ? existsBytesMax : fetchBytesMax;
     const clocks = reads.map(({ call }) => call.machine.timeUs);
     try {
-      const values = keys.length === 0 ? [] : await this.replicas.engine.getMany(keys, bytesMax);
+      const values = keys.length === 0 ? [] : await this.#replicas.engine.getMany(keys, bytesMax);
       let at = 0;
       for (const [index, read] of reads.entries()) {
         const from = at;
         at += read.engineKeys.length;
-        const reading = this.finish(read, values.slice(from, at), clocks[index] ?? 0);
+        const reading = this.#finish(read, values.slice(from, at), clocks[index] ?? 0);
         // Only a scan is asynchronous here. Not awaiting the others lets their responses share one frame.
         if (reading !== undefined) await reading;
       }
     } catch (error) {
-      if (error instanceof EngineError && error.code === 'tooLarge') this.divide(reads);
-      else this.fail(reads, error);
+      if (error instanceof EngineError && error.code === 'tooLarge') this.#divide(reads);
+      else this.#fail(reads, error);
     }
   }
 
   /**
    * Returns false if the shard cannot serve the read now. The read has then failed or is waiting for a lock.
    */
-  private mayRead(read: ShardRead): boolean {
+  #mayRead(read: ShardRead): boolean {
     const refusal = findRejection(read);
     if (refusal !== null) read.call.fail(refusal);
     const conflict =
@@ -241,7 +241,7 @@ export class ReadBatcher {
     return refusal === null && conflict === null;
   }
 
-  private finish(read: ShardRead, values: Rows, timeUs: number): void | Promise<void> {
+  #finish(read: ShardRead, values: Rows, timeUs: number): void | Promise<void> {
     const conflict = seesLocks(read) ? blockerOfRows(read.call.machine.locks, read.engineKeys, values, timeUs) : null;
     if (conflict === null) return read.finish(values, timeUs);
     this.waitForLock(read, conflict);
@@ -253,51 +253,51 @@ export class ReadBatcher {
   }
 
   /** Divides reads whose values are too large to be read at once. */
-  private divide(reads: Fetch): void {
+  #divide(reads: Fetch): void {
     const read = must(reads[0], 'the oversized read');
     const { engineKeys } = read;
     if (reads.length > 1) {
       const middle = reads.length >> 1;
-      this.queueFor(read).addParts([reads.slice(0, middle), reads.slice(middle)]);
+      this.#queueFor(read).addParts([reads.slice(0, middle), reads.slice(middle)]);
     } else if (engineKeys.length > 1) {
-      this.values.addParts([[{ ...read, engineKeys: engineKeys.slice(0, engineKeys.length >> 1) }]]);
+      this.#values.addParts([[{ ...read, engineKeys: engineKeys.slice(0, engineKeys.length >> 1) }]]);
     } else {
       // A single value always fits in a response. Only existence checks have a smaller limit.
-      void this.readHead(read);
+      void this.#readHead(read);
     }
   }
 
   /** Reads only the row header, which shows whether the entry has expired. */
-  private async readHead(read: ShardRead): Promise<void> {
+  async #readHead(read: ShardRead): Promise<void> {
     const start = must(read.engineKeys[0], 'a key');
-    if (!this.mayRead(read)) return;
+    if (!this.#mayRead(read)) return;
     const { timeUs } = read.call.machine;
     try {
       const bounds = { limit: 1, maxBytes: 1, valueBytesMax: rowHeadBytesMax };
-      const { rows } = await this.replicas.engine.scan({ start, end: keyAfter(start), reverse: false, ...bounds });
-      await this.finish(read, [rows[0]?.value ?? null], timeUs);
+      const { rows } = await this.#replicas.engine.scan({ start, end: keyAfter(start), reverse: false, ...bounds });
+      await this.#finish(read, [rows[0]?.value ?? null], timeUs);
     } catch (error) {
-      this.fail([read], error);
+      this.#fail([read], error);
     }
   }
 
-  private fail(reads: Fetch, error: unknown): void {
-    if (isDamage(error)) this.findDamage(reads);
+  #fail(reads: Fetch, error: unknown): void {
+    if (isCorruptionError(error)) this.#findDamage(reads);
     else if (error instanceof EngineError && (error.code === 'busy' || error.code === 'closed')) {
       const refusal = serverIsBusy(error.code === 'busy' ? 'engine_reads' : 'stopping', busyRetryAfterMs);
       for (const read of reads) read.call.fail(refusal);
-    } else this.fatal(error);
+    } else this.#fatal(error);
   }
 
   /** Retries reads one by one after corruption was detected, and quarantines the replica that is affected. */
-  private findDamage(reads: Fetch): void {
+  #findDamage(reads: Fetch): void {
     const read = must(reads[0], 'a read of lost rows');
     if (reads.length > 1) {
-      this.queueFor(read).addParts(reads.map((one) => [one]));
+      this.#queueFor(read).addParts(reads.map((one) => [one]));
       return;
     }
     const { shardId, replicaId } = read.call.machine;
-    this.replicas.damaged(shardId, replicaId);
+    this.#replicas.damaged(shardId, replicaId);
     read.call.fail(shardNotFound(shardId));
   }
 }

@@ -77,7 +77,7 @@ export function finalOutcomes(outcomes: readonly WriteOutcome[]): FinalOutcome[]
 }
 
 /** Returns the revisions of the leading writes of a run that were applied. */
-export function revisionsOf(outcomes: readonly WriteOutcome[]): number[] {
+export function assignRevisions(outcomes: readonly WriteOutcome[]): number[] {
   const revisions: number[] = [];
   for (const outcome of outcomes) {
     if (outcome.kind !== 'written') break;

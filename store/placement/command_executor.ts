@@ -7,7 +7,7 @@ import {
   undetermined,
 } from '../../src/base/wire_errors.js';
 import { isJointShard } from '../../src/base/shard_rules.js';
-import { EngineError, isDamage } from '../../src/engine/engine.js';
+import { EngineError, isCorruptionError } from '../../src/engine/engine.js';
 import { type AdminCommand, ConfChangeContext } from '../../src/gen/skerry/v1/kv.js';
 import { type Shard, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type {
@@ -139,7 +139,7 @@ export class CommandExecutor {
    */
   #unreadable({ shardId, replicaId }: ShardStateMachine, error: unknown): TypedError {
     if (!(error instanceof EngineError)) throw error;
-    const isLost = isDamage(error);
+    const isLost = isCorruptionError(error);
     if (!isLost && error.code !== 'busy' && error.code !== 'closed') throw error;
     if (isLost) this.#replicas.damaged(shardId, replicaId);
     return failedPrecondition('SHARD_UNREADABLE', `the rows of shard ${shardId} cannot be read: ${error.message}`);

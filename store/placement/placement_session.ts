@@ -50,7 +50,7 @@ export class PlacementSession {
   /** True once the leader has responded. A connection attempt can take seconds if packets are lost. */
   connected = false;
   readonly #options: PlacementSessionOptions;
-  #line: RpcStream<StoreSessionRequest> | null = null;
+  #connection: RpcStream<StoreSessionRequest> | null = null;
   #results: CommandResult[] = [];
   #checksums: ReplicaChecksum[] = [];
   #timers: TimerHandle[] = [];
@@ -114,13 +114,13 @@ export class PlacementSession {
 
   #hangUp(): void {
     this.connected = false;
-    this.#line?.cancel();
-    this.#line = null;
+    this.#connection?.cancel();
+    this.#connection = null;
   }
 
   #connect(address: string): void {
     const { connector, reports } = this.#options;
-    this.#line = connector.openSession(address, {
+    this.#connection = connector.openSession(address, {
       frame: (response) => this.#receive(address, response),
       closed: (reason) => this.#ended(address, reason),
     });
@@ -203,7 +203,7 @@ export class PlacementSession {
 
   #scheduleFlush(): void {
     const isIdle = this.#results.length === 0 && this.#checksums.length === 0 && !this.#options.reports.pending;
-    if (isIdle || this.#flushTimer !== null || this.#line === null) return;
+    if (isIdle || this.#flushTimer !== null || this.#connection === null) return;
     this.#flushTimer = this.#options.runtime.after(reportDelayMs, () => {
       this.#flushTimer = null;
       this.#flush();
@@ -211,7 +211,7 @@ export class PlacementSession {
   }
 
   #flush(): void {
-    if (this.#line === null) return;
+    if (this.#connection === null) return;
     const results = this.#results;
     const checksums = this.#checksums;
     this.#results = [];
@@ -224,6 +224,12 @@ export class PlacementSession {
 
   #send(part: Partial<StoreSessionRequest>): void {
     const { clusterId, storeId, members } = this.#options;
-    this.#line?.write({ ...StoreSessionRequest.create(), ...part, clusterId, storeId, generation: members.generation });
+    this.#connection?.write({
+      ...StoreSessionRequest.create(),
+      ...part,
+      clusterId,
+      storeId,
+      generation: members.generation,
+    });
   }
 }

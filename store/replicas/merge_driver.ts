@@ -58,11 +58,11 @@ export class MergeDriver {
     const into = machine.shard.merge?.into;
     if (into === undefined) return;
     this.#watch(machine, into).cancelledSinceMs ??= this.#options.runtime.nowMs();
-    this.look();
+    this.advance();
   }
 
   /** Advances all merges. Called periodically. */
-  look(): void {
+  advance(): void {
     const { replicas } = this.#options;
     this.#options.multi.retryHeld();
     for (const [shardId, { machine }] of this.#watched) {

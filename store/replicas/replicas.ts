@@ -482,7 +482,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   }
 
   /** Returns the epoch if a vote request comes from a non-member, which probably missed its own removal. */
-  stranger(groupId: number, message: Message): { confVer: number; version: number } | null {
+  onUnknownSender(groupId: number, message: Message): { confVer: number; version: number } | null {
     const machine = this.machine(groupId);
     if (machine?.phase !== 'normal' || machine.hostOf(message.from) !== 0) return null;
     return epochOf(machine.shard);

@@ -46,7 +46,7 @@ export class UnwantedReplicas {
   }
 
   /** Queries placement about leaderless replicas. Called periodically. */
-  look(): void {
+  check(): void {
     for (const { shardId, replicaId } of this.#options.replicas.leaderless(staleReplicaMs))
       this.ask(shardId, replicaId);
   }

@@ -1,4 +1,4 @@
-import { type Entry, EntryType } from '../../src/raft/message.js';
+import { type LogEntry, EntryType } from '../../src/raft/message.js';
 import { decodeEntryPayload } from '../../src/wire/entry_codec.js';
 import { decodeWriteCommand, type Mutation } from '../../src/wire/kv_codec.js';
 
@@ -8,7 +8,7 @@ export function addsData(mutations: readonly Mutation[]): boolean {
 }
 
 /** Whether a log entry has such a write. @throws WireError */
-export function entryAddsData({ type, data }: Entry): boolean {
+export function entryAddsData({ type, data }: LogEntry): boolean {
   if (type !== EntryType.EntryNormal) return false;
   const writes = decodeEntryPayload(data).filter(({ kind }) => kind === 'write');
   return writes.some(({ bytes }) => addsData(decodeWriteCommand(bytes).mutations));

@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { inRange } from '../../src/base/encoded_key.js';
 import { scrubBytesPerSecondMin } from '../../src/base/limits.js';
-import { type EngineView, isDamage } from '../../src/engine/engine.js';
+import { type EngineView, isCorruptionError } from '../../src/engine/engine.js';
 import { keyedRanges, replicaKey, type RowRange, sessionRange } from '../../src/engine/keys.js';
 import { nextStart } from '../../src/engine/packed_rows.js';
 import { valueIn } from '../../src/engine/scan_options.js';
@@ -109,7 +109,7 @@ export class Checksums {
     } catch (error) {
       // A failure of the whole engine reaches the store through the engine's own failure callback.
       if (!this.#stopped) this.#fail(request, error instanceof Error ? error.message : String(error));
-      if (isDamage(error)) this.#options.damaged(shardId, replicaId);
+      if (isCorruptionError(error)) this.#options.damaged(shardId, replicaId);
     }
   }
 

@@ -13,14 +13,14 @@ export class ShardKeys {
   /** The prefix of all engine keys of the keyspace. */
   readonly prefix: Buffer;
   readonly hashed: boolean;
-  private readonly shard: Shard;
+  readonly #shard: Shard;
 
   constructor(shard: Shard) {
     const { start, end } = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
     this.start = start;
     this.end = end;
     this.prefix = dataKey(shard.keyspaceId, noKey);
-    this.shard = shard;
+    this.#shard = shard;
     this.hashed = shard.partitioning === partitioningHash;
   }
 
@@ -58,12 +58,12 @@ export class ShardKeys {
 
   /** Returns the engine range for two encoded bounds. It may extend beyond the shard. */
   rangeOfEncoded(startKey: Uint8Array, endKey: Uint8Array): RowRange {
-    return dataRange(this.shard.keyspaceId, startKey, endKey);
+    return dataRange(this.#shard.keyspaceId, startKey, endKey);
   }
 
   /** Returns the engine range for two encoded bounds, or null if part of it is outside the shard. */
   rangeWithin(startKey: Buffer, endKey: Buffer): RowRange | null {
-    const { start, end } = dataRange(this.shard.keyspaceId, startKey, endKey);
+    const { start, end } = dataRange(this.#shard.keyspaceId, startKey, endKey);
     const isWithin = Buffer.compare(start, this.start) >= 0 && Buffer.compare(end, this.end) <= 0;
     return isWithin ? { start, end } : null;
   }
@@ -77,7 +77,7 @@ export class ShardKeys {
     if (!this.hashed) spans.push({ startKey: prefix, endKey: endOfPrefix(prefix) });
     let { start, end } = this;
     for (const span of spans) {
-      const wanted = dataRange(this.shard.keyspaceId, span.startKey, span.endKey);
+      const wanted = dataRange(this.#shard.keyspaceId, span.startKey, span.endKey);
       if (isBelow(start, wanted.start)) start = wanted.start;
       if (isBelow(wanted.end, end)) end = wanted.end;
     }
@@ -86,10 +86,10 @@ export class ShardKeys {
 
   /** The engine key of an encoded key. */
   ofEncoded(encodedKey: Uint8Array): Buffer {
-    return dataKey(this.shard.keyspaceId, encodedKey);
+    return dataKey(this.#shard.keyspaceId, encodedKey);
   }
 
   userKey(engineKey: Buffer): Buffer {
-    return decodeKey(this.shard.partitioning, encodedKeyOf(engineKey));
+    return decodeKey(this.#shard.partitioning, encodedKeyOf(engineKey));
   }
 }

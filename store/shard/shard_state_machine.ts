@@ -83,61 +83,61 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
   readonly changes = new AppliedChanges();
   /** True while the leader keeps new transactions out, so that it can repair the shard's time. */
   isAwaitingRepair = false;
-  private readonly host: ShardHost<ShardStateMachine>;
+  readonly #host: ShardHost<ShardStateMachine>;
   /** Null unless this replica is the leader. */
-  private leaderClock: LeaderClock | null = null;
-  private current: Shard;
-  private currentPhase: Exclude<ReplicaPhase, 'leaving'>;
-  private isMember: boolean;
+  #leaderClock: LeaderClock | null = null;
+  #current: Shard;
+  #currentPhase: Exclude<ReplicaPhase, 'leaving'>;
+  #isMember: boolean;
   /** Created lazily. */
-  private keysMade: ShardKeys | null = null;
-  private sessionTable: SessionTable;
-  private lockTable: LockTable;
+  #keysMade: ShardKeys | null = null;
+  #sessionTable: SessionTable;
+  #lockTable: LockTable;
   /** The encoded replica record without its position. Created lazily. */
-  private recordHead: Buffer | null = null;
-  private appliedIndex = 0;
-  private appliedTerm = 0;
+  #recordHead: Buffer | null = null;
+  #appliedIndex = 0;
+  #appliedTerm = 0;
   /** The current batch's changes to rows and sessions. Tracked only if the batch has a checksum command. */
-  private batchChanges: RowChanges | null = null;
+  #batchChanges: RowChanges | null = null;
 
   constructor(host: ShardHost<ShardStateMachine>, state: ShardState) {
-    this.host = host;
+    this.#host = host;
     this.replicaId = state.replicaId;
     // A copy, because a list made by the decoder has spare capacity.
-    this.current = { ...state.shard, replicas: state.shard.replicas.slice() };
-    this.currentPhase = state.phase;
-    this.isMember = isMemberOf(state.shard, state.replicaId);
-    this.sessionTable = state.sessions;
-    this.lockTable = state.locks ?? new LockTable();
-    this.moveTo(state.applied.index, state.applied.term);
+    this.#current = { ...state.shard, replicas: state.shard.replicas.slice() };
+    this.#currentPhase = state.phase;
+    this.#isMember = isMemberOf(state.shard, state.replicaId);
+    this.#sessionTable = state.sessions;
+    this.#lockTable = state.locks ?? new LockTable();
+    this.#moveTo(state.applied.index, state.applied.term);
     this.changes.subscribe(new TtlIndexer(host.hints, this));
     this.changes.subscribe(new ChangeLogWriter(this));
   }
 
   /** The descriptor as of the last applied entry. */
   get shard(): Shard {
-    return this.current;
+    return this.#current;
   }
 
   get shardId(): number {
-    return this.current.shardId;
+    return this.#current.shardId;
   }
 
   get phase(): ReplicaPhase {
-    return this.currentPhase === 'normal' && !this.isMember ? 'leaving' : this.currentPhase;
+    return this.#currentPhase === 'normal' && !this.#isMember ? 'leaving' : this.#currentPhase;
   }
 
   get applied(): GroupSpec['applied'] {
-    return { index: this.appliedIndex, term: this.appliedTerm };
+    return { index: this.#appliedIndex, term: this.#appliedTerm };
   }
 
   get shardKeys(): ShardKeys {
-    return (this.keysMade ??= new ShardKeys(this.current));
+    return (this.#keysMade ??= new ShardKeys(this.#current));
   }
 
   /** True while the shard is neither read nor written because it waits for its merge. */
   get isMerging(): boolean {
-    return this.current.merge?.into !== undefined;
+    return this.#current.merge?.into !== undefined;
   }
 
   /** Whether entries may have an expiry. */
@@ -162,7 +162,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
 
   /** True if the engine has the shard's rows as of the applied position. */
   get hasRows(): boolean {
-    return this.currentPhase === 'normal';
+    return this.#currentPhase === 'normal';
   }
 
   /**
@@ -171,7 +171,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
    */
   nextTimeMs(): number {
     const { clock } = this.sessions;
-    return this.leaderClock?.nowMs(clock) ?? clock.timeMs;
+    return this.#leaderClock?.nowMs(clock) ?? clock.timeMs;
   }
 
   /**
@@ -179,23 +179,23 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
    * unknown.
    */
   leadMs(): number {
-    const { clock } = this.host.time;
+    const { clock } = this.#host.time;
     return clock.isVerified ? Math.max(0, this.nextTimeMs() - clock.nowMs()) : 0;
   }
 
   stamp(): EntryStamp {
     const { clock } = this.sessions;
-    return (this.leaderClock ?? new LeaderClock(this.host.time, clock)).stamp(clock);
+    return (this.#leaderClock ?? new LeaderClock(this.#host.time, clock)).stamp(clock);
   }
 
   /** The shard's transaction locks and commit records, as of the last applied entry. */
   get locks(): LockTable {
-    return this.lockTable;
+    return this.#lockTable;
   }
 
   /** The shard's sessions and clock. Only the code that applies commands may change them. */
   get sessions(): SessionTable {
-    return this.sessionTable;
+    return this.#sessionTable;
   }
 
   sessionRows(): IterableIterator<[sessionId: number, record: SessionRecord]> {
@@ -204,12 +204,12 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
 
   readiness(commands: readonly Command[]): Readiness {
     const repair = findRepair(this, commands);
-    if (repair !== null && !this.host.repairs.isPrepared(this, repair.timeMs)) return 'later';
+    if (repair !== null && !this.#host.repairs.isPrepared(this, repair.timeMs)) return 'later';
     for (const { kind, bytes } of commands) {
       const command = kind === 'admin' ? decodeAdmin(bytes) : undefined;
       if (command?.$case !== 'commitMerge') continue;
-      const merge = commitMerge(this.current, command.value);
-      return typeof merge === 'string' ? 'alone' : this.host.merges.readiness(merge.source, merge.into);
+      const merge = commitMerge(this.#current, command.value);
+      return typeof merge === 'string' ? 'alone' : this.#host.merges.readiness(merge.source, merge.into);
     }
     // Whether a repair has an effect can depend on the entries before it, so it never shares their batch.
     return commands.some(isRepair) ? 'alone' : 'any';
@@ -218,7 +218,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
   keysToRead(commands: readonly Command[], isWhole = false): readonly Buffer[] | null {
     const keys: Buffer[] = [];
     for (const command of commands) {
-      if (command.kind === 'admin' && decodeAdmin(command.bytes).$case === 'checksum') this.trackBatchChanges();
+      if (command.kind === 'admin' && decodeAdmin(command.bytes).$case === 'checksum') this.#trackBatchChanges();
       const write = ShardWrite.of(command, this.shardKeys);
       if (write !== null) addKeysToRead(write, keys, isWhole);
     }
@@ -226,165 +226,167 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
   }
 
   apply(index: number, term: number, commands: readonly Command[], ctx: ApplyContext): readonly WriteOutcome[] {
-    if (this.currentPhase === 'removed') return commands.map(() => ({ kind: 'removed' }));
+    if (this.#currentPhase === 'removed') return commands.map(() => ({ kind: 'removed' }));
     const { clusterVersion } = ctx.stamp;
     if (clusterVersion > supportedVersions.max) {
       const supported = describeVersionRange(supportedVersions);
       throw new UnknownCommandError(`an entry of cluster version ${clusterVersion}, and it supports ${supported}`);
     }
-    this.moveTo(index, term);
+    this.#moveTo(index, term);
     // The repair goes first, because the rows were prepared for the state before this entry.
     const repair = findRepair(this, commands);
-    if (repair !== null) applyRepair(this, repair.timeMs, this.host.repairs.takeRows(this), ctx);
+    if (repair !== null) applyRepair(this, repair.timeMs, this.#host.repairs.takeRows(this), ctx);
     return commands.map((command) => {
       const write = ShardWrite.of(command, this.shardKeys);
-      if (write === null) return this.applyAdmin(command.bytes, ctx);
+      if (write === null) return this.#applyAdmin(command.bytes, ctx);
       this.writesTaken++;
       return applyWrite(this, index, write, ctx);
     });
   }
 
   acceptConfChange(change: ConfChange): boolean {
-    if (this.currentPhase === 'removed' || this.isMerging || !acceptableChange(this.current, change)) return false;
+    if (this.#currentPhase === 'removed' || this.isMerging || !acceptableChange(this.#current, change)) return false;
     const context = decoded(ConfChangeContext, change.context);
-    return context !== undefined && sameEpoch(context.epoch, this.current.epoch);
+    return context !== undefined && sameEpoch(context.epoch, this.#current.epoch);
   }
 
   applyConfChange(index: number, term: number, change: ConfChange | null, confState: ConfState): WriteOutcome {
-    if (this.currentPhase === 'removed') return { kind: 'removed' };
-    this.moveTo(index, term);
+    if (this.#currentPhase === 'removed') return { kind: 'removed' };
+    this.#moveTo(index, term);
     if (change === null) return { kind: 'refused', reason: 'epoch' };
     const context = decoded(ConfChangeContext, change.context);
     const added = new Map(context?.replicas.map((r) => [r.replicaId, r.storeId]) ?? []);
     const replicas = replicasOf(confState, (id) => added.get(id) ?? this.hostOf(id));
-    const { confVer, version } = epochOf(this.current);
-    this.setShard({ ...this.current, replicas, epoch: { confVer: confVer + 1, version } });
-    this.host.descriptorChanged(this);
-    return { kind: 'changed', shard: this.current };
+    const { confVer, version } = epochOf(this.#current);
+    this.#setShard({ ...this.#current, replicas, epoch: { confVer: confVer + 1, version } });
+    this.#host.descriptorChanged(this);
+    return { kind: 'changed', shard: this.#current };
   }
 
   finishBatch(ctx: ApplyContext): void {
-    if (this.currentPhase === 'removed') return;
-    assert(this.currentPhase === 'normal', 'entries are applied to an initialized replica only');
-    this.writeSessions(ctx);
-    this.forgetBatchChanges();
-    const { replicaId, current: shard } = this;
-    this.recordHead ??= encodeReplicaRecord({ replicaId, state: ReplicaState.NORMAL, shard });
-    ctx.batch.put(replicaKey(shard.shardId), recordAt(this.recordHead, this.appliedIndex, this.appliedTerm));
+    if (this.#currentPhase === 'removed') return;
+    assert(this.#currentPhase === 'normal', 'entries are applied to an initialized replica only');
+    this.#writeSessions(ctx);
+    this.#forgetBatchChanges();
+    const { replicaId } = this;
+    const shard = this.#current;
+    this.#recordHead ??= encodeReplicaRecord({ replicaId, state: ReplicaState.NORMAL, shard });
+    ctx.batch.put(replicaKey(shard.shardId), recordAt(this.#recordHead, this.#appliedIndex, this.#appliedTerm));
   }
 
   hostOf(replicaId: number): number {
     // There are few replicas: a loop costs less time and memory than a map.
-    for (const replica of this.current.replicas) if (replica.replicaId === replicaId) return replica.storeId;
+    for (const replica of this.#current.replicas) if (replica.replicaId === replicaId) return replica.storeId;
     return 0;
   }
 
   openSnapshot(): Promise<StateSnapshot> {
-    return openShardSnapshot(this.host.engine, this.shardId);
+    return openShardSnapshot(this.#host.engine, this.shardId);
   }
 
   async installSnapshot(meta: SnapshotMeta, descriptor: Buffer, staged: StagedSnapshot): Promise<void> {
-    assert(this.currentPhase !== 'removed', 'a removed replica gets no snapshot');
-    const { engine, merges } = this.host;
+    assert(this.#currentPhase !== 'removed', 'a removed replica gets no snapshot');
+    const { engine, merges } = this.#host;
     engine.writeHeld();
-    const previous = this.currentPhase === 'uninitialized' ? null : this.current;
-    this.currentPhase = 'installing';
-    this.forgetBatchChanges();
-    this.setShard(Shard.decode(descriptor));
-    const taken = merges.takeMerged(this.current);
-    this.host.descriptorChanged(this);
-    const { replicaId, current: shard } = this;
+    const previous = this.#currentPhase === 'uninitialized' ? null : this.#current;
+    this.#currentPhase = 'installing';
+    this.#forgetBatchChanges();
+    this.#setShard(Shard.decode(descriptor));
+    const taken = merges.takeMerged(this.#current);
+    this.#host.descriptorChanged(this);
+    const { replicaId } = this;
+    const shard = this.#current;
     const installation = { replicaId, shard, appliedIndex: meta.index, appliedTerm: meta.term, previous, taken };
-    const { sessions, locks } = await installShardSnapshot(this.host, installation, staged);
+    const { sessions, locks } = await installShardSnapshot(this.#host, installation, staged);
     merges.installed(taken);
     // Another part of the store may have destroyed the replica in the meantime.
     if (this.phase === 'removed') return;
-    this.sessionTable = SessionTable.load(sessions);
-    this.lockTable = LockTable.load(locks);
-    this.moveTo(meta.index, meta.term);
-    this.currentPhase = 'normal';
-    this.host.descriptorChanged(this);
+    this.#sessionTable = SessionTable.load(sessions);
+    this.#lockTable = LockTable.load(locks);
+    this.#moveTo(meta.index, meta.term);
+    this.#currentPhase = 'normal';
+    this.#host.descriptorChanged(this);
   }
 
   leaderChanged(leaderId: number, _term: number, isLeader: boolean): void {
-    this.leaderClock = isLeader ? new LeaderClock(this.host.time, this.sessions.clock) : null;
-    this.host.leaderChanged(this, leaderId);
+    this.#leaderClock = isLeader ? new LeaderClock(this.#host.time, this.sessions.clock) : null;
+    this.#host.leaderChanged(this, leaderId);
   }
 
   /** Stops applying and serving, because the store is destroying the replica outside the log order. */
   markRemoved(): void {
     // Flush the applied changes and their position while this is still a live replica.
-    this.host.engine.writeHeld();
-    this.currentPhase = 'removed';
+    this.#host.engine.writeHeld();
+    this.#currentPhase = 'removed';
   }
 
   locksChanged(): void {
-    this.host.locksChanged(this.shardId);
+    this.#host.locksChanged(this.shardId);
   }
 
   trim(): void {
-    this.keysMade = null;
-    this.recordHead = null;
+    this.#keysMade = null;
+    this.#recordHead = null;
   }
 
-  private moveTo(index: number, term: number): void {
-    assert(index >= this.appliedIndex && term >= this.appliedTerm, 'the applied position does not go back');
-    this.appliedIndex = index;
-    this.appliedTerm = term;
+  #moveTo(index: number, term: number): void {
+    assert(index >= this.#appliedIndex && term >= this.#appliedTerm, 'the applied position does not go back');
+    this.#appliedIndex = index;
+    this.#appliedTerm = term;
   }
 
-  private setShard(shard: Shard): void {
-    this.current = shard;
-    this.isMember = isMemberOf(shard, this.replicaId);
+  #setShard(shard: Shard): void {
+    this.#current = shard;
+    this.#isMember = isMemberOf(shard, this.replicaId);
     this.trim();
   }
 
-  private writeSessions(ctx: ApplyContext, changes: readonly SessionChange[] = this.sessions.takeChanges()): void {
+  #writeSessions(ctx: ApplyContext, changes: readonly SessionChange[] = this.sessions.takeChanges()): void {
     for (const [sessionId, record] of changes) {
       const value = record === null ? null : encodeSessionRecord(record);
       this.changes.apply({ kind: 'internal', key: sessionKey(this.shardId, sessionId), value }, ctx.batch);
     }
   }
 
-  private trackBatchChanges(): void {
-    if (this.batchChanges !== null) return;
-    this.batchChanges = new RowChanges(this.appliedIndex);
-    this.changes.subscribe(this.batchChanges);
+  #trackBatchChanges(): void {
+    if (this.#batchChanges !== null) return;
+    this.#batchChanges = new RowChanges(this.#appliedIndex);
+    this.changes.subscribe(this.#batchChanges);
   }
 
-  private forgetBatchChanges(): void {
-    if (this.batchChanges !== null) this.changes.unsubscribe(this.batchChanges);
-    this.batchChanges = null;
+  #forgetBatchChanges(): void {
+    if (this.#batchChanges !== null) this.changes.unsubscribe(this.#batchChanges);
+    this.#batchChanges = null;
   }
 
-  private applyAdmin(bytes: Buffer, ctx: ApplyContext): WriteOutcome {
+  #applyAdmin(bytes: Buffer, ctx: ApplyContext): WriteOutcome {
     const command = decodeAdmin(bytes);
     switch (command.$case) {
       case 'split':
-        return this.applySplit(command.value, ctx);
+        return this.#applySplit(command.value, ctx);
       case 'checksum':
-        return this.applyChecksum(command.value, ctx);
+        return this.#applyChecksum(command.value, ctx);
       case 'prepareMerge':
-        return this.changeTo(prepareMerge(this.current, command.value, this.appliedIndex, this.appliedTerm));
+        return this.#changeTo(prepareMerge(this.#current, command.value, this.#appliedIndex, this.#appliedTerm));
       case 'commitMerge':
-        return this.applyCommitMerge(command.value, ctx);
+        return this.#applyCommitMerge(command.value, ctx);
       case 'forbidMerge':
-        return this.changeTo(forbidMerge(this.current, command.value.epoch));
+        return this.#changeTo(forbidMerge(this.#current, command.value.epoch));
       case 'rollbackMerge':
-        return this.changeTo(rollbackMerge(this.current, command.value.epoch));
+        return this.#changeTo(rollbackMerge(this.#current, command.value.epoch));
       case 'expireSessions':
         // The sessions of a merging shard must not change, because stores absorb it at different positions.
         if (this.isMerging) return { kind: 'refused', reason: 'merging' };
         this.sessions.expire(command.value.lastIndex);
-        return { kind: 'changed', shard: this.current };
+        return { kind: 'changed', shard: this.#current };
       case 'repairTime':
         return { kind: 'repairTime' };
       case 'history':
-        return this.applyHistory(command.value, ctx);
+        return this.#applyHistory(command.value, ctx);
     }
   }
 
-  private applyHistory(command: HistoryCommand, ctx: ApplyContext): WriteOutcome {
+  #applyHistory(command: HistoryCommand, ctx: ApplyContext): WriteOutcome {
     // Stores absorb the shard at different log positions, so its state must not change any more (INV-46).
     if (this.isMerging) return { kind: 'refused', reason: 'merging' };
     const { sessions } = this;
@@ -394,68 +396,70 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
       sessions.clockChanged();
     }
     sessions.setHistory(applyHistoryCommand(sessions.history, command, this));
-    this.host.historyChanged(this.shardId);
-    return { kind: 'changed', shard: this.current };
+    this.#host.historyChanged(this.shardId);
+    return { kind: 'changed', shard: this.#current };
   }
 
   /**
    * Writes the sessions now, so that `batchChanges` has them. The end of the batch would write them anyway.
    */
-  private applyChecksum({ checkId, bytesPerSecond }: ChecksumCommand, ctx: ApplyContext): WriteOutcome {
-    this.writeSessions(ctx);
-    const { replicaId, current: shard, appliedIndex: index, timeUs } = this;
-    const changes = this.batchChanges?.copy() ?? null;
+  #applyChecksum({ checkId, bytesPerSecond }: ChecksumCommand, ctx: ApplyContext): WriteOutcome {
+    this.#writeSessions(ctx);
+    const { replicaId, timeUs } = this;
+    const shard = this.#current;
+    const index = this.#appliedIndex;
+    const changes = this.#batchChanges?.copy() ?? null;
     const streams = this.sessions.history === null ? [] : listStreams(this.sessions.history, this);
-    this.host.takeChecksum({ checkId, bytesPerSecond, shard, replicaId, index, timeUs, streams, changes });
+    this.#host.takeChecksum({ checkId, bytesPerSecond, shard, replicaId, index, timeUs, streams, changes });
     return { kind: 'checksum' };
   }
 
-  private changeTo(shard: Shard | MergeRefusal): WriteOutcome {
+  #changeTo(shard: Shard | MergeRefusal): WriteOutcome {
     if (typeof shard === 'string') return { kind: 'refused', reason: shard };
-    this.setShard(shard);
-    this.host.descriptorChanged(this);
+    this.#setShard(shard);
+    this.#host.descriptorChanged(this);
     return { kind: 'changed', shard };
   }
 
   /** Absorbs a neighbour (merge_rules.ts, INV-46). Sessions are rewritten, but data rows do not move. */
-  private applyCommitMerge(command: CommitMergeCommand, ctx: ApplyContext): WriteOutcome {
-    const merge = commitMerge(this.current, command);
+  #applyCommitMerge(command: CommitMergeCommand, ctx: ApplyContext): WriteOutcome {
+    const merge = commitMerge(this.#current, command);
     if (typeof merge === 'string') return { kind: 'refused', reason: merge };
-    const source = this.host.merges.takeSource(merge.source, merge.into);
-    this.writeSessions(ctx);
+    const source = this.#host.merges.takeSource(merge.source, merge.into);
+    this.#writeSessions(ctx);
     const history = mergeHistories(this, source);
-    const rows = mergeSessions(this.sessions.rows(), source.sessions.rows(), this.appliedIndex);
+    const rows = mergeSessions(this.sessions.rows(), source.sessions.rows(), this.#appliedIndex);
     const gone = [...this.sessions.rows()].filter(([sessionId]) => !rows.has(sessionId));
-    this.writeSessions(ctx, [...gone.map(([sessionId]): SessionChange => [sessionId, null]), ...rows]);
-    this.sessionTable = SessionTable.load(rows);
+    this.#writeSessions(ctx, [...gone.map(([sessionId]): SessionChange => [sessionId, null]), ...rows]);
+    this.#sessionTable = SessionTable.load(rows);
     this.sessions.setHistory(history);
-    this.lockTable.take(source.locks);
+    this.#lockTable.take(source.locks);
     buryReplica(ctx.batch, source.shard, source.replicaId);
-    ctx.after(() => this.host.merges.done(this.shardId, source));
-    return this.changeTo(merge.shard);
+    ctx.after(() => this.#host.merges.done(this.shardId, source));
+    return this.#changeTo(merge.shard);
   }
 
   /** Splits this shard and makes the new right-hand one. No row moves, because rows are keyed by keyspace. */
-  private applySplit(command: SplitCommand, ctx: ApplyContext): WriteOutcome {
-    const split = splitShard(this.current, command);
+  #applySplit(command: SplitCommand, ctx: ApplyContext): WriteOutcome {
+    const split = splitShard(this.#current, command);
     if (split.kind === 'refused') return split;
     const { left, right } = split;
     const history = splitHistory(this.sessions.history, this);
-    this.setShard(left);
-    const { right: locks, leftRows, boundaryRow } = this.lockTable.splitAt(this.shardKeys.end);
+    this.#setShard(left);
+    const { right: locks, leftRows, boundaryRow } = this.#lockTable.splitAt(this.shardKeys.end);
     for (const { key, row } of leftRows)
       this.changes.apply({ kind: 'internal', key: lockKey(key), value: row }, ctx.batch);
-    const own = right.replicas.find((r) => r.storeId === this.host.storeId);
+    const own = right.replicas.find((r) => r.storeId === this.#host.storeId);
     assert(own !== undefined, 'the new shard has a replica wherever the old one has one');
-    if (this.host.reserveChild(right.shardId, own.replicaId)) {
+    if (this.#host.reserveChild(right.shardId, own.replicaId)) {
       const sessions = this.sessions.copyFor(initialPosition.index);
       sessions.setHistory(history);
       addReplica(ctx.batch, right, own.replicaId, sessions.rows());
       if (boundaryRow !== null) ctx.batch.put(lockKey(this.shardKeys.end), boundaryRow);
       const child = { parentShardId: left.shardId, shard: right, replicaId: own.replicaId, sessions, locks };
-      ctx.after(() => this.host.splitDone(child));
+      ctx.after(() => this.#host.splitDone(child));
     } else dropRows(ctx.batch, right);
-    this.host.descriptorChanged(this);
+    this.#host.descriptorChanged(this);
     return split;
   }
 }

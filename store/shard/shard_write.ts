@@ -136,7 +136,7 @@ export function weightOf({ mutations }: ShardWrite): number {
 
 /** Returns the outcome of a write whose conditions fail, or null if it may be applied. */
 export function checkConditions(write: ShardWrite, timeUs: number, ctx: ApplyContext): WriteOutcome | null {
-  const failedChecks = write.checkKeys.length === 0 ? noPlaces : failedChecksOf(write, timeUs, ctx);
+  const failedChecks = write.checkKeys.length === 0 ? noPlaces : findFailedChecks(write, timeUs, ctx);
   if (failedChecks.length > 0) return { kind: 'conflict', failedChecks, current: null };
   for (let at = 0; at < write.mutations.length; at++) {
     const mutation = write.mutations[at];
@@ -155,7 +155,7 @@ export function checkConditions(write: ShardWrite, timeUs: number, ctx: ApplyCon
 }
 
 /** Returns the indexes of the checks that fail. */
-function failedChecksOf({ checkKeys, command }: ShardWrite, timeUs: number, ctx: ApplyContext): readonly number[] {
+function findFailedChecks({ checkKeys, command }: ShardWrite, timeUs: number, ctx: ApplyContext): readonly number[] {
   return checkKeys.flatMap((key, at) => {
     const wanted = command.checks?.[at]?.revision;
     const row = liveRow(key, timeUs, ctx);

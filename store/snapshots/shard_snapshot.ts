@@ -2,7 +2,7 @@ import type { LimitFunction } from 'p-limit';
 import { assert, must } from '../../src/base/assert.js';
 import { scanBytesMax } from '../../src/base/limits.js';
 import type { EngineLoader, EngineView, LoadTarget, PackedPage, Row } from '../../src/engine/engine.js';
-import { type Engine, EngineError, isDamage } from '../../src/engine/engine.js';
+import { type Engine, EngineError, isCorruptionError } from '../../src/engine/engine.js';
 import {
   dataKey,
   keyedRanges,
@@ -186,7 +186,7 @@ async function loadSnapshotRows(engine: Engine, shard: Shard, chunks: AsyncItera
     await loader.finish();
   } catch (error) {
     await loader.close();
-    const isDamaged = error instanceof EngineError && isDamage(error);
+    const isDamaged = error instanceof EngineError && isCorruptionError(error);
     throw isDamaged ? new SnapshotFormatError(`shard ${shardId}: ${error.message}`) : error;
   }
   const sessions = (await loadSessions(engine, sessionRange(shardId))).get(shardId) ?? new Map<number, SessionRecord>();

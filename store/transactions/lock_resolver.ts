@@ -46,24 +46,24 @@ interface LockResolverOptions extends Pick<
  * runs when a request meets an old lock, and in the background (lock_sweeper.ts), which retries failures.
  */
 export class LockResolver {
-  private readonly options: LockResolverOptions;
-  private readonly underWay = new Set<string>();
+  readonly #options: LockResolverOptions;
+  readonly #inFlight = new Set<string>();
   /** When each lock with a future revision was first seen, by the monotonic clock, oldest first. */
-  private readonly sightings = new Map<string, number>();
+  readonly #sightings = new Map<string, number>();
 
   constructor(options: LockResolverOptions) {
-    this.options = options;
+    this.#options = options;
   }
 
   /** Called when a request hits a lock. Resolves the lock if it is older than the default commit deadline. */
-  met(machine: ShardStateMachine, met: LockConflict): void {
-    const { id, revision } = met.lock;
+  conflict(machine: ShardStateMachine, conflict: LockConflict): void {
+    const { id, revision } = conflict.lock;
     if (id === undefined) return;
     const name = transactionName(id);
-    const isOld = this.isOlderThan(name, revision, transactionMsMax);
-    if (!isOld || this.underWay.has(name) || this.underWay.size >= lockResolutionsMax) return;
-    this.underWay.add(name);
-    void this.resolve(machine, [met]).finally(() => this.underWay.delete(name));
+    const isOld = this.#isOlderThan(name, revision, transactionMsMax);
+    if (!isOld || this.#inFlight.has(name) || this.#inFlight.size >= lockResolutionsMax) return;
+    this.#inFlight.add(name);
+    void this.resolve(machine, [conflict]).finally(() => this.#inFlight.delete(name));
   }
 
   /**
@@ -77,29 +77,29 @@ export class LockResolver {
   ): Promise<void> {
     const { shard } = machine;
     try {
-      await this.end(shard, locks, (key, step) => this.take(shard, key, step, unavailable));
+      await this.#end(shard, locks, (key, step) => this.#take(shard, key, step, unavailable));
     } catch (error) {
-      this.options.logger.debug({ shardId: shard.shardId, err: error }, 'cannot resolve an orphaned lock yet');
+      this.#options.logger.debug({ shardId: shard.shardId, err: error }, 'cannot resolve an orphaned lock yet');
     }
   }
 
   /** Whether a lock with this revision is older than `limitMs`. */
-  private isOlderThan(name: string, revision: number, limitMs: number): boolean {
-    const { runtime } = this.options;
+  #isOlderThan(name: string, revision: number, limitMs: number): boolean {
+    const { runtime } = this.#options;
     const ageMs = runtime.wallMs() - revision / 1000;
     if (ageMs > limitMs) return true;
     // If a clock was set back, the lock's age is unknown, so it is measured from the first sighting.
-    const sinceMs = this.sightings.get(name);
+    const sinceMs = this.#sightings.get(name);
     if (sinceMs !== undefined) return runtime.nowMs() - sinceMs > limitMs;
     if (ageMs >= 0) return false;
-    this.sightings.set(name, runtime.nowMs());
-    const [oldest] = this.sightings.keys();
-    if (this.sightings.size > lockSightingsMax && oldest !== undefined) this.sightings.delete(oldest);
+    this.#sightings.set(name, runtime.nowMs());
+    const [oldest] = this.#sightings.keys();
+    if (this.#sightings.size > lockSightingsMax && oldest !== undefined) this.#sightings.delete(oldest);
     return false;
   }
 
   /** Resolves locks of one transaction. `take` executes a step in the shard of an encoded key. */
-  private async end(
+  async #end(
     { partitioning }: Shard,
     held: readonly LockConflict[],
     take: (key: Buffer, step: Step) => Promise<WriteResult>,
@@ -114,7 +114,7 @@ export class LockResolver {
     // After this revision the transaction can no longer commit.
     const deadline = revision + lifetimeMsOf(first.lock) * 1000;
     // A transaction with a longer lifetime is only asked for its status until that has passed.
-    const isOverdue = lifetimeMs === undefined || this.isOlderThan(transactionName(id), revision, lifetimeMs);
+    const isOverdue = lifetimeMs === undefined || this.#isOlderThan(transactionName(id), revision, lifetimeMs);
     const ask = { id, primaryKey, revision, lifetimeMs, clock: isOverdue ? deadline : 0 };
     const status = statusFromResult(await take(encodeKey(partitioning, primaryKey), { $case: 'ask', value: ask }));
     if (status.kind === 'pending') return;
@@ -153,19 +153,19 @@ export class LockResolver {
   }
 
   /** Executes a step in the shard of the keyspace that holds the encoded key. */
-  private async take(shard: Shard, key: Buffer, step: Step, unavailable: Set<number>): Promise<WriteResult> {
-    const { shardId, leaderStoreId } = await this.findLeader(shard.keyspaceId, key);
+  async #take(shard: Shard, key: Buffer, step: Step, unavailable: Set<number>): Promise<WriteResult> {
+    const { shardId, leaderStoreId } = await this.#findLeader(shard.keyspaceId, key);
     if (unavailable.has(shardId)) throw new Error(`shard ${shardId} is unavailable`);
     try {
-      return await this.send(shardId, leaderStoreId, step);
+      return await this.#send(shardId, leaderStoreId, step);
     } catch (error) {
       unavailable.add(shardId);
       throw error;
     }
   }
 
-  private async send(shardId: number, leaderStoreId: number, step: Step): Promise<WriteResult> {
-    const { storeId, execute, forward } = this.options;
+  async #send(shardId: number, leaderStoreId: number, step: Step): Promise<WriteResult> {
+    const { storeId, execute, forward } = this.#options;
     const transaction = Buffer.from(TransactionStep.encode({ step }).finish());
     const head = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations: [] };
     const payload = encodeOp({
@@ -190,8 +190,8 @@ export class LockResolver {
   /**
    * Finds the shard and leader for a key. It prefers a local replica, which works while placement is down.
    */
-  private async findLeader(keyspaceId: number, key: Buffer): Promise<{ shardId: number; leaderStoreId: number }> {
-    const { clusterId, replicas, members, connector } = this.options;
+  async #findLeader(keyspaceId: number, key: Buffer): Promise<{ shardId: number; leaderStoreId: number }> {
+    const { clusterId, replicas, members, connector } = this.#options;
     const { shardId = 0 } = replicas.ranges.find(keyspaceId, key) ?? {};
     const leaderStoreId = replicas.machine(shardId)?.hostOf(replicas.group(shardId)?.leaderId() ?? 0) ?? 0;
     if (leaderStoreId > 0) return { shardId, leaderStoreId };

@@ -23,80 +23,84 @@ interface Checkpoint {
  * all locks at or below its revision are orphaned. This decision does not depend on any wall clock.
  */
 export class LockSweeper {
-  private readonly runtime: Runtime;
-  private readonly replicas: Pick<Replicas, 'machine' | 'group'>;
-  private readonly resolver: Pick<LockResolver, 'resolve'>;
+  readonly #runtime: Runtime;
+  readonly #replicas: Pick<Replicas, 'machine' | 'group'>;
+  readonly #resolver: Pick<LockResolver, 'resolve'>;
   /** The checkpoint of each shard by id. It is null until the next sweep takes the first one. */
-  private readonly tracked = new Map<number, Checkpoint | null>();
+  readonly #tracked = new Map<number, Checkpoint | null>();
   /** Shards whose orphaned locks are being resolved. */
-  private readonly resolving = new Set<number>();
-  private readonly limit = pLimit(lockResolutionsMax);
-  private timer: TimerHandle | null = null;
-  private stopped = false;
+  readonly #resolving = new Set<number>();
+  readonly #limit = pLimit(lockResolutionsMax);
+  #timer: TimerHandle | null = null;
+  #stopped = false;
 
-  constructor(runtime: Runtime, replicas: LockSweeper['replicas'], resolver: LockSweeper['resolver']) {
-    this.runtime = runtime;
-    this.replicas = replicas;
-    this.resolver = resolver;
+  constructor(
+    runtime: Runtime,
+    replicas: Pick<Replicas, 'machine' | 'group'>,
+    resolver: Pick<LockResolver, 'resolve'>,
+  ) {
+    this.#runtime = runtime;
+    this.#replicas = replicas;
+    this.#resolver = resolver;
   }
 
   /**
    * Must be called whenever a shard may have gained locks: after a write, startup, snapshot, split or merge.
    */
   track(shardId: number): void {
-    if (this.stopped || this.tracked.has(shardId) || this.replicas.machine(shardId)?.locks.isEmpty !== false) return;
-    this.tracked.set(shardId, null);
-    this.timer ??= this.runtime.every(lockSweepMs, () => this.sweep());
+    if (this.#stopped || this.#tracked.has(shardId) || this.#replicas.machine(shardId)?.locks.isEmpty !== false) return;
+    this.#tracked.set(shardId, null);
+    this.#timer ??= this.#runtime.every(lockSweepMs, () => this.#sweep());
   }
 
   get trackedShards(): number {
-    return this.tracked.size;
+    return this.#tracked.size;
   }
 
   stop(): void {
-    this.stopped = true;
-    this.timer?.cancel();
+    this.#stopped = true;
+    this.#timer?.cancel();
   }
 
-  private sweep(): void {
-    const nowMs = this.runtime.nowMs();
+  #sweep(): void {
+    const nowMs = this.#runtime.nowMs();
     const unavailable = new Set<number>();
-    for (const [shardId, checkpoint] of this.tracked) {
-      const machine = this.replicas.machine(shardId);
-      if (machine === undefined || machine.locks.isEmpty) this.tracked.delete(shardId);
-      else if (checkpoint === null) this.tracked.set(shardId, { revision: machine.revision, atMs: nowMs });
-      else if (nowMs - checkpoint.atMs >= transactionMsMax && this.canResolve(machine)) {
-        this.tracked.set(shardId, { revision: machine.revision, atMs: nowMs });
-        void this.resolve(machine, checkpoint.revision, unavailable);
+    for (const [shardId, checkpoint] of this.#tracked) {
+      const machine = this.#replicas.machine(shardId);
+      if (machine === undefined || machine.locks.isEmpty) this.#tracked.delete(shardId);
+      else if (checkpoint === null) this.#tracked.set(shardId, { revision: machine.revision, atMs: nowMs });
+      else if (nowMs - checkpoint.atMs >= transactionMsMax && this.#canResolve(machine)) {
+        this.#tracked.set(shardId, { revision: machine.revision, atMs: nowMs });
+        void this.#resolve(machine, checkpoint.revision, unavailable);
       }
     }
-    if (this.tracked.size > 0) return;
-    this.timer?.cancel();
-    this.timer = null;
+    if (this.#tracked.size > 0) return;
+    this.#timer?.cancel();
+    this.#timer = null;
   }
 
-  private canResolve({ shardId, phase }: ShardStateMachine): boolean {
-    return phase === 'normal' && !this.resolving.has(shardId) && this.replicas.group(shardId)?.isLeader() === true;
+  #canResolve({ shardId, phase }: ShardStateMachine): boolean {
+    return phase === 'normal' && !this.#resolving.has(shardId) && this.#replicas.group(shardId)?.isLeader() === true;
   }
 
   /**
    * Resolves the locks at or below `upToRevision`. A lock that cannot be resolved now is also covered by the
    * next checkpoint, so a later sweep retries it.
    */
-  private async resolve(machine: ShardStateMachine, upToRevision: number, unavailable: Set<number>): Promise<void> {
+  async #resolve(machine: ShardStateMachine, upToRevision: number, unavailable: Set<number>): Promise<void> {
     const transactions = new Map<string, LockConflict[]>();
-    for (const met of machine.locks.all()) {
-      const { id, revision } = met.lock;
+    for (const conflict of machine.locks.all()) {
+      const { id, revision } = conflict.lock;
       if (id === undefined || revision > upToRevision) continue;
       const name = transactionName(id);
       const locks = transactions.get(name);
-      if (locks === undefined) transactions.set(name, [met]);
-      else locks.push(met);
+      if (locks === undefined) transactions.set(name, [conflict]);
+      else locks.push(conflict);
     }
-    this.resolving.add(machine.shardId);
-    await this.limit.map(transactions.values(), async (locks) => {
-      if (!this.stopped) await this.resolver.resolve(machine, locks, unavailable);
+    this.#resolving.add(machine.shardId);
+    await this.#limit.map(transactions.values(), async (locks) => {
+      if (!this.#stopped) await this.#resolver.resolve(machine, locks, unavailable);
     });
-    this.resolving.delete(machine.shardId);
+    this.#resolving.delete(machine.shardId);
   }
 }

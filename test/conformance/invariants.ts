@@ -1,5 +1,5 @@
 import { MsgType } from '../../src/raft/message.js';
-import type { Entry, Message, SnapshotMeta } from '../../src/raft/message.js';
+import type { LogEntry, Message, SnapshotMeta } from '../../src/raft/message.js';
 import type { ScriptNode } from './script_node.js';
 import { appendThread, applyThread } from '../raft/support/lettered_node.js';
 
@@ -13,12 +13,12 @@ function check(condition: boolean, what: string): void {
 export class Invariants {
   readonly #leaders = new Map<number, number>();
   readonly #votes = new Map<string, number>();
-  readonly #applied = new Map<number, Entry>();
+  readonly #applied = new Map<number, LogEntry>();
   readonly #commits = new Map<number, number>();
   /** For each node, the entries that it has handed to storage, as a map from index to term. */
   readonly #written = new Map<number, Map<number, number>>();
 
-  applies(node: ScriptNode, entry: Entry): void {
+  applies(node: ScriptNode, entry: LogEntry): void {
     const before = this.#applied.get(entry.index);
     if (before !== undefined)
       check(sameEntry(before, entry), `nodes apply different entries at ${String(entry.index)}`);
@@ -26,7 +26,7 @@ export class Invariants {
     check(entry.index <= node.core.commit, 'only committed entries are applied');
   }
 
-  handsOut(node: ScriptNode, entries: readonly Entry[], snapshot: SnapshotMeta | null): void {
+  handsOut(node: ScriptNode, entries: readonly LogEntry[], snapshot: SnapshotMeta | null): void {
     const terms = this.#written.get(node.id) ?? new Map<number, number>();
     this.#written.set(node.id, terms);
     if (snapshot !== null) terms.clear();
@@ -87,7 +87,7 @@ export class Invariants {
   }
 }
 
-function sameEntry(a: Entry, b: Entry): boolean {
+function sameEntry(a: LogEntry, b: LogEntry): boolean {
   return a.term === b.term && a.index === b.index && a.type === b.type && a.data.equals(b.data);
 }
 

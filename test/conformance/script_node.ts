@@ -1,7 +1,7 @@
 import { must } from '../../src/base/assert.js';
 import { decodeConfChange } from '../../src/raft/confchange/conf_change.js';
 import { EntryType } from '../../src/raft/message.js';
-import type { Entry, HardState, SnapshotMeta } from '../../src/raft/message.js';
+import type { LogEntry, HardState, SnapshotMeta } from '../../src/raft/message.js';
 import { testConfig } from '../raft/support/group.js';
 import { type Letter, LetteredNode } from '../raft/support/lettered_node.js';
 import type { ReadOnlyOption } from '../../src/raft/config.js';
@@ -31,7 +31,7 @@ export class ScriptNode {
   readonly appendQueue: Letter[] = [];
   readonly applyQueue: Letter[] = [];
   /** Called for each entry before it is applied. */
-  onApply: (entry: Entry) => void = () => undefined;
+  onApply: (entry: LogEntry) => void = () => undefined;
 
   constructor(id: number, o: NodeOptions) {
     this.id = id;
@@ -51,7 +51,7 @@ export class ScriptNode {
     this.core = new LetteredNode(config, this.storage);
   }
 
-  persist(hardState: HardState | null, entries: readonly Entry[], snapshot: SnapshotMeta | null): void {
+  persist(hardState: HardState | null, entries: readonly LogEntry[], snapshot: SnapshotMeta | null): void {
     if (hardState !== null) this.storage.hardState = hardState;
     if (snapshot === null) {
       this.storage.append(entries);
@@ -61,7 +61,7 @@ export class ScriptNode {
     this.storage.reset(snapshot);
   }
 
-  apply(entries: readonly Entry[]): void {
+  apply(entries: readonly LogEntry[]): void {
     for (const entry of entries) {
       this.onApply(entry);
       let confState = must(this.storage.history[this.storage.history.length - 1], 'history').confState;

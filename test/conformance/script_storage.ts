@@ -1,5 +1,5 @@
 import { emptyConfState } from '../../src/raft/confchange/conf_state.js';
-import type { Entry, SnapshotMeta } from '../../src/raft/message.js';
+import type { LogEntry, SnapshotMeta } from '../../src/raft/message.js';
 import { MemoryRaftStorage } from '../raft/support/memory_storage.js';
 
 export class ScriptStorageError extends Error {}
@@ -28,7 +28,7 @@ export class ScriptStorage extends MemoryRaftStorage {
     super.reset(snapshot);
   }
 
-  override append(entries: readonly Entry[]): void {
+  override append(entries: readonly LogEntry[]): void {
     super.append(entries.filter((entry) => entry.index >= this.firstIndex()));
   }
 

@@ -1,7 +1,7 @@
 import { ConfChangeType, decodeConfChange } from '../../src/raft/confchange/conf_change.js';
 import type { ConfChangeSingle } from '../../src/raft/confchange/conf_change.js';
 import { EntryType, MsgType } from '../../src/raft/message.js';
-import type { ConfState, Entry, HardState, MsgTypeName, SnapshotMeta } from '../../src/raft/message.js';
+import type { ConfState, LogEntry, HardState, MsgTypeName, SnapshotMeta } from '../../src/raft/message.js';
 import type { Role } from '../../src/raft/ready.js';
 import type { PeerStatus } from '../../src/raft/status.js';
 import { appendThread, applyThread, type Letter, type LetteredReady } from '../raft/support/lettered_node.js';
@@ -76,7 +76,7 @@ export function operationsText(changes: readonly ConfChangeSingle[]): string {
   return changes.map((c) => `${operationLetters.get(c.type) ?? '?'}${String(c.replicaId)}`).join(' ');
 }
 
-export function entryText(e: Entry): string {
+export function entryText(e: LogEntry): string {
   const head = `${String(e.term)}/${String(e.index)}`;
   if (e.type === EntryType.EntryNormal) return `${head} EntryNormal ${quoted(e.data)}`;
   const type = e.type === EntryType.EntryConfChange ? 'EntryConfChange' : 'EntryConfChangeV2';

@@ -6,7 +6,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import { openDatabase, type RocksdbBinding } from '../../src/engine/rocksdb/rocksdb_binding.js';
-import { type Engine, EngineError, isDamage, type RangePage } from '../../src/engine/engine.js';
+import { type Engine, EngineError, isCorruptionError, type RangePage } from '../../src/engine/engine.js';
 import { engineKeyBytesMax } from '../../src/engine/limits.js';
 import { forgetLostRows, readLostRows, markDamaged, rebuildIfDamaged } from '../../src/engine/rocksdb/rebuild.js';
 import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
@@ -125,7 +125,7 @@ void t.test('a corrupt table file fails the affected reads, and a restart salvag
 
     engine = await open(path);
     const error: unknown = await engine.scan(all).catch((reason: unknown) => reason);
-    t.ok(isDamage(error), String(error));
+    t.ok(isCorruptionError(error), String(error));
     t.equal((await engine.getMany([key(1)]))[0]?.length, 1_000, 'other rows are read');
     await engine.close();
     const { binding } = await loadTestedBinding();
@@ -175,7 +175,7 @@ for (const valueBytes of [1_000, 5_000]) {
           () => 'it was read',
           (reason: unknown) => reason,
         );
-        t.ok(isDamage(error), String(error));
+        t.ok(isCorruptionError(error), String(error));
       }
       await view.close();
       const deletion = engine.newBatch();

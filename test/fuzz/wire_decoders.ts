@@ -12,7 +12,7 @@ import {
   encodeFrameHead,
   encodePreamble,
   FrameParser,
-  isOfHost,
+  isHostStream,
   recognize,
 } from '../../src/transport/frames/frame_format.js';
 import * as wire from '../../src/wire/index.js';
@@ -52,7 +52,7 @@ const connection = Buffer.concat([
 /** Parses the bytes of a connection in reads that are split at arbitrary offsets. */
 function parseReads(bytes: Buffer): void {
   recognize(bytes);
-  isOfHost(bytes);
+  isHostStream(bytes);
   const parser = new FrameParser({ preamble: () => undefined, frame: () => undefined }, frameBytesMax);
   const step = 1 + ((bytes.at(-1) ?? 0) % 40);
   for (let at = 0; at < bytes.length; at += step) parser.push(bytes.subarray(at, at + step));

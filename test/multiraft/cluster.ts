@@ -332,7 +332,7 @@ export class Cluster {
         });
       },
       acceptSnapshot: (groupId, head, bytes) => host().callbacks.acceptSnapshot?.(groupId, head, bytes) ?? true,
-      stranger: (groupId, message) => host().callbacks.stranger?.(groupId, message) ?? null,
+      onUnknownSender: (groupId, message) => host().callbacks.onUnknownSender?.(groupId, message) ?? null,
       dataLost: (groupId, replicaId) => host().callbacks.dataLost?.(groupId, replicaId),
       gone: (groupId, replicaId) => void host().gone.push({ groupId, replicaId }),
       forwarded: (fromHost, payload) => must(host().callbacks.forwarded, 'forwarded')(fromHost, payload),

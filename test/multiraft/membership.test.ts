@@ -155,7 +155,7 @@ t.test('a replica removed while it was down learns of that when it requests vote
   });
   for (const hostId of [1, 2]) {
     cluster.host(hostId).callbacks = {
-      stranger: (groupId, message) => {
+      onUnknownSender: (groupId, message) => {
         t.same([groupId, message.from], [1, 13]);
         return { confVer: 2, version: 1 };
       },

@@ -1,13 +1,13 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { CoreLog } from '../../src/raft/log/core_log.js';
-import type { Entry } from '../../src/raft/message.js';
+import type { LogEntry } from '../../src/raft/message.js';
 import { normal, voters } from './support/group.js';
 import { MemoryRaftStorage } from './support/memory_storage.js';
 
 /* Tests of CoreLog, partly against a plain array as the model. */
 
-function logOf(entries: readonly Entry[], stable: number, applyingBytesMax = Infinity): CoreLog {
+function logOf(entries: readonly LogEntry[], stable: number, applyingBytesMax = Infinity): CoreLog {
   const storage = new MemoryRaftStorage(voters(1));
   storage.append(entries.slice(0, stable));
   const log = new CoreLog(storage, applyingBytesMax, true);
@@ -15,7 +15,7 @@ function logOf(entries: readonly Entry[], stable: number, applyingBytesMax = Inf
   return log;
 }
 
-function run(...terms: number[]): Entry[] {
+function run(...terms: number[]): LogEntry[] {
   return terms.map((term, i) => normal(term, i + 1, `e${String(i + 1)}`));
 }
 
@@ -31,10 +31,10 @@ void t.test('append, truncate, stabilize and compact agree with a model', (t) =>
     fc.property(fc.array(action, { maxLength: 60 }), (actions) => {
       const storage = new MemoryRaftStorage(voters(1));
       const log = new CoreLog(storage, Infinity, true);
-      const model: Entry[] = [];
+      const model: LogEntry[] = [];
       let term = 1;
       let first = 1;
-      const writes: { entries: readonly Entry[]; index: number; term: number; inTerm: number }[] = [];
+      const writes: { entries: readonly LogEntry[]; index: number; term: number; inTerm: number }[] = [];
       for (const a of actions) {
         switch (a.kind) {
           case 'leader': {

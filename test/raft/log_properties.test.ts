@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { CoreLog } from '../../src/raft/log/core_log.js';
-import type { Entry } from '../../src/raft/message.js';
+import type { LogEntry } from '../../src/raft/message.js';
 import { normal, voters } from './support/group.js';
 import { MemoryRaftStorage } from './support/memory_storage.js';
 
@@ -11,15 +11,15 @@ import { MemoryRaftStorage } from './support/memory_storage.js';
  */
 
 interface Pair {
-  readonly leader: Entry[];
-  readonly follower: Entry[];
+  readonly leader: LogEntry[];
+  readonly follower: LogEntry[];
   /** The length of the common prefix. */
   readonly shared: number;
 }
 
 const growth = fc.array(fc.nat(2), { maxLength: 8 });
 
-function grow(from: readonly Entry[], steps: readonly number[], ofTerm: (term: number) => number): Entry[] {
+function grow(from: readonly LogEntry[], steps: readonly number[], ofTerm: (term: number) => number): LogEntry[] {
   const entries = [...from];
   for (const step of steps) {
     const last = entries.at(-1)?.term ?? 1;
@@ -42,7 +42,7 @@ const pair: fc.Arbitrary<Pair> = fc.tuple(growth, growth, growth).map(([both, ou
   return { leader, follower, shared: shared.length };
 });
 
-function logOf(entries: readonly Entry[]): CoreLog {
+function logOf(entries: readonly LogEntry[]): CoreLog {
   const log = new CoreLog(new MemoryRaftStorage(voters(1)), Infinity, true);
   for (const entry of entries) log.append(entry);
   return log;

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import type { Entry } from '../../src/raft/message.js';
+import type { LogEntry } from '../../src/raft/message.js';
 import { LogBuffer } from '../../src/raftlog/segments/log_buffer.js';
 import { LoadedEntries } from '../../src/raftlog/segmented_group.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
@@ -101,7 +101,7 @@ void t.test('a segment is not recycled while it is being read', async (t) => {
 void t.test('a returned entry is unaffected when the log reuses its buffers', async (t) => {
   const log = await openLog(new MemoryDisk(), { segmentBytes: 65_536, cacheBytesMax: 16_384 });
   await log.write([create(1)]);
-  const kept: Entry[] = [];
+  const kept: LogEntry[] = [];
   for (let i = 1; i <= 1000; i++) {
     await log.write([append(1, entry(i, 1, `${i} ${'x'.repeat(i % 200)}`))]);
     const got = must(log.group(1), 'group').entries(i, i + 1, 1000);

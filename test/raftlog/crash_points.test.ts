@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
-import type { Entry } from '../../src/raft/message.js';
+import type { LogEntry } from '../../src/raft/message.js';
 import { RaftLogError } from '../../src/raftlog/log_error.js';
 import type { LogRecord, RaftLog } from '../../src/raftlog/raft_log.js';
 import { MemoryDisk, PowerLoss } from '../../src/testing/simulated/memory_disk.js';
@@ -31,7 +31,7 @@ function script(): LogRecord[][] {
   const vote = { term: 3, vote: 8, commit: 0 };
   calls.push([{ kind: 'append', groupId: 3, hardState: vote, entries: [] }]);
   for (let i = 1; i <= 40; i++) {
-    const entries: Entry[] = [entry(i, 1 + Math.floor(i / 15), text(`v${i} `, 270))];
+    const entries: LogEntry[] = [entry(i, 1 + Math.floor(i / 15), text(`v${i} `, 270))];
     calls.push([append(1, ...entries)]);
     if (i % 6 === 0) calls.push([{ kind: 'compact', groupId: 1, index: i - 2, term: 1 + Math.floor((i - 2) / 15) }]);
     if (i === 7) calls.push([{ kind: 'drop', groupId: 4 }]);

@@ -10,7 +10,7 @@ import {
 import { EntryAccess, planReads, SegmentedGroup } from '../../src/raftlog/segmented_group.js';
 import { Segment } from '../../src/raftlog/segments/segment.js';
 import { SyncTimes } from '../../src/raftlog/log_writer.js';
-import type { Entry } from '../../src/raft/message.js';
+import type { LogEntry } from '../../src/raft/message.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
 import { append, create, entry, openLog } from './support.js';
 
@@ -31,7 +31,7 @@ void t.test('a write above the size limit fails an assertion before it changes a
   const log = await openLog(new MemoryDisk());
   await log.write([create(1)]);
   const data = Buffer.alloc(1 << 20);
-  const entries: Entry[] = [];
+  const entries: LogEntry[] = [];
   for (let index = 1; index <= writeBytesMax / data.length; index++) entries.push({ index, term: 1, type: 0, data });
   t.throws(() => log.take([append(1, ...entries)]), AssertionError);
   t.equal(log.group(1)?.lastIndex(), 0);

@@ -1,5 +1,5 @@
 import { must } from '../../src/base/assert.js';
-import type { Entry, HardState } from '../../src/raft/message.js';
+import type { LogEntry, HardState } from '../../src/raft/message.js';
 import type { LogRecord, RaftLog } from '../../src/raftlog/raft_log.js';
 import { readAll } from './support.js';
 
@@ -8,7 +8,7 @@ export interface ModelGroup {
   readonly hardState: HardState | null;
   readonly baseIndex: number;
   readonly baseTerm: number;
-  readonly entries: readonly Entry[];
+  readonly entries: readonly LogEntry[];
 }
 
 export type Model = ReadonlyMap<number, ModelGroup>;

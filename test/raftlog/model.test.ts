@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
-import type { Entry } from '../../src/raft/message.js';
+import type { LogEntry } from '../../src/raft/message.js';
 import type { LogRecord, RaftLog } from '../../src/raftlog/raft_log.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
 import type { Model, ModelGroup } from './log_model.js';
@@ -22,7 +22,7 @@ function randomAppend(prng: Prng, groupId: number, g: ModelGroup): LogRecord {
   const replace = prng.chance(0.15);
   const first = replace ? prng.int(g.baseIndex + 1, lastIndex(g) + 1) : lastIndex(g) + 1;
   let term = Math.max(termAt(g, first - 1), g.entries.at(-1)?.term ?? g.baseTerm, 1) + (replace ? 1 : 0);
-  const entries: Entry[] = [];
+  const entries: LogEntry[] = [];
   for (let n = prng.int(0, 4); n > 0; n--) {
     if (prng.chance(0.05)) term += prng.int(1, 3);
     const length = prng.chance(0.02) ? prng.int(3000, 20_000) : prng.int(0, 120);

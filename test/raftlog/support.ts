@@ -2,7 +2,7 @@ import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { must } from '../../src/base/assert.js';
 import type { Disk } from '../../src/base/disk.js';
-import type { Entry } from '../../src/raft/message.js';
+import type { LogEntry } from '../../src/raft/message.js';
 import { type LogRecord, openRaftLog, type RaftLog } from '../../src/raftlog/raft_log.js';
 
 export const directory = '/data/raftlog';
@@ -30,11 +30,11 @@ export function openLog(disk: Disk, options: OpenOptions = {}, where = directory
   });
 }
 
-export function entry(index: number, term: number, data: string | Buffer): Entry {
+export function entry(index: number, term: number, data: string | Buffer): LogEntry {
   return { index, term, type: 0, data: Buffer.from(data) };
 }
 
-export function append(groupId: number, ...entries: Entry[]): LogRecord {
+export function append(groupId: number, ...entries: LogEntry[]): LogRecord {
   return { kind: 'append', groupId, hardState: null, entries };
 }
 

@@ -20,18 +20,18 @@ const positionsMax = 4_096;
  * same rows and sessions, and the ranges of one store's replicas must never overlap.
  */
 export class ShardOracle {
-  private readonly checksums = new Map<number, Map<number, { readonly sum: string; readonly by: string }>>();
+  readonly #checksums = new Map<number, Map<number, { readonly sum: string; readonly by: string }>>();
   /** Maps each shard that a replica has seen merged into another to the target's version after the merge. */
-  private readonly takenIn = new Map<number, number>();
+  readonly #takenIn = new Map<number, number>();
   /**
    * The versions at which shards were seen waiting for a merge, keyed by the shard and the target's version
    * after that merge.
    */
-  private readonly waits = new Map<string, number>();
+  readonly #waits = new Map<string, number>();
   compared = 0;
 
   get mergedCount(): number {
-    return this.takenIn.size;
+    return this.#takenIn.size;
   }
 
   /** Checks the current content of a store's engine. */
@@ -40,33 +40,33 @@ export class ShardOracle {
     for (const machine of store.replicas.machines()) {
       if (machine.phase !== 'normal') continue;
       shards.push(machine.shard);
-      this.noteMerges(machine.shard);
-      this.compare(name, machine.shardId, engine);
+      this.#noteMerges(machine.shard);
+      this.#compare(name, machine.shardId, engine);
     }
-    for (const shard of shards) this.checkMerged(name, shard);
+    for (const shard of shards) this.#checkMerged(name, shard);
     checkDisjoint(name, shards);
   }
 
-  private noteMerges({ shardId, merge, epoch }: Shard): void {
-    for (const gone of merge?.merged ?? []) this.takenIn.set(gone.shardId, gone.version);
+  #noteMerges({ shardId, merge, epoch }: Shard): void {
+    for (const gone of merge?.merged ?? []) this.#takenIn.set(gone.shardId, gone.version);
     if (merge?.into === undefined) return;
     const waiting = epoch?.version ?? 0;
     const after = Math.max(waiting, merge.into.epoch?.version ?? 0) + 1;
-    this.waits.set(`${shardId}/${after}`, waiting);
+    this.#waits.set(`${shardId}/${after}`, waiting);
   }
 
   /**
    * INV-46: a merged shard never gets its keys back. Only the wait that led to the merge is relevant.
    * Versions between earlier attempts, which were rolled back, belong to lagging replicas.
    */
-  private checkMerged(name: string, { shardId, epoch }: Shard): void {
-    const after = this.takenIn.get(shardId);
-    const waited = after === undefined ? undefined : this.waits.get(`${shardId}/${after}`);
+  #checkMerged(name: string, { shardId, epoch }: Shard): void {
+    const after = this.#takenIn.get(shardId);
+    const waited = after === undefined ? undefined : this.#waits.get(`${shardId}/${after}`);
     if (waited === undefined || (epoch?.version ?? 0) <= waited) return;
     throw new SafetyError(`${name} serves shard ${shardId}, which became a part of another one`);
   }
 
-  private compare(name: string, shardId: number, engine: MemoryEngine): void {
+  #compare(name: string, shardId: number, engine: MemoryEngine): void {
     const { contents } = engine;
     const bytes = contents.get(replicaKey(shardId));
     if (bytes === null) return;
@@ -97,14 +97,14 @@ export class ShardOracle {
     }
     const { confVer = 0, version = 0 } = shard.epoch ?? {};
     hash.update(`${confVer}/${version}`);
-    this.note(shardId, appliedIndex, hash.digest('hex'), name);
+    this.#note(shardId, appliedIndex, hash.digest('hex'), name);
   }
 
-  private note(shardId: number, index: number, sum: string, by: string): void {
-    let positions = this.checksums.get(shardId);
+  #note(shardId: number, index: number, sum: string, by: string): void {
+    let positions = this.#checksums.get(shardId);
     if (positions === undefined) {
       positions = new Map();
-      this.checksums.set(shardId, positions);
+      this.#checksums.set(shardId, positions);
     }
     const known = positions.get(index);
     if (known === undefined) {

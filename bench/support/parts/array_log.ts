@@ -1,11 +1,11 @@
 import { assert } from '../../../src/base/assert.js';
-import type { ConfState, Entry } from '../../../src/raft/message.js';
+import type { ConfState, LogEntry } from '../../../src/raft/message.js';
 import type { EntriesUnavailable, RaftStorage } from '../../../src/raft/storage.js';
 
 /** An append-only Raft log in an array, for a new group whose leader never changes. */
 export class ArrayLog implements RaftStorage {
   readonly #confState: ConfState;
-  readonly #entries: Entry[] = [];
+  readonly #entries: LogEntry[] = [];
   /** The position of the last compacted entry. */
   #base = { index: 0, term: 0 };
 
@@ -31,7 +31,7 @@ export class ArrayLog implements RaftStorage {
     return this.#entries[index - this.firstIndex()]?.term ?? 'unavailable';
   }
 
-  entries(lo: number, hi: number, maxBytes: number): readonly Entry[] | EntriesUnavailable {
+  entries(lo: number, hi: number, maxBytes: number): readonly LogEntry[] | EntriesUnavailable {
     if (lo < this.firstIndex()) return 'compacted';
     if (hi > this.lastIndex() + 1) return 'unavailable';
     const found = this.#entries.slice(lo - this.firstIndex(), hi - this.firstIndex());
@@ -44,7 +44,7 @@ export class ArrayLog implements RaftStorage {
     return null;
   }
 
-  append(entries: readonly Entry[]): void {
+  append(entries: readonly LogEntry[]): void {
     for (const entry of entries) {
       assert(entry.index === this.lastIndex() + 1, 'entries are appended in order');
       this.#entries.push(entry);

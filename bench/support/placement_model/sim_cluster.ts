@@ -104,7 +104,7 @@ export class SimCluster {
       limits: options.limits ?? moveLimitsDefault,
       logger: silentLogger,
       sizes: shardSizesDefault,
-      balanceObstacle: () => (this.balancing ? null : { kind: 'switchedOff' }),
+      balanceBlocker: () => (this.balancing ? null : { kind: 'switchedOff' }),
       send: (storeId, command) => this.#inbox.push({ storeId, command }),
       finished: (operator) => this.finished.push(operator),
     });

@@ -12,7 +12,7 @@ export interface Want {
 /** A desired change and the reason why it is blocked. */
 export interface Blocked {
   readonly wants: Want;
-  readonly obstacle: BlockingReason;
+  readonly blocker: BlockingReason;
 }
 
 /** The result of checking one shard. The kind `healthy` means that the shard needs no change. */
@@ -28,8 +28,8 @@ export type Checker = (context: PlanningContext, shard: ShardRecord) => CheckRes
 
 export const healthy: CheckResult = { kind: 'sound' };
 
-export function blocked(kind: string, reason: string, obstacle: BlockingReason): CheckResult {
-  return { kind: 'blocked', wants: { kind, reason }, obstacle };
+export function blocked(kind: string, reason: string, blocker: BlockingReason): CheckResult {
+  return { kind: 'blocked', wants: { kind, reason }, blocker };
 }
 
 export function repair(shard: ShardRecord, kind: string, reason: string, steps: OperatorPlan['steps']): CheckResult {

@@ -4,7 +4,7 @@ import { ChildCommand } from '../child_command.js';
 import {
   ClientCommand,
   commonOptions,
-  environmentOf,
+  buildEnvironment,
   keyspaceOption,
   wholeNumber,
   withKv,
@@ -67,7 +67,7 @@ async function run(
     if (lock === null)
       throw new CommandError(exitCodes.conflict, `another client holds the lock ${name} or is waiting for it`);
     child = await ChildCommand.start(file, args, {
-      ...environmentOf(commonOptions(command)),
+      ...buildEnvironment(commonOptions(command)),
       SKERRY_KEYSPACE: commonOptions(command).keyspace ?? '',
       [lockVariables.name]: name,
       [lockVariables.token]: lock.token,

@@ -125,7 +125,7 @@ function engineView(directory: string) {
 }
 
 /** Describes any corruption of the log as human-readable lines. */
-function damageLines({ identityGood, tail, losses, damagedStretches, missing, groups }: LogReport): string[] {
+function describeCorruption({ identityGood, tail, losses, damagedStretches, missing, groups }: LogReport): string[] {
   const lines: string[] = [];
   if (!identityGood) lines.push('the identity file of the Raft log is corrupt; the store rewrites it on startup');
   if (missing !== null) lines.push(`THE LOG CANNOT BE OPENED: ${missing}`);
@@ -156,7 +156,7 @@ async function printInspected({ directory, identity, raftLog, engine }: Inspecte
       ? 'no identity: no store ever started in it'
       : `cluster ${identity.clusterId}, store ${identity.storeId}, incarnation ${identity.incarnation}, format ${identity.formatVersion}, directory id ${identity.directoryId}`;
   await write(`${directory}\n${who}\n\n${table(raftLog.segments, segmentColumns)}\n`);
-  await write(`${table(raftLog.groups, shardColumns)}\n${damageLines(raftLog).join('\n')}\n`);
+  await write(`${table(raftLog.groups, shardColumns)}\n${describeCorruption(raftLog).join('\n')}\n`);
   await write(`engine: ${plural(engine.files, 'file')}, ${bytesForPeople(engine.bytes)}; its rows are not read\n`);
 }
 
@@ -218,7 +218,7 @@ async function inspect(path: string, flags: InspectFlags): Promise<void> {
 }
 
 /** Maps directory and Raft log errors to their exit codes. */
-function translated(error: unknown): unknown {
+function withExitCodes(error: unknown): unknown {
   if (error instanceof StoreDirectoryError) {
     const busy = error instanceof StoreDirectoryInUseError;
     return new CommandError(busy ? exitCodes.conflict : exitCodes.failure, error.message);
@@ -241,7 +241,7 @@ export function storeInspectCommand(): Command {
       try {
         await inspect(path, flags);
       } catch (error) {
-        throw translated(error);
+        throw withExitCodes(error);
       }
     });
 }

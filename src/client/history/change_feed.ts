@@ -8,7 +8,7 @@ import { scanPageRowsDefault } from '../limits.js';
 import { ChangeReader, type LoggedChange, type SpanPosition } from './change_reader.js';
 import { CursorCodec, type FeedPosition } from './feed_cursor.js';
 import {
-  type CallLimits,
+  type HistoryCallLimits,
   callShards,
   hasReason,
   highest,
@@ -51,7 +51,7 @@ export class ChangeFeed {
   readonly #request: FeedRequest;
   readonly #snapshots: Set<ReadSnapshot>;
   readonly #cursors: CursorCodec;
-  readonly #limits: CallLimits;
+  readonly #limits: HistoryCallLimits;
   /** Null until a feed that starts now has chosen its revision. */
   #position: FeedPosition | null;
 

@@ -20,7 +20,7 @@ export interface Selection extends KeySpan {
   readonly prefix: Buffer;
 }
 
-export interface CallLimits {
+export interface HistoryCallLimits {
   readonly time: TimeLimits;
   readonly signal: AbortSignal | undefined;
 }
@@ -32,7 +32,7 @@ export async function callShard(
   core: ClientCore,
   { startKey, endKey, prefix = noKey }: KeySpan & { readonly prefix?: Buffer },
   request: ShardRequest,
-  { time, signal }: CallLimits,
+  { time, signal }: HistoryCallLimits,
 ): Promise<HistoryResult> {
   const body = encodeRare(HistoryOp, { startKey, endKey, prefix, request });
   const deadlineMs = computeDeadlineMs(time, core.runtime);
@@ -51,7 +51,7 @@ export async function callStore(
   core: ClientCore,
   storeId: number,
   op: ReadSnapshotOp,
-  { time, signal }: CallLimits,
+  { time, signal }: HistoryCallLimits,
 ): Promise<ReadSnapshotResult> {
   const body = encodeRare(ReadSnapshotOp, op);
   const deadlineMs = computeDeadlineMs(time, core.runtime);
@@ -74,7 +74,7 @@ export async function callShards(
   core: ClientCore,
   span: KeySpan,
   request: ShardRequest,
-  limits: CallLimits,
+  limits: HistoryCallLimits,
 ): Promise<HistoryResult[]> {
   const results: HistoryResult[] = [];
   await forEachBounded(divideByShards(core, span), shardCallsMax, async (part) => {

@@ -9,7 +9,7 @@ import { closedError } from '../router/operation_errors.js';
 import { encodedRange } from '../router/range_scan.js';
 import { ChangeFeed, type FeedRequest } from './change_feed.js';
 import { ChangeReader, type LogBatch } from './change_reader.js';
-import { type CallLimits, callShards, highest, noKey, wholeKeyspace } from './history_calls.js';
+import { type HistoryCallLimits, callShards, highest, noKey, wholeKeyspace } from './history_calls.js';
 import { historyTimeoutMsDefault, retentionPassesMax } from './limits.js';
 import { ReadSnapshot } from './read_snapshot.js';
 
@@ -172,16 +172,16 @@ export class KeyspaceHistory {
     await Promise.all([...this.#snapshots].map((snapshot) => snapshot.close(closedError())));
   }
 
-  #statuses(limits: CallLimits): Promise<HistoryResult[]> {
+  #statuses(limits: HistoryCallLimits): Promise<HistoryResult[]> {
     return callShards(this.#core, wholeKeyspace, { $case: 'status', value: false }, limits);
   }
 
-  async #close(revision: number, limits: CallLimits): Promise<number> {
+  async #close(revision: number, limits: HistoryCallLimits): Promise<number> {
     await callShards(this.#core, wholeKeyspace, { $case: 'close', value: revision }, limits);
     return revision;
   }
 
-  #limits(options: OperationOptions): CallLimits {
+  #limits(options: OperationOptions): HistoryCallLimits {
     check.checkOptionNames(options, check.writeOptionNames);
     const { runtime, timeoutMs } = this.#core;
     const time = check.resolveTimeLimits(options, Math.max(timeoutMs, historyTimeoutMsDefault), runtime);

@@ -7,7 +7,15 @@ import { viewOf } from '../../wire/rare_messages.js';
 import { computeDeadlineMs } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import { invalidArgument, SkerryError } from '../errors.js';
-import { type CallLimits, callShards, callStore, hasReason, highest, isTransient, noKey } from './history_calls.js';
+import {
+  type HistoryCallLimits,
+  callShards,
+  callStore,
+  hasReason,
+  highest,
+  isTransient,
+  noKey,
+} from './history_calls.js';
 import { type Selection, spanFrom } from './history_calls.js';
 import { snapshotRetryDelays, snapshotStoreTimeoutMs, snapshotUnusedMsMax, stragglerWaitMs } from './limits.js';
 
@@ -25,7 +33,10 @@ interface Source {
 }
 
 type StoreRequest = NonNullable<ReadSnapshotOp['request']>;
-const storeLimits: CallLimits = { time: { timeoutMs: snapshotStoreTimeoutMs, endMs: Infinity }, signal: undefined };
+const storeLimits: HistoryCallLimits = {
+  time: { timeoutMs: snapshotStoreTimeoutMs, endMs: Infinity },
+  signal: undefined,
+};
 
 /**
  * A consistent snapshot of a key span at one revision. Stores keep no old values, so the snapshot is an
@@ -66,7 +77,7 @@ export class ReadSnapshot {
   static async open(
     core: ClientCore,
     span: KeySpan,
-    limits: CallLimits,
+    limits: HistoryCallLimits,
     registry: Set<ReadSnapshot>,
   ): Promise<ReadSnapshot> {
     const { runtime } = core;
@@ -88,7 +99,7 @@ export class ReadSnapshot {
   }
 
   /** `waitMs` is how long the slowest stores may delay the snapshot, once the first has opened its view. */
-  async #establish(atLeast: number, limits: CallLimits, waitMs: number): Promise<void> {
+  async #establish(atLeast: number, limits: HistoryCallLimits, waitMs: number): Promise<void> {
     const core = this.#core;
     const failures: unknown[] = [];
     const storeCall = { ...limits, time: { ...limits.time, timeoutMs: snapshotStoreTimeoutMs } };
@@ -137,7 +148,7 @@ export class ReadSnapshot {
   }
 
   /** Yields the rows of a span one page at a time, and prefetches the next page. Keys are encoded keys. */
-  async *pages(scan: SnapshotScan, limits: CallLimits): AsyncGenerator<readonly SnapshotRow[], void, undefined> {
+  async *pages(scan: SnapshotScan, limits: HistoryCallLimits): AsyncGenerator<readonly SnapshotRow[], void, undefined> {
     const { startKey, endKey } = this.#span;
     const endsInside = endKey.length === 0 || (scan.endKey.length > 0 && scan.endKey.compare(endKey) <= 0);
     if (scan.startKey.compare(startKey) < 0 || !endsInside) {
@@ -161,7 +172,7 @@ export class ReadSnapshot {
     }
   }
 
-  async #readPage(scan: SnapshotScan, rows: number, limits: CallLimits): Promise<ReadSnapshotResult> {
+  async #readPage(scan: SnapshotScan, rows: number, limits: HistoryCallLimits): Promise<ReadSnapshotResult> {
     const { runtime } = this.#core;
     const endMs = computeDeadlineMs(limits.time, runtime);
     for (let attempt = 0; ; attempt++) {
@@ -212,7 +223,7 @@ export class ReadSnapshot {
   #call(
     { storeId }: Source,
     request: StoreRequest,
-    limits: CallLimits,
+    limits: HistoryCallLimits,
     scan?: SnapshotScan,
   ): Promise<ReadSnapshotResult> {
     const { startKey, endKey, prefix, keysOnly } = scan ?? { ...this.#span, prefix: noKey, keysOnly: false };

@@ -5,7 +5,7 @@ import * as check from '../arguments.js';
 import type { OperationOptions, ScanOptions } from '../arguments.js';
 import { forEachBounded } from '../bounded.js';
 import { invalidArgument } from '../errors.js';
-import { type CallLimits, noKey } from '../history/history_calls.js';
+import { type HistoryCallLimits, noKey } from '../history/history_calls.js';
 import { snapshotGetsMax } from '../history/limits.js';
 import type { ReadSnapshot } from '../history/read_snapshot.js';
 import { scanPageRowsDefault } from '../limits.js';
@@ -108,7 +108,7 @@ export class Snapshot<V = unknown> implements AsyncDisposable {
     }
   }
 
-  #limits(options: OperationOptions): CallLimits {
+  #limits(options: OperationOptions): HistoryCallLimits {
     const { timeoutMs, runtime } = this.#scope;
     return { time: check.resolveTimeLimits(options, timeoutMs, runtime), signal: options.signal };
   }

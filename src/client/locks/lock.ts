@@ -9,7 +9,7 @@ import { codecs } from '../kv/codecs.js';
 import { noEntry, type Revision, type Scope } from '../kv/entry.js';
 import { KeyCodec, type Key } from '../kv/key_codec.js';
 import { ValueCodec } from '../kv/value_codec.js';
-import { lockLineMax, lockTtlMsDefault, retryDelays } from '../limits.js';
+import { lockWaitersMax, lockTtlMsDefault, retryDelays } from '../limits.js';
 import { Lease, validateTtl } from './lease.js';
 
 /** The stored value of a lock. */
@@ -233,7 +233,7 @@ class Candidate {
     for await (const { key, revision } of places) waitQueue.push({ key, revision });
     waitQueue.sort((a, b) => a.revision - b.revision || a.key.compare(b.key));
     const at = waitQueue.findIndex(({ key }) => key.equals(own));
-    if (at === -1 && waitQueue.length >= lockLineMax) {
+    if (at === -1 && waitQueue.length >= lockWaitersMax) {
       const message = `${waitQueue.length} calls are already waiting for ${this.#title}`;
       // The error is retryable for the caller, but this call stops.
       this.stop(new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details: { limit: 'lockLineMax' } }));

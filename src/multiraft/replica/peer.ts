@@ -5,7 +5,7 @@ import {
   EntryType,
   MsgType,
   type ConfState,
-  type Entry,
+  type LogEntry,
   type Message,
   type SnapshotMeta,
   emptyBuffer,
@@ -408,7 +408,7 @@ export class Peer implements Group, Replica {
     return this.#proposals?.commandsOf(index, term) ?? null;
   }
 
-  applyEntry(entry: Entry, commands: readonly Command[], pass: ApplyPass): void {
+  applyEntry(entry: LogEntry, commands: readonly Command[], pass: ApplyPass): void {
     const next = this.appliedIndex + 1;
     assert(
       entry.index === next,
@@ -431,7 +431,7 @@ export class Peer implements Group, Replica {
   }
 
   /** Applies a membership change. Returns its result as a one-element array, or null if it was rejected. */
-  #applyChange(entry: Entry, pass: ApplyPass): readonly unknown[] | null {
+  #applyChange(entry: LogEntry, pass: ApplyPass): readonly unknown[] | null {
     const change = decodeConfChange(entry.data);
     assert(change !== null, 'a committed membership change can be decoded');
     const { index, term } = entry;

@@ -4,7 +4,7 @@ import { encodeEntryPayload, plainStamp, type Command } from '../../wire/entry_c
 import type { ConfChange } from '../../raft/confchange/conf_change.js';
 import type { RawNode } from '../../raft/raw_node.js';
 import type { ProposeResult } from '../../raft/ready.js';
-import { EntryType, type Entry } from '../../raft/message.js';
+import { EntryType, type LogEntry } from '../../raft/message.js';
 import { Budget, type HostContext } from '../host_context.js';
 import type { DropReason, ProposalOutcome, StateMachine } from '../host.js';
 
@@ -271,7 +271,7 @@ export class Proposals {
    * Records the outcomes of all proposals waiting at the index of an applied entry. `results` has one result
    * per command, or is null if the state machine rejected the entry.
    */
-  settleEntry({ index, term, type }: Entry, results: readonly unknown[] | null, settlements: Settlement[]): void {
+  settleEntry({ index, term, type }: LogEntry, results: readonly unknown[] | null, settlements: Settlement[]): void {
     for (let entry = this.#waiters.take(index); entry !== null; entry = this.#waiters.take(index)) {
       let outcome: Settlement['outcome'] = 'rejected';
       // The core replaces a membership change with an empty entry while another change is pending.

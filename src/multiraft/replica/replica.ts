@@ -1,4 +1,4 @@
-import type { Entry, Message, SnapshotMeta } from '../../raft/message.js';
+import type { LogEntry, Message, SnapshotMeta } from '../../raft/message.js';
 import type { RawNode } from '../../raft/raw_node.js';
 import type { Ready } from '../../raft/ready.js';
 import type { BeatSleep } from '../../wire/beat_codec.js';
@@ -47,7 +47,7 @@ export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMac
   /** The commands of an entry that this replica proposed itself, if it still has them. */
   proposedCommands(index: number, term: number): readonly Command[] | null;
   /** Evaluates one committed entry and records the outcomes for its proposers. */
-  applyEntry(entry: Entry, commands: readonly Command[], pass: ApplyPass): void;
+  applyEntry(entry: LogEntry, commands: readonly Command[], pass: ApplyPass): void;
   /** Called after the batch with all entries up to appliedIndex is submitted to the engine. */
   appliedAdvanced(): void;
   /** Accepts a fully staged snapshot. The core decides during the turn whether to install it. */

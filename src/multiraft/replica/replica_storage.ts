@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.js';
 import { added } from '../../base/short_list.js';
-import type { ConfState, Entry, HardState, SnapshotMeta } from '../../raft/message.js';
+import type { ConfState, LogEntry, HardState, SnapshotMeta } from '../../raft/message.js';
 import type { Ready } from '../../raft/ready.js';
 import type { EntriesUnavailable, RaftStorage } from '../../raft/storage.js';
 import { RaftLogError } from '../../raftlog/log_error.js';
@@ -61,7 +61,7 @@ export class ReplicaStorage implements RaftStorage {
     return this.#log.term(index);
   }
 
-  entries(lo: number, hi: number, maxBytes: number): readonly Entry[] | EntriesUnavailable {
+  entries(lo: number, hi: number, maxBytes: number): readonly LogEntry[] | EntriesUnavailable {
     const found = this.#log.entries(lo, hi, maxBytes);
     if (found === 'pending') this.#load(lo, hi, maxBytes);
     return found;

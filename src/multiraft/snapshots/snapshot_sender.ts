@@ -1,4 +1,4 @@
-import { isDamage } from '../../engine/engine.js';
+import { isCorruptionError } from '../../engine/engine.js';
 import type { Message } from '../../raft/message.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import type { Replica } from '../replica/replica.js';
@@ -98,7 +98,7 @@ export class SnapshotSender {
       next: () => {
         if (peer.stopped || !isRunning(this.#host)) return Promise.reject(new Error('the group was stopped'));
         return snapshot.next().catch((error: unknown) => {
-          if (isDamage(error)) peer.damaged();
+          if (isCorruptionError(error)) peer.damaged();
           throw error;
         });
       },

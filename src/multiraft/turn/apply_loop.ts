@@ -1,7 +1,7 @@
 import { assert, must } from '../../base/assert.js';
 import { added } from '../../base/short_list.js';
-import { isDamage } from '../../engine/engine.js';
-import { entriesBytes, type Entry, EntryType } from '../../raft/message.js';
+import { isCorruptionError } from '../../engine/engine.js';
+import { entriesBytes, type LogEntry, EntryType } from '../../raft/message.js';
 import {
   decodeEntryPayload,
   decodeEntryStamp,
@@ -20,7 +20,7 @@ const noCommands: readonly Command[] = [];
 /** The committed entries of one Ready, or a part of them. */
 interface ApplyJob {
   readonly peer: Replica;
-  readonly entries: readonly Entry[];
+  readonly entries: readonly LogEntry[];
   /** The commands of each entry, parallel to `entries`. Filled in when the job is dequeued. */
   commands: (readonly Command[])[];
   /** True if the job's only entry needs its own pass. */
@@ -80,7 +80,7 @@ export class ApplyLoop {
   }
 
   /** Queues a group's committed entries for this turn, or for the next tick if no caller is waiting. */
-  add(peer: Replica, entries: readonly Entry[]): void {
+  add(peer: Replica, entries: readonly LogEntry[]): void {
     peer.applyJobs++;
     this.#host.counters.entriesCommitted += entries.length;
     const job: ApplyJob = { peer, entries, commands: [], isAlone: false };
@@ -242,7 +242,7 @@ export class ApplyLoop {
     return this.#prepare(half, this.#collectKeysToRead(half));
   }
 
-  #commandsOf(peer: Replica, entry: Entry): readonly Command[] {
+  #commandsOf(peer: Replica, entry: LogEntry): readonly Command[] {
     if (entry.type !== EntryType.EntryNormal || entry.data.length === 0) return noCommands;
     // The proposer still has the original commands, so it does not need to decode them.
     return peer.proposedCommands(entry.index, entry.term) ?? decodeEntryPayload(entry.data);
@@ -268,7 +268,7 @@ export class ApplyLoop {
     try {
       return await reader(distinct(wanted));
     } catch (error) {
-      if (!isDamage(error)) throw error;
+      if (!isCorruptionError(error)) throw error;
     }
     const overlay: Overlay = new Map();
     for (const one of wanted) {
@@ -277,7 +277,7 @@ export class ApplyLoop {
         if (found === null) return null;
         for (const [name, value] of found) overlay.set(name, value);
       } catch (error) {
-        if (!isDamage(error)) throw error;
+        if (!isCorruptionError(error)) throw error;
         one.peer.damaged();
       }
     }
@@ -359,7 +359,7 @@ function areClientCommands(commands: readonly Command[]): boolean {
   return true;
 }
 
-function hasOnlyClientCommands({ type, data }: Entry): boolean {
+function hasOnlyClientCommands({ type, data }: LogEntry): boolean {
   return type === EntryType.EntryNormal && !hasAdminCommand(data);
 }
 

@@ -165,7 +165,7 @@ export class Inbound implements TransportHandlers {
   /** An unknown candidate may have been removed while it was disconnected. If the store confirms, tell it. */
   #checkUnknownSender(fromHost: number, groupId: number, message: Message, peer: Peer | null): void {
     if (peer !== null && (!peer.isInitialized || peer.knows(message.from))) return;
-    const epoch = this.#host.callbacks.stranger?.(groupId, message) ?? null;
+    const epoch = this.#host.callbacks.onUnknownSender?.(groupId, message) ?? null;
     if (epoch === null) return;
     const { confVer, version } = epoch;
     this.#host.transport.sendGone(fromHost, { groupId, replicaId: message.from, confVer, version });

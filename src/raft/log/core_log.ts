@@ -1,7 +1,7 @@
 import { assert } from '../../base/assert.js';
 import { added } from '../../base/short_list.js';
 import { entryOverheadBytes } from '../limits.js';
-import { entriesBytes, noEntries, type Entry, type SnapshotMeta } from '../message.js';
+import { entriesBytes, noEntries, type LogEntry, type SnapshotMeta } from '../message.js';
 import type { RaftStorage } from '../storage.js';
 
 /**
@@ -18,7 +18,7 @@ import type { RaftStorage } from '../storage.js';
  * `applying` is the last entry delivered to the state machine. `commit` never decreases (INV-7).
  */
 export class CoreLog {
-  #unstable: Entry[] = [];
+  #unstable: LogEntry[] = [];
   #offset: number;
   #handedOut: number;
   #unstableSnapshot: SnapshotMeta | null = null;
@@ -104,7 +104,7 @@ export class CoreLog {
   }
 
   /** Appends an entry on the leader, whose log is append-only (INV-2). */
-  append(entry: Entry): void {
+  append(entry: LogEntry): void {
     assert(entry.index === this.lastIndex() + 1, 'raft: a leader appends at the end');
     this.#unstable = added(this.#unstable, entry);
   }
@@ -114,7 +114,7 @@ export class CoreLog {
    * INV-3, INV-5). Returns the last index known to match the leader's log, or null if this log does not
    * contain (index, term).
    */
-  appendFromLeader(index: number, term: number, entries: readonly Entry[]): number | null {
+  appendFromLeader(index: number, term: number, entries: readonly LogEntry[]): number | null {
     if (!this.matchesTerm(index, term)) return null;
     for (const entry of entries) {
       if (this.matchesTerm(entry.index, entry.term)) continue;
@@ -126,7 +126,7 @@ export class CoreLog {
   }
 
   /** Replaces the log from index `start` on with the corresponding part of `entries`. */
-  #replaceFrom(start: number, entries: readonly Entry[]): void {
+  #replaceFrom(start: number, entries: readonly LogEntry[]): void {
     assert(start <= this.lastIndex() + 1, 'raft: no gap in the log');
     if (start < this.#offset) {
       // The new entries overwrite durable entries, so the whole unstable suffix is discarded too.
@@ -186,7 +186,7 @@ export class CoreLog {
   }
 
   /** Returns the entries that no Ready has delivered for writing yet. */
-  nextEntries(): readonly Entry[] {
+  nextEntries(): readonly LogEntry[] {
     return this.hasNextEntries() ? this.#unstable.slice(this.#handedOut - this.#offset) : noEntries;
   }
 
@@ -236,7 +236,7 @@ export class CoreLog {
   }
 
   /** Returns the next committed entries, each exactly once (INV-5). Returns none while they are loading. */
-  takeCommitted(): readonly Entry[] {
+  takeCommitted(): readonly LogEntry[] {
     if (!this.hasNextCommitted()) return noEntries;
     const budget = this.#applyingBytesMax - this.#applyingBytes;
     const found = this.slice(this.#applyingIndex + 1, this.#appliableIndex() + 1, budget);
@@ -275,7 +275,7 @@ export class CoreLog {
   }
 
   /** Returns as many entries of [lo, hi) as fit into `bytesMax`, but at least one. */
-  slice(lo: number, hi: number, bytesMax: number): readonly Entry[] | 'compacted' | 'pending' {
+  slice(lo: number, hi: number, bytesMax: number): readonly LogEntry[] | 'compacted' | 'pending' {
     assert(hi <= this.lastIndex() + 1, 'raft: entries asked for are in the log');
     if (lo < this.firstIndex()) return 'compacted';
     if (lo >= hi) return noEntries;
@@ -291,14 +291,14 @@ export class CoreLog {
     return fit === found.length ? found : found.slice(0, fit);
   }
 
-  #unstableSlice(lo: number, hi: number, bytesMax: number): readonly Entry[] {
+  #unstableSlice(lo: number, hi: number, bytesMax: number): readonly LogEntry[] {
     const from = lo - this.#offset;
     return this.#unstable.slice(from, from + countThatFit(this.#unstable, from, hi - this.#offset, bytesMax));
   }
 }
 
 /** Counts the entries of [from, to) that fit into `bytesMax`. The first entry always counts. */
-function countThatFit(entries: readonly Entry[], from: number, to: number, bytesMax: number): number {
+function countThatFit(entries: readonly LogEntry[], from: number, to: number, bytesMax: number): number {
   let bytes = 0;
   for (let i = from; i < to; i++) {
     bytes += (entries[i]?.data.length ?? 0) + entryOverheadBytes;

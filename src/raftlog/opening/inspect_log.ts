@@ -3,7 +3,7 @@ import { silentLogger } from '../../base/logger.js';
 import { messageOf } from '../../base/thrown.js';
 import { AdminCommand } from '../../gen/skerry/v1/kv.js';
 import { ConfChangeType, decodeConfChange } from '../../raft/confchange/conf_change.js';
-import { type Entry, EntryType } from '../../raft/message.js';
+import { type LogEntry, EntryType } from '../../raft/message.js';
 import { type Command, decodeEntryPayload, decodeEntryStamp } from '../../wire/entry_codec.js';
 import { decodeWriteCommand } from '../../wire/write_codec.js';
 import { formatVersion, identityName, parseSegmentName, segmentName } from '../format.js';
@@ -158,7 +158,7 @@ export function decodeInspected({ index, entry }: Pick<FoundEntry, 'index' | 'en
   return { index, term: entry.term, bytes: entry.data.length, content: describeContent(entry) };
 }
 
-function describeContent(entry: Entry) {
+function describeContent(entry: LogEntry) {
   if (entry.type !== EntryType.EntryNormal) return describeConfChange(entry);
   // A new leader appends an empty entry.
   if (entry.data.length === 0) return { kind: 'empty' } as const;
@@ -173,7 +173,7 @@ function describeContent(entry: Entry) {
 }
 
 /** Describes each change as text, such as "AddNode 4". An empty list leaves the joint configuration. */
-function describeConfChange(entry: Entry) {
+function describeConfChange(entry: LogEntry) {
   const change = decodeConfChange(entry.data);
   if (change === null) return { kind: 'malformed', reason: 'not a membership change' } as const;
   const nameOf = (type: ConfChangeType): string =>

@@ -1,6 +1,6 @@
 import type { Logger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
-import type { Entry } from '../../raft/message.js';
+import type { LogEntry } from '../../raft/message.js';
 import { framesOffset } from '../format.js';
 import { collectorGroupsPerTurn, collectorSlotsPerTurn, collectorWindowBytes, idleRecordBytes } from '../limits.js';
 import type { LogWriter } from '../log_writer.js';
@@ -17,7 +17,7 @@ export interface CollectedLog extends Pick<EntryAccess, 'table' | 'onDamagedEntr
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly logBytesMax: number;
-  readonly rewrite: (group: SegmentedGroup, entries: readonly Entry[]) => void;
+  readonly rewrite: (group: SegmentedGroup, entries: readonly LogEntry[]) => void;
 }
 
 /**
@@ -136,7 +136,7 @@ export class Collector {
   /** Relocates the entries whose address has not changed since the read. Consecutive ones share a record. */
   #rewriteFound(found: readonly FoundEntry[]): void {
     let group: SegmentedGroup | null = null;
-    let entries: Entry[] = [];
+    let entries: LogEntry[] = [];
     const put = (): void => {
       if (group !== null && entries.length > 0) this.#log.rewrite(group, entries);
       entries = [];

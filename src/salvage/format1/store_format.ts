@@ -8,7 +8,7 @@ import { isLeftNeighbour } from '../../base/shard_rules.js';
 import type { Engine } from '../../engine/engine.js';
 import { encodedKeyOf, sessionIdOfKey, sessionRange } from '../../engine/keys.js';
 import type { ApplyContext, StagedSnapshot } from '../../multiraft/host.js';
-import type { Entry } from '../../raft/message.js';
+import type { LogEntry } from '../../raft/message.js';
 import { type Command, noStamp } from '../../wire/entry_codec.js';
 import { rowHead } from '../../wire/row_codec.js';
 import type { DecodedPayload, StoreFormat } from '../store_format.js';
@@ -52,7 +52,7 @@ export class Format1Store implements StoreFormat {
       .map(({ key }) => shardKeys.engineKey(key));
   }
 
-  apply(machine: ShardStateMachine, entry: Entry, commands: readonly Command[], ctx: ApplyContext): void {
+  apply(machine: ShardStateMachine, entry: LogEntry, commands: readonly Command[], ctx: ApplyContext): void {
     // This advances the applied position even if the entry has only writes.
     machine.apply(entry.index, entry.term, [], ctx);
     for (const command of commands) {

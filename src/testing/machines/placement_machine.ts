@@ -40,7 +40,7 @@ const settingsDefault: LeaderWorkSettings = {
   limits: moveLimitsDefault,
   patrolIntervalMs: 250,
   scheduleIntervalMs: 500,
-  balanceObstacle: () => null,
+  balanceBlocker: () => null,
   sizes: shardSizesDefault,
   scrub: { bytesPerSecond: 1_000_000, isDue: () => false },
 };
@@ -96,7 +96,7 @@ export class PlacementMachine extends Machine {
       directories: this.#directories,
       joined,
       settings: this.settings,
-      lines: new MemberConnections(members, net.rpc.dial(this.name, runtime)),
+      connections: new MemberConnections(members, net.rpc.dial(this.name, runtime)),
       dialStore: net.rpc.dial(this.name, runtime),
       ...parts,
       engine: this.engine,

@@ -50,7 +50,7 @@ export function recognize(bytes: Buffer): 'frames' | 'other' | null {
 }
 
 /** Returns whether the first bytes of a connection are the preamble of a host rather than a client. */
-export function isOfHost(bytes: Buffer): boolean {
+export function isHostStream(bytes: Buffer): boolean {
   return recognize(bytes) === 'frames' && streamKinds[bytes[magic.length + 1] ?? 0] !== 'client';
 }
 

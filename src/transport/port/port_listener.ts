@@ -4,7 +4,7 @@ import { status } from '@grpc/grpc-js';
 import type { Identity } from '../../base/identity.js';
 import type { Logger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
-import { isOfHost, preambleBytes, recognize, streamKindOf } from '../frames/frame_format.js';
+import { isHostStream, preambleBytes, recognize, streamKindOf } from '../frames/frame_format.js';
 import { TcpStream } from '../frames/tcp_stream.js';
 import { handshakeTimeoutMs, lingerMs, refusalLogMs, unknownConnectionsMax } from '../limits.js';
 import { descriptorBounds, descriptorOf, openFilesMax } from './descriptors.js';
@@ -143,7 +143,7 @@ export class PortListener {
   #readKind(socket: Socket, descriptor: number, known: () => void, refusal: () => string | null): void {
     readBeginning(socket, recognize, (who, firstBytes) => {
       known();
-      const isHost = isOfHost(firstBytes);
+      const isHost = isHostStream(firstBytes);
       if (descriptor >= this.#bounds.clients && !isHost) {
         this.#refuse(socket);
         return;

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { connect, type Kv } from '../../../src/client/kv/kv.js';
 import { KeyCodec, type Key } from '../../../src/client/kv/key_codec.js';
-import { leaseEntriesMax, leaseTtlMsMax, lockLineMax } from '../../../src/client/limits.js';
+import { leaseEntriesMax, leaseTtlMsMax, lockWaitersMax } from '../../../src/client/limits.js';
 import { SimWorld } from '../support/sim_world.js';
 import { errorOf } from '../support/set_up.js';
 
@@ -148,7 +148,7 @@ await world.test(t, 'the waiters of a lock and the entries of a lease are limite
   await lease.release();
   const places = KeyCodec.whole.placesFor('crowded');
   const line = Array.from(
-    { length: lockLineMax },
+    { length: lockWaitersMax },
     (_, i) => ({ type: 'set', key: places.encode([i]), value: '' }) as const,
   );
   await kv.raw.batchWrite(line, { atomic: true });

@@ -71,7 +71,7 @@ class Group {
     try {
       const ask = (id: number, request: MembersMeetRequest): Promise<MembersMeetResponse> => this.#ask(id, request);
       const stranger = (id: number): void => void this.strangers.push(id);
-      const takesPart = await introduce({ ...self, lastIndex, others, ask, stranger });
+      const takesPart = await introduce({ ...self, lastIndex, others, ask, onUnknownMember: stranger });
       return takesPart ? 'takes part' : 'waits';
     } catch (error) {
       if (!(error instanceof MemberDirectoryError)) throw error;

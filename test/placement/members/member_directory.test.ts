@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import {
-  identityOf,
+  loadIdentity,
   MemberDirectoryError,
   prepareDataDirectory,
   saveIdentity,
@@ -44,7 +44,7 @@ t.test('accepts a corrected member list until the member participates', async (t
   await prepareDataDirectory(path, 1, { transportId: 7 });
   const { identity } = await prepareDataDirectory(path, 1, { transportId: 8 });
   t.equal(identity.transportId, 8);
-  t.match(await identityOf(path), { transportId: 8, directoryId: identity.directoryId });
+  t.match(await loadIdentity(path), { transportId: 8, directoryId: identity.directoryId });
   await saveIdentity(path, { ...identity, takesPart: true });
   t.match((await prepareDataDirectory(path, 1, { transportId: 9 })).identity, { transportId: 8 });
 });

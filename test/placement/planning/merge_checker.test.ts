@@ -52,7 +52,7 @@ t.test('both shards of a merge get a cooldown, which is shorter after a failure'
   fixed.operators.finish(failed, nowMs);
   const restOf = (shardId: number): number => {
     const result = finding(fixed, shardId);
-    return result.kind === 'resting' && result.obstacle.kind === 'resting' ? result.obstacle.untilMs - nowMs : 0;
+    return result.kind === 'resting' && result.blocker.kind === 'resting' ? result.blocker.untilMs - nowMs : 0;
   };
   t.equal(restOf(2), shardSizesDefault.restMs);
   t.equal(restOf(5), 5 * 60_000);

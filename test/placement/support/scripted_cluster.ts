@@ -19,7 +19,7 @@ interface Method<Request, Reply> extends RpcMethod<Request, Reply> {
 
 type Settings = Partial<LeaderWorkSettings>;
 
-export const withoutBalance: Settings = { balanceObstacle: () => ({ kind: 'switchedOff' }) };
+export const withoutBalance: Settings = { balanceBlocker: () => ({ kind: 'switchedOff' }) };
 
 const lookMs = 50;
 const looksMax = 10_000;

@@ -5,7 +5,7 @@ import { ConfChangeTransition, ConfChangeType, decodeConfChange } from '../../..
 import type { ConfChange } from '../../../src/raft/confchange/conf_change.js';
 import { emptyConfState } from '../../../src/raft/confchange/conf_state.js';
 import { emptyBuffer, EntryType, newMessage } from '../../../src/raft/message.js';
-import type { ConfState, Entry, Message, MsgType, SnapshotMeta } from '../../../src/raft/message.js';
+import type { ConfState, LogEntry, Message, MsgType, SnapshotMeta } from '../../../src/raft/message.js';
 import type { ReadState } from '../../../src/raft/ready.js';
 import { MemoryRaftStorage } from './memory_storage.js';
 import { appendThread, applyThread, type Letter, LetteredNode, type RaftConfig } from './lettered_node.js';
@@ -45,7 +45,7 @@ export class Peer {
   readonly storage: MemoryRaftStorage;
   readonly config: RaftConfig;
   node: LetteredNode;
-  readonly applied: Entry[] = [];
+  readonly applied: LogEntry[] = [];
   readonly readStates: ReadState[] = [];
   readonly appendQueue: Letter[] = [];
   readonly applyQueue: Letter[] = [];
@@ -120,12 +120,12 @@ export class Peer {
     }
   }
 
-  #store(entries: readonly Entry[], snapshot: SnapshotMeta | null): void {
+  #store(entries: readonly LogEntry[], snapshot: SnapshotMeta | null): void {
     if (snapshot !== null) this.storage.reset(snapshot);
     this.storage.append(entries);
   }
 
-  #apply(entries: readonly Entry[]): void {
+  #apply(entries: readonly LogEntry[]): void {
     for (const entry of entries) {
       if (entry.type !== EntryType.EntryNormal) {
         const change = must(decodeConfChange(entry.data), 'a membership change');
@@ -210,7 +210,7 @@ export function without(...ids: number[]): (m: Message) => boolean {
   return (m) => !ids.includes(m.from) && !ids.includes(m.to);
 }
 
-export function normal(term: number, index: number, value = ''): Entry {
+export function normal(term: number, index: number, value = ''): LogEntry {
   return { term, index, type: EntryType.EntryNormal, data: Buffer.from(value) };
 }
 

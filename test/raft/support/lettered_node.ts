@@ -1,6 +1,6 @@
 import { assert } from '../../../src/base/assert.js';
 import type { RaftSettings, ReplicaStart } from '../../../src/raft/config.js';
-import { entriesBytes, type Entry, type Message, MsgType, newMessage } from '../../../src/raft/message.js';
+import { entriesBytes, type LogEntry, type Message, MsgType, newMessage } from '../../../src/raft/message.js';
 import { RawNode } from '../../../src/raft/raw_node.js';
 import type { Ready, StepResult } from '../../../src/raft/ready.js';
 import type { RaftStatus } from '../../../src/raft/status.js';
@@ -101,7 +101,7 @@ export class LetteredNode extends RawNode {
     return mark === null ? [] : [{ ...newMessage(MsgType.MsgStorageAppendResp, appendThread, this.id), ...mark }];
   }
 
-  #appliedLetter(entries: readonly Entry[]): Message[] {
+  #appliedLetter(entries: readonly LogEntry[]): Message[] {
     if (entries.length === 0) return [];
     return [{ ...newMessage(MsgType.MsgStorageApplyResp, applyThread, this.id), entries }];
   }

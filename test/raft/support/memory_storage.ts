@@ -1,5 +1,5 @@
 import { assert, must } from '../../../src/base/assert.js';
-import type { ConfState, Entry, HardState, SnapshotMeta } from '../../../src/raft/message.js';
+import type { ConfState, LogEntry, HardState, SnapshotMeta } from '../../../src/raft/message.js';
 import type { EntriesUnavailable, RaftStorage } from '../../../src/raft/storage.js';
 
 /** An in-memory RaftStorage. Everything stored in it survives a restart of the peer. */
@@ -13,7 +13,7 @@ export class MemoryRaftStorage implements RaftStorage {
   pendingBelow = 0;
   #baseIndex: number;
   #baseTerm: number;
-  #log: Entry[] = [];
+  #log: LogEntry[] = [];
 
   constructor(confState: ConfState, baseIndex = 0, baseTerm = 0) {
     this.confState = confState;
@@ -39,7 +39,7 @@ export class MemoryRaftStorage implements RaftStorage {
     return this.#log[index - this.#baseIndex - 1]?.term ?? 'unavailable';
   }
 
-  entries(lo: number, hi: number, maxBytes: number): readonly Entry[] | EntriesUnavailable {
+  entries(lo: number, hi: number, maxBytes: number): readonly LogEntry[] | EntriesUnavailable {
     if (lo <= this.#baseIndex) return 'compacted';
     if (hi > this.lastIndex() + 1) return 'unavailable';
     if (lo < this.pendingBelow) return 'pending';
@@ -53,7 +53,7 @@ export class MemoryRaftStorage implements RaftStorage {
     return this.snapshotMeta;
   }
 
-  append(entries: readonly Entry[]): void {
+  append(entries: readonly LogEntry[]): void {
     const [first] = entries;
     if (first === undefined) return;
     assert(first.index > this.#baseIndex && first.index <= this.lastIndex() + 1, 'storage: no gap');
@@ -76,11 +76,11 @@ export class MemoryRaftStorage implements RaftStorage {
     this.confState = snapshot.confState;
   }
 
-  entry(index: number): Entry {
+  entry(index: number): LogEntry {
     return must(this.#log[index - this.#baseIndex - 1], `entry ${String(index)}`);
   }
 
-  all(): readonly Entry[] {
+  all(): readonly LogEntry[] {
     return this.#log;
   }
 

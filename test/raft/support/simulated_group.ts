@@ -3,7 +3,7 @@ import { Prng } from '../../../src/base/prng.js';
 import { ConfChangeTransition, ConfChangeType, decodeConfChange } from '../../../src/raft/confchange/conf_change.js';
 import { emptyConfState, isMember } from '../../../src/raft/confchange/conf_state.js';
 import { emptyBuffer, EntryType, MsgType, newMessage } from '../../../src/raft/message.js';
-import type { ConfState, Entry, HardState, Message, SnapshotMeta } from '../../../src/raft/message.js';
+import type { ConfState, LogEntry, HardState, Message, SnapshotMeta } from '../../../src/raft/message.js';
 import { normal, testConfig, voters } from './group.js';
 import { MemoryRaftStorage } from './memory_storage.js';
 import { appendThread, applyThread, type Letter, LetteredNode } from './lettered_node.js';
@@ -89,7 +89,7 @@ export class SimulatedGroup {
   readonly #crash: number;
   #cutOff = new Set<number>();
   /** The one sequence of applied entries, from index 1 on. */
-  readonly #truth: Entry[] = Array.from({ length: initialIndex }, (_, i) => normal(initialIndex, i + 1));
+  readonly #truth: LogEntry[] = Array.from({ length: initialIndex }, (_, i) => normal(initialIndex, i + 1));
   readonly #leaders = new Map<number, number>();
   /** The highest index that any replica has seen committed. */
   #highestCommit = 0;
@@ -321,7 +321,7 @@ export class SimulatedGroup {
   #write(
     log: MemoryRaftStorage,
     hardState: HardState | null,
-    entries: readonly Entry[],
+    entries: readonly LogEntry[],
     snapshot: SnapshotMeta | null,
   ): void {
     if (hardState !== null) log.hardState = hardState;
@@ -338,7 +338,7 @@ export class SimulatedGroup {
     assert(this.#truth[snapshot.index - 1]?.term === snapshot.term, 'a snapshot is of the committed log');
   }
 
-  #apply(peer: SimPeer, node: LetteredNode, entries: readonly Entry[]): void {
+  #apply(peer: SimPeer, node: LetteredNode, entries: readonly LogEntry[]): void {
     for (const entry of entries) {
       const { applied } = peer.disk;
       assert(entry.index === applied.index + 1, 'entries are applied in order, once');

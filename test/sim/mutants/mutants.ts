@@ -143,9 +143,9 @@ export const simMutants: readonly SimMutant[] = [
     name: 'split-without-its-locks',
     area: 'transactions',
     file: 'store/shard/shard_state_machine.js',
-    find: 'const { right: locks, leftRows, boundaryRow } = this.lockTable.splitAt(this.shardKeys.end);',
+    find: 'const { right: locks, leftRows, boundaryRow } = this.#lockTable.splitAt(this.shardKeys.end);',
     replace:
-      'this.lockTable.splitAt(this.shardKeys.end); const locks = new LockTable(), leftRows = [], boundaryRow = null;',
+      'this.#lockTable.splitAt(this.shardKeys.end); const locks = new LockTable(), leftRows = [], boundaryRow = null;',
     about: 'the new shard of a split does not know what is locked in it (INV-49)',
   },
   {

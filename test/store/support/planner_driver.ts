@@ -51,7 +51,7 @@ export class PlannerDriver {
       limits: moveLimitsDefault,
       logger: silentLogger,
       sizes,
-      balanceObstacle: () => ({ kind: 'switchedOff' }),
+      balanceBlocker: () => ({ kind: 'switchedOff' }),
       send,
       finished: (operator) => this.finished.push(operator),
     });

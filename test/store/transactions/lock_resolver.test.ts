@@ -45,7 +45,7 @@ t.test('orphaned locks are resolved before their commit record, and within the d
   const id = { sessionId: 9, number: 1 };
   const met = async (key: string, primaryKey: string): Promise<string[]> => {
     const lock = { id, revision: 1, primaryKey: Buffer.from(primaryKey), write: undefined, timeMs: 0 };
-    lockResolver.met(machine, { key: dataKey(keyspaceId, Buffer.from(key)), lock });
+    lockResolver.conflict(machine, { key: dataKey(keyspaceId, Buffer.from(key)), lock });
     await world.clock.advance(10);
     return settled.splice(0);
   };
@@ -65,7 +65,7 @@ t.test('orphaned locks are resolved before their commit record, and within the d
   const endedAfter = async (): Promise<number> => {
     const begun = world.clock.nowMs;
     while (settled.length === 0) {
-      lockResolver.met(machine, { key: dataKey(keyspaceId, Buffer.from('a')), lock });
+      lockResolver.conflict(machine, { key: dataKey(keyspaceId, Buffer.from('a')), lock });
       await world.clock.advance(100);
     }
     return world.clock.nowMs - begun;
