@@ -129,11 +129,14 @@ export interface RawTransactionOptions extends OperationOptions {
   readonly after?: number | undefined;
   /** @internal See CommitRequest. */
   readonly allowUnlockedRanges?: boolean | undefined;
+  /** @internal See TransactionRequest. */
+  readonly requestTimeoutMs?: number | undefined;
 }
 
 const transactionOptionNames: ReadonlySet<string> = new Set([
   ...check.writeOptionNames,
   'keys',
+  'requestTimeoutMs',
   'report',
   'after',
   'allowUnlockedRanges',
@@ -453,6 +456,7 @@ export class SkerryClient {
       report,
       after,
       allowUnlockedRanges,
+      requestTimeoutMs: options.requestTimeoutMs,
     });
   }
 

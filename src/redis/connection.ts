@@ -213,6 +213,7 @@ export class Connection extends RedisSession {
     this.front.queues.submit({
       keys: command.access === 'write' || command.isBlind === true ? [] : keys,
       slots,
+      isReadOnly: command.access === 'read',
       run: (found) => command.run(found, args, this),
       single: isSingle ? { command, args } : undefined,
       settle: (reply) => this.#settle(answer, reply),

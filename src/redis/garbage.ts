@@ -109,7 +109,7 @@ export async function sweepStep(
   const heads = await client.getEntries(found.map((one) => one.keyRow));
   const gone = found.filter(({ elements, generation, rows: [first] }, at) => {
     const head = heads[at] ?? null;
-    // A marker row means that this collection is still being written (data/draft.ts).
+    // A marker row means that this collection is still being written (data/write_ahead.ts).
     if (first?.length === elements.length) return false;
     return head?.tag !== headTag || !decodeHead(head.value).generation.equals(generation);
   });

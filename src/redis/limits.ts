@@ -23,7 +23,7 @@ export const pipelineMax = 4_096;
 export const unansweredBytesMax = 32 * 1024 * 1024;
 /** The size of the requests queued behind a blocked command. Above it the store stops reading. */
 export const heldBytesMax = 1024 * 1024;
-/** The size of the commands between MULTI and EXEC. The limit of one write is much lower. */
+/** The size of the commands between MULTI and EXEC. */
 export const transactionBytesMax = 64 * 1024 * 1024;
 /** The approximate memory overhead of an argument's Buffer object. */
 export const argumentOverheadBytes = 100;
@@ -48,16 +48,23 @@ export const unreadBytesMax = 32 * 1024 * 1024;
 export const keptBytesMax: number = 256 * 1024 * 1024;
 /** The commands for one slot that are batched into one write. */
 export const sharedCommandsMax = 128;
-/** The attempts of a command that conflicts with writes from other stores. */
-export const conflictsMax = 64;
+/** The total time of a command, including a script's run time and the retries after conflicts. */
+export const commandMsMax = 120_000;
+/** How long a command waits for a shard that does not respond. */
+export const requestMsMax = 10_000;
 /** A key row has a prefix of 4 bytes, including the slot. An element row has 10 more around the key. */
 export const redisKeyBytesMax: number = keyBytesMax - 4;
-/** The element rows that one command can change. They must fit into one write with the key rows. */
-export const elementsChangedMax: number = commandOpsMax - 96;
-/** The element rows of a collection that one command creates. They are written ahead of the key. */
-export const elementsMadeMax = 200_000;
-/** The time limit for writing those rows ahead. */
-export const makingMsMax = 10 * 60_000;
+/**
+ * The element rows that fit into one Raft command with their key rows. Up to this many are always changed in
+ * place. A larger removal may copy the remaining elements instead.
+ */
+export const rowsInPlaceMax: number = commandOpsMax - 96;
+/** How long the elements of a new collection that are written ahead of its key are protected. */
+export const writeAheadMsMax = 10 * 60_000;
+/**
+ * The entries that an approximate trim of a stream (`~`) removes without LIMIT. Redis has the same default.
+ */
+export const approximateTrimMax = 10_000;
 /** The minimum pool from which a random element is picked. Redis samples fewer. */
 export const randomPoolMin = 128;
 /** The random elements that one command can return if repeats are allowed. */

@@ -4,8 +4,8 @@ import { type SkerryClient, SkerryError, type SkerryErrorCode } from '../client/
 import type { RedisCommand } from './commands/command.js';
 import { Draft, type RedisRow } from './data/draft.js';
 import { Keys } from './data/keys.js';
-import { keyRowIn } from './data/rows.js';
-import { conflictsMax, redisKeyBytesMax, sharedCommandsMax } from './limits.js';
+import { keyRow, keyRowIn } from './data/rows.js';
+import { commandMsMax, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
 import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
 
@@ -29,6 +29,8 @@ export interface Task {
   readonly slots: readonly number[];
   /** True if the task must not be batched with others. */
   readonly isAlone?: boolean;
+  /** True if the task is known not to write. */
+  readonly isReadOnly?: boolean;
   readonly run: (keys: Keys) => Reply | Promise<Reply>;
   /** Set for a command on the single row of its first argument, which may take the fast path. */
   readonly single?: SingleRow | undefined;
@@ -51,8 +53,8 @@ export interface SlotQueuesOptions {
  * the effects of the earlier ones, one write commits them all, and they reply once it is durable. A counter
  * that a thousand clients increment therefore takes only a few writes.
  *
- * Conflicts with other stores are handled by optimistic concurrency control: the write commits only if no key
- * has changed since it was read. Otherwise the batch runs again.
+ * A batch is one transaction of the client. If another store has changed one of its keys, the batch waits for
+ * its turn at the leaders of those keys and runs again.
  */
 export class SlotQueues {
   readonly #options: SlotQueuesOptions;
@@ -161,17 +163,14 @@ export class SlotQueues {
   }
 
   /** Never rejects: every task gets a reply. */
-  async #run(tasks: readonly Task[]): Promise<Reply[]> {
+  async #run(tasks: readonly Task[], writesAhead = false): Promise<Reply[]> {
     try {
-      for (let attempt = 0; attempt < conflictsMax; attempt++) {
-        const replies = await this.#attempt(tasks);
-        if (replies !== null) return replies;
-      }
-      return tasks.map(() => new RedisError('TRYAGAIN too many conflicts with concurrent writes to these keys'));
+      return await this.#transact(tasks, writesAhead);
     } catch (error) {
-      // The batch, or one of its tasks, exceeds a limit.
-      const isTooMuch = error instanceof SkerryError ? error.code === 'INVALID_ARGUMENT' : error instanceof RedisError;
-      return isTooMuch && tasks.length > 1 ? this.#runEach(tasks) : tasks.map(() => errorOf(error));
+      const isClusterError = error instanceof SkerryError && error.code !== 'INVALID_ARGUMENT';
+      if (!isClusterError && tasks.length > 1) return this.#runEach(tasks);
+      const isTooLarge = error instanceof SkerryError && error.details['reason'] === 'BATCH_TOO_LARGE';
+      return isTooLarge && !writesAhead ? this.#run(tasks, true) : tasks.map(() => errorOf(error));
     }
   }
 
@@ -182,31 +181,38 @@ export class SlotQueues {
     return replies;
   }
 
-  /** Returns null if another store has changed one of the keys. */
-  async #attempt(tasks: readonly Task[]): Promise<Reply[] | null> {
+  async #transact(tasks: readonly Task[], writesAhead: boolean): Promise<Reply[]> {
     const { client, runtime, discard } = this.#options;
-    const draft = new Draft(client, discard);
-    const keys = new Keys(draft, runtime);
-    // Skip oversized keys here. They are rejected when their command accesses them.
-    const wanted = tasks.flatMap((task) => task.keys).filter(({ length }) => length <= redisKeyBytesMax);
-    if (wanted.length > 0) await keys.prepare(wanted);
-    const replies: Reply[] = [];
-    for (const task of tasks) {
-      draft.begin();
-      try {
-        replies.push(await task.run(keys));
-        draft.keep();
-      } catch (error) {
-        if (error instanceof RedisError) {
-          draft.drop();
-          replies.push(error);
-        } else if (error instanceof SkerryError || tasks.length === 1) throw error;
-        else return this.#runEach(tasks);
-      }
-      if (draft.isFull && tasks.length > 1) return this.#runEach(tasks);
-    }
-    return (await draft.commit()) ? replies : null;
+    const draftOptions = { discard, writeAheadClient: writesAhead ? client : undefined };
+    const rows = tasks.flatMap(knownRows);
+    const { value } = await client.transaction(
+      async (transaction) => {
+        const draft = new Draft(transaction, draftOptions);
+        const keys = new Keys(draft, runtime);
+        if (rows.length > 0) await draft.load(rows);
+        const replies: Reply[] = [];
+        for (const task of tasks) {
+          draft.begin();
+          replies.push(await draft.runAtomically(() => task.run(keys)));
+        }
+        draft.end();
+        return { draft, replies };
+      },
+      {
+        // A batch that only reads does not queue for its keys unless it has had a conflict.
+        keys: tasks.every(({ isReadOnly }) => isReadOnly === true) ? undefined : rows,
+        timeoutMs: commandMsMax,
+        requestTimeoutMs: requestMsMax,
+      },
+    );
+    value.draft.runEffects();
+    return value.replies;
   }
+}
+
+/** Skips oversized keys. They are rejected when their command accesses them. */
+function knownRows({ keys }: Task): Buffer[] {
+  return keys.filter(({ length }) => length <= redisKeyBytesMax).map((key) => keyRow(key));
 }
 
 function runsAlone({ slots, isAlone = false }: Task): boolean {

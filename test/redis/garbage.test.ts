@@ -5,7 +5,7 @@ import { Dictionary, noValue } from '../../src/redis/data/dictionary.js';
 import { Draft } from '../../src/redis/data/draft.js';
 import { Keys } from '../../src/redis/data/keys.js';
 import { areaOf, keyOfRow, slots } from '../../src/redis/data/rows.js';
-import { elementsChangedMax, makingMsMax, scannedRowsMax, sweepIntervalMs } from '../../src/redis/limits.js';
+import { rowsInPlaceMax, scannedRowsMax, sweepIntervalMs, writeAheadMsMax } from '../../src/redis/limits.js';
 import { sweepStep } from '../../src/redis/garbage.js';
 import type { TestCluster } from '../../src/testing/index.js';
 import { until } from '../placement/support/running_members.js';
@@ -56,15 +56,20 @@ t.test(
     const { cluster, connect } = await redisFor(t);
     const redis = connect();
     const client = await clientOf(t, cluster);
-    const names = Array.from({ length: elementsChangedMax + 1 }, (_, at) => Buffer.from(String(at)));
+    const names = Array.from({ length: rowsInPlaceMax + 1 }, (_, at) => Buffer.from(String(at)));
     const runtime = cluster.connection.runtime ?? nodeRuntime();
-    const draft = new Draft(client, () => undefined);
-    const set = await Dictionary.open(new Keys(draft, runtime), Buffer.from('s'), 'set');
-    await set.put(names.map((name) => ({ name, value: noValue })));
-    set.save();
-    draft.keep();
-    await redis.set('s', 'came first');
-    t.equal(await draft.commit(), false);
+    const failing = client.transaction(async (transaction) => {
+      const draft = new Draft(transaction, { discard: () => undefined, writeAheadClient: client });
+      await draft.runAtomically(async () => {
+        const set = await Dictionary.open(new Keys(draft, runtime), Buffer.from('s'), 'set');
+        await set.put(names.map((name) => ({ name, value: noValue })));
+        set.save();
+        return null;
+      });
+      await redis.set('s', 'came first');
+      throw new Error('no commit');
+    });
+    await t.rejects(failing, { message: 'no commit' });
     const removed: Buffer[] = [];
     for (let from: Buffer | null = areaOf(0, 0); from !== null;) {
       from = await sweepStep(client, from, (elements) => removed.push(elements));
@@ -72,7 +77,7 @@ t.test(
     t.same(removed, [], 'a commit may still come');
     t.equal(await countElements(client), names.length + 1);
     await until('they are removed once the mark has expired', async () => {
-      await cluster.advance(Math.max(makingMsMax, sweepIntervalMs));
+      await cluster.advance(Math.max(writeAheadMsMax, sweepIntervalMs));
       return (await countElements(client)) === 0;
     });
     t.equal(await redis.get('s'), 'came first');

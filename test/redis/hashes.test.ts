@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { commandBytesMax } from '../../src/base/limits.js';
-import { elementsChangedMax } from '../../src/redis/limits.js';
+import { rowsInPlaceMax } from '../../src/redis/limits.js';
 import { anyKey, compareWithModel, genericSteps, type Model, type Step } from './model.js';
 import { redisFor } from './support.js';
 
@@ -89,12 +89,11 @@ t.test('HRANDFIELD returns random fields and repeats them only for a negative co
   t.ok(Array.isArray(repeated) && repeated.length === 1_000 && new Set(repeated).size < 500);
 });
 
-t.test('limits the rows that one command changes and the length of a field name', async (t) => {
-  const fields = Array.from({ length: elementsChangedMax + 1 }, (_, at) => [`f${at}`, 'x']);
+t.test('sets thousands of fields at once, and limits the length of a field name', async (t) => {
+  const fields = Array.from({ length: rowsInPlaceMax + 200 }, (_, at) => [`f${at}`, 'x']);
   await redis.hset('h', 'old', 'x');
-  await t.rejects(redis.hset('h', ...fields.flat()), { message: /^ERR the write changes more than 4000 rows/ });
-  t.equal(await redis.hlen('h'), 1);
-  t.equal(await redis.hset('h', ...fields.slice(1).flat()), elementsChangedMax);
+  t.equal(await redis.hset('h', ...fields.flat()), fields.length);
+  t.equal(await redis.hlen('h'), fields.length + 1);
   await t.rejects(redis.hset('h', 'x'.repeat(5_000), 'x'), {
     message: /^ERR the element has 5000 bytes; .* at most \d+/,
   });

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import type { KeyEntry, SkerryClient } from '../../src/client/index.js';
+import type { KeyEntry, RawTransaction } from '../../src/client/index.js';
 import { commands } from '../../src/redis/commands/index.js';
 import { keyspaceCommands } from '../../src/redis/commands/keyspace.js';
 import { Draft } from '../../src/redis/data/draft.js';
@@ -12,27 +12,31 @@ import type { RedisSession } from '../../src/redis/front.js';
 import { keptBytesMax } from '../../src/redis/limits.js';
 import { redisFor } from './support.js';
 
+const draftOptions = { discard: () => undefined };
 const elementBytes = 8 * 1024 * 1024;
 const elementsFitting = Math.floor(keptBytesMax / elementBytes) - 1;
 
-/** A fake client with a collection of large names and values that all share one buffer. */
-function clientWith(type: CollectionType, size: number): SkerryClient {
+/** A fake transaction with a collection of large names and values that all share one buffer. */
+function transactionWith(type: CollectionType, size: number): RawTransaction {
   const shared = Buffer.alloc(elementBytes, 'x');
   // For a stream, this encodes a single field.
   shared.writeUInt32BE(elementBytes - 4);
   const entry = { revision: 1, expiresAtMs: 0 };
+  const string = { ...entry, value: shared, tag: stringTag };
   const head = encodeHead({ type, size, first: 0, generation: Buffer.alloc(generationBytes) });
   // The names differ in length. Those of hashes are short, so that only the values count.
   const keyAt = (at: number): Buffer => shared.subarray(0, type === 'set' || type === 'zset' ? elementBytes - at : 99);
   return {
-    getEntry: () => Promise.resolve({ ...entry, value: head, tag: headTag }),
-    getEntries: (keys: readonly Buffer[]) =>
-      Promise.resolve(keys.map(() => ({ ...entry, value: shared, tag: stringTag }))),
+    prefetch: () => Promise.resolve(),
+    add: () => undefined,
+    getEntry: (key: Buffer) =>
+      Promise.resolve(String(key).endsWith('string') ? string : { ...entry, value: head, tag: headTag }),
+    getEntries: (keys: readonly Buffer[]) => Promise.resolve(keys.map(() => string)),
     async *scan(): AsyncGenerator<Partial<KeyEntry>> {
       await Promise.resolve();
       for (let at = 0; at < size; at++) yield { ...entry, key: keyAt(at), value: shared, tag: stringTag };
     },
-  } as unknown as SkerryClient;
+  } as unknown as RawTransaction;
 }
 
 for (const [type, line] of [
@@ -49,7 +53,7 @@ for (const [type, line] of [
   t.test(`${line} does not take all memory`, async (t) => {
     const [name = '', ...args] = line.split(' ');
     const run = async (size: number): Promise<unknown> => {
-      const keys = new Keys(new Draft(clientWith(type, size), () => undefined), nodeRuntime());
+      const keys = new Keys(new Draft(transactionWith(type, size), draftOptions), nodeRuntime());
       const words = args.map((arg) => Buffer.from(arg));
       return must(commands[name], name).run(keys, words, { judge: () => undefined });
     };
@@ -67,7 +71,7 @@ for (const [type, line, word] of [
 ] as const) {
   t.test(`what is in the reply of ${line} several times takes memory each time`, async (t) => {
     const run = async (times: number): Promise<unknown> => {
-      const keys = new Keys(new Draft(clientWith(type, 2), () => undefined), nodeRuntime());
+      const keys = new Keys(new Draft(transactionWith(type, 2), draftOptions), nodeRuntime());
       const whole = `${line.replace('-', String(-times))}${` ${word}`.repeat(word === '' ? 0 : times)}`;
       const [name = '', ...words] = whole.split(' ').map((one) => Buffer.from(one));
       return must(commands[String(name)], line).run(keys, words, { judge: () => undefined });
@@ -84,14 +88,15 @@ t.test('rejects a union of very many sets at the memory limit', async (t) => {
   // The union records for each element which sets contain it.
   const size = 4_000;
   const value = encodeHead({ type: 'set', size, first: 0, generation: Buffer.alloc(generationBytes) });
-  const client = {
-    getEntries: (keys: readonly Buffer[]) => Promise.resolve(keys.map(() => ({ value, tag: headTag, revision: 1 }))),
+  const transaction = {
+    prefetch: () => Promise.resolve(),
+    getEntry: () => Promise.resolve({ value, tag: headTag, revision: 1 }),
     async *scan(): AsyncGenerator<Partial<KeyEntry>> {
       await Promise.resolve();
       for (let at = 0; at < size; at++) yield { key: Buffer.alloc(100 + at), value: Buffer.alloc(0) };
     },
-  } as unknown as SkerryClient;
-  const keys = new Keys(new Draft(client, () => undefined), nodeRuntime());
+  } as unknown as RawTransaction;
+  const keys = new Keys(new Draft(transaction, draftOptions), nodeRuntime());
   const names = Array.from({ length: 10_000 }, () => Buffer.from('k'));
   const united = Promise.resolve(must(commands['SUNION'], 'SUNION').run(keys, names, { judge: () => undefined }));
   await t.rejects(united, { name: 'RedisError', message: /read in parts with SCAN/ });
@@ -102,7 +107,7 @@ t.test('limits the memory of the strings that a script or transaction creates', 
   const far = elementBytes - 2;
   const making = `for at = 1, 40 do redis.call('setrange', 'k' .. at, ${far}, 'x') end`;
   const tooMuch = /^ERR the operation needs more than 268435456 bytes of memory; split it into parts/;
-  await t.rejects(redis.eval(making, 0), { message: tooMuch });
+  await t.rejects(redis.eval(making, 0), { message: /^ERR a transaction can change at most \d+ bytes/ });
   // The undo log keeps every version of a string until the script ends.
   const appending = `redis.call('setrange', 'k', ${far - 40}, 'x') for _ = 1, 40 do redis.call('append', 'k', 'x') end`;
   await t.rejects(redis.eval(appending, 0), { message: tooMuch });
@@ -126,7 +131,7 @@ t.test('limits the memory of KEYS', async (t) => {
 
 t.test('elements that a command only counts do not count toward its memory limit', async (t) => {
   const keys = (type: CollectionType): Keys =>
-    new Keys(new Draft(clientWith(type, elementsFitting + 2), () => undefined), nodeRuntime());
+    new Keys(new Draft(transactionWith(type, elementsFitting + 2), draftOptions), nodeRuntime());
   const words = ['1', 'k'].map((arg) => Buffer.from(arg));
   const counted = must(commands['SINTERCARD'], 'SINTERCARD').run(keys('set'), words, { judge: () => undefined });
   t.equal(await counted, elementsFitting + 2);

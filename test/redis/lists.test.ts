@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import type { Redis } from 'ioredis';
 import t from 'tap';
-import { elementsChangedMax } from '../../src/redis/limits.js';
+import { rowsInPlaceMax } from '../../src/redis/limits.js';
 import { redisFor } from './support.js';
 
 type Command = readonly [name: string, ...args: (string | number)[]];
@@ -82,15 +82,15 @@ t.test('a list behaves like an array, with and without pipelining', async (t) =>
 
 /** Pushes the numbers from 0 to `count` - 1. */
 async function fill(redis: Redis, key: string, count: number): Promise<void> {
-  for (let from = 0; from < count; from += elementsChangedMax) {
-    const length = Math.min(elementsChangedMax, count - from);
+  for (let from = 0; from < count; from += rowsInPlaceMax) {
+    const length = Math.min(rowsInPlaceMax, count - from);
     await redis.rpush(key, ...Array.from({ length }, (_, at) => from + at));
   }
 }
 
 t.test('a long list can be changed at both ends and in the middle', async (t) => {
   const redis = (await redisFor(t)).connect();
-  const length = 3 * elementsChangedMax;
+  const length = 3 * rowsInPlaceMax;
   await fill(redis, 'long', length);
   t.equal(await redis.lpush('long', 'first'), length + 1);
   t.equal(await redis.rpop('long'), String(length - 1));
@@ -105,7 +105,7 @@ t.test('a long list can be changed at both ends and in the middle', async (t) =>
     'middle',
     String(length / 2 + 1),
   ]);
-  t.equal((await redis.lpop('long', elementsChangedMax + 1))?.length, elementsChangedMax + 1);
+  t.equal((await redis.lpop('long', rowsInPlaceMax + 1))?.length, rowsInPlaceMax + 1);
   t.equal(await redis.ltrim('long', -2, -1), 'OK');
   t.same(await redis.lrange('long', 0, -1), [String(length - 3), String(length - 2)]);
 });

@@ -39,16 +39,20 @@ t.test('reads of an element and of the metadata of its key are validated togethe
   await redis.hset('h', 'field', 0);
   /** Returns whether these commands commit as one transaction if the key changes after it was read. */
   const areOneMoment = async (...names: readonly string[]): Promise<boolean> => {
-    const draft = new Draft(client, () => undefined);
-    const keys = new Keys(draft, nodeRuntime());
-    await keys.prepare([key]);
-    await redis.hincrby('h', 'field', 1);
-    draft.begin();
-    for (const name of names) {
-      const { run } = must(commands[name], name);
-      await run(keys, [key, Buffer.from('field')], { judge: () => undefined });
-    }
-    return draft.commit();
+    let attempts = 0;
+    await client.transaction(async (transaction) => {
+      const draft = new Draft(transaction, { discard: () => undefined });
+      const keys = new Keys(draft, nodeRuntime());
+      await keys.prepare([key]);
+      if (++attempts === 1) await redis.hincrby('h', 'field', 1);
+      draft.begin();
+      for (const name of names) {
+        const { run } = must(commands[name], name);
+        await run(keys, [key, Buffer.from('field')], { judge: () => undefined });
+      }
+      draft.end();
+    });
+    return attempts === 1;
   };
   t.equal(await areOneMoment('HGET', 'HLEN'), false);
   t.equal(await areOneMoment('HLEN', 'HGET'), false);

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { elementsChangedMax, elementsMadeMax } from '../../src/redis/limits.js';
+import { rowsInPlaceMax } from '../../src/redis/limits.js';
 import { anyKey, compareWithModel, genericSteps, type Model, type Step } from './model.js';
 import { redisFor } from './support.js';
 
@@ -102,19 +102,14 @@ t.test('combines sets that are larger than one scan page', async (t) => {
   t.same(new Set(await redis.smembers('all')), new Set(numbers(0, 3_700)));
 });
 
-t.test('a whole set of any size can be popped, but a partial pop is limited', async (t) => {
-  const members = Array.from({ length: 2 * elementsChangedMax }, (_, at) => String(at));
+t.test('a large set can be popped in part or as a whole', async (t) => {
+  const members = Array.from({ length: 2 * rowsInPlaceMax }, (_, at) => String(at));
   t.equal(await redis.sadd('s', ...members), members.length);
-  await t.rejects(redis.spop('s', elementsChangedMax + 1), { message: /^ERR the write changes more than 4000 rows/ });
+  const popped = await redis.spop('s', rowsInPlaceMax + 200);
+  t.equal(await redis.sadd('s', ...popped), rowsInPlaceMax + 200);
   t.equal(await redis.sunionstore('t', 's'), members.length);
   t.equal(await redis.rename('t', 'u'), 'OK');
   t.same(new Set(await redis.smembers('u')), new Set(members));
   t.equal((await redis.spop('s', members.length)).length, members.length);
   t.equal(await redis.scard('s'), 0);
-});
-
-t.test('limits the size of a set that one command creates', async (t) => {
-  const members = Array.from({ length: elementsMadeMax + 1 }, (_, at) => String(at));
-  await t.rejects(redis.call('sadd', ['s', ...members]), { message: /^ERR the write changes more than 200000 rows/ });
-  t.equal(await redis.exists('s'), 0);
 });

@@ -1,11 +1,9 @@
 import t from 'tap';
-import { nodeRuntime } from '../../src/base/node_runtime.js';
-import type { SkerryClient } from '../../src/client/index.js';
 import type { Keys } from '../../src/redis/data/keys.js';
 import { slotsOf } from '../../src/redis/data/rows.js';
-import { keptBytesMax, redisKeyBytesMax } from '../../src/redis/limits.js';
+import { argumentBytesMax, redisKeyBytesMax } from '../../src/redis/limits.js';
 import { RedisError, type Reply } from '../../src/redis/protocol/reply.js';
-import { SlotQueues } from '../../src/redis/slot_queues.js';
+import type { Task } from '../../src/redis/slot_queues.js';
 import { queuesFor } from './support.js';
 
 t.test('a failing command does not fail the others in its batch', async (t) => {
@@ -42,21 +40,22 @@ t.test('a failing command does not fail the others in its batch', async (t) => {
   ]);
 });
 
-t.test('commands that together exceed the memory limit run one by one', async (t) => {
-  const value = Buffer.alloc(keptBytesMax / 4);
-  const row = { value, tag: 0, expiresAtMs: 0, revision: 1 };
-  const client = {
-    getEntry: () => Promise.resolve(row),
-    getEntries: (keys: readonly Buffer[]) => Promise.resolve(keys.map(() => row)),
-  } as unknown as SkerryClient;
-  const queues = new SlotQueues({ client, runtime: nodeRuntime(), discard: () => undefined });
-  const lengthOf = (key: Buffer, isKnown: boolean): Promise<Reply> =>
-    new Promise((settle) => {
-      const run = async (keys: Keys): Promise<Reply> => (await keys.string(key))?.value.length ?? null;
-      queues.submit({ keys: isKnown ? [key] : [], slots: slotsOf([key]), run, settle });
-    });
-  for (const isKnown of [true, false]) {
-    const lengths = await Promise.all(Array.from({ length: 9 }, (_, at) => lengthOf(Buffer.from(`{k}${at}`), isKnown)));
-    t.same(new Set(lengths), new Set([value.length]));
-  }
+t.test('commands that together exceed the size of a transaction run one by one', async (t) => {
+  const { queues } = await queuesFor(t);
+  const value = Buffer.alloc(argumentBytesMax);
+  const slots = slotsOf([Buffer.from('{k}')]);
+  const submit = (run: Task['run']): Promise<Reply> =>
+    new Promise((settle) => queues.submit({ keys: [], slots, run, settle }));
+  const names = (prefix: string): Buffer[] => Array.from({ length: 6 }, (_, at) => Buffer.from(`{k}${prefix}${at}`));
+  // The first command runs immediately. The next two are batched, and each buffers 48 MiB.
+  const fill = (prefix: string) => (keys: Keys) => {
+    for (const key of names(prefix)) keys.setString(key, value);
+    return prefix;
+  };
+  const fillAndClear = (keys: Keys): Reply => {
+    fill('b')(keys);
+    for (const key of names('b')) keys.setString(key, Buffer.alloc(0));
+    return 'b';
+  };
+  t.same(await Promise.all([submit(() => 'first'), submit(fill('a')), submit(fillAndClear)]), ['first', 'a', 'b']);
 });

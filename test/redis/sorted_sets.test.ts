@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { placeOf } from '../../src/redis/data/sorted_set.js';
-import { elementsChangedMax } from '../../src/redis/limits.js';
+import { rowsInPlaceMax } from '../../src/redis/limits.js';
 import { anyKey, compareWithModel, genericSteps, type Model, type Step } from './model.js';
 import { redisFor } from './support.js';
 
@@ -153,14 +153,13 @@ t.test('ranges and ranks of a large set are correct from either end', async (t) 
   t.equal(await redis.zcount('z', '(10', 1_990), 1_980);
 });
 
-t.test('ZADD is limited at two rows per element, and a range removal is not limited', async (t) => {
-  const elements = Array.from({ length: elementsChangedMax }, (_, at) => [at, String(at)]);
+t.test('adds and removes thousands of elements at once, and keeps the expiry', async (t) => {
+  const elements = Array.from({ length: rowsInPlaceMax }, (_, at) => [at, String(at)]);
   t.equal(await redis.zadd('z', ...elements.flat()), elements.length);
   await redis.expire('z', 1_000);
   const others = elements.slice(elements.length / 2 - 1).map(([score = 0, name = '']) => [score, `other ${name}`]);
-  await t.rejects(redis.zadd('z', ...others.flat()), { message: /^ERR the write changes more than 4000 rows/ });
-  t.equal(await redis.zadd('z', ...others.slice(1).flat()), elements.length / 2);
-  t.equal(await redis.zremrangebyscore('z', 2, 'inf'), 1.5 * elements.length - 2);
+  t.equal(await redis.zadd('z', ...others.flat()), others.length);
+  t.equal(await redis.zremrangebyscore('z', 2, 'inf'), elements.length + others.length - 2);
   t.same(await redis.zrange('z', 0, -1), ['0', '1']);
   t.ok((await redis.ttl('z')) > 0);
 });

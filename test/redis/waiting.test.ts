@@ -96,13 +96,15 @@ t.test('puts an element back if its client disconnects while it is being taken',
   let leave = (): void => undefined;
   // The blocked client disconnects just as a write is sent.
   const { queues, waiters } = await queuesFor(t, (client) => {
-    const write: SkerryClient['write'] = (...args) => {
-      leave();
-      return client.write(...args);
-    };
+    const transaction: SkerryClient['transaction'] = (body, options) =>
+      client.transaction(async (attempt) => {
+        const result = await body(attempt);
+        leave();
+        return result;
+      }, options);
     return new Proxy(client, {
       get: (target, name) => {
-        const found: unknown = name === 'write' ? write : Reflect.get(target, name, target);
+        const found: unknown = name === 'transaction' ? transaction : Reflect.get(target, name, target);
         return typeof found === 'function' ? (found.bind(target) as unknown) : found;
       },
     });

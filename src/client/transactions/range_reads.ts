@@ -34,13 +34,14 @@ export interface PageOptions {
 
 /** Reads pages on demand. Prefetching would count as a second read of a range that needs only one. */
 export async function* readPages(
-  { core, consistency, deadlineMs, signal }: BatchContext,
+  context: BatchContext,
   span: PrefixedSpan,
   options: PageOptions,
 ): AsyncGenerator<ScanPage, void, undefined> {
-  const time = { timeoutMs: Infinity, endMs: deadlineMs };
-  const request = { ...options, prefix: span.prefix, consistency, time, signal };
+  const { core, consistency, signal } = context;
   for (let rest: KeySpan | null = span; rest !== null;) {
+    const time = { timeoutMs: Infinity, endMs: context.deadlineMs };
+    const request = { ...options, prefix: span.prefix, consistency, time, signal };
     const page = await fetchPage(core, request, rest, Infinity);
     rest = rangeAfter(page, rest, options.reverse);
     yield page;

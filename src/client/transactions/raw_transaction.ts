@@ -1,4 +1,4 @@
-import { inRange, hasPrefix } from '../../base/encoded_key.js';
+import { hasPrefix } from '../../base/encoded_key.js';
 import { type Footprint, rangeContains } from '../../base/footprint.js';
 import { scanRowsMax } from '../../base/limits.js';
 import type { Check } from '../../wire/kv_codec.js';
@@ -195,6 +195,19 @@ export class RawTransaction {
     this.#writes.rollBackTo(savepoint);
   }
 
+  /** Invalidates all savepoints, and frees the overwritten values that they retain. */
+  releaseSavepoints(): void {
+    this.#writes.releaseSavepoints();
+  }
+
+  /**
+   * @internal Declares that the reads so far are consistent because of how the caller's data is written. A
+   * transaction that writes nothing then needs no validation.
+   */
+  declareConsistent(): void {
+    if (!this.reads.hasAssumedRows) this.reads.responses = Math.min(this.reads.responses, 1);
+  }
+
   /** @internal Rejects further calls. A call that was not awaited would otherwise be lost silently. */
   end(): void {
     this.#hasEnded = true;
@@ -236,10 +249,12 @@ export class RawTransaction {
   }
 
   #bufferedIn({ startKey, endKey, prefix }: PrefixedSpan): BufferedKey[] {
-    const { core } = this.#context;
-    return [...this.#writes.keys.values()].filter(
-      ({ key }) => hasPrefix(key, prefix) && inRange(core.encodedKey(key), startKey, endKey),
-    );
+    const [start, end] = [startKey.toString('latin1'), endKey.toString('latin1')];
+    const found: BufferedKey[] = [];
+    for (const own of this.#writes.keys.values()) {
+      if (own.name >= start && (end === '' || own.name < end) && hasPrefix(own.key, prefix)) found.push(own);
+    }
+    return found;
   }
 
   #checkOpen(): void {

@@ -22,6 +22,7 @@ export class ReadSet {
   readonly ranges: RangeRead[] = [];
   /** The number of store responses that the reads came from. A single response is a consistent snapshot. */
   responses = 0;
+  hasAssumedRows = false;
   readonly #context: BatchContext;
   /** Also contains prefetched keys that the transaction has not used. */
   readonly #fetched = new Map<string, FetchedKey>();
@@ -39,6 +40,7 @@ export class ReadSet {
   assume(key: Buffer, row: DecodedRow | null): void {
     this.#fetched.set(this.nameOf(key), { key, row });
     this.responses = Infinity;
+    this.hasAssumedRows = true;
   }
 
   async prefetch(keys: readonly Buffer[]): Promise<void> {

@@ -1,7 +1,7 @@
 import { backoffMs } from '../../base/backoff.js';
 import { decodeKey } from '../../base/encoded_key.js';
 import { coarsenFootprint, coversReads, type Footprint, footprintSize, mergeFootprints } from '../../base/footprint.js';
-import { reservedKeysMax } from '../../base/limits.js';
+import { commandOpsMax, reservedKeysMax } from '../../base/limits.js';
 import { sleep } from '../../base/runtime.js';
 import type { Claim } from '../../base/wait_queue.js';
 import type { Finding } from '../../wire/kv_codec.js';
@@ -31,6 +31,8 @@ export interface TransactionRequest<T> extends Pick<CommitRequest, 'report' | 'a
   /** Keys that the transaction is known to read and write. */
   readonly keys: readonly Buffer[];
   readonly context: BatchContext;
+  /** If set, each read and each commit of ordinary size fails after this time, before the deadline. */
+  readonly requestTimeoutMs?: number | undefined;
 }
 
 /** What a transaction holds from one attempt to the next. */
@@ -76,7 +78,7 @@ export class TransactionRunner {
         const hadTurn = progress.turn !== null;
         const { core } = request.context;
         const context = { ...request.context, core: progress.reservation === null ? core : bypassQueues(core) };
-        const transaction = new RawTransaction(context);
+        const transaction = new RawTransaction(withRequestTimeout(context, request.requestTimeoutMs));
         const committed = await this.#attempt(transaction, progress, { ...request, context });
         if (committed !== null) return committed;
         if (runtime.nowMs() >= context.deadlineMs) throw contentionError();
@@ -119,7 +121,9 @@ export class TransactionRunner {
     const reservation = progress.reservation?.number;
     const commit = (more: Partial<CommitRequest>): ReturnType<typeof commitAtomically> => {
       const base = { mutations: [], checks: reads.checks(), ranges: reads.ranges, reservation, allowUnlockedRanges };
-      return commitAtomically(context, { ...base, ...more });
+      const whole = { ...base, ...more };
+      const isLarge = whole.mutations.length + whole.checks.length > commandOpsMax;
+      return commitAtomically(isLarge ? context : withRequestTimeout(context, request.requestTimeoutMs), whole);
     };
     const validate = async (): Promise<boolean> => (await reads.isConsistent()) ?? (await commit({})).applied;
 
@@ -233,6 +237,20 @@ export class TransactionRunner {
       this.#contended.delete(oldest);
     }
   }
+}
+
+/** Returns a context whose deadline is `timeoutMs` after the start of each request, at the latest. */
+function withRequestTimeout(context: BatchContext, timeoutMs: number | undefined): BatchContext {
+  if (timeoutMs === undefined) return context;
+  const { core, consistency, signal } = context;
+  return {
+    core,
+    consistency,
+    signal,
+    get deadlineMs() {
+      return Math.min(context.deadlineMs, core.runtime.nowMs() + timeoutMs);
+    },
+  };
 }
 
 /** Whether an error of the client makes validation pointless, because it would fail in the same way. */

@@ -44,6 +44,10 @@ export class WriteBuffer {
     for (const { name, before } of this.#undo?.splice(savepoint).reverse() ?? []) this.#replace(name, before);
   }
 
+  releaseSavepoints(): void {
+    this.#undo = null;
+  }
+
   #replace(name: string, by: BufferedKey | undefined): void {
     this.#bytes += bytesOf(by) - bytesOf(this.keys.get(name));
     if (by === undefined) this.keys.delete(name);

@@ -1,4 +1,4 @@
-import { checkRows, type Keys, typeOf } from '../data/keys.js';
+import { type Keys, typeOf } from '../data/keys.js';
 import { ok, RedisError, Status, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import {
@@ -75,7 +75,7 @@ function timeToLive(unitMs: number, isLength: boolean): RedisCommand {
   });
 }
 
-/** Copies a key of any type. A collection's elements are rewritten, so their number is limited. */
+/** Copies a key of any type. A collection's elements are rewritten, so they must fit into memory. */
 async function copyKey(keys: Keys, from: Buffer, to: Buffer): Promise<void> {
   const row = await keys.row(from);
   if (row === null) return;
@@ -87,11 +87,13 @@ async function copyKey(keys: Keys, from: Buffer, to: Buffer): Promise<void> {
   }
   const source = await keys.collection(from, type);
   const target = keys.newCollection(to, type);
-  let rows = 0;
   for await (const element of keys.draft.scan({ prefix: source.elements })) {
-    checkRows(++rows, true);
-    keys.draft.kept.add(element.row.value);
-    keys.draft.set(Buffer.concat([target.elements, element.key.subarray(source.elements.length)]), element.row);
+    keys.draft.kept.add(element.value);
+    keys.draft.set(
+      Buffer.concat([target.elements, element.key.subarray(source.elements.length)]),
+      element,
+      target.elements,
+    );
   }
   keys.save({ ...target, size: source.size, first: source.first, expiresAtMs: source.expiresAtMs });
 }

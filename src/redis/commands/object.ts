@@ -89,8 +89,8 @@ function samplesOf([option, count, ...more]: Request): number {
 async function elementBytes({ draft }: Keys, { elements, size }: Head, samples: number): Promise<number> {
   let bytes = 0;
   let seen = 0;
-  for await (const { key, row } of draft.scan({ prefix: elements, pageSize: samples })) {
-    bytes += key.length + row.value.length;
+  for await (const { key, value } of draft.scan({ prefix: elements, pageSize: samples })) {
+    bytes += key.length + value.length;
     if (++seen === samples) break;
   }
   return Math.round((bytes / seen) * size);

@@ -1,6 +1,5 @@
 import type { Keys } from '../data/keys.js';
 import { everything, scoreOf, type Scored, SortedSet } from '../data/sorted_set.js';
-import { elementsChangedMax } from '../limits.js';
 import { Couples, Double, doubleText, noArray, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, none, onKey, wordOf } from './command.js';
@@ -95,14 +94,15 @@ async function removeNamed(keys: Keys, [key = none, ...names]: Request): Promise
 export async function removeScored(keys: Keys, set: SortedSet, elements: readonly Scored[]): Promise<void> {
   if (elements.length === 0) return;
   if (elements.length === set.size) await keys.delete(set.head.key);
-  else if (2 * elements.length > elementsChangedMax) await keepOthers(keys, set, elements);
+  else if (keys.draft.prefersCopy(2 * elements.length, 2 * (set.size - elements.length)))
+    await keepOthers(keys, set, elements);
   else {
     for (const element of elements) set.deleteScored(element);
     set.save();
   }
 }
 
-/** Copies the remaining elements to a new collection, because one write can delete only so many rows. */
+/** Copies the remaining elements to a new collection. */
 async function keepOthers(keys: Keys, set: SortedSet, removed: readonly Scored[]): Promise<void> {
   const { key, expiresAtMs } = set.head;
   const names = new Set(removed.map(({ name }) => name.toString('latin1')));

@@ -1,6 +1,6 @@
 import type { Keys } from '../data/keys.js';
 import { firstId, idAfter, idBefore, isLess, lastId, Stream, type StreamEntry, type StreamId } from '../data/stream.js';
-import { elementsChangedMax } from '../limits.js';
+import { approximateTrimMax } from '../limits.js';
 import { Entries, noArray, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, none, onKey, wordOf } from './command.js';
@@ -44,30 +44,36 @@ function nextId(text: string, last: StreamId | null, nowMs: number): StreamId {
 interface Trimming {
   readonly length: number | null;
   readonly from: StreamId | null;
+  /** The most entries to remove. */
+  readonly limit: number;
 }
 
 /**
  * Parses `MAXLEN | MINID [= | ~] threshold [LIMIT count]` and returns the position after it. An approximate
- * threshold is treated as exact.
+ * threshold is treated as exact, up to the limit.
  */
 function trimmingAt(args: Request, begin: number): { readonly trimming: Trimming; readonly end: number } {
   const word = wordOf(argument(args, begin));
   let at = begin + 1;
-  if (['=', '~'].includes(argument(args, at).toString('latin1'))) at++;
+  const operator = argument(args, at).toString('latin1');
+  if (operator === '=' || operator === '~') at++;
   const threshold = argument(args, at++);
-  if (wordOf(args[at]) === 'LIMIT') at += 2;
+  let limit = operator === '~' ? approximateTrimMax : Infinity;
+  if (wordOf(args[at]) === 'LIMIT') {
+    limit = integerWithin(argument(args, at + 1), 0, 'ERR The LIMIT argument must be >= 0.') || Infinity;
+    if (operator !== '~') throw new RedisError('ERR syntax error, LIMIT cannot be used without the special ~ option');
+    at += 2;
+  }
   const isLength = word === 'MAXLEN';
   const length = isLength ? integerWithin(threshold, 0, 'ERR The MAXLEN argument must be >= 0.') : null;
-  return { trimming: { length, from: isLength ? null : idOf(threshold.toString('latin1'), 0n) }, end: at };
+  return { trimming: { length, from: isLength ? null : idOf(threshold.toString('latin1'), 0n), limit }, end: at };
 }
 
-async function trim(stream: Stream, { length, from }: Trimming): Promise<number> {
-  const wanted = length === null ? elementsChangedMax : Math.min(stream.size - length, elementsChangedMax);
-  const to = from === null ? lastId : from.ms === 0n && from.serial === 0n ? null : idBefore(from);
-  if (wanted <= 0 || to === null) return 0;
-  const ids: StreamId[] = [];
-  for await (const { id } of stream.scan(firstId, to, wanted)) ids.push(id);
-  return ids.length === 0 ? 0 : stream.remove(ids);
+async function trim(stream: Stream, { length, from, limit }: Trimming): Promise<number> {
+  const count = from === null ? Math.min(stream.size - (length ?? 0), limit) : await stream.countBefore(from, limit);
+  if (count <= 0) return 0;
+  await stream.removeOldest(count);
+  return count;
 }
 
 const isTrimming = (word: string): boolean => word === 'MAXLEN' || word === 'MINID';

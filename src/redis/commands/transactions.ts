@@ -1,6 +1,5 @@
 import type { OpenTransaction, RedisSession, SessionCommands } from '../front.js';
 import type { Keys } from '../data/keys.js';
-import { keyRow } from '../data/rows.js';
 import { transactionTurnMs, watchedKeysMax } from '../limits.js';
 import { noArray, ok, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
@@ -51,7 +50,7 @@ async function watch(session: RedisSession, keys: Request): Promise<Reply> {
     for (const key of keys) {
       const name = key.toString('latin1');
       if (!session.watched.has(name)) {
-        session.watched.set(name, { key: Buffer.from(key), revision: found.draft.revisionOf(keyRow(key)) });
+        session.watched.set(name, { key: Buffer.from(key), revision: await found.revision(key) });
       }
     }
     return ok;
@@ -72,8 +71,8 @@ async function execute(session: RedisSession): Promise<Reply> {
   if (transaction.commands.length === 0 && all.length === 0) return [];
   return session.onKeys(all, async (found) => {
     await found.prepare(watched.map(({ key }) => key));
-    const isUnchanged = watched.every(({ key, revision }) => found.draft.revisionOf(keyRow(key)) === revision);
-    return isUnchanged ? runAll(found, transaction, session) : noArray;
+    for (const { key, revision } of watched) if ((await found.revision(key)) !== revision) return noArray;
+    return runAll(found, transaction, session);
   });
 }
 
@@ -86,16 +85,13 @@ async function runAll(keys: Keys, { commands }: OpenTransaction, session: RedisS
       await new Promise<void>((resolve) => runtime.nextTurn(resolve));
       sinceMs = runtime.nowMs();
     }
-    try {
+    const reply = await keys.draft.runAtomically(() => {
       // The permissions may have changed since the command was queued.
       session.judge(name, command, keysOf(command, args));
-      replies.push(await command.run(keys, args, session));
-      keys.draft.keep();
-    } catch (error) {
-      if (!(error instanceof RedisError)) throw error;
-      keys.draft.drop();
-      replies.push(error);
-    }
+      return command.run(keys, args, session);
+    });
+    replies.push(reply);
+    keys.draft.releaseSavepoints();
   }
   return replies;
 }

@@ -2,8 +2,8 @@ import { crc32 } from 'node:zlib';
 import { keyBytesMax } from '../../base/limits.js';
 import { randomPoolMin, scannedRowsMax } from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
-import { type CollectionType, stringTag } from './head.js';
-import { checkRows, Collection, type Keys } from './keys.js';
+import type { CollectionType } from './head.js';
+import { Collection, type Keys } from './keys.js';
 
 export interface Element {
   readonly name: Buffer;
@@ -28,8 +28,6 @@ const hashesEnd = 2 ** 32;
  * hash is small enough to serve as a cursor for any client.
  */
 export class Dictionary extends Collection {
-  #changedRows = 0;
-
   /** @throws RedisError WRONGTYPE */
   static async open(keys: Keys, key: Buffer, type: CollectionType): Promise<Dictionary> {
     return new Dictionary(keys, await keys.collection(key, type));
@@ -80,20 +78,6 @@ export class Dictionary extends Collection {
     this.head.size--;
   }
 
-  /**
-   * Writes a row under this collection's prefix.
-   * @throws RedisError if one command changes too many rows
-   */
-  protected setRow(key: Buffer, value: Buffer): void {
-    checkRows(++this.#changedRows, this.head.isNew);
-    this.keys.draft.set(key, { value, tag: stringTag, expiresAtMs: 0 });
-  }
-
-  protected deleteRow(key: Buffer): void {
-    checkRows(++this.#changedRows, this.head.isNew);
-    this.keys.draft.delete(key);
-  }
-
   /** Scans the elements, starting at the hash `from`. A scan with `keysOnly` is faster. */
   async *scan(
     from = 0,
@@ -104,8 +88,8 @@ export class Dictionary extends Collection {
     const { elements } = this.head;
     const nameAt = elements.length + 1 + hashBytes;
     const range = { prefix: Buffer.concat([elements, Buffer.of(area)]), start: this.#rowKey(from), keysOnly, pageSize };
-    for await (const { key, row } of this.keys.draft.scan(range)) {
-      yield { hash: key.readUInt32BE(elements.length + 1), name: key.subarray(nameAt), value: row.value };
+    for await (const { key, value } of this.keys.draft.scan(range)) {
+      yield { hash: key.readUInt32BE(elements.length + 1), name: key.subarray(nameAt), value };
     }
   }
 

@@ -1,5 +1,5 @@
 import type { Runtime } from '../../base/runtime.js';
-import { elementsChangedMax, elementsMadeMax, redisKeyBytesMax } from '../limits.js';
+import { redisKeyBytesMax } from '../limits.js';
 import { RedisError, wrongType } from '../protocol/reply.js';
 import type { Draft, RedisRow } from './draft.js';
 import {
@@ -48,8 +48,12 @@ export class Keys {
 
   /** Returns the row of a key of any type. */
   async row(key: Buffer): Promise<RedisRow | null> {
-    const [row = null] = await this.draft.read([rowKeyOf(key)]);
-    return row;
+    return this.draft.read(rowKeyOf(key));
+  }
+
+  /** Returns the revision of a key that the transaction has not written, or 0 if the key does not exist. */
+  async revision(key: Buffer): Promise<number> {
+    return (await this.draft.read(rowKeyOf(key)))?.revision ?? 0;
   }
 
   /** @throws RedisError WRONGTYPE */
@@ -83,7 +87,6 @@ export class Keys {
   /** Call it after every change to a collection. An empty collection is deleted. */
   save(head: Head): void {
     const { key, size, expiresAtMs } = head;
-    if (head.isNew) this.draft.make(head.elements);
     if (size > 0) this.draft.set(keyRow(key), { value: encodeHead(head), tag: headTag, expiresAtMs });
     else this.draft.delete(keyRow(key));
   }
@@ -131,6 +134,26 @@ export abstract class Collection {
   save(): void {
     this.keys.save(this.head);
   }
+
+  /** Writes an element row. */
+  protected setRow(key: Buffer, value: Buffer): void {
+    this.#write(key, { value, tag: stringTag, expiresAtMs: 0 });
+  }
+
+  protected deleteRow(key: Buffer): void {
+    this.#write(key, null);
+  }
+
+  /** Continues with an empty generation. The old elements are removed later by a range delete. */
+  protected startNewGeneration(): void {
+    const { key, type, elements, expiresAtMs } = this.head;
+    this.keys.draft.discard(elements);
+    this.head = { ...this.keys.newCollection(key, type), expiresAtMs };
+  }
+
+  #write(key: Buffer, row: RedisRow | null): void {
+    this.keys.draft.set(key, row, this.head.isNew === true ? this.head.elements : undefined);
+  }
 }
 
 function headOf(key: Buffer, { value, expiresAtMs }: RedisRow, content = decodeHead(value)): Head {
@@ -165,13 +188,4 @@ function rowKeyOf(key: Buffer): Buffer {
 function checked(key: Buffer): Buffer {
   if (key.length <= redisKeyBytesMax) return key;
   throw new RedisError(`ERR the key has ${key.length} bytes; at most ${redisKeyBytesMax} are allowed`);
-}
-
-/**
- * Checks the number of element rows that a command changes. A new collection has a higher limit.
- * @throws RedisError
- */
-export function checkRows(rows: number, isNew = false): void {
-  const max = isNew ? elementsMadeMax : elementsChangedMax;
-  if (rows > max) throw new RedisError(`ERR the write changes more than ${max} rows; change fewer elements at a time`);
 }

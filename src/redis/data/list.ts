@@ -1,6 +1,5 @@
-import { elementsChangedMax, scannedRowsMax } from '../limits.js';
-import { stringTag } from './head.js';
-import { checkRows, Collection, type Keys } from './keys.js';
+import { scannedRowsMax } from '../limits.js';
+import { Collection, type Keys } from './keys.js';
 
 export type Side = 'left' | 'right';
 
@@ -26,12 +25,11 @@ export class RedisList extends Collection {
   }
 
   set(index: number, value: Buffer): void {
-    this.keys.draft.set(this.#rowKey(index), { value, tag: stringTag, expiresAtMs: 0 });
+    this.setRow(this.#rowKey(index), value);
   }
 
   /** The last value ends up outermost. */
   push(side: Side, values: readonly Buffer[]): void {
-    checkRows(values.length, this.size === 0);
     for (const value of values) {
       if (side === 'left') this.head.first--;
       this.head.size++;
@@ -69,20 +67,17 @@ export class RedisList extends Collection {
     const range = { prefix: this.head.elements, start: this.#rowKey(begin), end: this.#rowKey(begin + count) };
     const pageSize = Math.min(count, scannedRowsMax);
     let index = reverse ? from - 1 : from;
-    for await (const { row } of this.keys.draft.scan({ ...range, reverse, pageSize })) {
-      yield { index, value: row.value };
+    for await (const { value } of this.keys.draft.scan({ ...range, reverse, pageSize })) {
+      yield { index, value };
       index += reverse ? -1 : 1;
     }
   }
 
-  /**
-   * Removes elements from both ends. If they are too many for one write, the remaining elements are copied to
-   * a new collection, and the size limit applies to those.
-   */
+  /** Removes elements from both ends. */
   async cut(left: number, right: number): Promise<void> {
     const removed = left + right;
     const kept = this.size - removed;
-    if (removed > elementsChangedMax) return this.#replace(left, kept, (values) => values);
+    if (this.keys.draft.prefersCopy(removed, kept)) return this.#replace(left, kept, (values) => values);
     for (let at = 0; at < left; at++) this.#clear(at);
     for (let at = 0; at < right; at++) this.#clear(this.size - 1 - at);
     this.head.first += left;
@@ -93,7 +88,7 @@ export class RedisList extends Collection {
   async insert(index: number, value: Buffer): Promise<void> {
     const isLeft = index < this.size / 2;
     const [from, count] = isLeft ? [0, index] : [index, this.size - index];
-    if (count >= elementsChangedMax) {
+    if (this.keys.draft.prefersCopy(count + 1, this.size + 1)) {
       return this.#replace(0, this.size, (values) => values.toSpliced(index, 0, value));
     }
     const moved = await this.slice(from, count);
@@ -115,7 +110,7 @@ export class RedisList extends Collection {
       if (to - removed - 1 > stays.to - stays.from) stays = { from: removed + 1, to, removedBefore: at + 1 };
     }
     const isRemoved = new Set(indexes);
-    if (this.size - (stays.to - stays.from) > elementsChangedMax) {
+    if (this.keys.draft.prefersCopy(this.size - (stays.to - stays.from), this.size - indexes.length)) {
       return this.#replace(0, this.size, (values) => values.filter((_value, at) => !isRemoved.has(at)));
     }
     const before = await this.slice(0, stays.from);
@@ -127,18 +122,15 @@ export class RedisList extends Collection {
     await this.cut(stays.removedBefore, indexes.length - stays.removedBefore);
   }
 
-  /** Rewrites the list as a new collection. The old elements are removed later by a range delete. */
+  /** Rewrites the list as a new collection. */
   async #replace(from: number, count: number, change: (values: Buffer[]) => Buffer[]): Promise<void> {
-    checkRows(count, true);
     const values = change(await this.slice(from, count));
-    const { key, elements, expiresAtMs } = this.head;
-    this.keys.draft.discard(elements);
-    this.head = { ...this.keys.newCollection(key, 'list'), expiresAtMs };
+    this.startNewGeneration();
     this.push('right', values);
   }
 
   #clear(index: number): void {
-    this.keys.draft.delete(this.#rowKey(index));
+    this.deleteRow(this.#rowKey(index));
   }
 
   #rowKey(index: number): Buffer {

@@ -1,6 +1,6 @@
 import { scannedRowsMax } from '../limits.js';
-import { stringTag } from './head.js';
-import { checkRows, Collection, type Keys } from './keys.js';
+import { countUpTo } from './draft.js';
+import { Collection, type Keys } from './keys.js';
 
 /** An entry id such as `1526919030474-55`: milliseconds and a sequence number. */
 export interface StreamId {
@@ -30,7 +30,7 @@ export class Stream extends Collection {
   /** The id must be greater than all existing ids. */
   add({ id, fields }: StreamEntry): void {
     this.head.size++;
-    this.keys.draft.set(this.#rowKey(id), { value: encodeFields(fields), tag: stringTag, expiresAtMs: 0 });
+    this.setRow(this.#rowKey(id), encodeFields(fields));
   }
 
   async greatestId(): Promise<StreamId | null> {
@@ -50,8 +50,8 @@ export class Stream extends Collection {
     const range = { prefix, start: this.#rowKey(from), end, reverse, pageSize: Math.min(count, scannedRowsMax) };
     let left = this.size === 0 ? 0 : count;
     if (left <= 0) return;
-    for await (const { key, row } of this.keys.draft.scan(range)) {
-      yield { id: idAt(key, prefix.length), fields: decodeFields(row.value) };
+    for await (const { key, value } of this.keys.draft.scan(range)) {
+      yield { id: idAt(key, prefix.length), fields: decodeFields(value) };
       if (--left === 0) return;
     }
   }
@@ -60,12 +60,38 @@ export class Stream extends Collection {
   async remove(ids: readonly StreamId[]): Promise<number> {
     if (this.size === 0) return 0;
     const rows = [...new Map(ids.map((id) => [`${id.ms}-${id.serial}`, this.#rowKey(id)])).values()];
-    checkRows(rows.length);
     const found = await this.keys.draft.elements(rows);
     const present = rows.filter((_key, at) => found[at] !== null);
-    for (const key of present) this.keys.draft.delete(key);
+    for (const key of present) this.deleteRow(key);
     this.head.size -= present.length;
     return present.length;
+  }
+
+  /** Counts the entries before an id, up to `limit`. */
+  countBefore(id: StreamId, limit: number): Promise<number> {
+    const range = { prefix: this.head.elements, end: this.#rowKey(id), keysOnly: true };
+    return countUpTo(Math.min(limit, this.size), this.keys.draft.scan(range));
+  }
+
+  /** Removes the `count` oldest entries. The stream must have that many. */
+  async removeOldest(count: number): Promise<void> {
+    const remaining = this.size - count;
+    if (this.keys.draft.prefersCopy(count, remaining)) return this.#keepNewest(remaining);
+    const range = { prefix: this.head.elements, keysOnly: true, pageSize: Math.min(count, scannedRowsMax) };
+    for await (const { key } of this.keys.draft.scan(range)) {
+      this.deleteRow(key);
+      if (--this.head.size === remaining) return;
+    }
+  }
+
+  async #keepNewest(count: number): Promise<void> {
+    const entries: StreamEntry[] = [];
+    for await (const entry of this.scan(firstId, lastId, count, true)) {
+      for (const field of entry.fields) this.keep(field);
+      entries.push(entry);
+    }
+    this.startNewGeneration();
+    for (const entry of entries.reverse()) this.add(entry);
   }
 
   #rowKey({ ms, serial }: StreamId): Buffer {

@@ -36,7 +36,7 @@ export const plainCommands = {
 
 /**
  * Runs the Lua scripts of a store's clients. A script is a command like any other: it runs on the slots of
- * its keys, sees the effects of earlier commands, and commits all its changes in one write. If another store
+ * its keys, sees the effects of earlier commands, and commits all its changes at once. If another store
  * changes a key that it has read, it runs again. A script that fails changes nothing.
  *
  * A store caches the scripts that it has run. SCRIPT LOAD also stores a script in the keyspace, for all
@@ -129,8 +129,7 @@ export class Scripts {
     const request = rest.map((arg) => Buffer.from(arg, 'latin1'));
     const { draft } = keys;
     const { kept } = draft;
-    const mark = draft.mark();
-    try {
+    const run = (): Reply | Promise<Reply> => {
       const plain = (plainCommands as Readonly<Record<string, PlainCommand>>)[word];
       if (plain !== undefined) return plain(request, keys.nowMs);
       const command = allowed(word, this.#callable[word], isReadOnly);
@@ -138,11 +137,10 @@ export class Scripts {
       caller.judge(word, command, keysOf(command, request));
       // The reply is handed to the script, which has its own memory limit.
       if (command.access === 'read') draft.kept = new Kept();
-      return await command.run(keys, request, caller);
-    } catch (error) {
-      if (!(error instanceof RedisError)) throw error;
-      draft.backTo(mark);
-      return error;
+      return command.run(keys, request, caller);
+    };
+    try {
+      return await draft.runAtomically(run);
     } finally {
       draft.kept = kept;
     }
