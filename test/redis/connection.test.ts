@@ -198,7 +198,13 @@ t.test('a long transaction yields to the event loop', async (t) => {
   };
   const run = (): number => (nowMs += transactionTurnMs / 2 + 1);
   const part = { name: 'SLOW', args: [], command: { arity: 1, keys: noKeys, access: 'read', run } } as const;
-  const keys = { prepare: () => Promise.resolve(), draft: { keep: () => undefined } };
+  const nothing = (): undefined => undefined;
+  const draft = {
+    runAtomically: (command: () => unknown) => command(),
+    releaseSavepoints: nothing,
+    afterwards: nothing,
+  };
+  const keys = { prepare: () => Promise.resolve(), draft };
   const session = {
     transaction: { commands: Array.from({ length: 10 }, () => part), bytes: 0, isBroken: false },
     watched: new Map(),

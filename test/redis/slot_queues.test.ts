@@ -40,22 +40,18 @@ t.test('a failing command does not fail the others in its batch', async (t) => {
   ]);
 });
 
-t.test('commands that together exceed the size of a transaction run one by one', async (t) => {
+t.test('a command that exceeds the size of a transaction does not fail the others in its batch', async (t) => {
   const { queues } = await queuesFor(t);
-  const value = Buffer.alloc(argumentBytesMax);
   const slots = slotsOf([Buffer.from('{k}')]);
-  const submit = (run: Task['run']): Promise<Reply> =>
-    new Promise((settle) => queues.submit({ keys: [], slots, run, settle }));
-  const names = (prefix: string): Buffer[] => Array.from({ length: 6 }, (_, at) => Buffer.from(`{k}${prefix}${at}`));
-  // The first command runs immediately. The next two are batched, and each buffers 48 MiB.
-  const fill = (prefix: string) => (keys: Keys) => {
-    for (const key of names(prefix)) keys.setString(key, value);
-    return prefix;
+  const write = (count: number, value: Buffer): Promise<Reply> => {
+    const run: Task['run'] = (keys) => {
+      for (let at = 0; at < count; at++) keys.setString(Buffer.from(`{k}${at}`), value);
+      return count;
+    };
+    return new Promise((settle) => queues.submit({ keys: [], slots, run, settle }));
   };
-  const fillAndClear = (keys: Keys): Reply => {
-    fill('b')(keys);
-    for (const key of names('b')) keys.setString(key, Buffer.alloc(0));
-    return 'b';
-  };
-  t.same(await Promise.all([submit(() => 'first'), submit(fill('a')), submit(fillAndClear)]), ['first', 'a', 'b']);
+  const [small, large] = [Buffer.from('x'), Buffer.alloc(argumentBytesMax)];
+  // The first command runs immediately, and the others are batched behind it.
+  const replies = await Promise.all([write(1, small), write(2, small), write(11, large), write(3, small)]);
+  t.match(replies, [1, 2, { message: /^ERR a transaction can change at most \d+ bytes/ }, 3]);
 });

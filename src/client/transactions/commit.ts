@@ -44,7 +44,7 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
   ];
   if (items.length + ranges.length === 0) return { ...conflict, applied: true };
   const conditions = { checks, report, after, reservation };
-  const isLarge = items.length > commandOpsMax || commandWeight(mutations, checks) > commandBytesMax;
+  const isLarge = isLargeCommit(request);
   if (!isLarge && ranges.length === 0) return atomicWrite(context, items, conditions);
 
   checkLimits(request);
@@ -64,6 +64,11 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
       validate: () => areUnchanged(validation, ranges),
     },
   });
+}
+
+/** Whether the write does not fit into one command. */
+export function isLargeCommit({ mutations, checks }: CommitRequest): boolean {
+  return mutations.length + checks.length > commandOpsMax || commandWeight(mutations, checks) > commandBytesMax;
 }
 
 /**

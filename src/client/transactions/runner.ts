@@ -1,7 +1,7 @@
 import { backoffMs } from '../../base/backoff.js';
 import { decodeKey } from '../../base/encoded_key.js';
 import { coarsenFootprint, coversReads, type Footprint, footprintSize, mergeFootprints } from '../../base/footprint.js';
-import { commandOpsMax, reservedKeysMax } from '../../base/limits.js';
+import { reservedKeysMax } from '../../base/limits.js';
 import { sleep } from '../../base/runtime.js';
 import type { Claim } from '../../base/wait_queue.js';
 import type { Finding } from '../../wire/kv_codec.js';
@@ -10,7 +10,7 @@ import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../errors.js';
 import * as limits from '../limits.js';
 import type { BatchContext } from '../router/batch.js';
-import { bypassQueues, commitAtomically, type CommitRequest } from './commit.js';
+import { bypassQueues, commitAtomically, type CommitRequest, isLargeCommit } from './commit.js';
 import { contentionError, LocalQueue } from './local_queue.js';
 import { RawTransaction } from './raw_transaction.js';
 import { Reservation } from './reservation.js';
@@ -122,8 +122,10 @@ export class TransactionRunner {
     const commit = (more: Partial<CommitRequest>): ReturnType<typeof commitAtomically> => {
       const base = { mutations: [], checks: reads.checks(), ranges: reads.ranges, reservation, allowUnlockedRanges };
       const whole = { ...base, ...more };
-      const isLarge = whole.mutations.length + whole.checks.length > commandOpsMax;
-      return commitAtomically(isLarge ? context : withRequestTimeout(context, request.requestTimeoutMs), whole);
+      return commitAtomically(
+        isLargeCommit(whole) ? context : withRequestTimeout(context, request.requestTimeoutMs),
+        whole,
+      );
     };
     const validate = async (): Promise<boolean> => (await reads.isConsistent()) ?? (await commit({})).applied;
 
